@@ -73,7 +73,11 @@ struct ConnectivityOptions {
     #[arg(short, long, env = "MOSAIK_LISTEN", value_name = "ADDRESS", default_value = "4400")]
     #[arg(value_delimiter = ',', value_parser = listen)]
     listen: Vec<Listen>,
-    /// Another seed node: HOST, HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
+    /// A TCP port or address to listen on too, for peers whose UDP is blocked; may be repeated
+    #[arg(long, env = "MOSAIK_LISTEN_TCP", value_name = "ADDRESS")]
+    #[arg(value_delimiter = ',', value_parser = listen)]
+    listen_tcp: Vec<Listen>,
+    /// Another seed node: HOST, HOST:PORT, tcp://HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE", value_delimiter = ',')]
     #[arg(value_parser = input::seed)]
     bootstrap: Vec<String>,
@@ -252,6 +256,8 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
         .with_inspection(inspection.with_labels(tag.iter().chain([network])))
         .with_admission(move |peer| !denied.contains(&peer.id()));
     builder = access.secret.apply(builder);
+    builder =
+        listen_addrs(&reach.listen_tcp).into_iter().fold(builder, NetworkBuilder::with_tcp_address);
     builder = reach.relay_rate.into_iter().fold(builder, NetworkBuilder::with_relay_rate);
     builder = reach.port_mapping.into_iter().fold(builder, NetworkBuilder::with_port_mapping);
     builder = reach.dht.iter().cloned().fold(builder, NetworkBuilder::with_dht);
@@ -261,7 +267,7 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     })
 }
 
-/// A value of `--listen`.
+/// A value of `--listen` or `--listen-tcp`.
 #[derive(Clone)]
 struct Listen {
     addr: SocketAddr,
@@ -308,7 +314,8 @@ fn external_addr(text: &str) -> Result<SocketAddr, &'static str> {
 /// Prints the node's id and the addresses that other nodes can bootstrap from.
 fn announce(network: &Network, arguments: &Arguments) {
     let EndpointAddr { id, addrs } = network.local().addr();
-    let seeds: Vec<_> = addrs.iter().map(|addr| format!("{id}@{addr}")).collect();
+    let mut seeds: Vec<_> = addrs.iter().map(|addr| format!("{id}@{addr}")).collect();
+    seeds.extend(network.reachability().tcp.iter().map(|addr| format!("{id}@tcp://{addr}")));
     let text = format!(
         "This is {id} in the network {}.\nBootstrap other nodes from this host's name and port, or from:\n  {}",
         arguments.network,

@@ -8,6 +8,7 @@
 mod runtime;
 mod socket;
 mod tasks;
+mod tcp;
 mod timer;
 
 use std::{future::Future, pin::Pin, sync::Arc};

@@ -13,12 +13,12 @@ use std::{
 
 use mosaik_driver::{
     quic::udp::Udp,
-    runtime::{Runtime, Timer},
+    runtime::{Runtime, Timer, tcp::Tcp},
 };
 use mosaik_proto::time::{Instant, Now, UnixMillis};
 use quinn::{AsyncTimer, AsyncUdpSocket};
 
-use crate::{socket::Socket, tasks::Tasks, timer::CoarseTimer};
+use crate::{socket::Socket, tasks::Tasks, tcp::SmolTcp, timer::CoarseTimer};
 
 /// The smol runtime: the `async-io` reactor and an executor for tasks.
 #[derive(Clone, Debug)]
@@ -58,6 +58,10 @@ impl Runtime for SmolRuntime {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(task);
+    }
+
+    fn tcp(&self) -> Option<Arc<dyn Tcp>> {
+        Some(Arc::new(SmolTcp))
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod runtime;
 mod socket;
+mod tcp;
 
 use mosaik_driver::{Config, Error, Launch, quic};
 use tokio::runtime::Handle;

@@ -13,7 +13,7 @@ use std::{
 
 use mosaik_driver::{
     quic::udp::Udp,
-    runtime::{Machines, Runtime, Timer},
+    runtime::{Machines, Runtime, Timer, tcp::Tcp},
 };
 use mosaik_proto::time::{Instant, Now, UnixMillis};
 use quinn::{AsyncTimer, AsyncUdpSocket};
@@ -22,7 +22,7 @@ use tokio::{
     time::{Sleep, sleep_until},
 };
 
-use crate::socket::Registered;
+use crate::{socket::Registered, tcp::TokioTcp};
 
 /// The maximum timer duration. It exceeds any real deadline and is below tokio's limit of about two
 /// years.
@@ -83,6 +83,10 @@ impl Runtime for TokioRuntime {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.handle.spawn(task));
+    }
+
+    fn tcp(&self) -> Option<Arc<dyn Tcp>> {
+        Some(Arc::new(TokioTcp(self.handle.clone())))
     }
 
     fn machines(&self) -> Machines {

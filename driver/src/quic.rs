@@ -83,6 +83,7 @@ mod route_check;
 mod socket;
 mod stream_limit;
 mod tasks;
+mod tcp_socket;
 mod tls;
 #[doc(hidden)]
 pub mod udp;

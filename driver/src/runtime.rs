@@ -2,9 +2,12 @@
 
 pub(crate) mod blocking;
 pub(crate) mod clock;
+#[doc(hidden)]
+pub mod tcp;
 
 use std::{
     future::Future,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -53,6 +56,12 @@ pub trait Runtime: Send + Sync + 'static {
     /// Returns whether state machines run on blocking threads or in tasks.
     fn machines(&self) -> Machines {
         Machines::default()
+    }
+
+    /// Returns the runtime's TCP sockets. Without them, the default transport uses only UDP.
+    #[doc(hidden)]
+    fn tcp(&self) -> Option<Arc<dyn tcp::Tcp>> {
+        None
     }
 
     /// Returns unpredictable bytes; called once per node. A simulator returns seeded bytes, which

@@ -10,6 +10,7 @@ pub(crate) mod inbox;
 pub(crate) mod multipart_result;
 pub(crate) mod peer_condition;
 pub(crate) mod primitives;
+pub(crate) mod ready_set;
 pub(crate) mod receipts;
 pub(crate) mod receive_queue;
 pub(crate) mod reply;

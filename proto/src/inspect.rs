@@ -85,4 +85,7 @@ pub struct Link {
     pub clock_ms: Option<i64>,
     /// The peer that relays the connection, if it is not direct.
     pub relay: Option<PeerId>,
+    /// True if the connection runs over TCP instead of UDP.
+    #[serde(default)]
+    pub tcp: bool,
 }

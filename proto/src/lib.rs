@@ -72,6 +72,8 @@ pub mod refusals;
 mod resources;
 pub mod rng;
 pub mod streams;
+#[doc(hidden)]
+pub mod tcp;
 pub mod tickets;
 pub mod time;
 mod token_bucket;

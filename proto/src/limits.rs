@@ -16,6 +16,7 @@ mod reach;
 mod secrets;
 mod storage;
 mod streams;
+mod tcp;
 mod windows;
 
 // The limits that the documentation of a public item refers to.
@@ -54,5 +55,5 @@ pub use self::{
 #[doc(hidden)]
 pub use self::{
     collections::*, discovery::*, eventual::*, functions::*, gossip::*, groups::*, links::*,
-    node::*, operations::*, reach::*, secrets::*, storage::*, streams::*, windows::*,
+    node::*, operations::*, reach::*, secrets::*, storage::*, streams::*, tcp::*, windows::*,
 };

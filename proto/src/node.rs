@@ -207,7 +207,13 @@ impl Node {
         self.discovery.why_all(&mut unheard);
         self.links.why_all(&mut unheard);
         let known = catalog.peers().count();
-        Why { name: question.name.clone(), topics, known, unheard: unheard.into_inner() }
+        Why {
+            name: question.name.clone(),
+            topics,
+            known,
+            unheard: unheard.into_inner(),
+            over_tcp: alloc::vec::Vec::new(),
+        }
     }
 
     /// Returns the milliseconds to add to the timestamps of this node's peer record; see

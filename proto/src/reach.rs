@@ -154,7 +154,7 @@ impl ReachCore {
                 self.mode = config.mode();
                 self.relay = Relay::new(config.relay_rate);
                 self.publisher.begin(config.first_advert(&interfaces));
-                self.addresses = Addresses::new(config.stated, interfaces);
+                self.addresses = Addresses::new(&config, interfaces);
                 self.review(cx);
             }
             Request::Interfaces(addrs) => self.on_interfaces(addrs, cx),
@@ -165,6 +165,9 @@ impl ReachCore {
             }
             Request::Arriving { link, peer, side, route } => {
                 self.on_arriving(link, peer, side, route, cx);
+            }
+            Request::ArrivingOverTcp { link, peer, side, remote } => {
+                self.on_arriving_over_tcp(link, peer, side, remote, cx);
             }
             Request::Migrated { link, remote } => self.on_migrated(link, remote, cx),
             Request::Checked { peer, addr, open } => self.answer_check(peer, addr, open, cx),

@@ -41,6 +41,8 @@ pub struct Why {
     pub known: usize,
     /// The peers that this node cannot connect to at all.
     pub unheard: Vec<Finding>,
+    /// The peers that this node is connected to over TCP instead of UDP. Set by the driver.
+    pub over_tcp: Vec<PeerId>,
 }
 
 /// The diagnosis of one stream, function or group.
@@ -163,6 +165,11 @@ impl fmt::Display for Reason {
                 f.write_str("does not pass this node's `require`, or has no valid ticket")
             }
             Self::Refused(refusal) => write!(f, "{refusal}"),
+            Self::Unreachable(error @ DialError::Timeout) => write!(
+                f,
+                "cannot be reached: {error}; if UDP is blocked, let one of the two nodes accept \
+                 TCP (`with_tcp_address`)"
+            ),
             Self::Unreachable(error) => write!(f, "cannot be reached: {error}"),
             Self::EntryRefused(Refused::Drift) => f.write_str(
                 "is ignored because its clock is too far ahead of this node's; correct the clock \
@@ -236,7 +243,8 @@ impl fmt::Display for Why {
                 writeln!(f, ":")?;
             }
             for Finding { peer, reason } in findings {
-                writeln!(f, "- {peer} {reason}")?;
+                let carrier = if self.over_tcp.contains(peer) { " (over TCP)" } else { "" };
+                writeln!(f, "- {peer} {reason}{carrier}")?;
             }
             if let Some(problem) = problem {
                 writeln!(f, "{problem}")?;

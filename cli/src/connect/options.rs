@@ -116,7 +116,8 @@ impl Options {
             ),
             (_, seeds) => format!(
                 "No node of the network {networks} responds at {}. Check the network name, the secret \
-                 (--secret-file), the host name, and that the firewall allows UDP to that port.",
+                 (--secret-file), the host name, and that the firewall allows UDP to that port. Where UDP \
+                 is blocked, start the node with --listen-tcp PORT and pass --bootstrap tcp://HOST:PORT.",
                 input::seeds(seeds).join(", ")
             ),
         }

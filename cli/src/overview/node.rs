@@ -102,9 +102,13 @@ impl Node {
             node.map_or_else(|| format::short(peer), |node| node.name.clone())
         };
         lines.extend(report.links.iter().map(|link| {
-            let relayed = link.relay.map(|relay| format!(", relayed by {}", name(relay)));
+            let path = match link.relay {
+                Some(relay) => format!(", relayed by {}", name(relay)),
+                None if link.tcp => ", over TCP".into(),
+                None => String::new(),
+            };
             let (peer, rtt) = (name(link.peer), format::millis(link.rtt_us as f64 / 1e3));
-            format!("  connected to {peer}, round trip {rtt}{}", relayed.unwrap_or_default())
+            format!("  connected to {peer}, round trip {rtt}{path}")
         }));
         lines
     }

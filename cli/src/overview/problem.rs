@@ -115,7 +115,7 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
         ),
         Cause::Unreachable => (
             "unreachable",
-            "Allow UDP between the two nodes, or run `mosaik node` as a relay on a host that both can reach.",
+            "Allow UDP between the two nodes, let one accept TCP (`with_tcp_address`, `--listen-tcp`), or run `mosaik node` as a relay on a host that both can reach.",
         ),
         Cause::Busy => ("limit reached", "Raise that limit, or add nodes that share the work."),
         Cause::Nobody => (

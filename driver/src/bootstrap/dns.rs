@@ -76,9 +76,12 @@ fn execute<T: Transport>(
             return Some(Box::pin(async move { background.run_and_wait(lookup).await }));
         }
         Operation::Identify(addr) => {
-            let transport = transport.upgrade()?;
+            let (transport, is_tcp) = (transport.upgrade()?, name.is_tcp());
             return Some(Box::pin(async move {
-                let result = transport.identify(addr).await;
+                let result = match is_tcp {
+                    true => transport.identify_over_tcp(addr).await,
+                    false => transport.identify(addr).await,
+                };
                 if let Err(error) = &result {
                     tracing::debug!(%addr, %error, "failed to connect to a seed address");
                 }

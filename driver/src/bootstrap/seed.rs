@@ -16,6 +16,9 @@ use crate::shared::one_or_many::{OneOrMany, Variant};
 /// The port of a seed that is listed without one, which is that of `mosaik node`.
 const DEFAULT_PORT: u16 = 4400;
 
+/// The prefix of a seed that is reached over TCP.
+const TCP: &str = "tcp://";
+
 /// A bootstrap peer: a peer id with optional addresses, or a host name and port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seed {
@@ -25,16 +28,22 @@ pub enum Seed {
     Name(Name),
 }
 
-/// A host and a port, such as `seed.example:4400`.
+/// A host and a port, such as `seed.example:4400` or `tcp://seed.example:4400`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
     pub(super) host: String,
     pub(super) port: u16,
     /// The only peer accepted at this host, if the seed was written as `peer@host:port`.
     pub(super) pinned: Option<PeerId>,
+    tcp: bool,
 }
 
 impl Name {
+    /// Returns true if the seed is reached over TCP.
+    pub(crate) const fn is_tcp(&self) -> bool {
+        self.tcp
+    }
+
     /// Returns the seed's state before its first DNS lookup.
     pub(crate) fn unresolved(&self) -> NamedSeed {
         let text = self.pinned.map_or_else(|| self.to_string(), |peer| format!("{peer}@{self}"));
@@ -44,21 +53,21 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
+        write!(f, "{}{}:{}", if self.tcp { TCP } else { "" }, self.host, self.port)
     }
 }
 
 /// The error returned when a string is not a valid [`Seed`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid seed `{0}`: expected `host:port`, `peer`, or `peer@host:port`, with a port other than 0"
+    "invalid seed `{0}`: expected `host:port`, `tcp://host:port`, `peer`, or `peer@host:port`, with a port other than 0"
 )]
 pub struct ParseSeedError(String);
 
 impl FromStr for Seed {
     type Err = ParseSeedError;
 
-    /// Parses `host:port`, optionally prefixed with `dns:` or `peer@`, or any format that
+    /// Parses `host:port`, optionally prefixed with `dns:`, `tcp://` or `peer@`, or any format that
     /// [`EndpointAddr`] accepts.
     fn from_str(text: &str) -> Result<Self, ParseSeedError> {
         let bare = text.trim_start_matches('\u{feff}').trim();
@@ -66,9 +75,10 @@ impl FromStr for Seed {
             return Ok(Self::Peer(peer));
         }
         let error = || ParseSeedError(text.escape_debug().collect());
+        let (tcp, bare) = strip_tcp(bare);
         let (pinned, bare) = match bare.split_once('@') {
             Some((peer, rest)) => (Some(peer.parse().map_err(|_| error())?), rest),
-            None => (None, bare),
+            None => (None, &*bare),
         };
         let bare = bare.to_ascii_lowercase();
         // In `dns:4400`, `dns` is the host name rather than a prefix.
@@ -84,7 +94,18 @@ impl FromStr for Seed {
         if host.is_empty() || host.contains(odd) {
             return Err(error());
         }
-        Ok(Self::Name(Name { host: host.into(), port, pinned }))
+        Ok(Self::Name(Name { host: host.into(), port, pinned, tcp }))
+    }
+}
+
+/// Removes the prefix of a TCP seed, which may precede or follow `peer@`, and the slash that ends
+/// a URL. Returns true if there was one.
+fn strip_tcp(text: &str) -> (bool, String) {
+    let host = text.find('@').map_or(0, |at| at + 1);
+    let has_prefix = |at: &usize| text[*at..].to_ascii_lowercase().starts_with(TCP);
+    match [0, host].into_iter().find(has_prefix) {
+        Some(at) => (true, [&text[..at], text[at + TCP.len()..].trim_end_matches('/')].concat()),
+        None => (false, text.into()),
     }
 }
 
@@ -136,6 +157,9 @@ fn parse_list(text: &str) -> Vec<Result<Seed, ParseSeedError>> {
 
 /// Adds the default port to `host` or `peer@host`. Returns `None` for any other text.
 fn with_default_port(text: &str) -> Option<String> {
+    if let (true, rest) = strip_tcp(text) {
+        return with_default_port(&rest).map(|rest| format!("{TCP}{rest}"));
+    }
     let (peer, host) = text.split_at(text.rfind('@').map_or(0, |at| at + 1));
     if let Ok(ip) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
         // `2001:db8::1:4400` is also an address and a port without brackets.
@@ -158,8 +182,9 @@ mod tests {
 
     #[test]
     fn seeds_are_parsed_in_all_supported_formats() {
-        let name =
-            |host: &str, port| Ok(Seed::Name(Name { host: host.into(), port, pinned: None }));
+        let name = |host: &str, port| {
+            Ok(Seed::Name(Name { host: host.into(), port, pinned: None, tcp: false }))
+        };
         let read = |text: &str| text.parse::<Seed>();
         assert_eq!(read("seed.example:4400"), name("seed.example", 4400));
         assert_eq!(read("\u{feff} Seed.Example:4400\r\n"), name("seed.example", 4400));
@@ -169,10 +194,29 @@ mod tests {
         let peer = mosaik_proto::crypto::SecretKey::from([1; 32]).public();
         assert_eq!(read(&format!("{peer}")), Ok(Seed::Peer(peer.into())));
         assert!(matches!(read(&format!("{peer}@127.0.0.1:1")), Ok(Seed::Peer(_))));
-        let pinned = Name { host: "seed".into(), port: 1, pinned: Some(peer) };
+        let pinned = Name { host: "seed".into(), port: 1, pinned: Some(peer), tcp: false };
         assert_eq!(read(&format!("{peer}@DNS:seed:1")), Ok(Seed::Name(pinned)));
         for wrong in ["", "seed", "seed:0", ":1", "seed:http", "http://seed:1", "a b:1", "x@y:1"] {
             assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn tcp_seeds_are_parsed_as_people_write_them() {
+        let peer = mosaik_proto::crypto::SecretKey::from([1; 32]).public();
+        let tcp = |host: &str, port, pinned| {
+            [Ok(Seed::Name(Name { host: host.into(), port, pinned, tcp: true }))]
+        };
+        assert_eq!(parse_list("tcp://seed:443"), tcp("seed", 443, None));
+        assert_eq!(parse_list(" TCP://Seed:443/\r\n"), tcp("seed", 443, None));
+        assert_eq!(parse_list("tcp://seed"), tcp("seed", 4400, None));
+        assert_eq!(parse_list("tcp://[::1]"), tcp("::1", 4400, None));
+        assert_eq!(parse_list(&format!("{peer}@tcp://10.0.0.1:1")), tcp("10.0.0.1", 1, Some(peer)));
+        assert_eq!(parse_list(&format!("tcp://{peer}@seed")), tcp("seed", 4400, Some(peer)));
+        for wrong in
+            ["tcp://", "tcp://:1", "tcp://4400", "tcp://a:1/b", "tcp://tcp://a", "udp://a:1"]
+        {
+            assert!(parse_list(wrong)[0].is_err(), "{wrong}");
         }
     }
 }

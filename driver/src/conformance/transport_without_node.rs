@@ -219,7 +219,12 @@ impl Transport for StandaloneTransport {
 
     async fn dial(&self, peer: PeerId, addrs: Vec<SocketAddr>) -> Result<Self::Link, DialError> {
         self.state.read(|state| {
-            state.polled.as_ref().ok_or(DialError::Transport)?.local().dial(peer, addrs, false)
+            state.polled.as_ref().ok_or(DialError::Transport)?.local().dial(
+                peer,
+                addrs,
+                Vec::new(),
+                false,
+            )
         })?;
         let result = self.state.until(|state| {
             match state.dialled.iter().position(|(dialled, _)| *dialled == peer) {

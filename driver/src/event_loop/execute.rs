@@ -123,7 +123,8 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             self.members.iter().for_each(|members| members.locate(peer));
         }
         let urgent = self.node.is_missing_member(&peer);
-        self.links.dial(peer, addrs, urgent, self.books.resolver(peer));
+        let tcp = self.node.catalog().get(&peer).map(|entry| entry.access().tcp);
+        self.links.dial(peer, addrs, tcp.unwrap_or_default(), urgent, self.books.resolver(peer));
     }
 }
 

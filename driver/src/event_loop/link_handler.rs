@@ -81,6 +81,7 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
         &self,
         peer: PeerId,
         addrs: Vec<SocketAddr>,
+        tcp: Vec<SocketAddr>,
         urgent: bool,
         known: impl FnOnce(bool) -> BTreeSet<SocketAddr> + Send + 'static,
     ) {
@@ -97,7 +98,7 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
             let known = shared.background.run_and_wait(move || known(no_addrs)).await;
             all.extend(known.into_iter().filter(|addr| !all.contains(addr)).collect::<Vec<_>>());
             let failed = match dialler {
-                Either::Left(endpoint) => endpoint.dial(peer, all, urgent).err(),
+                Either::Left(endpoint) => endpoint.dial(peer, all, tcp, urgent).err(),
                 Either::Right(registry) => {
                     let Some(transport) = transport.upgrade() else { return };
                     let dialled = transport.dial(peer, all).await;

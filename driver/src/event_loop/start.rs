@@ -1,6 +1,6 @@
 //! Starts a node: validates its configuration, builds its shared state and spawns its event loop.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
@@ -16,7 +16,7 @@ use super::{
     EventLoop, deferred_start, link_handler, node_requests::NodeRequests, timer::LoopTimer,
 };
 use crate::{
-    bootstrap::{self, address_book::Books, dns, saved_members::SavedMembers},
+    bootstrap::{self, address_book::Books, dns, saved_members::SavedMembers, seed::Name},
     eventual, functions, groups,
     network::{
         Network, access,
@@ -128,6 +128,22 @@ fn prepare_search(
     }
 }
 
+/// Takes the sockets of a transport that the event loop polls, and binds its TCP listeners.
+fn sockets(
+    runtime: &impl Runtime,
+    transport: &impl Transport,
+    config: &mut Config,
+) -> Result<Option<Sockets>, Error> {
+    let mut sockets = transport.polled();
+    if let Some((sockets, tcp)) = sockets.as_mut().zip(runtime.tcp()) {
+        config.reach.tcp = sockets.add_tcp(tcp, &config.reach.tcp).map_err(Error::Bind)?;
+    } else if !config.reach.tcp.is_empty() || config.peer_sources.names.iter().any(Name::is_tcp) {
+        let problem = "TCP needs the default transport on tokio or smol";
+        return Err(Error::Bind(io::Error::new(io::ErrorKind::Unsupported, problem)));
+    }
+    Ok(sockets)
+}
+
 /// Starts a node and spawns its event loop.
 ///
 /// # Errors
@@ -142,7 +158,8 @@ pub fn start<R: Runtime, T: Transport>(
     let runtime = Arc::new(runtime);
     let transport = Arc::new(transport);
     let now = runtime.now();
-    let (interfaces, sockets) = (transport.local_addrs(), transport.polled());
+    let (interfaces, sockets) =
+        (transport.local_addrs(), sockets(&*runtime, &*transport, &mut config)?);
     let entry = first_entry(&config, &interfaces, sockets.is_some(), now.wall)?;
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);

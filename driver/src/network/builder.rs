@@ -174,6 +174,14 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Also accepts TCP connections at this local address, for peers whose UDP is blocked. May be
+    /// called again to add more. Peers learn the address and use it when UDP gets no response; as
+    /// a [seed](Self::with_bootstrap) it is written `tcp://host:port`.
+    pub fn with_tcp_address(mut self, addr: SocketAddr) -> Self {
+        self.config.reach.tcp.insert(addr);
+        self
+    }
+
     /// Adds addresses that the node advertises in addition to those of its interfaces, such as the
     /// address of a router or container host that forwards packets to it.
     pub fn with_announced_addresses<V>(mut self, addrs: impl OneOrMany<SocketAddr, V>) -> Self {

@@ -3,6 +3,7 @@
 
 use mosaik_proto::{
     groups::GroupKey,
+    reach::Way,
     why::{Question, What, Why},
 };
 
@@ -39,6 +40,9 @@ impl Network {
                 name.clone_into(&mut nothing.name);
                 nothing
             });
+        why.over_tcp = self.reach.status.read(|status| {
+            status.links.iter().filter(|(_, way)| **way == Way::Tcp).map(|it| *it.0).collect()
+        });
         for topic in &mut why.topics {
             if let What::Joined(group) = &topic.what {
                 topic.problem = self.groups.registry.problem(group);

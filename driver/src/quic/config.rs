@@ -158,6 +158,7 @@ pub(crate) struct PerPath<C> {
     ethernet: C,
     pub(super) other: C,
     pub(super) tunnel: C,
+    pub(super) tcp: C,
     path_kinds: Arc<PathKindCache>,
 }
 
@@ -171,6 +172,7 @@ impl<C> PerPath<C> {
             ethernet: of(PathKind::Ethernet),
             other,
             tunnel: make(tunnel(profile)),
+            tcp: make(tcp(profile)),
             path_kinds: Arc::default(),
         }
     }
@@ -286,5 +288,18 @@ fn tunnel(profile: Profile<'_>) -> Arc<TransportConfig> {
         .initial_rtt(4 * INITIAL_RTT)
         .keep_alive_interval(Some(2 * IDLE_MAX))
         .max_idle_timeout(Some(VarInt::from_u32(4 * IDLE_MAX.as_millis() as u32).into()));
+    config
+}
+
+/// Builds the configuration for connections whose packets TCP carries.
+fn tcp(profile: Profile<'_>) -> Arc<TransportConfig> {
+    let mut config = transport(PathKind::Other, profile);
+    // A broken TCP connection loses only large packets, which looks like a reduced MTU.
+    let mut search = MtuDiscoveryConfig::default();
+    search.upper_bound(limits::TCP_PACKET).black_hole_cooldown(MTU_SEARCH_COOLDOWN);
+    Arc::get_mut(&mut config)
+        .expect("the new configuration is not shared yet")
+        .initial_mtu(limits::TCP_PACKET)
+        .mtu_discovery_config(Some(search));
     config
 }

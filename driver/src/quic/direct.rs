@@ -39,6 +39,7 @@ mod rebind;
 mod scheduler;
 mod sending;
 mod shutdown;
+mod tcp_links;
 mod transport;
 
 use std::{
@@ -74,6 +75,7 @@ use self::{
     local_endpoint::LocalEndpoint,
     nat_traversal::Paths,
     rebind::Rebinder,
+    tcp_links::TcpLinks,
 };
 use super::{
     close_reason::{close_code, dial_error, is_key_rejected, lost},
@@ -88,6 +90,7 @@ pub(crate) struct PolledDriver {
     shared: Arc<Shared>,
     rebinder: Rebinder,
     paths: Paths,
+    tcp: TcpLinks,
     incoming: IncomingHandshakes,
     dials: Dials,
     links: BTreeMap<LinkId, Link>,
@@ -102,9 +105,11 @@ pub(crate) struct PolledDriver {
 
 impl PolledDriver {
     pub(crate) fn new(sockets: Sockets, shared: &Arc<Shared>) -> Self {
-        let Sockets { local, sockets, faults } = sockets;
+        let Sockets { local, sockets, tcp, faults } = sockets;
+        let mut engine = local.engine(sockets);
         Self {
-            engine: local.engine(sockets),
+            tcp: tcp.map(|tcp| TcpLinks::new(tcp, &mut engine, &local)).unwrap_or_default(),
+            engine,
             rebinder: Rebinder::default(),
             paths: Paths::default(),
             incoming: IncomingHandshakes::new(&local),
@@ -149,6 +154,7 @@ impl PolledDriver {
             self.dial_failed(Some(failed));
         }
         self.watch_paths(now);
+        self.watch_tcp();
         self.shrink_idle_windows();
         self.rebinder.rebind_failed(&mut self.engine, &self.local, now);
         while let Some(link) = self.faults.next_disconnect() {
@@ -194,6 +200,7 @@ impl PolledDriver {
             self.rebinder.deadline(),
             self.paths.stall_timers.next(),
             self.windows.deadline(),
+            self.tcp.next_check,
         ];
         earliest(all)
     }

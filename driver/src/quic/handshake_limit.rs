@@ -92,6 +92,14 @@ impl Handshakes {
         let _ = self.callback.set(callback);
     }
 
+    /// Copies the limits and the callback of another table.
+    pub(super) fn follow(&self, other: &Self) {
+        self.set_limits(other.limits());
+        if let Some(callback) = other.callback.get() {
+            self.on_refused(Arc::clone(callback));
+        }
+    }
+
     /// Reports a handshake that was refused or failed.
     pub(super) fn report_refused(&self, code: CloseCode) {
         if let Some(callback) = self.callback.get() {

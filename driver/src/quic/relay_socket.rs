@@ -100,10 +100,10 @@ impl AsyncUdpSocket for Tunnels {
     }
 }
 
-/// A poller that is always writable. The protocol core drops packets when a tunnel's channel is
-/// full.
+/// A poller that is always writable. A virtual socket drops the packets of a full tunnel or
+/// connection, so that the others can still send.
 #[derive(Debug)]
-struct Writable;
+pub(super) struct Writable;
 
 impl UdpPoller for Writable {
     fn poll_writable(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

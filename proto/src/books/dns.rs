@@ -173,8 +173,8 @@ impl SeedFinder {
         let Some((first, latest)) = self.lookups else { return false };
         let longest = if large { LARGE_NETWORK_REFRESH_MAX } else { REFRESH_MAX };
         let interval = (latest.since(first) / 2).clamp(SLOW_INTERVAL, longest);
-        let is_fixed =
-            || self.seed.pinned.is_some() || self.seed.name.parse::<SocketAddr>().is_ok();
+        let host = self.seed.name.trim_start_matches("tcp://");
+        let is_fixed = || self.seed.pinned.is_some() || host.parse::<SocketAddr>().is_ok();
         !self.resolving && now >= latest + interval && !is_fixed()
     }
 
@@ -252,8 +252,13 @@ impl SeedFinder {
                      {family} listen address and an {family} route"
                 )
             }
+            (Err(_), _) if self.seed.name.contains("tcp://") => {
+                "does not respond: check that a node accepts TCP there (`--listen-tcp`, \
+                 `with_tcp_address`) and that its port is reachable"
+                    .into()
+            }
             (Err(_), _) => "does not respond: check that a node runs there and that its UDP port \
-                            is reachable"
+                            is reachable; where UDP is blocked, use a `tcp://` seed"
                 .into(),
         };
         self.warn(problem, peers, out);

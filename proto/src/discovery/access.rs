@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{ids::PeerId, limits, wire};
@@ -22,6 +23,10 @@ pub struct Access {
     pub public: Vec<SocketAddr>,
     /// Peers that forward connection requests to this peer.
     pub via: Vec<PeerId>,
+    /// The addresses at which the peer accepts TCP connections.
+    // Encoded separately, because released nodes do not send it.
+    #[serde(skip)]
+    pub tcp: Vec<SocketAddr>,
 }
 
 impl Access {
@@ -31,11 +36,16 @@ impl Access {
         !self.closed && !self.no_relay
     }
 
+    pub(super) fn encode(&self) -> Bytes {
+        if self.tcp.is_empty() { wire::encode(self) } else { wire::encode(&(self, &self.tcp)) }
+    }
+
     /// Decodes the fields that this version knows and ignores any that follow. Malformed input
     /// yields the default.
     pub(super) fn read(bytes: &[u8]) -> Self {
-        let mut access: Self =
-            wire::decode_first(bytes).map(|(access, _)| access).unwrap_or_default();
+        let (mut access, rest): (Self, _) = wire::decode_first(bytes).unwrap_or_default();
+        access.tcp = wire::decode_first(rest).map(|(tcp, _)| tcp).unwrap_or_default();
+        access.tcp.truncate(limits::TCP_ADDRS);
         access.public.truncate(limits::PUBLIC_ADDRS);
         access.via.truncate(limits::VIA_PEERS);
         access

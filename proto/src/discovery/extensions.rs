@@ -14,10 +14,7 @@ use core::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeSeq};
 
 use super::access::Access;
-use crate::{
-    ids::{Digest, FunctionId, GroupId, StreamId, TypeMark},
-    wire,
-};
+use crate::ids::{Digest, FunctionId, GroupId, StreamId, TypeMark};
 
 /// The prefix of every extension. A real function id has this prefix with probability 2^-64.
 const MAGIC: [u8; 8] = *b"\0mosaik\0";
@@ -221,7 +218,7 @@ impl Functions {
     pub(super) fn set_access(&mut self, access: &Access) {
         self.notes.retain(|note| kind(note) != ACCESS);
         if *access != Access::default() {
-            for (number, piece) in (0..=u8::MAX).zip(wire::encode(access).chunks(CONTENT - 1)) {
+            for (number, piece) in (0..=u8::MAX).zip(access.encode().chunks(CONTENT - 1)) {
                 let mut content = [0; CONTENT];
                 content[0] = number;
                 content[1..=piece.len()].copy_from_slice(piece);

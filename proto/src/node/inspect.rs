@@ -25,6 +25,7 @@ impl Node {
             rtt_us: path.rtt.as_micros() as u64,
             clock_ms: self.discovery.clock_of(path.link),
             relay: None,
+            tcp: false,
         });
         let mut entries = Findings::default();
         self.discovery.why_all(&mut entries);

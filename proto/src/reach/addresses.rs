@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 
 use super::{
     address_votes::{Seen, Vote, is_private},
+    events::Config,
     neighbours::{Neighbour, Neighbours},
     status::Way,
 };
@@ -15,13 +16,34 @@ use crate::limits;
 pub(super) struct Addresses {
     pub(super) configured: BTreeSet<SocketAddr>,
     pub(super) interfaces: BTreeSet<SocketAddr>,
+    /// The addresses to which TCP listeners are bound.
+    pub(super) tcp: BTreeSet<SocketAddr>,
     pub(super) mapped: Option<SocketAddr>,
     pub(super) seen: Seen,
 }
 
 impl Addresses {
-    pub(super) fn new(configured: BTreeSet<SocketAddr>, interfaces: BTreeSet<SocketAddr>) -> Self {
-        Self { configured, interfaces, ..Self::default() }
+    pub(super) fn new(config: &Config, interfaces: BTreeSet<SocketAddr>) -> Self {
+        let (configured, tcp) = (config.stated.clone(), config.tcp.clone());
+        Self { configured, interfaces, tcp, ..Self::default() }
+    }
+
+    /// Returns the TCP addresses to advertise (TCP-02). A listener on all interfaces is advertised
+    /// with the IP address of each configured address and each interface, loopback last.
+    pub(super) fn dialable_over_tcp(&self) -> Vec<SocketAddr> {
+        let (everywhere, mut addrs): (Vec<SocketAddr>, Vec<_>) =
+            self.tcp.iter().partition(|bound| bound.ip().is_unspecified());
+        for ours in self.configured.iter().chain(&self.interfaces) {
+            for bound in everywhere.iter().filter(|bound| bound.is_ipv4() == ours.is_ipv4()) {
+                let addr = SocketAddr::new(ours.ip(), bound.port());
+                if !addrs.contains(&addr) {
+                    addrs.push(addr);
+                }
+            }
+        }
+        addrs.sort_by_key(|addr| addr.ip().is_loopback());
+        addrs.truncate(limits::TCP_ADDRS);
+        addrs
     }
 
     /// Returns true if the node is behind a NAT: peers observe an address that no local interface

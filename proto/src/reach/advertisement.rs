@@ -8,7 +8,8 @@ use super::{
     addresses::Addresses,
     context::{Cx, Timer},
     events::{Advert, Config, Output, Report},
-    status::{Reachability, RelayMode},
+    neighbours::Neighbour,
+    status::{Reachability, RelayMode, Way},
 };
 use crate::{
     discovery::{Abilities, Access},
@@ -56,12 +57,13 @@ impl Config {
     #[must_use]
     pub fn first_advert(&self, interfaces: &BTreeSet<SocketAddr>) -> Advert {
         let hidden = self.mode == RelayMode::Only;
-        let addresses = Addresses::new(self.stated.clone(), interfaces.clone());
+        let addresses = Addresses::new(self, interfaces.clone());
         Advert {
             addrs: if hidden { BTreeSet::new() } else { addresses.dialable([].into_iter()) },
             access: Access {
                 closed: hidden,
                 no_relay: self.mode() != RelayMode::Auto,
+                tcp: if hidden { Vec::new() } else { addresses.dialable_over_tcp() },
                 ..Access::default()
             },
         }
@@ -125,12 +127,13 @@ impl ReachCore {
     /// Chooses relays and keeps links to them. A node behind a NAT needs them even after a
     /// successful check, because an address-restricted NAT admits only the checking peer.
     fn choose_via(&mut self, ranked: &[PeerId], cx: &mut Cx<'_>) {
-        let needed =
-            self.mode != RelayMode::Off && (self.is_closed() || self.addresses.is_translated());
+        let needed = self.mode != RelayMode::Off
+            && (self.is_closed() || self.addresses.is_translated() || self.only_dials_tcp());
         let hidden = self.mode == RelayMode::Only;
         let fits = |peer: &PeerId| {
             // A neighbour behind the same NAT is as unreachable as we are.
-            let outside = |it| hidden || self.addresses.is_outside(it);
+            let outside =
+                |it: &Neighbour| hidden || it.way == Way::Tcp || self.addresses.is_outside(it);
             needed && self.neighbours.get(peer).is_some_and(|it| it.access.relays() && outside(it))
         };
         let before = core::mem::take(&mut self.publisher.via);
@@ -148,6 +151,11 @@ impl ReachCore {
         if needed && short {
             self.search_via(cx);
         }
+    }
+
+    /// Returns true if this node needed TCP to reach a peer, and accepts no TCP itself (TCP-05).
+    fn only_dials_tcp(&self) -> bool {
+        self.addresses.tcp.is_empty() && self.neighbours.iter().any(|(_, it)| it.way == Way::Tcp)
     }
 
     /// Connects to a random relay from the catalog. In a large network no neighbour may be one.
@@ -180,6 +188,7 @@ impl ReachCore {
         let mut advert = Advert::default();
         if self.mode != RelayMode::Only {
             advert.addrs = self.addresses.dialable(self.checks.passed());
+            advert.access.tcp = self.addresses.dialable_over_tcp();
             advert.access.nat = self.addresses.is_translated();
             advert.access.public =
                 self.addresses.translated().filter(|addr| !advert.addrs.contains(addr)).collect();
@@ -191,7 +200,7 @@ impl ReachCore {
     }
 
     fn status(&self) -> Reachability {
-        let Addresses { configured, interfaces, mapped, seen } = &self.addresses;
+        let Addresses { configured, interfaces, mapped, seen, .. } = &self.addresses;
         let uncheckable = self.mode == RelayMode::Only || seen.varies && self.is_closed();
         Reachability {
             mode: self.mode,
@@ -200,6 +209,7 @@ impl ReachCore {
             varies: seen.varies,
             interfaces: interfaces.clone(),
             stated: configured.clone(),
+            tcp: self.addresses.dialable_over_tcp().into_iter().collect(),
             mapped: *mapped,
             public: seen.public.iter().copied().collect(),
             confirmed: self.checks.passed().collect(),

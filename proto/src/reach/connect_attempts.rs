@@ -6,8 +6,8 @@ use core::{net::SocketAddr, time::Duration};
 use super::{
     ReachCore,
     context::{Cx, Timer},
-    events::Output,
-    status::RelayMode,
+    events::{Output, Report},
+    status::{RelayMode, Way},
 };
 use crate::{
     discovery::{Abilities, PeerEntry},
@@ -45,7 +45,8 @@ impl ReachCore {
         self.begin_attempt(peer, Some(addrs), true, cx);
     }
 
-    /// Tries to replace a link that is relayed or has lost its path (REACH-08, REACH-14).
+    /// Tries to replace a link that is relayed, uses TCP or has lost its path (REACH-08, REACH-14,
+    /// TCP-04).
     pub(super) fn improve(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         let Some(linked) = self.neighbours.get_mut(&peer) else { return };
         // A link without a path would have timed out by now, so this one works.
@@ -53,6 +54,11 @@ impl ReachCore {
         let entry = cx.env.catalog.get(&peer);
         let hidden =
             self.mode == RelayMode::Only || entry.is_some_and(|it| it.address().addrs.is_empty());
+        if let Some(entry) = entry.filter(|_| linked.way == Way::Tcp && !hidden) {
+            let addrs = entry.address().addrs.iter().copied().take(limits::ROUND_ADDRS).collect();
+            self.timers.set(Timer::Improve(peer), Some(cx.now + limits::ROUND_QUIET));
+            return cx.report(Report::Punch { peer, addrs });
+        }
         let (addrs, again) = match (linked.stale, linked.remote()) {
             (Some(_), Some(remote)) => {
                 let signed = entry.into_iter().flat_map(|entry| &entry.address().addrs).copied();

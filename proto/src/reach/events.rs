@@ -27,11 +27,18 @@ pub struct Config {
     pub stated: BTreeSet<SocketAddr>,
     /// The maximum rate in bytes per second that the node relays, for all peers together.
     pub relay_rate: u64,
+    /// The local addresses on which the node accepts TCP connections.
+    pub tcp: BTreeSet<SocketAddr>,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Self { mode: RelayMode::default(), stated: BTreeSet::new(), relay_rate: limits::RELAY_RATE }
+        Self {
+            mode: RelayMode::default(),
+            stated: BTreeSet::new(),
+            relay_rate: limits::RELAY_RATE,
+            tcp: BTreeSet::new(),
+        }
     }
 }
 
@@ -86,6 +93,17 @@ pub enum Request {
         side: Side,
         /// The path of the link.
         route: Route,
+    },
+    /// Like [`Arriving`](Self::Arriving), for a link whose packets a TCP connection carries.
+    ArrivingOverTcp {
+        /// The id of the new link.
+        link: LinkId,
+        /// The peer, as authenticated by the transport.
+        peer: PeerId,
+        /// Whether this node dialled or accepted the link.
+        side: Side,
+        /// The remote address of the TCP connection.
+        remote: SocketAddr,
     },
     /// The remote address of a link has changed.
     Migrated {

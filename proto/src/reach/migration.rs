@@ -60,10 +60,8 @@ impl ReachCore {
             || ip.is_multicast()
             || scoped
             || addr.port() == 0;
-        let neighbour = self
-            .neighbours
-            .get_mut(&peer)
-            .filter(|it| it.supported && it.external_remote().is_some());
+        let neighbour =
+            self.neighbours.get_mut(&peer).filter(|it| it.supported && it.udp_remote().is_some());
         let Some(neighbour) = neighbour.filter(|_| !useless) else { return };
         neighbour.stale = None;
         let before = neighbour.observed.replace(addr).filter(|before| *before != addr);

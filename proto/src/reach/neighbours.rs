@@ -52,6 +52,12 @@ impl Neighbour {
         self.remote().filter(|remote| !remote.ip().is_loopback())
     }
 
+    /// Returns the peer's address if it is on another host and the link uses UDP. Only such a link
+    /// says something about this node's UDP addresses.
+    pub(super) fn udp_remote(&self) -> Option<SocketAddr> {
+        self.external_remote().filter(|_| self.way != Way::Tcp)
+    }
+
     /// Charges a request to the peer's rate limit. Returns false if the limit is exceeded.
     pub(super) fn try_charge(&mut self, cost: Duration, now: Instant) -> bool {
         self.requests.take(cost, limits::INTRODUCTION_SPACING * limits::INTRODUCTIONS_AT_ONCE, now)
@@ -59,7 +65,7 @@ impl Neighbour {
 
     /// Tells the peer at which address we observe it (REACH-01).
     fn send_observed(&self, cx: &mut Cx<'_>) {
-        if let Some(remote) = self.external_remote().filter(|_| self.supported) {
+        if let Some(remote) = self.udp_remote().filter(|_| self.supported) {
             cx.send(self.link, frames::SEEN, &remote);
         }
     }
@@ -144,18 +150,33 @@ impl ReachCore {
             },
         };
         let wanted = self.attempts.contains_key(&peer);
-        self.neighbours
-            .arriving
-            .insert(link, PendingLink { peer, side, route, way, wanted, since: cx.now });
+        self.track(link, PendingLink { peer, side, route, way, wanted, since: cx.now }, cx);
+    }
+
+    pub(super) fn on_arriving_over_tcp(
+        &mut self,
+        link: LinkId,
+        peer: PeerId,
+        side: Side,
+        remote: SocketAddr,
+        cx: &mut Cx<'_>,
+    ) {
+        let (route, way) = (Route::Direct { remote, local: None }, Way::Tcp);
+        let wanted = self.attempts.contains_key(&peer);
+        self.track(link, PendingLink { peer, side, route, way, wanted, since: cx.now }, cx);
+    }
+
+    fn track(&mut self, link: LinkId, pending: PendingLink, cx: &mut Cx<'_>) {
+        let PendingLink { peer, side, way, .. } = pending;
+        self.neighbours.arriving.insert(link, pending);
         if side == Side::Listener {
             return;
         }
         let present = self.neighbours.get(&peer);
-        let unasked = way != Way::Direct || self.attempts.get(&peer).is_some_and(|it| !it.awaited);
-        let welcome = present.map_or(unasked, |present| {
-            present.stale.is_some()
-                || present.remote().is_none() && matches!(route, Route::Direct { .. })
-        });
+        let unasked = !matches!(way, Way::Direct | Way::Tcp)
+            || self.attempts.get(&peer).is_some_and(|it| !it.awaited);
+        let welcome = present
+            .map_or(unasked, |present| present.stale.is_some() || way.cost() < present.way.cost());
         if welcome {
             let replaces = present.map(|present| present.link);
             cx.out.push(Output::Steer(Steer::Invite { link, replaces }));
@@ -198,6 +219,9 @@ impl ReachCore {
         if let Way::Relayed { by } = way {
             tracing::info!(%peer, relay = %by, "no direct path to the peer; connected through a relay");
         } else {
+            if way == Way::Tcp {
+                tracing::info!(%peer, "no response over UDP; connected over TCP");
+            }
             self.rounds.forget(&peer);
             if way == Way::Punched || self.attempts.contains_key(&peer) {
                 cx.report(Report::Abandon(peer));
@@ -207,9 +231,10 @@ impl ReachCore {
         self.review_soon(cx);
     }
 
-    /// Schedules the next hole punch if this node dialled a link that is relayed (REACH-09).
+    /// Schedules the next hole punch if this node dialled a link that is relayed (REACH-09) or uses
+    /// TCP (TCP-04).
     pub(super) fn plan_round(&mut self, peer: PeerId, cx: &Cx<'_>) {
-        if let Some(linked) = self.neighbours.get(&peer).filter(|it| it.remote().is_none()) {
+        if let Some(linked) = self.neighbours.get(&peer).filter(|it| it.way.cost() > 0) {
             let next = (linked.side == Side::Dialer).then(|| self.rounds.next(&peer, cx.now));
             self.timers.set(Timer::Improve(peer), next);
         }

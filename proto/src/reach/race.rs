@@ -48,6 +48,8 @@ pub struct Race<A> {
     expires: Instant,
     /// When an urgent dial next restarts its handshakes, and at which addresses.
     restart: Option<(Instant, Vec<A>)>,
+    /// The addresses that are tried only if the others do not respond, and from when.
+    fallback: Option<(Instant, Vec<A>)>,
     /// The most informative failure so far.
     failure: DialError,
 }
@@ -70,8 +72,17 @@ impl<A: Clone> Race<A> {
             next_start: now,
             expires: now + timeout,
             restart,
+            fallback: None,
             failure: DialError::Transport,
         }
+    }
+
+    /// Adds TCP addresses, which are tried once the others have failed or had their head start
+    /// (TCP-03).
+    #[must_use]
+    pub fn with_fallback(mut self, addrs: Vec<A>, now: Instant) -> Self {
+        self.fallback = (!addrs.is_empty()).then_some((now + limits::TCP_AFTER, addrs));
+        self
     }
 
     /// Returns the next address to try, or `None` if no attempt is due.
@@ -86,6 +97,10 @@ impl<A: Clone> Race<A> {
         if let Some((at, addrs)) = self.restart.as_mut().filter(|(at, _)| *at <= now) {
             *at = now + RESTART_INTERVAL;
             self.waiting.extend(addrs.iter().cloned());
+        }
+        let is_exhausted = self.running == 0 && self.waiting.is_empty();
+        if let Some((_, addrs)) = self.fallback.take_if(|(at, _)| *at <= now || is_exhausted) {
+            self.waiting.extend(addrs);
         }
         if self.released == 0 && now < self.next_start {
             return Ok(None);
@@ -111,8 +126,8 @@ impl<A: Clone> Race<A> {
     #[must_use]
     pub fn deadline(&self) -> Instant {
         let start = (!self.waiting.is_empty()).then_some(self.next_start);
-        let restart = self.restart.as_ref().map(|(at, _)| *at);
-        start.into_iter().chain(restart).fold(self.expires, Instant::min)
+        let later = self.restart.iter().chain(&self.fallback).map(|(at, _)| *at);
+        start.into_iter().chain(later).fold(self.expires, Instant::min)
     }
 }
 
@@ -136,8 +151,14 @@ mod tests {
     /// Runs a dial in which address `n` fails at once with `errors[n]`, or else never responds.
     /// Returns each attempt with its start in milliseconds, and the dial's error with its time.
     fn run(errors: &[Option<DialError>], pace: Pace) -> (Vec<(usize, u64)>, (DialError, u64)) {
+        finish(Race::new((0..errors.len()).collect(), pace, Instant::ZERO), errors)
+    }
+
+    fn finish(
+        mut race: Race<usize>,
+        errors: &[Option<DialError>],
+    ) -> (Vec<(usize, u64)>, (DialError, u64)) {
         let (mut now, mut attempts) = (Instant::ZERO, Vec::new());
-        let mut race = Race::new((0..errors.len()).collect(), pace, now);
         loop {
             match race.poll(now) {
                 Ok(Some(addr)) => {
@@ -158,6 +179,17 @@ mod tests {
         let (attempts, end) = run(&[None, Some(DialError::WrongPeer), None, None], Pace::Staggered);
         assert_eq!(attempts, [(0, 0), (1, 100), (2, 100), (3, 200)]);
         assert_eq!(end, (DialError::Timeout, 5_000));
+    }
+
+    #[test]
+    fn tcp_03_tcp_is_tried_when_udp_has_failed_or_had_its_head_start() {
+        let attempts = |udp: &[usize], error| {
+            let race = Race::new(udp.iter().copied().collect(), Pace::Staggered, Instant::ZERO);
+            finish(race.with_fallback([1].into(), Instant::ZERO), &[error, None]).0
+        };
+        assert_eq!(attempts(&[0], None), [(0, 0), (1, 750)]);
+        assert_eq!(attempts(&[0], Some(DialError::Transport)), [(0, 0), (1, 0)]);
+        assert_eq!(attempts(&[], None), [(1, 0)]);
     }
 
     #[test]

@@ -132,10 +132,9 @@ impl ReachCore {
     /// Returns true if this node relays for `caller`: it must be publicly reachable, or have been
     /// dialled directly by the caller (REACH-13).
     fn relays_for(&self, caller: &PeerId) -> bool {
-        let came = self
-            .neighbours
-            .get(caller)
-            .is_some_and(|caller| caller.side == Side::Listener && caller.way == Way::Direct);
+        let came = self.neighbours.get(caller).is_some_and(|caller| {
+            caller.side == Side::Listener && matches!(caller.way, Way::Direct | Way::Tcp)
+        });
         self.mode == RelayMode::Auto && self.relay.rate > 0 && (came || !self.is_closed())
     }
 

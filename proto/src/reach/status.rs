@@ -73,6 +73,8 @@ pub enum Way {
         /// The peer id of the relay.
         by: PeerId,
     },
+    /// A direct connection over TCP, because UDP got no response.
+    Tcp,
 }
 
 impl Way {
@@ -80,6 +82,15 @@ impl Way {
     #[must_use]
     pub const fn is_direct(self) -> bool {
         !matches!(self, Self::Relayed { .. })
+    }
+
+    /// Ranks the paths. A link is replaced by one with a lower cost.
+    pub(super) const fn cost(self) -> u8 {
+        match self {
+            Self::Direct | Self::Punched => 0,
+            Self::Tcp => 1,
+            Self::Relayed { .. } => 2,
+        }
     }
 }
 
@@ -101,6 +112,8 @@ pub struct Reachability {
     pub interfaces: BTreeSet<SocketAddr>,
     /// The external addresses that were configured explicitly.
     pub stated: BTreeSet<SocketAddr>,
+    /// The addresses at which the node accepts TCP connections.
+    pub tcp: BTreeSet<SocketAddr>,
     /// The external address obtained from the gateway by port mapping.
     pub mapped: Option<SocketAddr>,
     /// The addresses at which peers outside the local network observe the node.
@@ -151,8 +164,16 @@ impl fmt::Display for Reachability {
         }
         let count = |way| self.links.values().filter(|it| **it == way).count();
         let (direct, punched) = (count(Way::Direct), count(Way::Punched));
-        let relayed = self.links.len() - direct - punched;
-        write!(f, "; links: {direct} direct, {punched} punched, {relayed} relayed")
+        let tcp = count(Way::Tcp);
+        let relayed = self.links.len() - direct - punched - tcp;
+        if !self.tcp.is_empty() {
+            write!(f, "; accepts TCP at {}", list(&self.tcp))?;
+        }
+        write!(f, "; links: {direct} direct, {punched} punched, {relayed} relayed")?;
+        if tcp > 0 {
+            write!(f, ", {tcp} over TCP")?;
+        }
+        Ok(())
     }
 }
 

@@ -188,8 +188,9 @@ fn reach_04_access_travels_in_notes() {
         no_relay: false,
         public: vec![addr(1)],
         via: vec![peer(2), peer(3)],
+        tcp: vec![addr(4), addr(5)],
     };
-    for access in [full, Access::default()] {
+    for access in [Access { tcp: Vec::new(), ..full.clone() }, full, Access::default()] {
         entry.edit(wall, |entry| entry.set_access(&access)).expect("small");
         let read: crate::discovery::UnverifiedEntry =
             wire::decode(&wire::encode(entry.signed())).expect("an entry");

@@ -67,8 +67,9 @@ impl Reporter {
         reach.links.retain(|peer, _| catalog.get(peer).is_none_or(|entry| !entry.is_guest()));
         report.reachability = reach.to_string();
         for link in &mut report.links {
-            if let Some(Way::Relayed { by }) = reach.links.get(&link.peer) {
-                link.relay = Some(*by);
+            match reach.links.get(&link.peer) {
+                Some(Way::Relayed { by }) => link.relay = Some(*by),
+                way => link.tcp = way == Some(&Way::Tcp),
             }
         }
         if !request.topics {

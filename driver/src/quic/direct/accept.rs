@@ -36,11 +36,11 @@ impl IncomingHandshakes {
     fn accept_next(&mut self, engine: &mut Engine, now: Instant) -> bool {
         let handshakes = &self.local.handshakes;
         let Some(attempt) = engine.next_attempt() else { return false };
-        let ip = attempt.remote().ip();
-        match handshakes.take(ip, attempt.validated()) {
+        let (ip, over_tcp) = (attempt.remote().ip(), engine.is_over_tcp(&attempt));
+        match handshakes.take(ip, over_tcp || attempt.validated()) {
             Ok(permit) => {
                 let by = now + handshakes.limits().handshake_timeout;
-                let config = self.local.server_for(ip);
+                let config = self.local.server_for(ip, over_tcp);
                 if let Some(link) = engine.accept(attempt, now, config, by) {
                     self.permits.insert(link, permit);
                 }

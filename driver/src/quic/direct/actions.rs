@@ -36,11 +36,15 @@ impl PolledDriver {
         self.shared.metrics.links.opened.increment(1);
         let route = route(conn);
         let distant = matches!(route, Route::Direct { remote, .. } if !remote.ip().is_loopback());
-        let flow = (distant && side == Side::Dialer).then(Flow::default);
+        let tcp = self.engine.tcp_remote(id);
+        let flow = (distant && side == Side::Dialer && tcp.is_none()).then(Flow::default);
         let mut link = Link::new(permit, flow, self.now);
         link.source = self.local.source_for(route);
         self.links.insert(id, link);
-        self.events.push_back(Event::Reach(Request::Arriving { link: id, peer, side, route }));
+        self.events.push_back(Event::Reach(match tcp {
+            Some(remote) => Request::ArrivingOverTcp { link: id, peer, side, remote },
+            None => Request::Arriving { link: id, peer, side, route },
+        }));
         self.events.push_back(Event::LinkUp { link: id, peer, side, rtt, binding });
     }
 

@@ -70,9 +70,18 @@ pub(super) type Failed = (DialPurpose, DialError);
 /// A remote address, with the local socket and the configuration to dial it with.
 #[derive(Clone, Debug)]
 pub(super) struct DialTarget {
-    pub(super) port: usize,
+    pub(super) carrier: Carrier,
     pub(super) addr: SocketAddr,
     pub(super) config: ClientConfig,
+}
+
+/// What carries the packets of a dial.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Carrier {
+    /// The engine's socket with this index.
+    Port(usize),
+    /// A TCP connection.
+    Tcp,
 }
 
 /// The dials that a node has in progress.
@@ -104,7 +113,9 @@ impl Dials {
     ) -> Option<Failed> {
         let number = self.next_number;
         self.next_number += 1;
-        let race = Race::new(targets, purpose.pace(), now);
+        let (tcp, others): (Vec<_>, Vec<_>) =
+            targets.into_iter().partition(|target| target.carrier == Carrier::Tcp);
+        let race = Race::new(others.into(), purpose.pace(), now).with_fallback(tcp, now);
         self.dials.insert(number, Dial { purpose, race, running: BTreeSet::new() });
         self.advance(number, engine, now)
     }
@@ -164,12 +175,18 @@ impl Dials {
     fn advance(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<Failed> {
         let dial = self.dials.get_mut(&number)?;
         loop {
-            let DialTarget { port, addr, config } = match dial.race.poll(now) {
+            let DialTarget { carrier, addr, config } = match dial.race.poll(now) {
                 Ok(Some(target)) => target,
                 Ok(None) => break,
                 Err(error) => return self.end(number, engine, now).map(|purpose| (purpose, error)),
             };
-            if let Ok(link) = engine.connect(port, now, config, addr, &dial.purpose.server_name()) {
+            let port = match carrier {
+                Carrier::Port(port) => Some(port),
+                Carrier::Tcp => engine.dial_tcp(),
+            };
+            let name = dial.purpose.server_name();
+            if let Some(Ok(link)) = port.map(|port| engine.connect(port, now, config, addr, &name))
+            {
                 dial.running.insert(link);
                 self.running.insert(link, number);
             } else {

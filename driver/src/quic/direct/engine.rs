@@ -30,6 +30,7 @@ mod parallel;
 mod recv_buffers;
 mod stale_packets;
 pub(super) mod stream_io;
+mod tcp_ports;
 #[cfg(test)]
 mod tests;
 mod worker_pool;
@@ -61,6 +62,7 @@ use self::{
     parallel::Parallelism,
     recv_buffers::RecvBuffers,
     stale_packets::StalePacketSources,
+    tcp_ports::TcpPorts,
 };
 use crate::quic::{close_reason::var_int, socket::ResilientSocket};
 
@@ -75,6 +77,7 @@ pub(super) struct Engine {
     /// The `std` instant that corresponds to the owner's time zero.
     origin: StdInstant,
     ports: Vec<EndpointSocket>,
+    tcp: TcpPorts,
     conns: BTreeMap<LinkId, Box<Conn>>,
     /// The number of connections created so far, which is also the next id.
     next_id: u64,
@@ -127,6 +130,7 @@ impl Engine {
         Self {
             origin: StdInstant::now(),
             ports: sockets.into_iter().map(open).collect(),
+            tcp: TcpPorts::default(),
             conns: BTreeMap::new(),
             next_id: 0,
             eventful: VecDeque::new(),
@@ -438,7 +442,10 @@ impl Engine {
         // Only established connections use short headers (RFC 9000, section 17.3).
         let short = packet.first().is_some_and(|byte| byte & 0x80 == 0);
         let event = port.endpoint.handle(std, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply);
-        if short && !matches!(event, Some(DatagramEvent::ConnectionEvent(..))) {
+        if short
+            && !self.tcp.contains(at)
+            && !matches!(event, Some(DatagramEvent::ConnectionEvent(..)))
+        {
             self.stale_sources.note(meta.addr);
         }
         match event {

@@ -72,6 +72,11 @@ impl ReceiveWindow {
         Self { size: None, reordered: 0, rate: ReceiveRate { since: now, bytes: 0 } }
     }
 
+    /// Returns true once the link is admitted.
+    pub(super) const fn is_open(&self) -> bool {
+        self.size.is_some()
+    }
+
     /// Returns true if the window can hold more packets than quinn can put in order.
     pub(super) fn needs_reassembly(&self, conn: &Connection) -> bool {
         self.size.is_some() && conn.min_rtt() >= limits::LONG_PATH_RTT

@@ -88,6 +88,10 @@ impl Link {
         }
     }
 
+    pub(super) const fn is_admitted(&self) -> bool {
+        self.receive_window.is_open()
+    }
+
     /// Raises the peer's channel limit if more than half of it is in use.
     pub(super) fn allow_more(&mut self, conn: &mut Connection) {
         let open = conn.streams().remote_open_streams(Dir::Bi) as u32;

@@ -1,7 +1,7 @@
 //! A node's local addresses and QUIC configurations, shared between the event loop and other tasks.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fmt, io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{Arc, Mutex},
@@ -11,7 +11,7 @@ use mosaik_proto::{PeerId, crypto::SecretKey, links::DialError, reach::Route};
 use quinn::{AsyncUdpSocket as _, ClientConfig, Runtime, ServerConfig};
 
 use super::{
-    dial::{DialPurpose, DialTarget},
+    dial::{Carrier, DialPurpose, DialTarget},
     dial_requests::DialRequests,
 };
 use crate::{
@@ -23,9 +23,13 @@ use crate::{
         mtu::{self, POLLED_MTU_MAX, PathKind},
         relay_socket,
         socket::{self, ResilientSocket},
+        tcp_socket::TcpSocket,
     },
     sync::watch::{Watched, lock},
 };
+
+/// The maximum number of addresses of TCP seeds that are remembered.
+const TCP_SEEDS: usize = 256;
 
 /// The part of the polled transport that is shared with tasks outside the event loop. It does not
 /// keep the node's sockets open.
@@ -44,6 +48,9 @@ pub(crate) struct LocalEndpoint {
     /// The original address of each socket. `bound` holds the current ones.
     original_addrs: Vec<SocketAddr>,
     bound: Mutex<Vec<SocketAddr>>,
+    /// The peer that last responded at each address of a TCP seed. Its record may not have that
+    /// address, for example behind a proxy.
+    tcp_seeds: Mutex<BTreeMap<SocketAddr, PeerId>>,
 }
 
 /// The replacements for OS facilities on a simulated host.
@@ -107,6 +114,7 @@ impl LocalEndpoint {
             host: InterfaceCache::default(),
             bound: Mutex::new(original_addrs.clone()),
             original_addrs,
+            tcp_seeds: Mutex::default(),
         })
     }
 
@@ -145,7 +153,10 @@ impl LocalEndpoint {
     }
 
     /// Returns the configuration for an incoming connection from this address.
-    pub(super) fn server_for(&self, ip: IpAddr) -> Arc<ServerConfig> {
+    pub(super) fn server_for(&self, ip: IpAddr, over_tcp: bool) -> Arc<ServerConfig> {
+        if over_tcp {
+            return Arc::clone(&self.server.tcp);
+        }
         if relay_socket::at(ip).is_some() {
             return Arc::clone(&self.server.tunnel);
         }
@@ -154,7 +165,8 @@ impl LocalEndpoint {
 
     // --- dials -----------------------------------------------------------------------------
 
-    /// Asks the event loop to dial a peer. The loop reports the outcome to the node.
+    /// Asks the event loop to dial a peer at its UDP and TCP addresses. The loop reports the outcome
+    /// to the node.
     ///
     /// # Errors
     /// Fails if there is no address to dial or the event loop has stopped.
@@ -162,13 +174,16 @@ impl LocalEndpoint {
         &self,
         peer: PeerId,
         addrs: Vec<SocketAddr>,
+        mut tcp: Vec<SocketAddr>,
         urgent: bool,
     ) -> Result<(), DialError> {
-        let addrs = self.host.in_dial_order(addrs);
-        if addrs.is_empty() {
+        tcp.extend(lock(&self.tcp_seeds).iter().filter(|(_, it)| **it == peer).map(|it| *it.0));
+        let (addrs, tcp) = (self.host.in_dial_order(addrs), self.host.in_dial_order(tcp));
+        if addrs.is_empty() && tcp.is_empty() {
             return Err(DialError::NoAddress);
         }
-        let targets = addrs.into_iter().filter_map(|addr| self.target(addr)).collect();
+        let udp = addrs.into_iter().filter_map(|addr| self.target(addr));
+        let targets = udp.chain(tcp.into_iter().map(|addr| self.tcp_target(addr))).collect();
         self.dial_requests
             .add(DialPurpose::Link { peer, urgent }, targets)
             .map_err(|_| DialError::Transport)
@@ -176,7 +191,21 @@ impl LocalEndpoint {
 
     /// Asks the event loop for the id of the peer that listens at an address.
     pub(super) async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        let target = self.target(addr).ok_or(DialError::NoAddress)?;
+        self.identify_at(self.target(addr).ok_or(DialError::NoAddress)?).await
+    }
+
+    /// Like [`identify`](Self::identify) over TCP. Later dials of that peer try the address too.
+    pub(super) async fn identify_over_tcp(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
+        let peer = self.identify_at(self.tcp_target(addr)).await?;
+        let mut seeds = lock(&self.tcp_seeds);
+        if seeds.len() >= TCP_SEEDS {
+            seeds.pop_first();
+        }
+        seeds.insert(addr, peer);
+        Ok(peer)
+    }
+
+    async fn identify_at(&self, target: DialTarget) -> Result<PeerId, DialError> {
         let answer = Arc::new(Watched::new(None));
         let purpose = DialPurpose::Identify(Arc::clone(&answer));
         self.dial_requests
@@ -198,16 +227,20 @@ impl LocalEndpoint {
         } else {
             &self.client.other
         };
-        DialTarget { port, addr, config: config.clone() }
+        DialTarget { carrier: Carrier::Port(port), addr, config: config.clone() }
+    }
+
+    fn tcp_target(&self, addr: SocketAddr) -> DialTarget {
+        DialTarget { carrier: Carrier::Tcp, addr, config: self.client.tcp.clone() }
     }
 
     fn target(&self, addr: SocketAddr) -> Option<DialTarget> {
         let config = self.for_path(&self.client, addr.ip()).clone();
         if self.system.is_none() {
-            return Some(DialTarget { port: 0, addr, config });
+            return Some(DialTarget { carrier: Carrier::Port(0), addr, config });
         }
         let port = addrs::select_socket(lock(&self.bound).iter().copied(), addr)?;
-        Some(DialTarget { port, addr, config })
+        Some(DialTarget { carrier: Carrier::Port(port), addr, config })
     }
 
     fn for_path<'a, C>(&self, configs: &'a PerPath<C>, remote: IpAddr) -> &'a C {
@@ -244,6 +277,13 @@ impl LocalEndpoint {
         listens: bool,
     ) -> usize {
         engine.add_port(socket, &self.server.other, listens, &self.dial_requests.owner)
+    }
+
+    /// Adds a socket whose packets TCP carries to the engine.
+    pub(super) fn add_tcp_port(&self, engine: &mut Engine, socket: &Arc<TcpSocket>, listens: bool) {
+        let socket = Arc::new(ResilientSocket::new(Arc::clone(socket) as _));
+        let port = self.add_port(engine, socket, listens);
+        engine.set_tcp_port(port, listens);
     }
 
     /// Returns the address to which a socket was originally bound.

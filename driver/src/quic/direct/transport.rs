@@ -16,11 +16,12 @@ use mosaik_proto::{
 };
 use quinn::Runtime;
 
-use super::{fault_injection::FaultInjector, local_endpoint::LocalEndpoint};
+use super::{fault_injection::FaultInjector, local_endpoint::LocalEndpoint, tcp_links::TcpSetup};
 #[cfg(feature = "conformance")]
 use crate::quic::mtu::PathKind;
 use crate::{
     quic::{QuicLink, config::Settings, socket::ResilientSocket},
+    runtime::tcp::Tcp,
     sync::watch::lock,
     transport::{Refused, Transport},
 };
@@ -40,7 +41,21 @@ pub struct PolledTransport {
 pub struct Sockets {
     pub(super) local: Arc<LocalEndpoint>,
     pub(super) sockets: Vec<Arc<ResilientSocket>>,
+    pub(super) tcp: Option<TcpSetup>,
     pub(super) faults: FaultInjector,
+}
+
+impl Sockets {
+    /// Adds the runtime's TCP sockets and listens on `addrs`. Returns the bound addresses.
+    pub(crate) fn add_tcp(
+        &mut self,
+        tcp: Arc<dyn Tcp>,
+        addrs: &BTreeSet<SocketAddr>,
+    ) -> io::Result<BTreeSet<SocketAddr>> {
+        let (setup, bound) = TcpSetup::bind(tcp, addrs)?;
+        self.tcp = Some(setup);
+        Ok(bound)
+    }
 }
 
 #[cfg(feature = "conformance")]
@@ -111,8 +126,12 @@ impl PolledTransport {
     }
 
     fn at((local, sockets): (Arc<LocalEndpoint>, Vec<Arc<ResilientSocket>>)) -> Self {
-        let sockets =
-            Sockets { local: Arc::clone(&local), sockets, faults: FaultInjector::default() };
+        let sockets = Sockets {
+            local: Arc::clone(&local),
+            sockets,
+            tcp: None,
+            faults: FaultInjector::default(),
+        };
         Self { local, sockets: Mutex::new(Some(sockets)) }
     }
 }
@@ -127,6 +146,10 @@ impl Transport for PolledTransport {
 
     async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
         self.local.identify(addr).await
+    }
+
+    async fn identify_over_tcp(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
+        self.local.identify_over_tcp(addr).await
     }
 
     /// Always returns `None`, because the event loop accepts links directly.

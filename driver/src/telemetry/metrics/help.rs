@@ -112,9 +112,10 @@ const GAUGES: &[(&str, &str)] = &[
     ("mosaik.groups.raft.committee.voters", "Voters, as of this node's last leadership."),
     ("mosaik.groups.usable_voters", "Voters that are connected, caught up and can store writes."),
     ("mosaik.groups.voters", "Voters, as this member knows them."),
-    ("mosaik.links.direct", "Connections established directly."),
+    ("mosaik.links.direct", "Connections established directly over UDP."),
     ("mosaik.links.punched", "Connections established by hole punching."),
     ("mosaik.links.relayed", "Connections through a relay."),
+    ("mosaik.links.tcp", "Connections over TCP, because UDP got no response."),
     ("mosaik.memory.budget.bytes", "The node's memory budget for data in flight."),
     (
         "mosaik.memory.reserved.bytes",

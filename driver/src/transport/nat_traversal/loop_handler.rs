@@ -40,6 +40,7 @@ impl<T: Transport> Handler<T> {
         let mut status = Reachability::default();
         (status.mode, status.stated, status.interfaces) =
             (config.mode, config.stated.clone(), interfaces.clone());
+        status.tcp = config.first_advert(&interfaces).access.tcp.into_iter().collect();
         Self {
             state: Arc::new(ReachState::new(shared, status)),
             transport: Arc::clone(transport),

@@ -9,6 +9,7 @@ pub(super) struct ReachMetrics {
     direct: Gauge,
     punched: Gauge,
     relayed: Gauge,
+    tcp: Gauge,
     won: Counter,
     lost: Counter,
     bytes: Counter,
@@ -22,6 +23,7 @@ impl ReachMetrics {
             direct: gauge!("mosaik.links.direct", &labels),
             punched: gauge!("mosaik.links.punched", &labels),
             relayed: gauge!("mosaik.links.relayed", &labels),
+            tcp: gauge!("mosaik.links.tcp", &labels),
             won: counter!("mosaik.rounds.won", &labels),
             lost: counter!("mosaik.rounds.lost", &labels),
             bytes: counter!("mosaik.relay.bytes", &labels),
@@ -33,6 +35,7 @@ impl ReachMetrics {
         let count = |is: fn(&&Way) -> bool| status.links.values().filter(is).count() as f64;
         self.direct.set(count(|way| **way == Way::Direct));
         self.punched.set(count(|way| **way == Way::Punched));
+        self.tcp.set(count(|way| **way == Way::Tcp));
         self.relayed.set(count(|way| !way.is_direct()));
     }
 

@@ -1,0 +1,94 @@
+//! Links over TCP: adds the TCP sockets to the engine, and checks their connections.
+
+use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc, time::Duration};
+
+use mosaik_proto::time::Instant;
+
+use super::{PolledDriver, engine::Engine, local_endpoint::LocalEndpoint};
+use crate::{
+    quic::tcp_socket::TcpSocket,
+    runtime::tcp::{Listener, Tcp},
+};
+
+/// The interval at which TCP connections are checked while there are any.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A runtime's TCP sockets, and the listeners that the node has bound.
+#[derive(Debug)]
+pub(super) struct TcpSetup {
+    pub(super) tcp: Arc<dyn Tcp>,
+    listeners: Vec<Box<dyn Listener>>,
+}
+
+impl TcpSetup {
+    /// Binds the listeners. Returns their addresses too, which have the ports that the OS chose.
+    pub(super) fn bind(
+        tcp: Arc<dyn Tcp>,
+        addrs: &BTreeSet<SocketAddr>,
+    ) -> io::Result<(Self, BTreeSet<SocketAddr>)> {
+        let listen = |addr: &SocketAddr| {
+            tcp.listen(*addr).map_err(|it| io::Error::new(it.kind(), format!("TCP {addr}: {it}")))
+        };
+        let listeners = addrs.iter().map(listen).collect::<io::Result<Vec<_>>>()?;
+        let bound = listeners.iter().map(|it| it.local_addr()).collect::<io::Result<_>>()?;
+        Ok((Self { tcp, listeners }, bound))
+    }
+}
+
+/// The virtual sockets of the links over TCP.
+#[derive(Debug, Default)]
+pub(super) struct TcpLinks {
+    /// The socket for outgoing connections and, if the node listens, the one for incoming ones.
+    sockets: Vec<Arc<TcpSocket>>,
+    pub(super) next_check: Option<Instant>,
+}
+
+impl TcpLinks {
+    pub(super) fn new(setup: TcpSetup, engine: &mut Engine, local: &LocalEndpoint) -> Self {
+        let mut sockets = vec![Arc::new(TcpSocket::outgoing(setup.tcp))];
+        local.add_tcp_port(engine, &sockets[0], false);
+        if !setup.listeners.is_empty() {
+            sockets.push(Arc::new(TcpSocket::incoming(setup.listeners)));
+            sockets[1].strangers().follow(&local.handshakes);
+            local.add_tcp_port(engine, &sockets[1], true);
+        }
+        Self { sockets, next_check: None }
+    }
+}
+
+impl PolledDriver {
+    /// Closes expired TCP connections, and pings the links whose connection has broken, so that
+    /// they connect again.
+    pub(super) fn watch_tcp(&mut self) {
+        if !self.engine.has_used_tcp() {
+            return;
+        }
+        if self.tcp.next_check.take_if(|at| *at <= self.now).is_some() {
+            self.expire_tcp();
+        }
+        let broken: BTreeSet<_> = self.tcp.sockets.iter().flat_map(|it| it.take_broken()).collect();
+        if !broken.is_empty() {
+            for id in self.links.keys() {
+                if self.engine.tcp_remote(*id).is_some_and(|addr| broken.contains(&addr)) {
+                    self.engine.probe_path(*id, self.now);
+                }
+            }
+        }
+        // A listener is checked too, because it may be waiting for a file descriptor.
+        if self.tcp.next_check.is_none() {
+            let is_needed = self.tcp.sockets.len() > 1 || !self.tcp.sockets[0].is_idle();
+            self.tcp.next_check = is_needed.then(|| self.now + CHECK_INTERVAL);
+        }
+    }
+
+    fn expire_tcp(&self) {
+        let admitted = self.links.iter().filter(|(_, link)| link.is_admitted());
+        let in_use = admitted.filter_map(|(id, _)| self.engine.tcp_remote(*id)).collect();
+        let limits = self.local.handshakes.limits();
+        for socket in &self.tcp.sockets {
+            socket.strangers().set_limits(limits);
+            // The QUIC handshake and the admission each have this timeout.
+            socket.expire(self.now, 2 * limits.handshake_timeout, &in_use);
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! A virtual UDP socket that carries QUIC packets in TCP connections (TCP-01).
+//!
+//! A node has one for the connections that it opens, and one for those that it accepts. To QUIC, a
+//! broken connection is packet loss: the dialling end connects again with its next packet, and the
+//! other end sees it migrate to a new port.
+
+mod connection;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    fmt,
+    io::{self, IoSliceMut},
+    net::SocketAddr,
+    pin::Pin,
+    sync::{Arc, Mutex},
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use bytes::BytesMut;
+use futures_util::task::AtomicWaker;
+use mosaik_proto::{time::Instant, wire::CloseCode};
+use quinn::{
+    AsyncUdpSocket, UdpPoller,
+    udp::{RecvMeta, Transmit},
+};
+
+use self::connection::Connection;
+use super::{handshake_limit::Handshakes, relay_socket::Writable};
+use crate::{
+    runtime::tcp::{Listener, Tcp},
+    sync::{ready_set::ReadySet, watch::lock},
+};
+
+/// The connections that a listener accepts before the others are served.
+const ACCEPTS_PER_TURN: usize = 32;
+
+/// The TCP connections of one direction, each identified by its remote address.
+pub(super) struct TcpSocket {
+    /// Opens connections. It is `None` on the socket that accepts them.
+    dialler: Option<Arc<dyn Tcp>>,
+    /// Limits the accepted connections that carry no admitted link.
+    strangers: Arc<Handshakes>,
+    ready: Arc<ReadySet<Source>>,
+    reader: Arc<AtomicWaker>,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Listener(usize),
+    Connection(SocketAddr),
+}
+
+#[derive(Default)]
+struct State {
+    listeners: Vec<(Box<dyn Listener>, Waker)>,
+    connections: BTreeMap<SocketAddr, Connection>,
+    /// The sources that may have input, in the order of their turns.
+    turns: VecDeque<Source>,
+    /// The remote addresses of working connections that have broken.
+    broken: BTreeSet<SocketAddr>,
+}
+
+impl TcpSocket {
+    /// Creates the socket that connects to each address that a packet is sent to.
+    pub(super) fn outgoing(tcp: Arc<dyn Tcp>) -> Self {
+        Self { dialler: Some(tcp), ..Self::incoming(Vec::new()) }
+    }
+
+    /// Creates the socket for the connections that these listeners accept.
+    pub(super) fn incoming(listeners: Vec<Box<dyn Listener>>) -> Self {
+        let reader = Arc::<AtomicWaker>::default();
+        let ready = ReadySet::new(Arc::clone(&reader));
+        let mut state = State::default();
+        for (index, listener) in listeners.into_iter().enumerate() {
+            state.listeners.push((listener, ready.waker(Source::Listener(index))));
+            state.turns.push_back(Source::Listener(index));
+        }
+        Self { dialler: None, strangers: Arc::default(), ready, reader, state: Mutex::new(state) }
+    }
+
+    pub(super) fn strangers(&self) -> &Handshakes {
+        &self.strangers
+    }
+
+    /// Returns true if the socket has no connection.
+    pub(super) fn is_idle(&self) -> bool {
+        lock(&self.state).connections.is_empty()
+    }
+
+    /// Takes the remote addresses whose connections have broken after they had worked.
+    pub(super) fn take_broken(&self) -> BTreeSet<SocketAddr> {
+        std::mem::take(&mut lock(&self.state).broken)
+    }
+
+    /// Closes the connections that are silent, or have carried no admitted link for `timeout`
+    /// (TCP-06). `in_use` has the remote addresses of admitted links.
+    pub(super) fn expire(&self, now: Instant, timeout: Duration, in_use: &BTreeSet<SocketAddr>) {
+        let State { connections, broken, listeners, .. } = &mut *lock(&self.state);
+        connections.retain(|addr, connection| {
+            // Whoever dials decides for itself how long it waits for admission.
+            let is_wanted = self.dialler.is_some() || in_use.contains(addr);
+            let is_expired = connection.is_expired(now, timeout, is_wanted);
+            broken.extend((is_expired && connection.has_worked()).then_some(*addr));
+            !is_expired
+        });
+        // A listener that has run out of file descriptors is not woken when one is free.
+        listeners.iter().for_each(|(_, waker)| waker.wake_by_ref());
+    }
+
+    /// Accepts connections. Returns true if more may be waiting.
+    fn accept(&self, state: &mut State, index: usize) -> bool {
+        let (listener, waker) = &mut state.listeners[index];
+        for _ in 0..ACCEPTS_PER_TURN {
+            let (stream, addr) = match listener.poll_accept(&mut Context::from_waker(waker)) {
+                Poll::Ready(Ok(accepted)) => accepted,
+                Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => {
+                    continue;
+                }
+                Poll::Ready(Err(error)) => {
+                    tracing::debug!(%error, "failed to accept a TCP connection; retrying");
+                    return false;
+                }
+                Poll::Pending => return false,
+            };
+            let Ok(permit) = self.strangers.take(addr.ip(), true) else {
+                self.strangers.report_refused(CloseCode::BUSY);
+                continue;
+            };
+            let waker = self.ready.waker(Source::Connection(addr));
+            state.connections.insert(addr, Connection::accepted(stream, permit, waker));
+        }
+        true
+    }
+}
+
+impl State {
+    /// Returns the next packet from an address, and removes its connection if that has broken.
+    fn receive(&mut self, addr: SocketAddr) -> Option<BytesMut> {
+        let connection = self.connections.get_mut(&addr)?;
+        let error = match connection.poll_packet() {
+            Poll::Ready(Ok(packet)) => return Some(packet),
+            Poll::Ready(Err(error)) => error,
+            Poll::Pending => return None,
+        };
+        tracing::debug!(%addr, %error, "a TCP connection has ended");
+        if !connection.fail() {
+            self.broken.extend(connection.has_worked().then_some(addr));
+            self.connections.remove(&addr);
+        }
+        None
+    }
+}
+
+impl AsyncUdpSocket for TcpSocket {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Box::pin(Writable)
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let (connections, addr) = (&mut lock(&self.state).connections, transmit.destination);
+        if let Some(tcp) = &self.dialler {
+            connections.entry(addr).or_insert_with(|| {
+                Connection::dialled(tcp.connect(addr), self.ready.waker(Source::Connection(addr)))
+            });
+        }
+        if let Some(connection) = connections.get_mut(&addr) {
+            connection.send(transmit.contents);
+        }
+        Ok(())
+    }
+
+    fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        bufs: &mut [IoSliceMut<'_>],
+        metas: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        self.reader.register(cx.waker());
+        let state = &mut *lock(&self.state);
+        // Sources get their next turn only after the others, and so at most one place in the queue.
+        let mut woken = self.ready.take();
+        woken.retain(|source| !state.turns.contains(source));
+        state.turns.extend(woken);
+        let mut count = 0;
+        while count < bufs.len()
+            && let Some(source) = state.turns.pop_front()
+        {
+            match source {
+                Source::Listener(index) if self.accept(state, index) => {
+                    state.listeners[index].1.wake_by_ref();
+                }
+                Source::Listener(_) => {}
+                Source::Connection(addr) => {
+                    let Some(packet) = state.receive(addr) else { continue };
+                    let (len, meta) = (packet.len(), &mut metas[count]);
+                    bufs[count][..len].copy_from_slice(&packet);
+                    *meta = RecvMeta::default();
+                    (meta.addr, meta.len, meta.stride) = (addr, len, len);
+                    count += 1;
+                    state.turns.push_back(source);
+                }
+            }
+        }
+        if count == 0 { Poll::Pending } else { Poll::Ready(Ok(count)) }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn may_fragment(&self) -> bool {
+        false
+    }
+}
+
+impl fmt::Debug for TcpSocket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TcpSocket").field("dialler", &self.dialler).finish_non_exhaustive()
+    }
+}

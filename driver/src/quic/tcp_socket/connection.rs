@@ -1,0 +1,159 @@
+//! One TCP connection that carries QUIC packets.
+
+use std::{
+    io,
+    task::{Context, Poll, Waker, ready},
+    time::Duration,
+};
+
+use bytes::{Buf as _, BytesMut};
+use mosaik_proto::{
+    limits,
+    tcp::{PacketReader, write_packet},
+    time::Instant,
+};
+
+use crate::{
+    quic::handshake_limit::HandshakePermit,
+    runtime::tcp::{Connecting, Stream},
+};
+
+/// The bytes that may wait for the socket. Further packets are dropped, as a router would.
+const QUEUE_BYTES: usize = 1024 * 1024;
+/// The same limit while a connection carries no admitted link.
+const STRANGER_QUEUE_BYTES: usize = 64 * 1024;
+/// The maximum bytes per read.
+const READ_BYTES: usize = 32 * 1024;
+
+pub(super) struct Connection {
+    socket: Socket,
+    waker: Waker,
+    reader: PacketReader,
+    queue: BytesMut,
+    /// The permit of an accepted connection, held until it carries an admitted link.
+    permit: Option<HandshakePermit>,
+    is_dialled: bool,
+    has_worked: bool,
+    /// When bytes last arrived, or `None` if that was after the previous check.
+    heard: Option<Instant>,
+    /// When the connection was last needed, or `None` if it has not been checked yet.
+    wanted: Option<Instant>,
+}
+
+enum Socket {
+    Connecting(Connecting),
+    Open(Box<dyn Stream>),
+    /// The dial has failed. Packets are dropped until the next check, which limits the rate of
+    /// dials.
+    Failed,
+}
+
+impl Connection {
+    pub(super) fn dialled(connecting: Connecting, waker: Waker) -> Self {
+        Self::new(Socket::Connecting(connecting), None, waker)
+    }
+
+    pub(super) fn accepted(stream: Box<dyn Stream>, permit: HandshakePermit, waker: Waker) -> Self {
+        Self::new(Socket::open(stream), Some(permit), waker)
+    }
+
+    fn new(socket: Socket, permit: Option<HandshakePermit>, waker: Waker) -> Self {
+        waker.wake_by_ref();
+        Self {
+            socket,
+            waker,
+            reader: PacketReader::default(),
+            queue: BytesMut::new(),
+            is_dialled: permit.is_none(),
+            permit,
+            has_worked: false,
+            heard: None,
+            wanted: None,
+        }
+    }
+
+    /// Sends a packet, or queues it if the socket is full.
+    pub(super) fn send(&mut self, packet: &[u8]) {
+        let limit = if self.permit.is_some() { STRANGER_QUEUE_BYTES } else { QUEUE_BYTES };
+        if self.queue.len() >= limit {
+            return;
+        }
+        let is_blocked = !self.queue.is_empty();
+        write_packet(packet, &mut self.queue);
+        if !is_blocked && self.flush().is_err() {
+            // `poll_packet` gets the error too.
+            self.waker.wake_by_ref();
+        }
+    }
+
+    /// Makes progress in both directions, and returns the next packet.
+    pub(super) fn poll_packet(&mut self) -> Poll<io::Result<BytesMut>> {
+        if let Socket::Connecting(connecting) = &mut self.socket {
+            let stream = ready!(connecting.as_mut().poll(&mut Context::from_waker(&self.waker)))?;
+            self.socket = Socket::open(stream);
+        }
+        // The peer's last packets are read even if it has stopped reading.
+        let flushed = self.flush();
+        let Socket::Open(stream) = &mut self.socket else { return Poll::Pending };
+        loop {
+            if let Some(packet) = self.reader.read().map_err(io::Error::other)? {
+                self.has_worked = true;
+                return Poll::Ready(Ok(packet));
+            }
+            let (buffer, cx) = (self.reader.buffer(), &mut Context::from_waker(&self.waker));
+            buffer.reserve(READ_BYTES);
+            match stream.poll_read(cx, buffer, READ_BYTES)? {
+                Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
+                Poll::Ready(_) => self.heard = None,
+                Poll::Pending => {
+                    return flushed.map_or_else(|it| Err(it).into(), |()| Poll::Pending);
+                }
+            }
+        }
+    }
+
+    /// Closes the socket after an error. Returns true if this was a failed dial, which is kept.
+    pub(super) fn fail(&mut self) -> bool {
+        self.socket = Socket::Failed;
+        self.is_dialled && !self.has_worked
+    }
+
+    /// Returns true if a packet has arrived.
+    pub(super) const fn has_worked(&self) -> bool {
+        self.has_worked
+    }
+
+    /// Checks whether the connection has failed, is silent, or has not been wanted for `timeout`.
+    pub(super) fn is_expired(&mut self, now: Instant, timeout: Duration, is_wanted: bool) -> bool {
+        if is_wanted {
+            (self.wanted, self.permit) = (Some(now), None);
+        }
+        if self.queue.is_empty() {
+            self.queue = BytesMut::new();
+        }
+        matches!(self.socket, Socket::Failed)
+            || now.since(*self.heard.get_or_insert(now)) >= limits::TCP_SILENCE
+            || now.since(*self.wanted.get_or_insert(now)) >= timeout
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let Socket::Open(stream) = &mut self.socket else { return Ok(()) };
+        let cx = &mut Context::from_waker(&self.waker);
+        while !self.queue.is_empty()
+            && let Poll::Ready(written) = stream.poll_write(cx, &self.queue)?
+        {
+            self.queue.advance(written);
+        }
+        Ok(())
+    }
+}
+
+impl Socket {
+    fn open(stream: Box<dyn Stream>) -> Self {
+        if let Some(socket) = stream.socket() {
+            // This fails only on a connection that has already broken.
+            let _ = socket.set_tcp_nodelay(true);
+        }
+        Self::Open(stream)
+    }
+}
