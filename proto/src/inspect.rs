@@ -88,4 +88,7 @@ pub struct Link {
     /// True if the connection runs over TCP instead of UDP.
     #[serde(default)]
     pub tcp: bool,
+    /// True if the connection uses UDP, and TCP currently carries its bulk data.
+    #[serde(default)]
+    pub bulk_over_tcp: bool,
 }

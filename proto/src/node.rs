@@ -212,7 +212,7 @@ impl Node {
             topics,
             known,
             unheard: unheard.into_inner(),
-            over_tcp: alloc::vec::Vec::new(),
+            over_tcp: Default::default(),
         }
     }
 

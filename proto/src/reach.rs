@@ -169,6 +169,7 @@ impl ReachCore {
             Request::ArrivingOverTcp { link, peer, side, remote } => {
                 self.on_arriving_over_tcp(link, peer, side, remote, cx);
             }
+            Request::BulkOverTcp { link, active } => self.on_bulk_over_tcp(link, active, cx),
             Request::Migrated { link, remote } => self.on_migrated(link, remote, cx),
             Request::Checked { peer, addr, open } => self.answer_check(peer, addr, open, cx),
             Request::Packet { tunnel, packet } => {

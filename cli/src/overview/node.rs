@@ -105,6 +105,7 @@ impl Node {
             let path = match link.relay {
                 Some(relay) => format!(", relayed by {}", name(relay)),
                 None if link.tcp => ", over TCP".into(),
+                None if link.bulk_over_tcp => ", bulk data over TCP".into(),
                 None => String::new(),
             };
             let (peer, rtt) = (name(link.peer), format::millis(link.rtt_us as f64 / 1e3));

@@ -136,7 +136,8 @@ fn sockets(
 ) -> Result<Option<Sockets>, Error> {
     let mut sockets = transport.polled();
     if let Some((sockets, tcp)) = sockets.as_mut().zip(runtime.tcp()) {
-        config.reach.tcp = sockets.add_tcp(tcp, &config.reach.tcp).map_err(Error::Bind)?;
+        config.reach.tcp =
+            sockets.add_tcp(tcp, &config.reach.tcp, config.bulk_over_tcp).map_err(Error::Bind)?;
     } else if !config.reach.tcp.is_empty() || config.peer_sources.names.iter().any(Name::is_tcp) {
         let problem = "TCP needs the default transport on tokio or smol";
         return Err(Error::Bind(io::Error::new(io::ErrorKind::Unsupported, problem)));

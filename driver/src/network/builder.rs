@@ -363,6 +363,14 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Sets whether bulk data to and from hosts on the LAN moves to an encrypted TCP connection
+    /// while that is faster. Default: `true`. With `false`, the node neither listens nor connects
+    /// for it.
+    pub fn with_bulk_over_tcp(mut self, enabled: bool) -> Self {
+        self.config.bulk_over_tcp = enabled;
+        self
+    }
+
     /// Sets the rustls provider that encrypts this node's connections. Default: *ring*.
     ///
     /// Pass `rustls::crypto::aws_lc_rs::default_provider()` for a post-quantum key exchange. The

@@ -47,6 +47,7 @@ pub struct Config {
     pub(crate) groups: groups::Config,
     pub(crate) memory_budget: u64,
     pub(crate) congestion_control: CongestionControl,
+    pub(crate) bulk_over_tcp: bool,
     pub(crate) crypto_provider: Option<Arc<rustls::crypto::CryptoProvider>>,
     #[cfg(feature = "prometheus")]
     pub(crate) prometheus: Option<SocketAddr>,
@@ -124,6 +125,7 @@ impl Config {
             groups: groups::Config::default(),
             memory_budget: limits::MEMORY_BUDGET,
             congestion_control: CongestionControl::default(),
+            bulk_over_tcp: true,
             crypto_provider: None,
             #[cfg(feature = "prometheus")]
             prometheus: None,

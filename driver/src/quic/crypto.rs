@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rustls::{
     CipherSuite, Error,
     crypto::{CryptoProvider, ring},
+    quic::Suite,
 };
 
 /// Returns the provider for our connections. The process-wide default belongs to the application.
@@ -21,6 +22,12 @@ pub(super) fn provider(custom: Option<&CryptoProvider>) -> Result<Arc<CryptoProv
         return Err(Error::General(format!("the crypto provider lacks {REQUIRED:?} for QUIC")));
     }
     Ok(Arc::new(provider))
+}
+
+/// Returns the cipher suite for bulk data over TCP: AES-128, which every usable provider has.
+pub(super) fn record_suite(custom: Option<&CryptoProvider>) -> Result<Suite, Error> {
+    let suite = provider(custom)?.cipher_suites[0].tls13().and_then(|suite| suite.quic_suite());
+    suite.ok_or_else(|| Error::General("the crypto provider does not support QUIC".into()))
 }
 
 fn default() -> CryptoProvider {

@@ -25,6 +25,7 @@
 
 mod accept;
 mod actions;
+mod bulk;
 mod channel;
 mod dial;
 mod dial_requests;
@@ -66,6 +67,7 @@ pub(crate) use self::fault_injection::LinkHook;
 pub use self::transport::{PolledTransport, Sockets};
 use self::{
     accept::IncomingHandshakes,
+    bulk::Bulk,
     channel::{Channel, Channels},
     dial::{DialPurpose, Dials, Failed},
     engine::{Engine, stream_io::ReadState},
@@ -75,7 +77,7 @@ use self::{
     local_endpoint::LocalEndpoint,
     nat_traversal::Paths,
     rebind::Rebinder,
-    tcp_links::TcpLinks,
+    tcp_links::{TcpLinks, TcpSetup},
 };
 use super::{
     close_reason::{close_code, dial_error, is_key_rejected, lost},
@@ -91,6 +93,7 @@ pub(crate) struct PolledDriver {
     rebinder: Rebinder,
     paths: Paths,
     tcp: TcpLinks,
+    bulk: Bulk,
     incoming: IncomingHandshakes,
     dials: Dials,
     links: BTreeMap<LinkId, Link>,
@@ -108,6 +111,7 @@ impl PolledDriver {
         let Sockets { local, sockets, tcp, faults } = sockets;
         let mut engine = local.engine(sockets);
         Self {
+            bulk: Bulk::new(tcp.as_ref().and_then(TcpSetup::for_bulk), &local),
             tcp: tcp.map(|tcp| TcpLinks::new(tcp, &mut engine, &local)).unwrap_or_default(),
             engine,
             rebinder: Rebinder::default(),
@@ -155,6 +159,7 @@ impl PolledDriver {
         }
         self.watch_paths(now);
         self.watch_tcp();
+        more |= self.receive_bulk();
         self.shrink_idle_windows();
         self.rebinder.rebind_failed(&mut self.engine, &self.local, now);
         while let Some(link) = self.faults.next_disconnect() {
@@ -189,7 +194,7 @@ impl PolledDriver {
 
     /// Sends pending packets. Returns true if more work can be done immediately.
     pub(crate) fn flush(&mut self, now: Instant) -> bool {
-        self.engine.flush(now) | self.fill_tunnels()
+        self.flush_bulk() | self.engine.flush(now) | self.fill_tunnels()
     }
 
     /// Returns the time at which [`receive`](Self::receive) must be called next.
@@ -201,6 +206,7 @@ impl PolledDriver {
             self.paths.stall_timers.next(),
             self.windows.deadline(),
             self.tcp.next_check,
+            self.bulk.timers.next(),
         ];
         earliest(all)
     }
@@ -245,6 +251,14 @@ impl PolledDriver {
         match event {
             QuicEvent::Connected => self.on_connected(link),
             QuicEvent::ConnectionLost { reason } => self.on_lost(link, &reason),
+            QuicEvent::Stream(StreamEvent::Opened { dir: Dir::Uni }) => self.read_control(link),
+            QuicEvent::Stream(StreamEvent::Available { dir: Dir::Uni }) => self.write_control(link),
+            QuicEvent::Stream(StreamEvent::Readable { id }) if id.dir() == Dir::Uni => {
+                self.read_control(link);
+            }
+            QuicEvent::Stream(StreamEvent::Writable { id }) if id.dir() == Dir::Uni => {
+                self.write_control(link);
+            }
             QuicEvent::Stream(StreamEvent::Opened { .. }) => self.channels.opened.push_back(link),
             QuicEvent::Stream(StreamEvent::Available { .. }) => self.open_waiting(link),
             QuicEvent::Stream(StreamEvent::Readable { id }) => self.read(link, id),
@@ -356,6 +370,7 @@ impl PolledDriver {
         while let Some(stream) = conn.streams().accept(Dir::Bi) {
             let channel = ChannelId::driver(self.channels.accepted);
             self.channels.accepted += 1;
+            link.accepted += 1;
             link.channels.insert(stream, channel);
             self.channels.by_id.insert(channel, Channel::accepted(id, stream));
             streams.push((stream, channel));
@@ -378,6 +393,9 @@ impl PolledDriver {
         if let Some(at) = link.flow.as_mut().and_then(|flow| flow.arrived(self.now)) {
             self.paths.stall_timers.set(id, Some(at));
         }
+        if link.has_waiting_record() {
+            self.bulk.readable.insert(id);
+        }
         let Some(channel) = link.channels.get(&stream).copied() else { return };
         let Some(state) = self.channels.by_id.get_mut(&channel).filter(|state| state.is_open())
         else {
@@ -387,12 +405,10 @@ impl PolledDriver {
         let rest = state.reader.read(conn, stream, window, &mut self.channels.chunks);
         if state.reader.is_too_fragmented() {
             self.channels.chunks.clear();
-            let code = CloseCode::PROTOCOL_VIOLATION;
-            self.engine.close(id, self.now, code);
-            let reason = DownReason::Closed(code);
-            return self.events.push_back(Event::LinkDown { link: id, reason });
+            return self.close_for(id, CloseCode::PROTOCOL_VIOLATION);
         }
         let ingress = self.channels.chunks.iter().map(Bytes::len).sum::<usize>();
+        state.bulk.read += ingress as u64;
         self.shared.metrics.links.ingress.increment(ingress as u64);
         self.windows.on_received(id, conn, window, ingress, self.now);
         let chunks = state.arrived(&mut self.channels.chunks, rest != ReadState::Open);

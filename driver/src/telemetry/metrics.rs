@@ -62,6 +62,8 @@ pub(crate) struct LinkMetrics {
     pub(crate) violations: Counter,
     pub(crate) egress: Counter,
     pub(crate) ingress: Counter,
+    pub(crate) bulk_bytes: Counter,
+    pub(crate) bulk_failures: Counter,
     pub(crate) neighbors: Gauge,
 }
 
@@ -164,6 +166,8 @@ impl NodeMetrics {
                 violations: counter!("mosaik.links.violations", &label()),
                 egress: counter!("mosaik.network.egress.bytes", &label()),
                 ingress: counter!("mosaik.network.ingress.bytes", &label()),
+                bulk_bytes: counter!("mosaik.links.bulk.bytes", &label()),
+                bulk_failures: counter!("mosaik.links.bulk.failures", &label()),
                 neighbors: gauge!("mosaik.discovery.gossip.neighbors", &label()),
             },
             discovery: DiscoveryMetrics {

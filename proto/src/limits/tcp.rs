@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use super::PING_INTERVAL;
+use crate::time::Backoff;
 
 /// The maximum size in bytes of a QUIC packet in a TCP connection. A packet cannot be interrupted,
 /// so this is also how much a heartbeat may have to wait for.
@@ -14,3 +15,35 @@ pub(crate) const TCP_AFTER: Duration = Duration::from_millis(750);
 pub const TCP_SILENCE: Duration = PING_INTERVAL.saturating_mul(2);
 /// The maximum TCP addresses in a peer record.
 pub(crate) const TCP_ADDRS: usize = 8;
+
+/// The round-trip time from which bulk data stays on UDP, whose congestion control fills long paths
+/// better.
+pub(crate) const BULK_RTT: Duration = Duration::from_millis(2);
+/// Bulk data moves to TCP when a link sends this many bytes within [`BULK_SAMPLE_TIME`].
+pub(crate) const BULK_SAMPLE_BYTES: u64 = 2 * 1024 * 1024;
+/// With [`BULK_SAMPLE_BYTES`], this makes 16 MiB/s. Slower links have no use for TCP.
+pub(crate) const BULK_SAMPLE_TIME: Duration = Duration::from_millis(125);
+/// Bulk data stays on UDP if more than one of this many packets is lost.
+pub(crate) const BULK_PACKETS_PER_LOSS: u64 = 200;
+/// The maximum data in one record: a full batch and smaller frames before it.
+pub const BULK_RECORD: usize = 112 * 1024;
+/// The unacknowledged bytes of records from which a link sends no further ones.
+pub const BULK_WINDOW: usize = 2 * 1024 * 1024;
+/// The delivered bytes that are acknowledged at once. Fewer wait for [`BULK_ACK_DELAY`].
+pub(crate) const BULK_ACK_BYTES: usize = BULK_WINDOW / 4;
+/// The longest time for which an acknowledgement is held back.
+pub(crate) const BULK_ACK_DELAY: Duration = Duration::from_millis(2);
+/// The age of an unacknowledged record at which bulk data returns to UDP. It is below TCP's
+/// shortest retransmission timeout on Linux.
+pub(crate) const BULK_STALL: Duration = Duration::from_millis(150);
+/// How long a listener waits for the invited peer.
+pub(crate) const BULK_INVITATION: Duration = Duration::from_secs(1);
+/// The interval at which the rate over TCP is reviewed.
+pub(crate) const BULK_PERIOD: Duration = Duration::from_secs(1);
+/// The TCP connection is closed after a period with fewer bytes.
+pub(crate) const BULK_IDLE_BYTES: u64 = 4 * 1024 * 1024;
+/// The first and the longest pause before TCP is tried again after a failure.
+pub(crate) const BULK_RETRY: Backoff =
+    Backoff { min: Duration::from_secs(1), max: Duration::from_secs(64) };
+/// The periods without a failure after which earlier failures are forgotten.
+pub(crate) const BULK_GOOD_PERIODS: u32 = 10;

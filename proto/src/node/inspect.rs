@@ -26,6 +26,7 @@ impl Node {
             clock_ms: self.discovery.clock_of(path.link),
             relay: None,
             tcp: false,
+            bulk_over_tcp: false,
         });
         let mut entries = Findings::default();
         self.discovery.why_all(&mut entries);

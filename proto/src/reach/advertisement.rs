@@ -202,6 +202,7 @@ impl ReachCore {
     fn status(&self) -> Reachability {
         let Addresses { configured, interfaces, mapped, seen, .. } = &self.addresses;
         let uncheckable = self.mode == RelayMode::Only || seen.varies && self.is_closed();
+        let bulk = self.neighbours.iter().filter(|(_, it)| it.bulk_over_tcp);
         Reachability {
             mode: self.mode,
             open: self.checks.open().or_else(|| uncheckable.then_some(false)),
@@ -215,6 +216,7 @@ impl ReachCore {
             confirmed: self.checks.passed().collect(),
             via: self.publisher.via.clone(),
             links: self.neighbours.iter().map(|(peer, it)| (*peer, it.way)).collect(),
+            bulk_over_tcp: bulk.map(|(peer, _)| *peer).collect(),
             relaying: self.relay.pairs(),
         }
     }

@@ -105,6 +105,13 @@ pub enum Request {
         /// The remote address of the TCP connection.
         remote: SocketAddr,
     },
+    /// TCP has begun or ceased to carry bulk data of a link that uses UDP.
+    BulkOverTcp {
+        /// The link whose data it is.
+        link: LinkId,
+        /// True while TCP carries data in either direction.
+        active: bool,
+    },
     /// The remote address of a link has changed.
     Migrated {
         /// The link that migrated.

@@ -34,6 +34,8 @@ pub(super) struct Neighbour {
     pub(super) observed: Option<SocketAddr>,
     /// The time since which the link's path is presumed broken.
     pub(super) stale: Option<Instant>,
+    /// True while TCP carries bulk data to or from the peer.
+    pub(super) bulk_over_tcp: bool,
     /// The rate limit for the peer's introduction and check requests.
     requests: Bucket,
 }
@@ -204,6 +206,7 @@ impl ReachCore {
             access,
             observed: None,
             stale: None,
+            bulk_over_tcp: false,
             requests,
         };
         neighbour.send_observed(cx);
@@ -284,6 +287,14 @@ impl ReachCore {
             if neighbour.try_charge(limits::CHECK_SPACING, cx.now) {
                 neighbour.send_observed(cx);
             }
+        }
+    }
+
+    pub(super) fn on_bulk_over_tcp(&mut self, link: LinkId, active: bool, cx: &Cx<'_>) {
+        let peer = self.neighbours.by_link.get(&link);
+        if let Some(neighbour) = peer.and_then(|peer| self.neighbours.all.get_mut(peer)) {
+            neighbour.bulk_over_tcp = active;
+            self.review_soon(cx);
         }
     }
 

@@ -124,6 +124,8 @@ pub struct Reachability {
     pub via: Vec<PeerId>,
     /// The kind of path to each connected peer.
     pub links: BTreeMap<PeerId, Way>,
+    /// The peers to or from which TCP currently carries bulk data, beside a link over UDP.
+    pub bulk_over_tcp: BTreeSet<PeerId>,
     /// The number of peer pairs that the node is currently introducing or relaying for.
     pub relaying: usize,
 }

@@ -67,6 +67,7 @@ impl Reporter {
         reach.links.retain(|peer, _| catalog.get(peer).is_none_or(|entry| !entry.is_guest()));
         report.reachability = reach.to_string();
         for link in &mut report.links {
+            link.bulk_over_tcp = reach.bulk_over_tcp.contains(&link.peer);
             match reach.links.get(&link.peer) {
                 Some(Way::Relayed { by }) => link.relay = Some(*by),
                 way => link.tcp = way == Some(&Way::Tcp),

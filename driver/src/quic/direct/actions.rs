@@ -38,7 +38,7 @@ impl PolledDriver {
         let distant = matches!(route, Route::Direct { remote, .. } if !remote.ip().is_loopback());
         let tcp = self.engine.tcp_remote(id);
         let flow = (distant && side == Side::Dialer && tcp.is_none()).then(Flow::default);
-        let mut link = Link::new(permit, flow, self.now);
+        let mut link = Link::new(side, permit, flow, self.now);
         link.source = self.local.source_for(route);
         self.links.insert(id, link);
         self.events.push_back(Event::Reach(match tcp {
@@ -116,6 +116,9 @@ impl PolledDriver {
             return;
         };
         let link = channel.link;
+        if self.links.get(&link).is_some_and(Link::has_waiting_record) {
+            self.bulk.readable.insert(link);
+        }
         let (conn, code_sent) = (self.engine.conn(link), var_int(code));
         if graceful(code) {
             channel.phase = Phase::Ending;
@@ -141,6 +144,15 @@ impl PolledDriver {
         }
     }
 
+    /// Closes a link on the transport's own initiative, and tells the node.
+    pub(super) fn close_for(&mut self, id: LinkId, code: CloseCode) {
+        if let Some(link) = self.links.get_mut(&id) {
+            link.bulk = None;
+        }
+        self.engine.close(id, self.now, code);
+        self.events.push_back(Event::LinkDown { link: id, reason: DownReason::Closed(code) });
+    }
+
     pub(crate) fn set_keep_alive(&mut self, id: LinkId, mode: KeepAlive) {
         self.engine.set_keep_alive(id, mode);
     }
@@ -151,8 +163,10 @@ impl PolledDriver {
 
     /// Lifts the pre-admission limits of a link and releases its handshake permit.
     pub(crate) fn admitted(&mut self, id: LinkId) {
-        if let Some((link, conn)) = self.links.get_mut(&id).zip(self.engine.conn(id)) {
+        let link = self.links.get_mut(&id).filter(|link| !link.is_admitted());
+        if let Some((link, conn)) = link.zip(self.engine.conn(id)) {
             link.admit(conn);
+            self.enable_bulk(id);
         }
     }
 
@@ -167,6 +181,7 @@ impl PolledDriver {
     pub(super) fn forget_link(&mut self, id: LinkId) -> bool {
         let Some(link) = self.links.remove(&id) else { return false };
         self.faults.on_link_down(id);
+        self.bulk.forget(id);
         for channel in link.channels.values().chain(&link.waiting) {
             self.channels.by_id.remove(channel);
             self.channels.settling.remove(channel);

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
+    limits,
     wire::{Head, Protocol},
 };
 use quinn::StreamId;
 
-use super::{reassembly::Reader, scheduler::Share};
+use super::{bulk::ChannelBulk, reassembly::Reader, scheduler::Share};
 use crate::transport::links::Assembler;
 
 /// Bodies shorter than this are copied into one chunk with their header. That is cheaper than a
@@ -55,10 +56,11 @@ pub(super) struct Channel {
     pub(super) phase: Phase,
     /// Data that QUIC has not accepted yet.
     pub(super) writes: VecDeque<Bytes>,
-    /// The bytes that QUIC has accepted since the last report to the node.
-    pub(super) drained: usize,
+    /// The bytes that the transport has accepted since the last report to the node.
+    drained: usize,
     pub(super) share: Share,
     pub(super) reader: Reader,
+    pub(super) bulk: ChannelBulk,
     /// Reassembles frames from packets. It is used only on channels that we opened, where all
     /// incoming data is framed and our own consumers limit how much is buffered.
     frames: Option<Assembler>,
@@ -86,6 +88,7 @@ impl Channel {
             drained: 0,
             share: Share::default(),
             reader: Reader::default(),
+            bulk: ChannelBulk::default(),
             frames: None,
             ready: VecDeque::new(),
         }
@@ -100,6 +103,10 @@ impl Channel {
     pub(super) fn push(&mut self, head: &Head, body: Bytes) {
         if self.phase == Phase::PeerStopped {
             return;
+        }
+        if self.frames.is_some() {
+            self.bulk.kind.feed(head.as_slice());
+            self.bulk.kind.feed(&body);
         }
         let bytes = head.len() + body.len();
         if body.len() >= JOIN_BELOW || head.is_empty() && self.writes.is_empty() {
@@ -123,6 +130,14 @@ impl Channel {
         self.writes.push_back(chunk.freeze());
     }
 
+    /// Records that the transport has accepted bytes. Returns the amount to report to the node, if
+    /// a report is due.
+    pub(super) fn drain(&mut self, bytes: usize) -> Option<u32> {
+        self.drained += bytes;
+        let is_due = self.phase == Phase::Open && self.drained as u64 >= limits::DRAIN_REPORT;
+        is_due.then(|| std::mem::take(&mut self.drained) as u32)
+    }
+
     /// Consumes received chunks and returns the data to pass to the node. `last` is true at the end
     /// of the stream.
     pub(super) fn arrived(
@@ -132,7 +147,7 @@ impl Channel {
     ) -> impl Iterator<Item = Bytes> {
         match &mut self.frames {
             Some(frames) => frames.assemble(chunks, &mut self.ready),
-            None => self.ready.extend(chunks.drain(..)),
+            None => self.ready.extend(chunks.drain(..).inspect(|chunk| self.bulk.kind.feed(chunk))),
         }
         if last {
             self.ready.extend(self.frames.as_mut().and_then(Assembler::remainder));

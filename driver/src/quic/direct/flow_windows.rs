@@ -6,10 +6,18 @@ use mosaik_proto::{ids::LinkId, limits, time::Instant};
 use quinn::VarInt;
 use quinn_proto::Connection;
 
+use super::scheduler::QUANTUM;
 use crate::quic::config::{LINK_WINDOW, SEND_WINDOW};
 
 /// The send window of a link that holds no part of the budget.
 pub(super) const MIN_SEND_WINDOW: u64 = 64 * 1024;
+
+/// Bytes by which sparse channels may exceed the send window, so that bulk data cannot block them.
+pub(super) const RESERVE: u64 = 128 * 1024;
+
+/// Turns per send window. quinn searches its buffer's segments linearly for every packet, so
+/// turns grow with the window.
+const TURNS: u64 = 64;
 
 /// Congestion windows per send window. QUIC keeps acknowledged data until everything before it is
 /// acknowledged too, which takes two more round trips if a retransmission is lost.
@@ -174,6 +182,15 @@ impl Windows {
         self.expires.get_or_insert_with(|| now + GRANT_TTL);
         bytes
     }
+}
+
+pub(super) fn turn_bytes(send_window: u64) -> u64 {
+    (send_window / TURNS).max(QUANTUM as u64)
+}
+
+/// Returns the buffered bytes below which QUIC should report room: enough for a whole turn.
+pub(super) fn resume_below(send_window: u64) -> u64 {
+    send_window - turn_bytes(send_window)
 }
 
 #[cfg(test)]

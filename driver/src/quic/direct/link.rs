@@ -6,16 +6,23 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{PeerId, ids::ChannelId, reach::flow::Flow, time::Instant};
+use mosaik_proto::{
+    PeerId,
+    ids::{ChannelId, Side},
+    reach::flow::Flow,
+    time::Instant,
+};
 use quinn::{Dir, StreamId, VarInt};
 use quinn_proto::Connection;
 
 use super::{
+    bulk::LinkBulk,
     flow_windows::{MIN_SEND_WINDOW, ReceiveWindow},
     scheduler::Scheduler,
 };
 use crate::quic::{
-    config::LINK_WINDOW, handshake_limit::HandshakePermit, stream_limit::LimitState, tls,
+    config::LINK_WINDOW, handshake_limit::HandshakePermit, relay_socket, stream_limit::LimitState,
+    tls,
 };
 
 /// The interval at which an active link's round-trip time is sampled.
@@ -43,6 +50,11 @@ impl HandshakeResult {
 
 /// A link's channels, scheduler and flow control state.
 pub(super) struct Link {
+    pub(super) side: Side,
+    /// The number of channels that the peer has opened.
+    pub(super) accepted: u64,
+    /// `None` if the link's bulk data cannot use TCP.
+    pub(super) bulk: Option<Box<LinkBulk>>,
     /// The channel id of each QUIC stream.
     pub(super) channels: BTreeMap<StreamId, ChannelId>,
     /// Outgoing channels that have no stream yet, because the peer's limit is reached.
@@ -63,8 +75,16 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(permit: Option<HandshakePermit>, flow: Option<Flow>, now: Instant) -> Self {
+    pub(super) fn new(
+        side: Side,
+        permit: Option<HandshakePermit>,
+        flow: Option<Flow>,
+        now: Instant,
+    ) -> Self {
         Self {
+            side,
+            accepted: 0,
+            bulk: None,
             channels: BTreeMap::new(),
             waiting: VecDeque::new(),
             scheduler: Scheduler::default(),
@@ -90,6 +110,23 @@ impl Link {
 
     pub(super) const fn is_admitted(&self) -> bool {
         self.receive_window.is_open()
+    }
+
+    /// Returns true if the link is direct and leaves this host.
+    pub(super) fn is_to_other_host(&self, conn: &Connection) -> bool {
+        let remote = conn.remote_address().ip().to_canonical();
+        !remote.is_loopback() && relay_socket::at(remote).is_none() && self.source != Some(remote)
+    }
+
+    /// Returns true if a record of bulk data waits for earlier bytes of its channel.
+    pub(super) fn has_waiting_record(&self) -> bool {
+        self.bulk.as_ref().is_some_and(|bulk| bulk.is_waiting())
+    }
+
+    /// Returns false for a stream of the peer that has not been accepted yet.
+    pub(super) fn has_seen(&self, stream: StreamId) -> bool {
+        let is_ours = stream.initiator().is_client() == (self.side == Side::Dialer);
+        is_ours || stream.index() < self.accepted
     }
 
     /// Raises the peer's channel limit if more than half of it is in use.

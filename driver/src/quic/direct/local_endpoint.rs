@@ -18,6 +18,7 @@ use crate::{
     quic::{
         addrs::{self, InterfaceCache},
         config::{self, PerPath, Profile, Settings},
+        crypto,
         direct::engine::{Engine, WorkerPool},
         handshake_limit::Handshakes,
         mtu::{self, POLLED_MTU_MAX, PathKind},
@@ -42,6 +43,7 @@ pub(crate) struct LocalEndpoint {
     pub(super) handshakes: Arc<Handshakes>,
     server: PerPath<Arc<ServerConfig>>,
     client: PerPath<ClientConfig>,
+    pub(super) suite: rustls::quic::Suite,
     /// The memory, in bytes, that links share for windows above their minimum size.
     pub(super) buffer_budget: u64,
     host: InterfaceCache,
@@ -110,6 +112,7 @@ impl LocalEndpoint {
             handshakes: Arc::default(),
             server: config::server(key, profile)?,
             client: config::client(key, profile)?,
+            suite: crypto::record_suite(settings.provider.as_deref()).map_err(io::Error::other)?,
             buffer_budget: settings.buffer_budget(),
             host: InterfaceCache::default(),
             bound: Mutex::new(original_addrs.clone()),
@@ -123,6 +126,16 @@ impl LocalEndpoint {
         let Route::Direct { remote, .. } = route else { return None };
         let remote = remote.ip().to_canonical();
         (self.system.is_some() && !remote.is_loopback()).then(|| mtu::source(remote))?
+    }
+
+    /// Returns the local IP address of a connection, or the unspecified one if it is unknown.
+    /// `source` is that of the route to the peer.
+    pub(super) fn ip_of(&self, conn: &quinn_proto::Connection, source: Option<IpAddr>) -> IpAddr {
+        let remote = conn.remote_address();
+        let bound = self.original_addrs.iter().filter(|addr| addr.is_ipv4() == remote.is_ipv4());
+        let mut named = bound.map(SocketAddr::ip).filter(|ip| !ip.is_unspecified());
+        let named = named.clone().find(|ip| Some(*ip) == source).or_else(|| named.next());
+        conn.local_ip().or(named).or(source).unwrap_or_else(|| unspecified(remote))
     }
 
     /// Creates the QUIC engine that drives these sockets.
@@ -256,11 +269,7 @@ impl LocalEndpoint {
 
     /// Binds a socket for reachability checks, in the address family of `remote`.
     pub(super) fn bind_spare(&self, remote: SocketAddr) -> Option<Arc<ResilientSocket>> {
-        let any: IpAddr = if remote.is_ipv4() {
-            Ipv4Addr::UNSPECIFIED.into()
-        } else {
-            Ipv6Addr::UNSPECIFIED.into()
-        };
+        let any = unspecified(remote);
         let socket = match &self.system {
             Some(system) => system.wrap_udp_socket(socket::bind((any, 0).into()).ok()?).ok()?,
             None => Arc::clone(&self.simulated.as_ref()?.spare),
@@ -307,6 +316,11 @@ impl LocalEndpoint {
         lock(&self.bound)[port] = socket.local_addr()?;
         Ok(Arc::new(ResilientSocket::new(socket)))
     }
+}
+
+/// Returns the unspecified address of the family of `addr`.
+fn unspecified(addr: SocketAddr) -> IpAddr {
+    if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
 
 impl fmt::Debug for LocalEndpoint {

@@ -2,8 +2,8 @@
 
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
-    limits,
     node::Event,
+    tcp::bulk::{self, ChannelKind},
 };
 use quinn::VarInt;
 use quinn_proto::Connection;
@@ -11,16 +11,10 @@ use quinn_proto::Connection;
 use super::{
     PolledDriver,
     channel::{Channel, Phase},
-    scheduler::{QUANTUM, Scheduler, State},
+    flow_windows::{RESERVE, resume_below, turn_bytes},
+    scheduler::{Scheduler, State},
 };
 use crate::quic::{close_reason::close_code, direct::engine::stream_io};
-
-/// Bytes by which sparse channels may exceed the send window, so that bulk data cannot block them.
-const RESERVE: u64 = 128 * 1024;
-
-/// Turns per send window. quinn searches its buffer's segments linearly for every packet, so
-/// turns grow with the window.
-const TURNS: u64 = 64;
 
 /// The outcome of a channel's turn.
 enum Turn {
@@ -39,6 +33,11 @@ impl PolledDriver {
             return;
         };
         if channel.share.state != State::Idle {
+            return;
+        }
+        if let Some(bulk) = &mut link.bulk
+            && self.bulk.divert(channel.link, bulk, id, &mut channel.bulk, &channel.writes)
+        {
             return;
         }
         let sparse = prioritize(conn, channel, &link.scheduler);
@@ -90,6 +89,12 @@ impl PolledDriver {
         let (link, conn) = self.links.get_mut(&link_id).zip(self.engine.conn(link_id))?;
         let id = link.scheduler.queue.pop_front()?;
         let Some(channel) = self.channels.by_id.get_mut(&id) else { return Some(Turn::Next) };
+        if let Some(bulk) = &mut link.bulk
+            && self.bulk.divert(link_id, bulk, id, &mut channel.bulk, &channel.writes)
+        {
+            (channel.share.state, channel.share.deficit) = (State::Idle, 0);
+            return Some(Turn::Next);
+        }
         prioritize(conn, channel, &link.scheduler);
         let (stream, share) = (channel.stream?, &mut channel.share);
         if share.deficit == 0 {
@@ -130,27 +135,25 @@ impl PolledDriver {
     /// Reports progress to the node, and ends a closed channel after its last byte.
     fn on_written(&mut self, id: ChannelId, written: Result<usize, VarInt>) {
         let Some(channel) = self.channels.by_id.get_mut(&id) else { return };
-        match written {
-            Ok(bytes) => {
-                self.shared.metrics.links.egress.increment(bytes as u64);
-                channel.drained += bytes;
-            }
+        let bytes = match written {
+            Ok(bytes) => bytes,
             Err(code) => return self.stopped(id, close_code(code)),
-        }
-        match channel.phase {
-            Phase::Open if channel.drained as u64 >= limits::DRAIN_REPORT => {
-                let bytes = std::mem::take(&mut channel.drained) as u32;
-                self.events.push_back(Event::Drained { channel: id, bytes });
+        };
+        channel.bulk.written += bytes as u64;
+        self.shared.metrics.links.egress.increment(bytes as u64);
+        if let Some(bytes) = channel.drain(bytes) {
+            self.events.push_back(Event::Drained { channel: id, bytes });
+            if channel.bulk.kind == ChannelKind::Bulk {
+                let link = channel.link;
+                self.step_bulk(link, bulk::Event::Written(bytes));
             }
-            Phase::Ending if channel.writes.is_empty() => {
-                channel.phase = Phase::Settling;
-                let stream = self.engine.conn(channel.link).zip(channel.stream);
-                let finished = stream.is_some_and(|(conn, stream)| stream_io::finish(conn, stream));
-                if !finished || !self.channels.settling.contains(&id) {
-                    self.forget_channel(id);
-                }
+        } else if channel.phase == Phase::Ending && channel.writes.is_empty() {
+            channel.phase = Phase::Settling;
+            let stream = self.engine.conn(channel.link).zip(channel.stream);
+            let finished = stream.is_some_and(|(conn, stream)| stream_io::finish(conn, stream));
+            if !finished || !self.channels.settling.contains(&id) {
+                self.forget_channel(id);
             }
-            _ => {}
         }
     }
 }
@@ -165,13 +168,4 @@ fn prioritize(conn: &mut Connection, channel: &mut Channel, scheduler: &Schedule
         let _ = conn.send_stream(stream).set_priority(sparse.into());
     }
     sparse
-}
-
-fn turn_bytes(send_window: u64) -> u64 {
-    (send_window / TURNS).max(QUANTUM as u64)
-}
-
-/// Returns the buffered bytes below which QUIC should report room: enough for a whole turn.
-fn resume_below(send_window: u64) -> u64 {
-    send_window - turn_bytes(send_window)
 }

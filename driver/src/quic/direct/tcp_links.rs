@@ -16,8 +16,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A runtime's TCP sockets, and the listeners that the node has bound.
 #[derive(Debug)]
 pub(super) struct TcpSetup {
-    pub(super) tcp: Arc<dyn Tcp>,
+    tcp: Arc<dyn Tcp>,
     listeners: Vec<Box<dyn Listener>>,
+    /// True if bulk data may use TCP.
+    bulk: bool,
 }
 
 impl TcpSetup {
@@ -25,13 +27,19 @@ impl TcpSetup {
     pub(super) fn bind(
         tcp: Arc<dyn Tcp>,
         addrs: &BTreeSet<SocketAddr>,
+        bulk: bool,
     ) -> io::Result<(Self, BTreeSet<SocketAddr>)> {
         let listen = |addr: &SocketAddr| {
             tcp.listen(*addr).map_err(|it| io::Error::new(it.kind(), format!("TCP {addr}: {it}")))
         };
         let listeners = addrs.iter().map(listen).collect::<io::Result<Vec<_>>>()?;
         let bound = listeners.iter().map(|it| it.local_addr()).collect::<io::Result<_>>()?;
-        Ok((Self { tcp, listeners }, bound))
+        Ok((Self { tcp, listeners, bulk }, bound))
+    }
+
+    /// Returns the runtime's sockets if bulk data may use them.
+    pub(super) fn for_bulk(&self) -> Option<Arc<dyn Tcp>> {
+        self.bulk.then(|| Arc::clone(&self.tcp))
     }
 }
 

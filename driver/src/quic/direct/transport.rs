@@ -46,13 +46,15 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// Adds the runtime's TCP sockets and listens on `addrs`. Returns the bound addresses.
+    /// Adds the runtime's TCP sockets and listens on `addrs`. Returns the bound addresses. With
+    /// `bulk`, bulk data may use TCP.
     pub(crate) fn add_tcp(
         &mut self,
         tcp: Arc<dyn Tcp>,
         addrs: &BTreeSet<SocketAddr>,
+        bulk: bool,
     ) -> io::Result<BTreeSet<SocketAddr>> {
-        let (setup, bound) = TcpSetup::bind(tcp, addrs)?;
+        let (setup, bound) = TcpSetup::bind(tcp, addrs, bulk)?;
         self.tcp = Some(setup);
         Ok(bound)
     }

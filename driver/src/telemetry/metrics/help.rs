@@ -44,6 +44,11 @@ const COUNTERS: &[(&str, &str)] = &[
     ("mosaik.groups.raft.leader.changes", "Leader changes seen by this member."),
     ("mosaik.groups.snapshots.fetched", "Snapshots fetched from other members."),
     ("mosaik.groups.violations", "Group protocol violations by peers."),
+    ("mosaik.links.bulk.bytes", "Bytes of bulk data handed to TCP instead of UDP."),
+    (
+        "mosaik.links.bulk.failures",
+        "Times that bulk data left a broken, stalled or slow TCP connection.",
+    ),
     ("mosaik.links.channels.refused", "Incoming channels that were refused."),
     ("mosaik.links.dials", "Outgoing connection attempts."),
     ("mosaik.links.refused", "Connections that were refused."),

@@ -431,3 +431,21 @@ fn grp_08_frame_kinds_are_valid_only_on_their_channels() {
     assert_eq!(limit(Class::Snapshot, true, CHUNK), None);
     assert_eq!(limit(Class::Bond, false, READY), None);
 }
+
+#[test]
+fn tcp_09_only_request_channels_may_use_tcp() {
+    use crate::tcp::bulk::ChannelKind;
+    for (class, expected) in [
+        (Class::Bond, ChannelKind::Urgent),
+        (Class::Commands, ChannelKind::Bulk),
+        (Class::Snapshot, ChannelKind::Bulk),
+    ] {
+        let open = wire::encode(&Open { group: GroupId::from_bytes([9; 32]), class, serial: 1 });
+        let bytes = [&[3][..], &wire::header(OPEN, open.len() as u32), &open].concat();
+        for size in [1, 6, bytes.len()] {
+            let mut kind = ChannelKind::default();
+            bytes.chunks(size).for_each(|chunk| kind.feed(chunk));
+            assert_eq!(kind, expected);
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! Bulk data over TCP: runs the [`BulkCore`] of each link, and executes its actions.
+
+mod channels;
+mod cipher;
+mod control;
+mod incoming;
+mod outgoing;
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    io,
+    net::SocketAddr,
+    sync::Arc,
+    task::{Poll, Waker},
+};
+
+use mosaik_proto::{
+    Core as _, Outbox,
+    ids::{ChannelId, LinkId, Side},
+    limits,
+    node::Event as NodeEvent,
+    reach::Request,
+    tcp::bulk::{Action, BulkCore, Event, Reason},
+    time::TimerQueue,
+    wire::CloseCode,
+};
+use quinn::{Dir, VarInt};
+
+pub(super) use self::channels::ChannelBulk;
+use self::{cipher::Secret, control::ControlStreams, incoming::Incoming, outgoing::Outgoing};
+use super::{PolledDriver, local_endpoint::LocalEndpoint};
+use crate::{runtime::tcp::Tcp, sync::ready_set::ReadySet};
+
+/// The bytes that a link reads or writes before other work has its turn.
+const TURN_BYTES: usize = 256 * 1024;
+
+/// What the links of a node share for their bulk data.
+pub(super) struct Bulk {
+    /// `None` if the node does not use TCP for bulk data.
+    tcp: Option<Arc<dyn Tcp>>,
+    ready: Arc<ReadySet<LinkId>>,
+    /// The links that may be able to receive, and to send.
+    pub(super) readable: BTreeSet<LinkId>,
+    writable: BTreeSet<LinkId>,
+    /// The links that have a listener or a connection for sending.
+    senders: BTreeSet<LinkId>,
+    pub(super) timers: TimerQueue<LinkId>,
+}
+
+/// The bulk data of one link.
+pub(super) struct LinkBulk {
+    core: BulkCore,
+    waker: Waker,
+    control: ControlStreams,
+    outgoing: Option<Outgoing>,
+    incoming: Option<Incoming>,
+    /// The channels that have data for TCP, in the order of their turns.
+    queue: VecDeque<ChannelId>,
+    /// Whether the node was last told that TCP carries data.
+    is_active: bool,
+}
+
+impl Bulk {
+    pub(super) fn new(tcp: Option<Arc<dyn Tcp>>, local: &LocalEndpoint) -> Self {
+        Self {
+            tcp,
+            ready: ReadySet::new(Arc::clone(&local.dial_requests.owner)),
+            readable: BTreeSet::new(),
+            writable: BTreeSet::new(),
+            senders: BTreeSet::new(),
+            timers: TimerQueue::new(),
+        }
+    }
+
+    pub(super) fn forget(&mut self, id: LinkId) {
+        self.senders.remove(&id);
+        self.timers.cancel(&id);
+    }
+}
+
+impl PolledDriver {
+    /// Lets the peer of an admitted link open a control stream, which tells it that this node
+    /// supports bulk data over TCP (TCP-07).
+    pub(super) fn enable_bulk(&mut self, id: LinkId) {
+        let is_udp = self.engine.tcp_remote(id).is_none();
+        let Some((link, conn)) = self.links.get_mut(&id).zip(self.engine.conn(id)) else { return };
+        if self.bulk.tcp.is_none() || !is_udp || !link.is_to_other_host(conn) {
+            return;
+        }
+        conn.set_max_concurrent_streams(Dir::Uni, VarInt::from_u32(1));
+        link.bulk = Some(Box::new(LinkBulk {
+            core: BulkCore::default(),
+            waker: self.bulk.ready.waker(id),
+            control: ControlStreams::default(),
+            outgoing: None,
+            incoming: None,
+            queue: VecDeque::new(),
+            is_active: false,
+        }));
+    }
+
+    /// Receives records and delivers them. Returns true if more may be waiting.
+    pub(super) fn receive_bulk(&mut self) -> bool {
+        if self.bulk.tcp.is_none() {
+            return false;
+        }
+        for id in self.bulk.ready.take() {
+            self.bulk.readable.insert(id);
+            self.bulk.writable.insert(id);
+        }
+        for id in std::mem::take(&mut self.bulk.readable) {
+            self.read_records(id);
+            self.deliver_records(id);
+        }
+        !self.bulk.readable.is_empty()
+    }
+
+    /// Runs the timers and sends records. Returns true if more can be done at once.
+    pub(super) fn flush_bulk(&mut self) -> bool {
+        // An acknowledgement that prevents a stall may still be in a socket.
+        while !self.engine.should_defer_timers()
+            && let Some(id) = self.bulk.timers.pop_due(self.now)
+        {
+            self.step_bulk(id, Event::Timeout);
+        }
+        for id in std::mem::take(&mut self.bulk.writable) {
+            self.write_records(id);
+        }
+        !self.bulk.writable.is_empty() || !self.bulk.readable.is_empty()
+    }
+
+    /// Passes an event to a link's core, and executes its actions.
+    pub(super) fn step_bulk(&mut self, id: LinkId, event: Event) {
+        let (now, mut out) = (self.now, Outbox::new());
+        let Some(bulk) = self.bulk_of(id) else { return };
+        bulk.core.handle(now, event, &mut out);
+        let (deadline, active) = (bulk.core.deadline(), bulk.core.is_active());
+        if std::mem::replace(&mut bulk.is_active, active) != active {
+            self.events.push_back(NodeEvent::Reach(Request::BulkOverTcp { link: id, active }));
+        }
+        // A timer that fires early does nothing, so it is only ever moved earlier.
+        if deadline.is_some_and(|at| self.bulk.timers.at(&id).is_none_or(|armed| at < armed)) {
+            self.bulk.timers.set(id, deadline);
+        }
+        out.drain().for_each(|action| self.execute_bulk(id, action));
+    }
+
+    fn bulk_of(&mut self, id: LinkId) -> Option<&mut LinkBulk> {
+        self.links.get_mut(&id)?.bulk.as_deref_mut()
+    }
+
+    fn execute_bulk(&mut self, id: LinkId, action: Action) {
+        let Some(bulk) = self.bulk_of(id) else { return };
+        match action {
+            Action::Transmit(record) => {
+                if let Some(outgoing) = &mut bulk.outgoing {
+                    outgoing.push(&record);
+                }
+            }
+            Action::Control(chunk) => {
+                bulk.control.writes.push_back(chunk);
+                self.write_control(id);
+            }
+            Action::Acknowledged(stream) => self.on_record_acknowledged(id, stream),
+            Action::Measure => self.measure(id),
+            Action::Listen(number) => {
+                let event = self.listen(id, number).map_or(Event::SendFailed, Event::Listening);
+                self.step_bulk(id, event);
+            }
+            Action::Connect { number, port } => {
+                let connecting = self.connect(id, number, port);
+                if connecting.is_none() {
+                    self.step_bulk(id, Event::ReceiveFailed);
+                }
+            }
+            Action::CloseSender(reason) => {
+                let was_open = bulk.outgoing.take().is_some_and(|it| it.is_open());
+                let is_failure = was_open && reason != Reason::Idle;
+                self.shared.metrics.links.bulk_failures.increment(is_failure.into());
+                tracing::debug!(link = ?id, ?reason, "bulk data uses UDP");
+                self.bulk.senders.remove(&id);
+                self.return_channels(id);
+            }
+            Action::CloseReceiver => bulk.incoming = None,
+            Action::Violation => self.close_for(id, CloseCode::PROTOCOL_VIOLATION),
+            _ => {}
+        }
+    }
+
+    fn measure(&mut self, id: LinkId) {
+        // The windows of all senders may take half of the transport's memory budget.
+        let most = self.local.buffer_budget / (2 * limits::BULK_WINDOW as u64);
+        if self.bulk.senders.len() as u64 >= most || !self.open_control(id) {
+            return;
+        }
+        let Some(conn) = self.engine.conn(id) else { return };
+        let (min_rtt, path) = (conn.min_rtt(), conn.stats().path);
+        let (sent, lost) = (path.sent_packets, path.lost_packets);
+        self.step_bulk(id, Event::Measured { min_rtt, sent, lost });
+    }
+
+    /// Listens on the local address of a link, and returns the port.
+    fn listen(&mut self, id: LinkId, number: u32) -> Option<u16> {
+        let (link, conn) = self.links.get_mut(&id).zip(self.engine.conn(id))?;
+        let secret = Secret::of(conn, self.local.suite, link.side, number)?;
+        let addr = SocketAddr::new(self.local.ip_of(conn, link.source), 0);
+        let listener = self.bulk.tcp.as_ref()?.listen(addr).inspect_err(log).ok()?;
+        let port = listener.local_addr().ok()?.port();
+        link.bulk.as_mut()?.outgoing = Some(Outgoing::new(listener, secret));
+        self.bulk.senders.insert(id);
+        self.bulk.writable.insert(id);
+        Some(port)
+    }
+
+    /// Connects to a port at the address that the link's packets come from (INV-REACH-3).
+    fn connect(&mut self, id: LinkId, number: u32, port: u16) -> Option<()> {
+        let (link, conn) = self.links.get_mut(&id).zip(self.engine.conn(id))?;
+        let sender = if link.side == Side::Dialer { Side::Listener } else { Side::Dialer };
+        let secret = Secret::of(conn, self.local.suite, sender, number)?;
+        let mut addr = conn.remote_address();
+        addr.set_port(port);
+        let connecting = self.bulk.tcp.as_ref()?.connect(addr);
+        link.bulk.as_mut()?.incoming = Some(Incoming::new(connecting, secret));
+        self.bulk.readable.insert(id);
+        Some(())
+    }
+
+    fn read_records(&mut self, id: LinkId) {
+        let mut bytes = 0;
+        while let Some(LinkBulk { incoming: Some(incoming), waker, .. }) = self.bulk_of(id) {
+            if bytes >= TURN_BYTES {
+                self.bulk.readable.insert(id);
+                return;
+            }
+            let event = match incoming.poll_record(waker) {
+                Poll::Ready(Ok(record)) => {
+                    bytes += record.len().max(TURN_BYTES / 64);
+                    Event::Received(record)
+                }
+                Poll::Ready(Err(error)) => {
+                    log(&error);
+                    return self.step_bulk(id, Event::ReceiveFailed);
+                }
+                Poll::Pending => return,
+            };
+            self.step_bulk(id, event);
+        }
+    }
+
+    fn write_records(&mut self, id: LinkId) {
+        let mut bytes = 0;
+        while let Some(LinkBulk { outgoing: Some(outgoing), waker, core, .. }) = self.bulk_of(id) {
+            match outgoing.poll_flush(waker) {
+                Poll::Ready(Ok(())) if !core.is_sending() => {
+                    tracing::debug!(link = ?id, "bulk data uses TCP");
+                    return self.step_bulk(id, Event::Accepted);
+                }
+                Poll::Ready(Ok(())) => {}
+                Poll::Ready(Err(error)) => {
+                    log(&error);
+                    return self.step_bulk(id, Event::SendFailed);
+                }
+                Poll::Pending => return,
+            }
+            if bytes >= TURN_BYTES {
+                self.bulk.writable.insert(id);
+                return;
+            }
+            match self.fill_records(id) {
+                0 => return,
+                filled => bytes += filled,
+            }
+        }
+    }
+}
+
+fn log(error: &io::Error) {
+    tracing::debug!(%error, "a TCP socket for bulk data has failed");
+}

@@ -1,0 +1,161 @@
+//! Cuts the bytes of channels into records, and merges received records back into them (TCP-10).
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use mosaik_proto::{
+    ids::{ChannelId, LinkId},
+    limits,
+    node::Event as NodeEvent,
+    tcp::bulk::{ChannelKind, Event, Position},
+    wire::{CloseCode, Head},
+};
+use quinn::{StreamId, VarInt};
+
+use super::{Bulk, LinkBulk};
+use crate::quic::direct::{PolledDriver, engine::stream_io, scheduler::QUANTUM};
+
+/// The size from which a record ends with its current frame.
+const RECORD_BYTES: usize = 40 * 1024;
+/// The bytes of records that are collected for one write to the socket.
+const WRITE_BYTES: usize = 120 * 1024;
+
+/// What a channel has sent and received on its QUIC stream, and as records.
+#[derive(Debug, Default)]
+pub(in crate::quic::direct) struct ChannelBulk {
+    pub(in crate::quic::direct) kind: ChannelKind,
+    /// The bytes written to and read from the QUIC stream.
+    pub(in crate::quic::direct) written: u64,
+    pub(in crate::quic::direct) read: u64,
+    /// The number of records that the peer has not acknowledged.
+    unacked: u32,
+    /// True while the channel is in the link's queue for TCP.
+    is_queued: bool,
+}
+
+impl Bulk {
+    /// Returns true if a channel must not write to its QUIC stream now. It is then queued for TCP,
+    /// or continues when its records are acknowledged.
+    pub(in crate::quic::direct) fn divert(
+        &mut self,
+        link: LinkId,
+        bulk: &mut LinkBulk,
+        id: ChannelId,
+        channel: &mut ChannelBulk,
+        writes: &VecDeque<Bytes>,
+    ) -> bool {
+        // The peer learns of a channel from its QUIC stream, so that has the first bytes.
+        let is_wanted = bulk.core.is_sending()
+            && channel.kind == ChannelKind::Bulk
+            && channel.written > 0
+            && (channel.unacked > 0 && !writes.is_empty() || !stream_io::fits(writes, QUANTUM));
+        if is_wanted && !std::mem::replace(&mut channel.is_queued, true) {
+            bulk.queue.push_back(id);
+            self.writable.insert(link);
+        }
+        channel.is_queued || channel.unacked > 0
+    }
+}
+
+impl LinkBulk {
+    /// Returns true if a record waits for earlier bytes of its channel.
+    pub(in crate::quic::direct) fn is_waiting(&self) -> bool {
+        self.core.next_record().is_some()
+    }
+}
+
+impl PolledDriver {
+    /// Lets the queued channels of a link send a record each in turn. Returns the bytes sent.
+    pub(super) fn fill_records(&mut self, link: LinkId) -> usize {
+        let mut total = 0;
+        while total < WRITE_BYTES
+            && let Some(bulk) = self.bulk_of(link).filter(|bulk| bulk.core.can_send())
+            && let Some(id) = bulk.queue.pop_front()
+        {
+            let Some(channel) = self.channels.by_id.get_mut(&id) else { continue };
+            channel.bulk.is_queued = false;
+            let (chunks, bytes) = take_record(&mut channel.writes);
+            if let Some(stream) = channel.stream.filter(|_| bytes > 0) {
+                let position = Position::new(stream.into(), channel.bulk.written);
+                channel.bulk.unacked += 1;
+                total += bytes;
+                let drained = channel.drain(bytes);
+                self.events.extend(drained.map(|bytes| NodeEvent::Drained { channel: id, bytes }));
+                self.shared.metrics.links.egress.increment(bytes as u64);
+                self.shared.metrics.links.bulk_bytes.increment(bytes as u64);
+                self.step_bulk(link, Event::Send(position, chunks));
+            }
+            self.send(id);
+        }
+        total
+    }
+
+    pub(super) fn on_record_acknowledged(&mut self, link: LinkId, stream: u64) {
+        if self.bulk_of(link).is_some_and(|bulk| !bulk.queue.is_empty()) {
+            self.bulk.writable.insert(link);
+        }
+        let Some(id) = stream_id(stream).and_then(|it| self.channel_of(link, it)) else { return };
+        let Some(channel) = self.channels.by_id.get_mut(&id) else { return };
+        channel.bulk.unacked -= 1;
+        if channel.bulk.unacked == 0 {
+            self.send(id);
+        }
+    }
+
+    /// Returns the channels that were queued for TCP to their QUIC streams.
+    pub(super) fn return_channels(&mut self, link: LinkId) {
+        let queue = self.bulk_of(link).map(|bulk| std::mem::take(&mut bulk.queue));
+        for id in queue.into_iter().flatten() {
+            if let Some(channel) = self.channels.by_id.get_mut(&id) {
+                channel.bulk.is_queued = false;
+                self.send(id);
+            }
+        }
+    }
+
+    /// Passes records to their channels, until one has to wait for its QUIC stream.
+    pub(super) fn deliver_records(&mut self, id: LinkId) {
+        while let Some(link) = self.links.get(&id)
+            && let Some((position, data)) = link.bulk.as_ref().and_then(|it| it.core.next_record())
+        {
+            let stream = stream_id(position.stream);
+            let Some(stream) = stream.filter(|stream| link.has_seen(*stream)) else { return };
+            // The records of a channel that has closed are dropped.
+            if let Some(channel) = link.channels.get(&stream).copied()
+                && let Some(state) = self.channels.by_id.get_mut(&channel).filter(|it| it.is_open())
+            {
+                if state.bulk.read < position.offset {
+                    return;
+                } else if state.bulk.read > position.offset {
+                    return self.close_for(id, CloseCode::PROTOCOL_VIOLATION);
+                }
+                self.shared.metrics.links.ingress.increment(data.len() as u64);
+                self.channels.chunks.push(data.clone());
+                let chunks = state.arrived(&mut self.channels.chunks, false);
+                self.events.extend(chunks.map(|chunk| NodeEvent::Data { channel, chunk }));
+            }
+            self.step_bulk(id, Event::Delivered);
+        }
+    }
+}
+
+fn stream_id(stream: u64) -> Option<StreamId> {
+    VarInt::from_u64(stream).ok().map(StreamId::from)
+}
+
+/// Removes the data of one record, and returns it with its size. It ends with a frame if it can,
+/// because the receiver copies a frame that is split.
+fn take_record(writes: &mut VecDeque<Bytes>) -> (Vec<Bytes>, usize) {
+    let (mut chunks, mut bytes) = (Vec::new(), 0);
+    while let Some(next) = writes.front_mut() {
+        let chunk = next.split_to(next.len().min(limits::BULK_RECORD - bytes));
+        writes.pop_front_if(|rest| rest.is_empty());
+        bytes += chunk.len();
+        let may_be_head = chunk.len() <= Head::CAPACITY;
+        chunks.push(chunk);
+        if bytes == limits::BULK_RECORD || bytes >= RECORD_BYTES && !may_be_head {
+            break;
+        }
+    }
+    (chunks, bytes)
+}

@@ -1,0 +1,120 @@
+//! The receiving direction: puts the records of both carriers in order, and acknowledges them.
+
+use alloc::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::{
+    Action, Position, Record, Violation,
+    frames::{Message, cost},
+};
+use crate::{core::Outbox, limits, time::Instant};
+
+#[derive(Debug, Default)]
+pub(super) struct Receiver {
+    state: State,
+    /// The number of the latest connection.
+    number: u32,
+    /// The records that have arrived and are not delivered yet.
+    waiting: VecDeque<(Position, Bytes)>,
+    waiting_cost: usize,
+    /// The number of records that were delivered.
+    delivered: u64,
+    /// The cost of the delivered records that are not acknowledged yet, and when they must be.
+    unacked_cost: usize,
+    ack_by: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Udp,
+    /// The peer's invitation was followed, and no record has arrived yet.
+    Invited,
+    Tcp,
+}
+
+impl Receiver {
+    pub(super) const fn is_active(&self) -> bool {
+        matches!(self.state, State::Tcp)
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.ack_by
+    }
+
+    pub(super) fn next_record(&self) -> Option<&(Position, Bytes)> {
+        self.waiting.front()
+    }
+
+    pub(super) fn on_invite(
+        &mut self,
+        number: u32,
+        port: u16,
+        out: &mut Outbox<Action>,
+    ) -> Result<(), Violation> {
+        if number <= self.number || self.state != State::Udp {
+            return Err(Violation);
+        }
+        (self.number, self.state) = (number, State::Invited);
+        out.push(Action::Connect { number, port });
+        Ok(())
+    }
+
+    pub(super) fn on_failed(&mut self, out: &mut Outbox<Action>) {
+        if self.state != State::Udp {
+            Message::Lost(self.number).send(out);
+            self.close(out);
+        }
+    }
+
+    pub(super) fn close(&mut self, out: &mut Outbox<Action>) {
+        if core::mem::take(&mut self.state) != State::Udp {
+            out.push(Action::CloseReceiver);
+        }
+    }
+
+    pub(super) fn on_received(&mut self, bytes: Bytes) -> Result<(), Violation> {
+        if self.state == State::Invited {
+            self.state = State::Tcp;
+        }
+        self.on_record(bytes)
+    }
+
+    /// TCP-10: each carrier starts at or before the next record, so a gap is a violation.
+    pub(super) fn on_record(&mut self, bytes: Bytes) -> Result<(), Violation> {
+        let (sequence, position, data) = Record::decode(bytes).ok_or(Violation)?;
+        let next = self.delivered + self.waiting.len() as u64;
+        if sequence < next {
+            return Ok(());
+        }
+        if sequence > next || self.waiting_cost >= limits::BULK_WINDOW {
+            return Err(Violation);
+        }
+        self.waiting_cost += cost(data.len());
+        self.waiting.push_back((position, data));
+        Ok(())
+    }
+
+    pub(super) fn on_delivered(&mut self, now: Instant, out: &mut Outbox<Action>) {
+        let Some((_, data)) = self.waiting.pop_front() else { return };
+        self.waiting_cost -= cost(data.len());
+        self.unacked_cost += cost(data.len());
+        self.delivered += 1;
+        self.ack_by.get_or_insert(now + limits::BULK_ACK_DELAY);
+        if self.unacked_cost >= limits::BULK_ACK_BYTES {
+            self.acknowledge(out);
+        }
+    }
+
+    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Action>) {
+        if self.ack_by.is_some_and(|by| by <= now) {
+            self.acknowledge(out);
+        }
+    }
+
+    fn acknowledge(&mut self, out: &mut Outbox<Action>) {
+        (self.unacked_cost, self.ack_by) = (0, None);
+        Message::Ack(self.delivered).send(out);
+    }
+}
