@@ -58,7 +58,7 @@ pub enum Event {
     Timeout,
     /// Bulk channels have written this many bytes to their QUIC streams.
     Written(u32),
-    /// The response to [`Action::Measure`].
+    /// The response to [`Operation::Measure`].
     Measured {
         /// The link's shortest round-trip time.
         min_rtt: Duration,
@@ -67,7 +67,7 @@ pub enum Event {
         /// How many of them were lost.
         lost: u64,
     },
-    /// The listener of [`Action::Listen`] has this port.
+    /// The listener of [`Operation::Listen`] has this port.
     Listening(u16),
     /// The invited peer has connected.
     Accepted,
@@ -88,7 +88,7 @@ pub enum Event {
 /// An output of [`BulkCore`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Action {
+pub enum Operation {
     /// Report [`Event::Measured`], if the node can take on another TCP connection.
     Measure,
     /// Listen for the peer. Each connection of a direction has a new number, from which its keys
@@ -163,7 +163,7 @@ impl BulkCore {
         &mut self,
         now: Instant,
         mut chunk: Bytes,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Operation>,
     ) -> Result<(), Violation> {
         while let Some(frame) = self.reader.read(&mut chunk, frames::limit).or(Err(Violation))? {
             match Message::decode(frame).ok_or(Violation)? {
@@ -182,9 +182,9 @@ impl BulkCore {
 impl Core for BulkCore {
     type Env<'a> = Instant;
     type Event = Event;
-    type Action = Action;
+    type Action = Operation;
 
-    fn handle(&mut self, now: Instant, event: Event, out: &mut Outbox<Action>) {
+    fn handle(&mut self, now: Instant, event: Event, out: &mut Outbox<Operation>) {
         if self.has_failed {
             return;
         }
@@ -209,7 +209,7 @@ impl Core for BulkCore {
         }
         if result.is_err() {
             *self = Self { has_failed: true, ..Self::default() };
-            out.push(Action::Violation);
+            out.push(Operation::Violation);
         }
     }
 

@@ -20,7 +20,7 @@ use mosaik_proto::{
     limits,
     node::Event as NodeEvent,
     reach::Request,
-    tcp::bulk::{Action, BulkCore, Event, Reason},
+    tcp::bulk::{BulkCore, Event, Operation, Reason},
     time::TimerQueue,
     wire::CloseCode,
 };
@@ -149,31 +149,31 @@ impl PolledDriver {
         self.links.get_mut(&id)?.bulk.as_deref_mut()
     }
 
-    fn execute_bulk(&mut self, id: LinkId, action: Action) {
+    fn execute_bulk(&mut self, id: LinkId, action: Operation) {
         let Some(bulk) = self.bulk_of(id) else { return };
         match action {
-            Action::Transmit(record) => {
+            Operation::Transmit(record) => {
                 if let Some(outgoing) = &mut bulk.outgoing {
                     outgoing.push(&record);
                 }
             }
-            Action::Control(chunk) => {
+            Operation::Control(chunk) => {
                 bulk.control.writes.push_back(chunk);
                 self.write_control(id);
             }
-            Action::Acknowledged(stream) => self.on_record_acknowledged(id, stream),
-            Action::Measure => self.measure(id),
-            Action::Listen(number) => {
+            Operation::Acknowledged(stream) => self.on_record_acknowledged(id, stream),
+            Operation::Measure => self.measure(id),
+            Operation::Listen(number) => {
                 let event = self.listen(id, number).map_or(Event::SendFailed, Event::Listening);
                 self.step_bulk(id, event);
             }
-            Action::Connect { number, port } => {
+            Operation::Connect { number, port } => {
                 let connecting = self.connect(id, number, port);
                 if connecting.is_none() {
                     self.step_bulk(id, Event::ReceiveFailed);
                 }
             }
-            Action::CloseSender(reason) => {
+            Operation::CloseSender(reason) => {
                 let was_open = bulk.outgoing.take().is_some_and(|it| it.is_open());
                 let is_failure = was_open && reason != Reason::Idle;
                 self.shared.metrics.links.bulk_failures.increment(is_failure.into());
@@ -181,8 +181,8 @@ impl PolledDriver {
                 self.bulk.senders.remove(&id);
                 self.return_channels(id);
             }
-            Action::CloseReceiver => bulk.incoming = None,
-            Action::Violation => self.close_for(id, CloseCode::PROTOCOL_VIOLATION),
+            Operation::CloseReceiver => bulk.incoming = None,
+            Operation::Violation => self.close_for(id, CloseCode::PROTOCOL_VIOLATION),
             _ => {}
         }
     }

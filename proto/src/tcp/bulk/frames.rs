@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
-use super::Action;
+use super::Operation;
 use crate::{
     core::Outbox,
     limits,
@@ -107,7 +107,7 @@ impl Message {
         }
     }
 
-    pub(super) fn send(self, out: &mut Outbox<Action>) {
+    pub(super) fn send(self, out: &mut Outbox<Operation>) {
         let (kind, payload) = match self {
             Self::Invite { number, port } => (INVITE, wire::encode(&(number, port))),
             Self::End => (END, Bytes::new()),
@@ -117,7 +117,7 @@ impl Message {
             Self::Unknown => return,
         };
         let header = wire::header(kind, payload.len() as u32);
-        out.push(Action::Control([&header[..], &payload].concat().into()));
+        out.push(Operation::Control([&header[..], &payload].concat().into()));
     }
 }
 

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use bytes::Bytes;
 
 use super::{
-    Action, Position, Record, Violation,
+    Operation, Position, Record, Violation,
     frames::{Message, cost},
 };
 use crate::{core::Outbox, limits, time::Instant};
@@ -51,26 +51,26 @@ impl Receiver {
         &mut self,
         number: u32,
         port: u16,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Operation>,
     ) -> Result<(), Violation> {
         if number <= self.number || self.state != State::Udp {
             return Err(Violation);
         }
         (self.number, self.state) = (number, State::Invited);
-        out.push(Action::Connect { number, port });
+        out.push(Operation::Connect { number, port });
         Ok(())
     }
 
-    pub(super) fn on_failed(&mut self, out: &mut Outbox<Action>) {
+    pub(super) fn on_failed(&mut self, out: &mut Outbox<Operation>) {
         if self.state != State::Udp {
             Message::Lost(self.number).send(out);
             self.close(out);
         }
     }
 
-    pub(super) fn close(&mut self, out: &mut Outbox<Action>) {
+    pub(super) fn close(&mut self, out: &mut Outbox<Operation>) {
         if core::mem::take(&mut self.state) != State::Udp {
-            out.push(Action::CloseReceiver);
+            out.push(Operation::CloseReceiver);
         }
     }
 
@@ -96,7 +96,7 @@ impl Receiver {
         Ok(())
     }
 
-    pub(super) fn on_delivered(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn on_delivered(&mut self, now: Instant, out: &mut Outbox<Operation>) {
         let Some((_, data)) = self.waiting.pop_front() else { return };
         self.waiting_cost -= cost(data.len());
         self.unacked_cost += cost(data.len());
@@ -107,13 +107,13 @@ impl Receiver {
         }
     }
 
-    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Operation>) {
         if self.ack_by.is_some_and(|by| by <= now) {
             self.acknowledge(out);
         }
     }
 
-    fn acknowledge(&mut self, out: &mut Outbox<Action>) {
+    fn acknowledge(&mut self, out: &mut Outbox<Operation>) {
         (self.unacked_cost, self.ack_by) = (0, None);
         Message::Ack(self.delivered).send(out);
     }

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Action, Position, Reason, Record, Violation, frames::Message};
+use super::{Operation, Position, Reason, Record, Violation, frames::Message};
 use crate::{
     core::Outbox,
     limits,
@@ -84,7 +84,7 @@ impl Sender {
     }
 
     /// TCP-08: measures the rate over UDP.
-    pub(super) fn on_written(&mut self, now: Instant, bytes: u32, out: &mut Outbox<Action>) {
+    pub(super) fn on_written(&mut self, now: Instant, bytes: u32, out: &mut Outbox<Operation>) {
         let elapsed = now.since(self.sample.since);
         // The records of one connection are acknowledged before the next one opens.
         let may_switch =
@@ -96,7 +96,7 @@ impl Sender {
         self.sample.bytes += u64::from(bytes);
         if self.sample.bytes >= limits::BULK_SAMPLE_BYTES {
             (self.sample.since, self.sample.bytes, self.sample.took) = (now, 0, elapsed);
-            out.push(Action::Measure);
+            out.push(Operation::Measure);
         }
     }
 
@@ -106,7 +106,7 @@ impl Sender {
         min_rtt: Duration,
         sent: u64,
         lost: u64,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Operation>,
     ) {
         let sent = sent.saturating_sub(core::mem::replace(&mut self.sample.sent, sent));
         let lost = lost.saturating_sub(core::mem::replace(&mut self.sample.lost, lost));
@@ -115,11 +115,11 @@ impl Sender {
         // A number is never used twice, because it determines the keys.
         if let Some(number) = self.number.checked_add(1).filter(|_| is_lan && is_unused) {
             (self.number, self.state) = (number, State::Inviting(now + limits::BULK_INVITATION));
-            out.push(Action::Listen(number));
+            out.push(Operation::Listen(number));
         }
     }
 
-    pub(super) fn on_listening(&self, port: u16, out: &mut Outbox<Action>) {
+    pub(super) fn on_listening(&self, port: u16, out: &mut Outbox<Operation>) {
         if matches!(self.state, State::Inviting(_)) {
             Message::Invite { number: self.number, port }.send(out);
         }
@@ -137,13 +137,13 @@ impl Sender {
         now: Instant,
         position: Position,
         chunks: Vec<Bytes>,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Operation>,
     ) {
         let record = Record { sequence: self.acked + self.unacked.len() as u64, position, chunks };
         self.unacked_cost += record.cost();
         if let State::Tcp(period) = &mut self.state {
             period.bytes += record.cost() as u64;
-            out.push(Action::Transmit(record.clone()));
+            out.push(Operation::Transmit(record.clone()));
         } else {
             resend(&record, out);
         }
@@ -154,7 +154,7 @@ impl Sender {
         &mut self,
         now: Instant,
         count: u64,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Operation>,
     ) -> Result<(), Violation> {
         let new = count.checked_sub(self.acked).filter(|new| *new <= self.unacked.len() as u64);
         for (record, sent) in self.unacked.drain(..new.ok_or(Violation)? as usize) {
@@ -163,20 +163,20 @@ impl Sender {
                 period.records += 1;
                 period.latency += now.since(sent);
             }
-            out.push(Action::Acknowledged(record.position.stream));
+            out.push(Operation::Acknowledged(record.position.stream));
         }
         self.acked = count;
         Ok(())
     }
 
-    pub(super) fn on_lost(&mut self, now: Instant, number: u32, out: &mut Outbox<Action>) {
+    pub(super) fn on_lost(&mut self, now: Instant, number: u32, out: &mut Outbox<Operation>) {
         if number == self.number {
             self.close(now, if self.is_open() { Reason::Broken } else { Reason::Unreachable }, out);
         }
     }
 
     /// TCP-11: returns to UDP if TCP has stalled, is slow or is not needed.
-    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Operation>) {
         let is_stalled = self.stalls_at().is_some_and(|at| at <= now);
         let slow = (self.sample.took * SLOW_FACTOR).max(SLOW_LATENCY);
         let reason = match &mut self.state {
@@ -202,7 +202,7 @@ impl Sender {
     }
 
     /// Returns to UDP, and sends the unacknowledged records again there.
-    pub(super) fn close(&mut self, now: Instant, reason: Reason, out: &mut Outbox<Action>) {
+    pub(super) fn close(&mut self, now: Instant, reason: Reason, out: &mut Outbox<Operation>) {
         if matches!(core::mem::take(&mut self.state), State::Udp) {
             return;
         }
@@ -215,7 +215,7 @@ impl Sender {
         Message::End.send(out);
         self.unacked.iter().for_each(|(record, _)| resend(record, out));
         self.unacked.shrink_to_fit();
-        out.push(Action::CloseSender(reason));
+        out.push(Operation::CloseSender(reason));
     }
 
     fn stalls_at(&self) -> Option<Instant> {
@@ -223,7 +223,7 @@ impl Sender {
     }
 }
 
-fn resend(record: &Record, out: &mut Outbox<Action>) {
+fn resend(record: &Record, out: &mut Outbox<Operation>) {
     let mut bytes = Vec::with_capacity(record.cost());
     record.encode(&mut bytes);
     Message::Record(bytes.into()).send(out);

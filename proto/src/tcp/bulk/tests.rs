@@ -16,13 +16,13 @@ struct End {
 }
 
 impl End {
-    fn step(&mut self, event: Event) -> Vec<Action> {
+    fn step(&mut self, event: Event) -> Vec<Operation> {
         let mut out = Outbox::new();
         self.core.handle(self.now, event, &mut out);
         out.drain().collect()
     }
 
-    fn wait(&mut self, millis: u64) -> Vec<Action> {
+    fn wait(&mut self, millis: u64) -> Vec<Operation> {
         self.now = self.now + Duration::from_millis(millis);
         self.step(Event::Timeout)
     }
@@ -31,15 +31,15 @@ impl End {
     fn write_every(&mut self, micros: u64) -> bool {
         (0..64).any(|_| {
             self.now = self.now + Duration::from_micros(micros);
-            self.step(Event::Written(64 * 1024)) == [Action::Measure]
+            self.step(Event::Written(64 * 1024)) == [Operation::Measure]
         })
     }
 
     /// Opens the connection for sending, and returns the invitation.
-    fn open(&mut self) -> Vec<Action> {
+    fn open(&mut self) -> Vec<Operation> {
         assert!(self.write_every(100));
         let listen = self.step(Event::Measured { min_rtt: LAN, sent: 0, lost: 0 });
-        assert!(matches!(listen[..], [Action::Listen(_)]));
+        assert!(matches!(listen[..], [Operation::Listen(_)]));
         let invitation = self.step(Event::Listening(7));
         self.step(Event::Accepted);
         invitation
@@ -49,16 +49,16 @@ impl End {
     fn send(&mut self, data: Vec<u8>) -> Bytes {
         assert!(self.core.can_send());
         let actions = self.step(Event::Send(Position::new(4, 9), vec![data.into()]));
-        let [Action::Transmit(record)] = &actions[..] else { panic!("{actions:?}") };
+        let [Operation::Transmit(record)] = &actions[..] else { panic!("{actions:?}") };
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
         bytes.into()
     }
 
     /// Receives what the other end wrote to its control stream.
-    fn hear(&mut self, actions: &[Action]) -> Vec<Action> {
+    fn hear(&mut self, actions: &[Operation]) -> Vec<Operation> {
         let chunks = actions.iter().filter_map(|action| match action {
-            Action::Control(chunk) => Some(chunk.clone()),
+            Operation::Control(chunk) => Some(chunk.clone()),
             _ => None,
         });
         chunks.flat_map(|chunk| self.step(Event::Control(chunk))).collect()
@@ -74,7 +74,7 @@ impl End {
     }
 }
 
-fn control(message: Message) -> Vec<Action> {
+fn control(message: Message) -> Vec<Operation> {
     let mut out = Outbox::new();
     message.send(&mut out);
     out.drain().collect()
@@ -84,7 +84,8 @@ fn control(message: Message) -> Vec<Action> {
 fn tcp_08_only_fast_short_links_with_little_loss_use_tcp() {
     assert!(!End::default().write_every(5_000), "13 MB/s");
     let listens = |min_rtt, lost| {
-        End::default().step(Event::Measured { min_rtt, sent: 2_000, lost }) == [Action::Listen(1)]
+        End::default().step(Event::Measured { min_rtt, sent: 2_000, lost })
+            == [Operation::Listen(1)]
     };
     assert!(listens(LAN, 10));
     assert!(!listens(LAN, 11));
@@ -95,22 +96,22 @@ fn tcp_08_only_fast_short_links_with_little_loss_use_tcp() {
 fn tcp_10_records_arrive_once_and_in_order_wherever_tcp_breaks() {
     for arrived in 0..=5 {
         let (mut sender, mut receiver) = (End::default(), End::default());
-        assert_eq!(receiver.hear(&sender.open()), [Action::Connect { number: 1, port: 7 }]);
+        assert_eq!(receiver.hear(&sender.open()), [Operation::Connect { number: 1, port: 7 }]);
         let records: Vec<_> = (0..5).map(|byte| sender.send(vec![byte])).collect();
         for record in &records[..arrived] {
             receiver.step(Event::Received(record.clone()));
         }
         let mut data = receiver.deliver();
         let closed = sender.hear(&receiver.step(Event::ReceiveFailed));
-        assert_eq!(closed.last(), Some(&Action::CloseSender(Reason::Broken)));
+        assert_eq!(closed.last(), Some(&Operation::CloseSender(Reason::Broken)));
         assert_eq!(receiver.hear(&closed), []);
         data.extend(receiver.deliver());
         assert_eq!(data, [0, 1, 2, 3, 4]);
         sender.wait(5_000);
         assert!(!sender.write_every(100), "no new connection before all is acknowledged");
-        assert_eq!(sender.hear(&receiver.wait(2)), vec![Action::Acknowledged(4); 5]);
+        assert_eq!(sender.hear(&receiver.wait(2)), vec![Operation::Acknowledged(4); 5]);
         assert_eq!((sender.core.deadline(), receiver.core.deadline()), (None, None));
-        assert_eq!(receiver.hear(&sender.open()), [Action::Connect { number: 2, port: 7 }]);
+        assert_eq!(receiver.hear(&sender.open()), [Operation::Connect { number: 2, port: 7 }]);
     }
 }
 
@@ -121,7 +122,7 @@ fn tcp_11_data_returns_to_udp_when_tcp_stalls_is_slow_or_is_idle() {
         sender.open();
         (1..=200).find_map(|round| {
             (0..records_per_wait).for_each(|_| drop(sender.send(vec![0; 100_000])));
-            if let Some(Action::CloseSender(reason)) = sender.wait(millis).last() {
+            if let Some(Operation::CloseSender(reason)) = sender.wait(millis).last() {
                 return Some(*reason);
             }
             sender.hear(&control(Message::Ack(round * records_per_wait)));
@@ -140,7 +141,7 @@ fn tcp_11_the_pause_doubles_while_the_peer_cannot_connect() {
     for pause in [1, 2, 4, 8, 16, 32, 64, 64] {
         assert!(sender.write_every(100));
         sender.step(Event::Measured { min_rtt: LAN, sent: 0, lost: 0 });
-        assert_eq!(sender.wait(1_000).last(), Some(&Action::CloseSender(Reason::Unreachable)));
+        assert_eq!(sender.wait(1_000).last(), Some(&Operation::CloseSender(Reason::Unreachable)));
         sender.wait(pause * 1_000 - 10);
         assert!(!sender.write_every(100), "{pause} s");
         sender.wait(10);
@@ -164,7 +165,7 @@ fn tcp_12_a_peer_that_breaks_the_rules_loses_the_link() {
         [invite(), control(Message::End), invite()].concat(),
     ] {
         let mut end = End::default();
-        assert_eq!(end.hear(&frames).last(), Some(&Action::Violation));
+        assert_eq!(end.hear(&frames).last(), Some(&Operation::Violation));
         assert_eq!(end.core.next_record(), None);
     }
 }
