@@ -75,6 +75,9 @@ mod shared_state;
 mod signals;
 mod socket;
 mod stream_program;
+mod tcp;
+mod tcp_sockets;
+mod timer;
 mod transport;
 mod transport_state;
 mod workers;
@@ -93,8 +96,10 @@ pub use self::{
     lifecycle::{Lifecycle, LifecycleReport, Step},
     orders::{Orders, OrdersReport},
     packets::{Bottleneck, Paths},
-    runtime::{SimRuntime, SimTimer},
+    runtime::SimRuntime,
     scenario::{Report, Scenario},
+    tcp::TcpFault,
+    timer::SimTimer,
     transport::{SimLink, SimTransport},
     workers::{Workers, WorkersReport},
     world::World,

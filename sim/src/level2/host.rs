@@ -25,9 +25,10 @@ use mosaik_proto::{
 use super::{
     disk::{Directory, SimDisk},
     observer::Recorder,
-    runtime::{SimRuntime, SimTimer},
+    runtime::SimRuntime,
     shared_state::{Due, Kernel, Owner, TASK_EXIT_TIMEOUT},
     socket::SimSocket,
+    timer::SimTimer,
     transport::SimTransport,
 };
 use crate::net::{HostId, Process};

@@ -76,6 +76,8 @@ pub(super) struct Packets {
     pub(super) mailboxes: BTreeMap<(HostId, bool), Mailbox>,
     /// The hosts that were placed explicitly, each with its NAT if it has one.
     pub(super) placed: BTreeMap<HostId, Option<NatBox>>,
+    /// The hosts whose firewall drops all UDP.
+    pub(super) blocked: BTreeSet<HostId>,
     /// The rate-limited paths, each with the time at which its queue will be empty.
     pub(super) bottlenecks: BTreeMap<(HostId, HostId), (Bottleneck, Instant)>,
     /// The bytes that each host has sent, including the UDP and IP headers.
@@ -95,6 +97,7 @@ impl Packets {
             rng,
             mailboxes: BTreeMap::new(),
             placed: BTreeMap::new(),
+            blocked: BTreeSet::new(),
             bottlenecks: BTreeMap::new(),
             sent: BTreeMap::new(),
             ports: BTreeMap::new(),

@@ -3,15 +3,19 @@
 use std::{
     fmt,
     future::{Future, poll_fn},
-    task::{Context, Poll},
+    sync::Arc,
     time::Duration,
 };
 
-use mosaik_driver::runtime::{Machines, Runtime, Timer};
-use mosaik_proto::time::{Instant, Now};
+use mosaik_driver::runtime::{Machines, Runtime, Timer as _, tcp::Tcp};
+use mosaik_proto::time::Now;
 
-use super::shared_state::{Due, Kernel, Owner, TimerState};
-use crate::net::{HostId, Process};
+use super::{
+    shared_state::{Kernel, Owner},
+    tcp_sockets::SimTcp,
+    timer::SimTimer,
+};
+use crate::net::Process;
 
 /// A simulated [`Runtime`] for one node.
 #[derive(Clone)]
@@ -66,6 +70,11 @@ impl Runtime for SimRuntime {
         Machines::InTasks
     }
 
+    fn tcp(&self) -> Option<Arc<dyn Tcp>> {
+        let tcp = SimTcp { kernel: self.kernel.clone(), host: self.process.host };
+        self.kernel.with(|state| state.tcp.is_some()).then(|| Arc::new(tcp) as _)
+    }
+
     fn entropy(&self) -> [u8; 32] {
         let Process { host, boot } = self.process;
         self.kernel.with(|state| state.rng.fork(&format!("node {host} {boot}")).bytes())
@@ -75,75 +84,5 @@ impl Runtime for SimRuntime {
 impl fmt::Debug for SimRuntime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SimRuntime").field("process", &self.process).finish_non_exhaustive()
-    }
-}
-
-/// A timer that goes by the monotonic clock of a host.
-pub struct SimTimer {
-    kernel: Kernel,
-    host: HostId,
-    number: u64,
-    at: Option<Instant>,
-}
-
-impl SimTimer {
-    pub(super) fn new(kernel: &Kernel, host: HostId) -> Self {
-        let number = kernel.with(|state| {
-            let number = state.number();
-            state.timers.insert(number, TimerState::default());
-            number
-        });
-        Self { kernel: kernel.clone(), host, number, at: None }
-    }
-}
-
-impl Timer for SimTimer {
-    fn arm(&mut self, at: Option<Instant>) {
-        self.at = at;
-        self.kernel.with(|state| {
-            // The moment is rounded up to the millisecond, as with real timers, and never in the
-            // past.
-            let clock = state.hosts[self.host.0].clock;
-            let at = at.map(|at| clock.world_time(at).max(state.now));
-            let Some(timer) = state.timers.get_mut(&self.number) else { return };
-            timer.at = at;
-            if let Some(at) = at {
-                state.queue.push(at, Due::Timer(self.number));
-            }
-        });
-    }
-
-    fn poll_fired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.at.is_none() {
-            return Poll::Pending;
-        }
-        let fired = self.kernel.with(|state| {
-            let now = state.now;
-            let Some(timer) = state.timers.get_mut(&self.number) else { return false };
-            if timer.at.is_some_and(|at| at <= now) {
-                timer.at = None;
-                return true;
-            }
-            timer.waker = Some(cx.waker().clone());
-            false
-        });
-        if !fired {
-            return Poll::Pending;
-        }
-        self.at = None;
-        Poll::Ready(())
-    }
-}
-
-impl Drop for SimTimer {
-    fn drop(&mut self) {
-        let timer = self.kernel.with(|state| state.timers.remove(&self.number));
-        drop(timer);
-    }
-}
-
-impl fmt::Debug for SimTimer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimTimer").field("at", &self.at).finish_non_exhaustive()
     }
 }

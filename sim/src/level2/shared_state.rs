@@ -23,6 +23,7 @@ use super::{
     disk::{Device, Directory},
     packets::{Datagram, Packets},
     signals::Oracles,
+    tcp::TcpNet,
     transport_state::Port,
 };
 use crate::{
@@ -134,6 +135,8 @@ pub(super) struct State {
     pub(super) options: Options,
     /// The packet network, if nodes use real QUIC.
     pub(super) packets: Option<Packets>,
+    /// The TCP sockets, if nodes have them.
+    pub(super) tcp: Option<TcpNet>,
     /// Wakers to wake when the lock is free again.
     pub(super) wakes: Vec<Waker>,
 }
@@ -170,6 +173,7 @@ impl Kernel {
             books: Books::isolated(),
             options,
             packets: None,
+            tcp: None,
             wakes: Vec::new(),
         })))
     }

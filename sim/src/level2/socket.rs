@@ -148,7 +148,8 @@ impl State {
             };
             let Paths { twice_ppm, late_ppm, mtu, .. } = packets.paths;
             let lost = packets.rng.chance(self.net.options.loss_ppm);
-            if lost || data.len() > mtu || self.net.is_cut(from, target) {
+            let blocked = packets.blocked.contains(&from) || packets.blocked.contains(&target);
+            if lost || blocked || data.len() > mtu || self.net.is_cut(from, target) {
                 continue;
             }
             let Some(queued) = packets.enqueue((from, target), data.len(), self.now) else {

@@ -1,5 +1,7 @@
 //! The level 2 executor: the seed schedules tasks, and time advances when no task is ready.
 
+mod tcp;
+
 use std::{
     collections::BTreeMap,
     fmt,

@@ -34,4 +34,5 @@ mod stream_signals;
 mod streams;
 mod support;
 mod targeted_faults;
+mod tcp;
 mod workers;

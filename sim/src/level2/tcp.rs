@@ -1,0 +1,88 @@
+//! Simulated TCP for worlds whose nodes run real QUIC.
+//!
+//! A connection is two pipes with latency and a limited buffer. A lost segment or a cut path delays
+//! a pipe by a retransmission timeout. A host behind a NAT accepts no connection.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::SocketAddr,
+    task::Waker,
+};
+
+use bytes::Bytes;
+use mosaik_proto::time::Instant;
+
+use crate::net::HostId;
+
+/// A fault of the TCP connections of a world. UDP is not affected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TcpFault {
+    /// Resets all connections, and drops the bytes in flight.
+    Reset,
+    /// Makes all existing connections deliver nothing more, without telling their ends.
+    Stall,
+    /// Changes a bit in the next segment of every connection.
+    Corrupt,
+    /// Starts or stops dropping all attempts to connect.
+    Firewall(bool),
+}
+
+/// The listeners and connections of a world.
+#[derive(Default)]
+pub(super) struct TcpNet {
+    pub(super) listeners: BTreeMap<SocketAddr, Backlog>,
+    /// The pipe towards each open end. The ends of a connection are `2n` and `2n + 1`.
+    pub(super) pipes: BTreeMap<u64, Pipe>,
+    pub(super) has_firewall: bool,
+    /// The bytes that have been read from all connections.
+    pub(super) delivered: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// The ends that have not been accepted yet, with their remote addresses.
+    pub(super) waiting: VecDeque<(u64, SocketAddr)>,
+    pub(super) acceptor: Option<Waker>,
+}
+
+pub(super) struct Pipe {
+    pub(super) path: (HostId, HostId),
+    /// The segments with their times of arrival. An empty one ends the connection.
+    pub(super) segments: VecDeque<(Instant, Bytes)>,
+    pub(super) bytes: usize,
+    pub(super) fault: Option<TcpFault>,
+    pub(super) reader: Option<Waker>,
+    pub(super) writer: Option<Waker>,
+}
+
+impl TcpNet {
+    /// Applies a fault, and returns the tasks to wake.
+    pub(super) fn inject(&mut self, fault: TcpFault) -> Vec<Waker> {
+        if let TcpFault::Firewall(on) = fault {
+            self.has_firewall = on;
+            return Vec::new();
+        }
+        let working = self.pipes.values_mut().filter(|pipe| pipe.is_working());
+        let wakers = working.flat_map(|pipe| {
+            pipe.fault = Some(fault);
+            [pipe.reader.take(), pipe.writer.take()]
+        });
+        wakers.flatten().collect()
+    }
+
+    /// Returns the number of listeners and ends of connections.
+    pub(super) fn sockets(&self) -> usize {
+        self.listeners.len() + self.pipes.len()
+    }
+}
+
+impl Pipe {
+    pub(super) const fn new(path: (HostId, HostId)) -> Self {
+        Self { path, segments: VecDeque::new(), bytes: 0, fault: None, reader: None, writer: None }
+    }
+
+    pub(super) const fn is_working(&self) -> bool {
+        !matches!(self.fault, Some(TcpFault::Reset | TcpFault::Stall))
+    }
+}

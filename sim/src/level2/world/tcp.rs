@@ -1,0 +1,45 @@
+//! The controls of a world for TCP, and for firewalls that drop UDP.
+
+use super::World;
+use crate::{level2::tcp::TcpFault, net::HostId};
+
+impl World {
+    /// Gives TCP sockets to the nodes that start from now on and [use QUIC](Self::speak_quic).
+    pub fn enable_tcp(&mut self) {
+        self.kernel.with(|state| {
+            state.tcp.get_or_insert_default();
+        });
+    }
+
+    /// Injects a fault into TCP.
+    pub fn inject_tcp(&mut self, fault: TcpFault) {
+        self.kernel.with(|state| {
+            state.trace.note(state.now, format_args!("TCP: {fault:?}"));
+            state.wakes.extend(state.tcp.iter_mut().flat_map(|tcp| tcp.inject(fault)));
+        });
+    }
+
+    /// Sets whether all UDP packets to and from a host are dropped.
+    ///
+    /// # Panics
+    /// Panics if [`speak_quic`](Self::speak_quic) has not been called.
+    pub fn block_udp(&mut self, host: HostId, blocked: bool) {
+        self.kernel.with(|state| {
+            let packets = state.packets.as_mut().expect("`speak_quic` must be called first");
+            packets.blocked.retain(|other| *other != host);
+            packets.blocked.extend(blocked.then_some(host));
+        });
+    }
+
+    /// Returns the number of TCP listeners and ends of connections on all hosts.
+    #[must_use]
+    pub fn tcp_sockets(&self) -> usize {
+        self.kernel.with(|state| state.tcp.as_ref().map_or(0, |tcp| tcp.sockets()))
+    }
+
+    /// Returns the bytes that all TCP connections have delivered.
+    #[must_use]
+    pub fn tcp_bytes(&self) -> u64 {
+        self.kernel.with(|state| state.tcp.as_ref().map_or(0, |tcp| tcp.delivered))
+    }
+}

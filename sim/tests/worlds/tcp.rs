@@ -1,0 +1,5 @@
+//! Links over TCP where UDP is blocked, and bulk data that moves between UDP and TCP.
+
+mod blocked_udp;
+mod bulk;
+mod stage;

@@ -1,0 +1,128 @@
+//! Bulk data that moves between UDP and TCP. The programs check that no item is lost and that no
+//! call fails or repeats.
+
+use mosaik_proto::rng::Rng;
+use mosaik_sim::{Failure, Fault, HostId, level2::TcpFault};
+
+use super::stage::{Node, Role, Role::*, Stage};
+
+const LAN_US: u64 = 200;
+
+fn node(roles: &'static [Role]) -> Node {
+    Node { roles, ..Node::default() }
+}
+
+/// Starts a stream between two nodes, and puts it under load.
+fn busy_stream(seed: u64, rtt_us: u64, nodes: [bool; 2]) -> Result<Stage, Failure> {
+    let mut stage = Stage::new(seed, rtt_us);
+    stage.add(Node { without_bulk: !nodes[0], ..node(&[Produces]) });
+    stage.add(Node { without_bulk: !nodes[1], ..node(&[Consumes]) });
+    stage.grows(2_000, |notes| notes.items)?;
+    stage.notes().is_busy = true;
+    Ok(stage)
+}
+
+fn uses_tcp(stage: &Stage) -> bool {
+    (0..2).all(|host| !stage.status(HostId(host)).bulk_over_tcp.is_empty())
+}
+
+#[test]
+fn bulk_data_uses_tcp_while_it_lasts() -> Result<(), Failure> {
+    let mut stage = busy_stream(1, LAN_US, [true; 2])?;
+    assert_eq!(stage.world.tcp_sockets(), 0);
+    stage.within(400, uses_tcp)?;
+    let (udp, tcp) = (stage.world.wire_bytes(HostId(0)), stage.world.tcp_bytes());
+    stage.wait(300)?;
+    assert!(stage.world.tcp_bytes() - tcp > 100 * (stage.world.wire_bytes(HostId(0)) - udp));
+    assert_eq!(stage.world.tcp_sockets(), 2, "the listener has closed");
+    stage.notes().is_busy = false;
+    stage.within(2_100, |stage| stage.world.tcp_sockets() == 0)?;
+    stage.grows(500, |notes| notes.items)?;
+    assert!((0..2).all(|host| stage.status(HostId(host)).bulk_over_tcp.is_empty()));
+    Ok(())
+}
+
+/// TCP-07, TCP-08
+#[test]
+fn bulk_data_stays_on_udp_if_an_end_or_the_path_says_so() -> Result<(), Failure> {
+    for (rtt_us, nodes, loss_ppm) in [
+        (LAN_US, [true, false], 0),
+        (LAN_US, [false, true], 0),
+        (2_500, [true; 2], 0),
+        (LAN_US, [true; 2], 50_000),
+    ] {
+        let mut stage = busy_stream(2, rtt_us, nodes)?;
+        stage.world.inject(Fault::Loss(loss_ppm));
+        stage.within(5_000, |stage| stage.notes().items > 150 || stage.world.tcp_sockets() > 0)?;
+        assert_eq!((stage.world.tcp_sockets(), stage.world.tcp_bytes()), (0, 0));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_firewall_against_tcp_does_not_pause_the_stream() -> Result<(), Failure> {
+    let mut stage = busy_stream(3, LAN_US, [true; 2])?;
+    stage.world.inject_tcp(TcpFault::Firewall(true));
+    stage.within(400, |stage| stage.world.tcp_sockets() == 1)?;
+    while stage.world.tcp_sockets() > 0 {
+        stage.grows(30, |notes| notes.items)?;
+    }
+    assert_eq!(stage.world.tcp_bytes(), 0);
+    Ok(())
+}
+
+/// TCP-09 to TCP-11: faults of TCP, and reordering between the carriers, lose nothing and cause no
+/// election.
+#[test]
+fn faults_of_tcp_lose_nothing() -> Result<(), Failure> {
+    for seed in 1..=if cfg!(debug_assertions) { 2 } else { 30 } {
+        let (mut stage, mut rng) = (Stage::new(seed, LAN_US), Rng::new([seed as u8; 32]));
+        stage.add(node(&[Votes, Produces, Serves]));
+        stage.add(node(&[Votes, Consumes, Calls]));
+        stage.add(node(&[Votes]));
+        stage.grows(10_000, |notes| notes.items.min(notes.calls).min(notes.writes))?;
+        stage.wait(3_000)?;
+        let elections = stage.notes().leader_changes;
+        let mut faults = [TcpFault::Reset, TcpFault::Stall, TcpFault::Corrupt];
+        rng.shuffle(&mut faults);
+        for fault in faults {
+            stage.notes().is_busy = true;
+            stage.within(1_000, |stage| stage.world.tcp_sockets() == 4)?;
+            stage.wait(10 + rng.below(50))?;
+            stage.world.inject_tcp(fault);
+            stage.grows(200, |notes| notes.calls)?;
+            stage.within(200, |stage| stage.world.tcp_sockets() == 0)?;
+            stage.grows(50, |notes| notes.items)?;
+            stage.notes().is_busy = false;
+            stage.wait(4_000)?;
+        }
+        assert_eq!(stage.notes().leader_changes, elections, "seed {seed}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_producer_that_shuts_down_delivers_what_a_stalled_connection_holds() -> Result<(), Failure> {
+    let mut stage = busy_stream(5, LAN_US, [true; 2])?;
+    stage.within(400, uses_tcp)?;
+    stage.world.inject_tcp(TcpFault::Stall);
+    stage.wait(30)?;
+    let before = stage.notes().items;
+    stage.world.inject(Fault::Shutdown(HostId(0)));
+    stage.within(3_000, |stage| !stage.world.is_running(HostId(0)))?;
+    assert!(stage.notes().items >= before + 8, "{:?}", stage.notes());
+    stage.within(100, |stage| stage.world.tcp_sockets() == 0)
+}
+
+#[test]
+fn one_seed_is_one_run() -> Result<(), Failure> {
+    let run = || {
+        let mut stage = busy_stream(6, LAN_US, [true; 2])?;
+        stage.within(400, uses_tcp)?;
+        stage.world.inject_tcp(TcpFault::Reset);
+        stage.wait(50)?;
+        Ok::<_, Failure>(stage.world.trace_hash())
+    };
+    assert_eq!(run()?, run()?);
+    Ok(())
+}
