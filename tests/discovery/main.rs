@@ -10,4 +10,5 @@ mod peer_search;
 mod relay;
 mod secrets;
 mod seeds;
+mod tcp;
 mod zones;

@@ -18,18 +18,19 @@ mod peers;
 mod seeds;
 mod sequence;
 mod stream_frames;
+mod tcp;
 mod wire;
 
 pub use self::{
     deltas::deltas, entries::entries, group_frames::group_frames, hello::hello, seeds::seeds,
-    sequence::node, stream_frames::stream_frames, wire::wire,
+    sequence::node, stream_frames::stream_frames, tcp::tcp, wire::wire,
 };
 
 /// The entry point of a fuzz target.
 pub type Body = fn(&[u8]);
 
 /// All targets by their names.
-pub const TARGETS: [(&str, Body); 7] = [
+pub const TARGETS: [(&str, Body); 8] = [
     ("wire", wire),
     ("hello", hello),
     ("entries", entries),
@@ -37,4 +38,5 @@ pub const TARGETS: [(&str, Body); 7] = [
     ("group_frames", group_frames),
     ("node", node),
     ("deltas", deltas),
+    ("tcp", tcp),
 ];

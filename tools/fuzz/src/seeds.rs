@@ -10,6 +10,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
     match target {
         "wire" => wire(),
         "deltas" => super::deltas::seeds(),
+        "tcp" => super::tcp::seeds(),
         "hello" => vec![
             // A peer dials, sends its hello and READY.
             vec![0x00, 0x0a, 0, 2, 0, 1, 1, 0, 0, 0x0a, 0, 1, 0],

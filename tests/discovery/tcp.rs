@@ -1,0 +1,97 @@
+//! Links over real TCP connections.
+
+use std::{
+    io::{ErrorKind, Read as _, Write as _},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    time::Duration,
+};
+
+use mosaik::{
+    network::{LinkLimits, Way},
+    *,
+};
+
+use crate::common::{eventually, no_auto_bootstrap, soon};
+
+const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+fn tcp_addr(seed: &driver::Network) -> SocketAddr {
+    *seed.reachability().tcp.first().expect("the node listens on TCP")
+}
+
+/// Returns true if the node closes the connection. The timeout only detects a hang.
+fn is_closed(mut stream: &TcpStream) -> bool {
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout");
+    match stream.read(&mut [0; 1]) {
+        Ok(count) => count == 0,
+        Err(error) => error.kind() == ErrorKind::ConnectionReset,
+    }
+}
+
+/// Streams and calls between a seed and a node that knows only the seed's TCP address. The seed's
+/// UDP socket has another port, so the first link uses TCP.
+async fn exchange(seed: &driver::Network, node: &driver::Network) {
+    let producer = seed.streams().produce::<(u32, Bytes)>();
+    let mut consumer = node.streams().consume::<(u32, Bytes)>();
+    let handler = node.functions().handler().with_function_id("double");
+    let _handler = handler.serve(|n: u64, _| async move { Ok::<_, ()>(2 * n) }).expect("served");
+    let double = seed.functions().caller::<u64, u64, ()>().with_function_id("double").build();
+    assert_eq!(soon(double.call(21)).await.expect("a response"), 42);
+    soon(producer.when().subscribed()).await;
+    for number in 0..100 {
+        let item = (number, Bytes::from(vec![number as u8; 50_000]));
+        soon(producer.send(item.clone())).await.expect("the node runs");
+        assert!(soon(consumer.recv()).await == Some(item));
+    }
+    eventually(|| node.reachability().links.get(&seed.local().id()) == Some(&Way::Tcp)).await;
+    assert!(node.reachability().to_string().ends_with("1 over TCP"));
+    assert!(seed.why("double").await.to_string().contains("connected (over TCP)"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_on_tokio_and_smol_connect_over_tcp_in_both_directions() {
+    let on_tokio = |id| Network::builder(id).with_discovery(no_auto_bootstrap());
+    let on_smol = |id| smol::Network::builder(id).with_discovery(no_auto_bootstrap());
+    let id = NetworkId::random();
+    let seed = on_tokio(id).with_tcp_address(ANY_PORT).build().await.expect("a node");
+    let node = on_smol(id).with_bootstrap(format!("tcp://{}", tcp_addr(&seed))).build().await;
+    exchange(&seed, &node.expect("a node")).await;
+    let id = NetworkId::random();
+    let seed = on_smol(id).with_tcp_address(ANY_PORT).build().await.expect("a node");
+    let node = on_tokio(id).with_bootstrap(format!("tcp://{}", tcp_addr(&seed))).build().await;
+    exchange(&seed, &node.expect("a node")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tcp_06_strangers_are_limited_in_number_and_time() {
+    let mut limits = LinkLimits::default();
+    limits.handshakes_per_ip = 2;
+    let builder = Network::builder(NetworkId::random()).with_discovery(no_auto_bootstrap());
+    let seed = builder.with_link_limits(limits).with_tcp_address(ANY_PORT).build().await;
+    let seed = seed.expect("a node");
+    let connect = || TcpStream::connect(tcp_addr(&seed)).expect("the node listens");
+
+    let mut http = connect();
+    http.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it is open");
+    assert!(is_closed(&http));
+
+    let (silent, mut talking, third) = (connect(), connect(), connect());
+    assert!(is_closed(&third));
+    // Valid frames that never become a link do not keep a connection open.
+    eventually(|| talking.write_all(&[0, 1, 0]).is_err()).await;
+    assert!(is_closed(&silent));
+}
+
+#[tokio::test]
+async fn a_tcp_port_in_use_is_named_and_is_free_after_a_shutdown() {
+    let taken = TcpListener::bind(ANY_PORT).expect("a free port");
+    let addr = taken.local_addr().expect("it is bound");
+    let builder = || Network::builder(NetworkId::random()).with_discovery(no_auto_bootstrap());
+    let error = builder().with_tcp_address(addr).build().await.expect_err("the port is in use");
+    assert!(error.to_string().contains(&format!("TCP {addr}")), "{error}");
+
+    let node = builder().with_tcp_address(ANY_PORT).build().await.expect("a node");
+    let addr = tcp_addr(&node);
+    soon(node.shutdown()).await;
+    eventually(|| TcpStream::connect(addr).is_err()).await;
+}
