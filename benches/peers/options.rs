@@ -9,7 +9,7 @@ use crate::{link::Link, system::System, workloads::Workload};
 
 /// The default links, each with filters that select its workloads.
 const PLAN: [(&str, &[&str]); 8] = [
-    ("lan", &["pubsub", "roundtrip", "calls", "commits", "catch-up"]),
+    ("lan", &["pubsub", "roundtrip", "calls", "echo", "commits", "catch-up"]),
     ("20/0/1000", &["1KiB/1:1", "commits"]),
     ("80/0/1000", &["1KiB/1:1", "32B/1:1", "catch-up", "stalled"]),
     ("80/0.1/1000", &["1KiB/1:1"]),
@@ -23,7 +23,7 @@ const PLAN: [(&str, &[&str]); 8] = [
 #[derive(Clone, Parser)]
 pub(crate) struct Options {
     /// Run only workloads whose name contains one of these words: pubsub/{32B,1KiB,64KiB}/1:{1,4},
-    /// roundtrip, calls, commits, catch-up, fairness, leader, cubic, stalled/{streams,nodes},
+    /// roundtrip, calls, echo, commits, catch-up, fairness, leader, cubic, stalled/{streams,nodes},
     /// groups/{memory,fsync}
     pub(crate) workloads: Vec<String>,
     /// Links to use: `lan`, `same-host`, or RTT_MS/LOSS_PERCENT/MBIT such as 80/0.1/1000

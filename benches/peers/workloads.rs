@@ -31,6 +31,8 @@ pub(crate) enum Workload {
     RoundTrip,
     /// Latency of a call, idle and beside a bulk stream, and the rate of 64 concurrent callers.
     Calls,
+    /// The rate of eight concurrent callers whose requests and responses have 256 KiB.
+    LargeCalls,
     /// Durable writes per second to three replicas. The leader is on the client's host and both
     /// followers are on the server's, so every commit crosses the link.
     Commits,
@@ -55,6 +57,7 @@ impl Workload {
         [1, 4].into_iter().flat_map(sizes).chain([
             Self::RoundTrip,
             Self::Calls,
+            Self::LargeCalls,
             Self::Commits,
             Self::CatchUp,
             Self::Fairness,
@@ -77,13 +80,14 @@ impl Workload {
 
     #[cfg(feature = "peers")]
     pub(crate) fn supports(self, system: System) -> bool {
-        let messages = matches!(self, Self::PubSub { .. } | Self::RoundTrip | Self::Calls);
+        let messages =
+            matches!(self, Self::PubSub { .. } | Self::RoundTrip | Self::Calls | Self::LargeCalls);
         match system {
             System::Mosaik => true,
             // In `cubic`, zenoh shows how the kernel's default TCP shares the link.
             System::Zenoh => messages || self == Self::Cubic,
             System::ZenohTls | System::Nats | System::NatsTls | System::Iroh => messages,
-            System::Tonic => self == Self::Calls,
+            System::Tonic => matches!(self, Self::Calls | Self::LargeCalls),
             System::Etcd | System::EtcdTls => matches!(self, Self::Commits | Self::CatchUp),
             System::Openraft => matches!(self, Self::Groups { .. }),
         }
@@ -121,6 +125,7 @@ impl Workload {
             }
             Self::RoundTrip => messaging::round_trip::<S>(end).await,
             Self::Calls => messaging::calls::<S>(end).await,
+            Self::LargeCalls => messaging::large_calls::<S>(end).await,
             _ => messaging::beside_cubic::<S>(end).await,
         }
     }
@@ -144,6 +149,7 @@ impl fmt::Display for Workload {
             }
             Self::RoundTrip => "roundtrip",
             Self::Calls => "calls",
+            Self::LargeCalls => "echo/256KiB",
             Self::Commits => "commits",
             Self::CatchUp => "catch-up",
             Self::Fairness => "fairness",

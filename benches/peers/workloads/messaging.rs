@@ -52,6 +52,23 @@ pub(super) async fn round_trip<S: Messaging>(end: &End) -> Result<()> {
     end.report(idle_and_beside_bulk(end, &system, &latencies).await).await
 }
 
+pub(super) async fn large_calls<S: Messaging>(end: &End) -> Result<()> {
+    if end.is_server() {
+        return calls::<S>(end).await;
+    }
+    let system = S::connect(end, &end.server).await?;
+    let (caller, request) = (Arc::new(system.caller().await?), Bytes::from(vec![7; 256 << 10]));
+    let call = move |_| {
+        let (caller, request) = (Arc::clone(&caller), request.clone());
+        async move {
+            let length = request.len();
+            ensure!(S::call(&caller, request).await?.len() == length, "the response is cut");
+            Ok(())
+        }
+    };
+    end.report([Figure::new("8", throughput(end, 8, call).await, "calls/s")]).await
+}
+
 pub(super) async fn calls<S: Messaging>(end: &End) -> Result<()> {
     if end.is_server() {
         return serve_beside_bulk(end, |it: Arc<S>| async move { it.answer().await }).await;
