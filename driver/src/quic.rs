@@ -24,6 +24,9 @@
 //! budget, and is returned when the link no longer needs it. `CongestionControl` selects the
 //! congestion controller.
 //!
+//! **TCP.** Where UDP gets no response, a TCP connection carries a link's packets. On a LAN, one
+//! carries the bulk data of a link over UDP (`docs/spec/tcp.md`).
+//!
 //! # The task-based transport
 //!
 //! [`QuicTransport`] runs one quinn endpoint per socket on the tasks of a `quinn::Runtime`. It

@@ -27,7 +27,7 @@ pub(crate) struct Options {
     /// this host]
     #[arg(short, long, env = "MOSAIK_NETWORK", value_name = "NAME", value_parser = input::name)]
     pub(crate) network: Vec<String>,
-    /// A seed node: HOST, HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
+    /// A seed node: HOST, HOST:PORT, tcp://HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE")]
     #[arg(value_delimiter = ',', requires = "network", value_parser = input::seed)]
     pub(crate) bootstrap: Vec<String>,

@@ -235,7 +235,8 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// Adds one or more seed (bootstrap) peers: by id, by id and address, or by host name and port
     /// (`"seed.example:4400"`). A host name may resolve to several nodes. A string may list several
-    /// seeds, separated by commas, and the default port is 4400.
+    /// seeds, separated by commas, and the default port is 4400. A seed that is written
+    /// `tcp://host:port` is reached at its [TCP address](Self::with_tcp_address).
     ///
     /// Seeds are dialled from the start and are never forgotten. A host name is resolved again
     /// while one of its nodes is not connected.
