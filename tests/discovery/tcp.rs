@@ -37,21 +37,23 @@ async fn exchange(seed: &driver::Network, node: &driver::Network) {
     let _handler = handler.serve(|n: u64, _| async move { Ok::<_, ()>(2 * n) }).expect("served");
     let double = seed.functions().caller::<u64, u64, ()>().with_function_id("double").build();
     assert_eq!(soon(double.call(21)).await.expect("a response"), 42);
+    eventually(|| node.reachability().links.get(&seed.local().id()) == Some(&Way::Tcp)).await;
+    assert!(node.reachability().to_string().ends_with("1 over TCP"));
+    eventually(|| seed.reachability().links.get(&node.local().id()) == Some(&Way::Tcp)).await;
+    assert!(seed.why("double").await.to_string().contains("connected (over TCP)"));
     soon(producer.when().subscribed()).await;
     for number in 0..100 {
         let item = (number, Bytes::from(vec![number as u8; 50_000]));
         soon(producer.send(item.clone())).await.expect("the node runs");
         assert!(soon(consumer.recv()).await == Some(item));
     }
-    eventually(|| node.reachability().links.get(&seed.local().id()) == Some(&Way::Tcp)).await;
-    assert!(node.reachability().to_string().ends_with("1 over TCP"));
-    assert!(seed.why("double").await.to_string().contains("connected (over TCP)"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_on_tokio_and_smol_connect_over_tcp_in_both_directions() {
-    let on_tokio = |id| Network::builder(id).with_discovery(no_auto_bootstrap());
-    let on_smol = |id| smol::Network::builder(id).with_discovery(no_auto_bootstrap());
+    // The host's address book would give away the seed's UDP address.
+    let on_tokio = |id| Network::builder(id).with_books(driver::book::Books::isolated());
+    let on_smol = |id| smol::Network::builder(id).with_books(driver::book::Books::isolated());
     let id = NetworkId::random();
     let seed = on_tokio(id).with_tcp_address(ANY_PORT).build().await.expect("a node");
     let node = on_smol(id).with_bootstrap(format!("tcp://{}", tcp_addr(&seed))).build().await;

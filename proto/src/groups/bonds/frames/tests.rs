@@ -441,7 +441,7 @@ fn tcp_09_only_request_channels_may_use_tcp() {
         (Class::Snapshot, ChannelKind::Bulk),
     ] {
         let open = wire::encode(&Open { group: GroupId::from_bytes([9; 32]), class, serial: 1 });
-        let bytes = [&[3][..], &wire::header(OPEN, open.len() as u32), &open].concat();
+        let bytes = [&[3][..], &header(OPEN, open.len() as u32), &open].concat();
         for size in [1, 6, bytes.len()] {
             let mut kind = ChannelKind::default();
             bytes.chunks(size).for_each(|chunk| kind.feed(chunk));
