@@ -66,8 +66,7 @@ async fn nodes_on_tokio_and_smol_connect_over_tcp_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tcp_06_strangers_are_limited_in_number_and_time() {
-    let mut limits = LinkLimits::default();
-    limits.handshakes_per_ip = 2;
+    let limits = LinkLimits { handshakes_per_ip: 2, ..LinkLimits::default() };
     let builder = Network::builder(NetworkId::random()).with_discovery(no_auto_bootstrap());
     let seed = builder.with_link_limits(limits).with_tcp_address(ANY_PORT).build().await;
     let seed = seed.expect("a node");

@@ -198,7 +198,8 @@ impl State {
         if is_hidden || self.net.is_cut(from, target) || self.tcp().has_firewall {
             return None;
         }
-        let source = (source.unwrap_or(self.hosts[from.0].addr.ip()), self.ephemeral_port());
+        let own = self.hosts[from.0].addr.ip();
+        let source = (source.unwrap_or(own), self.ephemeral_port());
         let (trip, end) = (2 * self.net.flight(from, target), 2 * self.number());
         let Some(backlog) = self.tcp().listeners.get_mut(&to) else { return Some((trip, None)) };
         backlog.waiting.push_back((end + 1, source.into()));

@@ -80,7 +80,12 @@ impl Stage {
         // With jitter, QUIC takes a third of a burst for lost, and bulk data stays on UDP (TCP-08).
         let net = net::Options { latency: way..=way, jitter_percent: 0, ..net::Options::default() };
         let mut world = World::with_options(seed, Options { net, ..Options::default() });
-        world.speak_quic(Paths { mtu: 9_000, late_ppm: 1_000, twice_ppm: 1_000, ..Paths::default() });
+        world.speak_quic(Paths {
+            mtu: 9_000,
+            late_ppm: 1_000,
+            twice_ppm: 1_000,
+            ..Paths::default()
+        });
         world.enable_tcp();
         Self { world, board: Board::default() }
     }

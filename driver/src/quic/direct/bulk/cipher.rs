@@ -116,10 +116,10 @@ mod tests {
     #[test]
     fn tcp_13_only_the_next_unchanged_record_of_the_connection_opens() {
         let mut sender = secret(1, 0);
-        let (first, second) = (seal(&mut sender), seal(&mut sender));
+        let (mut first, mut second) = (seal(&mut sender), seal(&mut sender));
         assert!(!first.windows(5).any(|bytes| bytes == b"plain"));
         assert!(secret(2, 0).open(&mut first.clone()).is_err(), "another connection");
-        assert!(secret(1, 0).open(&mut second.clone()).is_err(), "out of order");
+        assert!(secret(1, 0).open(&mut second).is_err(), "out of order");
         for at in 0..first.len() {
             let mut changed = first.clone();
             changed[at] ^= 1;
@@ -128,7 +128,7 @@ mod tests {
         let (mut receiver, mut opened) = (secret(1, 0), first.clone());
         let length = receiver.open(&mut opened).expect("it is the next");
         assert_eq!(&opened[LENGTH..][..length], b"plain text");
-        assert!(receiver.open(&mut first.clone()).is_err(), "repeated");
+        assert!(receiver.open(&mut first).is_err(), "repeated");
     }
 
     #[test]
