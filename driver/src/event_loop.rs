@@ -328,8 +328,12 @@ impl<R: Runtime, T: Transport> Future for EventLoop<R, T> {
             if !more && (this.reschedule() || !this.poll_deadline(cx)) {
                 return Poll::Pending;
             }
+            if this.links.direct().is_some_and(PolledDriver::take_yield) {
+                break;
+            }
         }
-        this.eventual.reschedule();
+        // Bulk data can keep the loop busy for any time.
+        this.reschedule();
         cx.waker().wake_by_ref();
         Poll::Pending
     }

@@ -2,6 +2,7 @@
 //! notifications.
 
 use std::{
+    cell::Cell,
     fmt,
     io::{self, IoSliceMut},
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -22,6 +23,20 @@ pub use socket2::SockRef;
 /// True on systems where a short batch means that the socket is empty, and where a socket option
 /// can mark all packets for ECN.
 const LINUX: bool = cfg!(any(target_os = "linux", target_os = "android"));
+
+thread_local! {
+    /// True within [`eagerly`]. The socket trait of quinn has no argument for it.
+    static IS_EAGER: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Calls `receive`, whose sockets are read even if the runtime has not seen them become readable.
+/// A busy runtime may not look for that for milliseconds.
+pub(super) fn eagerly<T>(receive: impl FnOnce() -> T) -> T {
+    IS_EAGER.set(true);
+    let received = receive();
+    IS_EAGER.set(false);
+    received
+}
 
 /// A socket that is registered with a runtime.
 pub trait Readiness: fmt::Debug + Send + Sync + 'static {
@@ -128,10 +143,16 @@ impl<R: Readiness> AsyncUdpSocket for Udp<R> {
         bufs: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        self.io.poll_read(cx, || {
+        let mut read = || {
             let count = self.state.recv((&*self.io.socket()).into(), bufs, meta)?;
             Ok(Received { count, emptied: LINUX && count < bufs.len().min(BATCH_SIZE) })
-        })
+        };
+        if IS_EAGER.get()
+            && let Ok(received) = read()
+        {
+            return Poll::Ready(Ok(received.count));
+        }
+        self.io.poll_read(cx, read)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -207,6 +228,45 @@ mod tests {
         async fn writable(&self) -> io::Result<()> {
             Ok(())
         }
+    }
+
+    /// A socket on a runtime that never reports it as readable.
+    #[derive(Debug)]
+    struct Unnoticed(UdpSocket);
+
+    impl Readiness for Unnoticed {
+        fn socket(&self) -> SockRef<'_> {
+            (&self.0).into()
+        }
+
+        fn poll_read(
+            &self,
+            _: &mut Context<'_>,
+            _: impl FnMut() -> io::Result<Received>,
+        ) -> Poll<io::Result<usize>> {
+            Poll::Pending
+        }
+
+        async fn writable(&self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn only_an_eager_read_does_not_wait_for_the_runtime() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let own = socket.try_clone().unwrap();
+        own.send_to(b"packet", own.local_addr().unwrap()).unwrap();
+        own.peek(&mut [0]).unwrap();
+        let socket = Udp::wrap(socket, |socket| Ok(Unnoticed(socket))).unwrap();
+        let receive = || {
+            let (cx, meta) = (&mut Context::from_waker(Waker::noop()), &mut [RecvMeta::default()]);
+            socket.poll_recv(cx, &mut [IoSliceMut::new(&mut [0; 6])], meta).map(Result::unwrap)
+        };
+        assert_eq!(receive(), Poll::Pending);
+        assert_eq!(eagerly(receive), Poll::Ready(1));
+        assert_eq!(eagerly(receive), Poll::Pending);
+        assert!(!IS_EAGER.get());
     }
 
     #[test]

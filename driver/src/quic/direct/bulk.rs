@@ -32,7 +32,7 @@ use super::{PolledDriver, local_endpoint::LocalEndpoint};
 use crate::{runtime::tcp::Tcp, sync::ready_set::ReadySet};
 
 /// The bytes that a link reads or writes before other work has its turn.
-const TURN_BYTES: usize = 256 * 1024;
+const TURN_BYTES: usize = 64 * 1024;
 
 /// What the links of a node share for their bulk data.
 pub(super) struct Bulk {
@@ -44,6 +44,8 @@ pub(super) struct Bulk {
     writable: BTreeSet<LinkId>,
     /// The links that have a listener or a connection for sending.
     senders: BTreeSet<LinkId>,
+    /// True if a record was read or written since this was last taken.
+    is_busy: bool,
     pub(super) timers: TimerQueue<LinkId>,
 }
 
@@ -68,6 +70,7 @@ impl Bulk {
             readable: BTreeSet::new(),
             writable: BTreeSet::new(),
             senders: BTreeSet::new(),
+            is_busy: false,
             timers: TimerQueue::new(),
         }
     }
@@ -225,6 +228,17 @@ impl PolledDriver {
         Some(())
     }
 
+    /// Returns true if the event loop should let other tasks run, because records have kept it busy.
+    pub(crate) fn take_yield(&mut self) -> bool {
+        std::mem::take(&mut self.bulk.is_busy)
+    }
+
+    /// Gives way to the link's packets and to the application, which a busy connection would delay.
+    fn give_way(&mut self, id: LinkId) {
+        self.bulk.is_busy = true;
+        self.engine.read_eagerly(id);
+    }
+
     fn read_records(&mut self, id: LinkId) {
         let mut bytes = 0;
         while let Some(LinkBulk { incoming: Some(incoming), waker, .. }) = self.bulk_of(id) {
@@ -234,7 +248,8 @@ impl PolledDriver {
             }
             let event = match incoming.poll_record(waker) {
                 Poll::Ready(Ok(record)) => {
-                    bytes += record.len().max(TURN_BYTES / 64);
+                    bytes += record.len().max(TURN_BYTES / 16);
+                    self.give_way(id);
                     Event::Received(record)
                 }
                 Poll::Ready(Err(error)) => {
@@ -270,6 +285,7 @@ impl PolledDriver {
                 0 => return,
                 filled => bytes += filled,
             }
+            self.give_way(id);
         }
     }
 }

@@ -167,6 +167,14 @@ impl Engine {
         more
     }
 
+    /// Makes the next [`receive`](Self::receive) read a connection's socket without being woken.
+    pub(super) fn read_eagerly(&mut self, id: LinkId) {
+        if let Some(port) = self.conns.get(&id).map(|conn| &mut self.ports[conn.port]) {
+            port.is_eager = true;
+            port.readiness.set_ready();
+        }
+    }
+
     /// Returns true if the sockets should be drained further before timers fire.
     pub(super) const fn should_defer_timers(&self) -> bool {
         !self.recv_buffers.streak.is_multiple_of(MAX_BUSY_RECEIVES)

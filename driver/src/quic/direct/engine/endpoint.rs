@@ -36,6 +36,8 @@ pub(super) struct EndpointSocket {
     pub(super) readiness: Arc<SocketWaker>,
     /// The waker that is registered with the socket. It wraps `readiness`.
     pub(super) waker: Waker,
+    /// True if the next receive does not wait for the runtime to report the socket as readable.
+    pub(super) is_eager: bool,
     /// Connections that are waiting for the socket to become writable.
     pub(super) waiting: Vec<LinkId>,
     room: Pin<Box<dyn UdpPoller>>,
@@ -75,6 +77,7 @@ impl EndpointSocket {
             socket,
             waker: Arc::clone(&readiness).into(),
             readiness,
+            is_eager: false,
             waiting: Vec::new(),
             packet: Vec::new(),
             blocked: VecDeque::new(),

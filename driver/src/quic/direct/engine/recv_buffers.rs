@@ -15,7 +15,7 @@ use quinn::{
 use quinn_proto::EndpointConfig;
 
 use super::{connection::BULK, endpoint::EndpointSocket};
-use crate::quic::socket::ResilientSocket;
+use crate::quic::{socket::ResilientSocket, udp};
 
 /// The maximum size of a datagram, including one that the OS coalesced from several (GRO).
 const DATAGRAM: usize = 64 * 1024;
@@ -69,7 +69,8 @@ impl RecvBuffers {
             IoSliceMut::new(slice)
         });
         let mut cx = Context::from_waker(&port.waker);
-        match port.socket.poll_recv(&mut cx, &mut slices, &mut self.metas[..N]) {
+        let mut poll = || port.socket.poll_recv(&mut cx, &mut slices, &mut self.metas[..N]);
+        match if std::mem::take(&mut port.is_eager) { udp::eagerly(poll) } else { poll() } {
             Poll::Ready(Ok(count)) => {
                 port.readiness.set_ready();
                 Some(count)
