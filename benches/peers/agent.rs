@@ -28,6 +28,7 @@ pub(crate) async fn run(options: &Options, role: &str, args: &[String]) -> Resul
         server: server.clone(),
         memory_budget: u64::from(options.memory_budget) << 20,
         congestion_control: options.congestion_control(),
+        bulk_over_tcp: !options.udp_only,
         warm_up: options.warm_up(link),
         time: options.time(link, workload),
     };

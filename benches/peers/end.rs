@@ -20,6 +20,7 @@ pub(crate) struct End {
     /// The memory budget of each mosaik node, in bytes.
     pub(crate) memory_budget: u64,
     pub(crate) congestion_control: CongestionControl,
+    pub(crate) bulk_over_tcp: bool,
 }
 
 impl End {

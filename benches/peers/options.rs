@@ -46,6 +46,9 @@ pub(crate) struct Options {
     /// Congestion controller of mosaik: adaptive, cubic or bbr [default: the library's default]
     #[arg(long, value_parser = congestion_control)]
     congestion: Option<CongestionControl>,
+    /// Keep the bulk data of mosaik on UDP
+    #[arg(long)]
+    pub(crate) udp_only: bool,
     /// Memory budget of each mosaik node, in MiB
     #[arg(long, default_value_t = (MEMORY_BUDGET >> 20) as u32)]
     pub(crate) memory_budget: u32,

@@ -19,6 +19,8 @@ use crate::{end::End, meter::Latencies};
 
 const ALPN: &[u8] = b"bench";
 const BUFFER: usize = 64 * 1024;
+/// The maximum size of a request or a response.
+const CALL_BYTES: usize = 1024 * 1024;
 
 pub(crate) struct Iroh {
     endpoint: Endpoint,
@@ -120,7 +122,7 @@ impl Messaging for Iroh {
         loop {
             let (mut send, mut recv) = connection.accept_bi().await?;
             tokio::spawn(async move {
-                send.write_all(&recv.read_to_end(BUFFER).await?).await?;
+                send.write_all(&recv.read_to_end(CALL_BYTES).await?).await?;
                 anyhow::Ok(send.finish()?)
             });
         }
@@ -134,6 +136,6 @@ impl Messaging for Iroh {
         let (mut send, mut recv) = connection.open_bi().await?;
         send.write_chunk(argument).await?;
         send.finish()?;
-        Ok(recv.read_to_end(BUFFER).await?.into())
+        Ok(recv.read_to_end(CALL_BYTES).await?.into())
     }
 }

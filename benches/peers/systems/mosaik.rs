@@ -28,6 +28,7 @@ pub(crate) fn node(end: &End) -> NetworkBuilder {
         .with_addresses([end.any_port()])
         .with_memory_budget(end.memory_budget)
         .with_congestion_control(end.congestion_control)
+        .with_bulk_over_tcp(end.bulk_over_tcp)
         .with_mdns(false)
         .with_port_mapping(false)
         .with_discovery(Config::builder().no_auto_bootstrap())
