@@ -191,6 +191,10 @@ impl Core for BulkCore {
         let mut result = Ok(());
         match event {
             Event::Timeout => {
+                // A stall usually affects both directions, and a call should not wait for each.
+                if self.sender.is_stalled(now) {
+                    self.receiver.on_failed(out);
+                }
                 self.sender.on_timeout(now, out);
                 self.receiver.on_timeout(now, out);
             }

@@ -75,6 +75,10 @@ impl Sender {
         self.unacked_cost < limits::BULK_WINDOW
     }
 
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
+        self.is_open() && self.stalls_at().is_some_and(|at| at <= now)
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         match &self.state {
             State::Udp => None,
@@ -177,7 +181,7 @@ impl Sender {
 
     /// TCP-11: returns to UDP if TCP has stalled, is slow or is not needed.
     pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Operation>) {
-        let is_stalled = self.stalls_at().is_some_and(|at| at <= now);
+        let is_stalled = self.is_stalled(now);
         let slow = (self.sample.took * SLOW_FACTOR).max(SLOW_LATENCY);
         let reason = match &mut self.state {
             State::Inviting(until) if *until <= now => Reason::Unreachable,
