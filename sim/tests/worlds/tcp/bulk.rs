@@ -1,8 +1,13 @@
 //! Bulk data that moves between UDP and TCP. The programs check that no item is lost and that no
 //! call fails or repeats.
 
+use std::time::Duration;
+
 use mosaik_proto::rng::Rng;
-use mosaik_sim::{Failure, Fault, HostId, level2::TcpFault};
+use mosaik_sim::{
+    Failure, Fault, HostId,
+    level2::{Bottleneck, TcpFault},
+};
 
 use super::stage::{Node, Role, Role::*, Stage};
 
@@ -12,11 +17,21 @@ fn node(roles: &'static [Role]) -> Node {
     Node { roles, ..Node::default() }
 }
 
+/// Gives all links the rate of a network card. Without one, the packets of a burst leave at the same
+/// instant, and jitter shuffles them.
+fn limit_links(stage: &mut Stage) {
+    let link = Bottleneck { bits_per_second: 2_500_000_000, queue: Duration::from_millis(20) };
+    for a in stage.world.hosts() {
+        stage.world.hosts().take(a.0).for_each(|b| stage.world.limit_link(a, b, link));
+    }
+}
+
 /// Starts a stream between two nodes, and puts it under load.
 fn busy_stream(seed: u64, rtt_us: u64, nodes: [bool; 2]) -> Result<Stage, Failure> {
     let mut stage = Stage::new(seed, rtt_us);
     stage.add(Node { without_bulk: !nodes[0], ..node(&[Produces]) });
     stage.add(Node { without_bulk: !nodes[1], ..node(&[Consumes]) });
+    limit_links(&mut stage);
     stage.grows(2_000, |notes| notes.items)?;
     stage.notes().is_busy = true;
     Ok(stage)
@@ -59,6 +74,18 @@ fn bulk_data_stays_on_udp_if_an_end_or_the_path_says_so() -> Result<(), Failure>
     Ok(())
 }
 
+/// TCP-08: QUIC takes a packet for lost when three later ones have overtaken it.
+#[test]
+fn a_path_that_shuffles_packets_counts_as_lossy() -> Result<(), Failure> {
+    let mut stage = Stage::new(7, LAN_US);
+    stage.add(node(&[Produces]));
+    stage.add(node(&[Consumes]));
+    stage.notes().is_busy = true;
+    stage.within(1_000, |stage| stage.notes().items > 150)?;
+    assert_eq!((stage.world.tcp_sockets(), stage.world.tcp_bytes()), (0, 0));
+    Ok(())
+}
+
 #[test]
 fn a_firewall_against_tcp_does_not_pause_the_stream() -> Result<(), Failure> {
     let mut stage = busy_stream(3, LAN_US, [true; 2])?;
@@ -80,6 +107,7 @@ fn faults_of_tcp_lose_nothing() -> Result<(), Failure> {
         stage.add(node(&[Votes, Produces, Serves]));
         stage.add(node(&[Votes, Consumes, Calls]));
         stage.add(node(&[Votes]));
+        limit_links(&mut stage);
         stage.grows(10_000, |notes| notes.items.min(notes.calls).min(notes.writes))?;
         stage.wait(3_000)?;
         let elections = stage.notes().leader_changes;

@@ -77,8 +77,7 @@ impl Stage {
     /// Creates a world with this round-trip time. Its first node is the seed.
     pub(super) fn new(seed: u64, rtt_us: u64) -> Self {
         let way = Duration::from_micros(rtt_us / 2);
-        // With jitter, QUIC takes a third of a burst for lost, and bulk data stays on UDP (TCP-08).
-        let net = net::Options { latency: way..=way, jitter_percent: 0, ..net::Options::default() };
+        let net = net::Options { latency: way..=way, ..net::Options::default() };
         let mut world = World::with_options(seed, Options { net, ..Options::default() });
         world.speak_quic(Paths {
             mtu: 9_000,
