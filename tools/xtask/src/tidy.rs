@@ -3,10 +3,10 @@
 mod doc_examples;
 mod forbidden_code;
 mod forbidden_imports;
+mod function_length;
 mod import_cycles;
 mod markdown;
 mod metric_help;
-mod sizes;
 mod spec_coverage;
 mod unused_files;
 
@@ -76,7 +76,7 @@ fn is_test_path(path: &str) -> bool {
 /// Everything that tidy finds in a tree.
 pub(crate) fn tidy(tree: &Tree) -> Vec<Finding> {
     let rust = rust_files(tree);
-    let mut found = sizes::check(&rust);
+    let mut found = function_length::check(&rust);
     found.extend(import_cycles::check(&rust));
     found.extend(forbidden_imports::check(&rust));
     found.extend(forbidden_code::check(tree, &rust));

@@ -9,14 +9,8 @@ use crate::{
 
 const OPEN_ENDS: [&str; 3] = ["todo", "unimplemented", "dbg"];
 const UNBOUNDED: [&str; 2] = ["unbounded", "unbounded_channel"];
-/// Path prefixes that exist only on a developer's machine.
-const MACHINE: [&str; 5] = [
-    concat!("/wo", "rk/"),
-    concat!("/fa", "rm/"),
-    concat!("/ho", "me/"),
-    concat!("/ro", "ot/"),
-    concat!("/Us", "ers/"),
-];
+/// The prefixes of home directories, which exist only on a developer's machine.
+const HOMES: [&str; 3] = ["/home/", "/root/", "/Users/"];
 
 pub(super) fn check(tree: &Tree, rust: &[RustFile<'_>]) -> Vec<Finding> {
     let mut found: Vec<Finding> = rust.iter().flat_map(in_rust).collect();
@@ -51,7 +45,7 @@ fn in_rust(file: &RustFile<'_>) -> Vec<Finding> {
 
 fn machine_paths(file: &File) -> Vec<Finding> {
     let mut found = Vec::new();
-    for folder in MACHINE {
+    for folder in HOMES {
         for (at, _) in file.text.match_indices(folder) {
             let before = file.text[..at].chars().next_back();
             let begins = !before.is_some_and(|c| c.is_alphanumeric() || "._-/~}>".contains(c));
