@@ -22,3 +22,12 @@ pub(crate) const V_0B3A626: Abilities = Abilities::NOTES
     .and(Abilities::WINDOWS)
     .and(Abilities::EVENTUAL)
     .and(Abilities::GOSSIP);
+
+/// Without the abilities that a driver adds, which simulated hosts lack.
+pub(crate) const V_1F696FE: Abilities = V_0B3A626
+    .and(Abilities::HEALTH)
+    .and(Abilities::STREAM_ENDS)
+    .and(Abilities::EVENTUAL_RESUME)
+    .and(Abilities::CALL_DENIALS)
+    .and(Abilities::COMPACTION)
+    .and(Abilities::QUEUES);

@@ -14,7 +14,6 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    discovery::Abilities,
     groups::{Blocked, Index, Input, Output, Status},
     ids::GroupId,
     node::{Action, Event},
@@ -48,7 +47,7 @@ pub struct Signals {
     members: Vec<Member>,
     /// The positions in `members` of those that are still open.
     open: BTreeMap<MemberId, usize>,
-    /// The peer id of each host, and whether it runs a released version.
+    /// The peer id of each host, and whether it runs a version before 1f696fe.
     hosts: BTreeMap<HostId, (PeerId, bool)>,
     clusters: BTreeMap<Lineage, Cluster>,
 }
@@ -70,7 +69,8 @@ impl Signals {
     pub fn event(&mut self, now: Instant, host: HostId, event: &Event) {
         match event {
             Event::LocalEntry(entry) => {
-                self.hosts.insert(host, (entry.id(), entry.abilities() != Abilities::OURS));
+                let is_outdated = !entry.abilities().has(crate::releases::V_1F696FE);
+                self.hosts.insert(host, (entry.id(), is_outdated));
             }
             Event::Group { group, input } => self.input(now, (host, *group), input),
             _ => {}

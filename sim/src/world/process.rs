@@ -71,9 +71,10 @@ impl World {
         self.hosts[id.0].versions = versions;
     }
 
-    /// True if the process of a host stands for a released version.
+    /// True if the process of a host stands for a version before 1f696fe.
     pub(crate) fn is_outdated(&self, id: HostId) -> bool {
-        self.hosts[id.0].old_version().is_some()
+        let version = self.hosts[id.0].old_version();
+        version.is_some_and(|abilities| !abilities.has(crate::releases::V_1F696FE))
     }
 
     pub(super) fn open_producer(&mut self, id: HostId, spec: ProducerSpec) {
