@@ -1,11 +1,9 @@
 //! A raw QUIC client for testing invalid authentication.
 
-#[path = "../../../tests/support/stranger_tls.rs"]
-mod tls;
-
 use std::{net::SocketAddr, sync::Arc};
 
 use mosaik_driver::quic::ALPN;
+use mosaik_fixtures::stranger_tls as tls;
 use mosaik_proto::{PeerId, crypto::SecretKey};
 use quinn::{Connection, ConnectionError, crypto::rustls::QuicClientConfig};
 use rustls::{ClientConfig, crypto::ring};

@@ -2,22 +2,25 @@
 
 use std::{env, process::Command};
 
-use mosaik_testkit::skip;
+use crate::{RuntimeDir, child_role, skip};
 
-use super::RuntimeDir;
-
-pub(super) const CHILD_MARKER: &str = "MOSAIK_TEST_INSIDE";
+const CHILD_MARKER: &str = "MOSAIK_TEST_INSIDE";
 /// The shell's exit code if the network namespace could not be set up.
 const NAMESPACE_SETUP_FAILED: i32 = 77;
 
+/// True if a test started this process.
+pub fn is_child() -> bool {
+    [CHILD_MARKER, child_role::ROLE].iter().any(|name| env::var_os(name).is_some())
+}
+
 /// Returns a test's full name in the test binary. `module` is the `module_path!()` of its file.
-pub(crate) fn full_name(module: &str, test: &str) -> String {
+pub fn full_name(module: &str, test: &str) -> String {
     module.split_once("::").map_or_else(|| test.to_owned(), |(_, inner)| format!("{inner}::{test}"))
 }
 
 /// Reruns a test in a child process. Returns true in the child, and false in the parent once the
 /// child has passed. Use it for tests of process-wide state, such as logs, metrics or memory.
-pub(crate) fn in_own_process(module: &str, test: &str) -> bool {
+pub fn in_own_process(module: &str, test: &str) -> bool {
     env::var_os(CHILD_MARKER).is_some()
         || run_in_child(
             Command::new(env::current_exe().expect("the test binary has a path")),
@@ -28,7 +31,7 @@ pub(crate) fn in_own_process(module: &str, test: &str) -> bool {
 
 /// Runs a test like [`in_own_process`], in a network namespace that `setup` prepares. Skips the
 /// test if this user may not create one.
-pub(crate) fn in_own_namespace(module: &str, test: &str, setup: &str) -> bool {
+pub fn in_own_namespace(module: &str, test: &str, setup: &str) -> bool {
     if env::var_os(CHILD_MARKER).is_some() {
         return true;
     }
@@ -41,7 +44,7 @@ pub(crate) fn in_own_namespace(module: &str, test: &str, setup: &str) -> bool {
 
 /// A command that runs its arguments in a new network namespace, inside a user namespace if this
 /// user needs one. `None` if neither is allowed; the test is then skipped.
-pub(crate) fn unshare_net() -> Option<Command> {
+pub fn unshare_net() -> Option<Command> {
     fn unshare(flags: &str) -> Command {
         let mut command = Command::new("unshare");
         command.arg(flags);
@@ -62,8 +65,8 @@ fn run_in_child(mut command: Command, module: &str, test: &str) -> bool {
     command.args(["--exact", &full_name(module, test), "--nocapture", "--include-ignored"]);
     command.env(CHILD_MARKER, "yes").env("MOSAIK_RUNTIME_DIR", home.path());
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let (out, err) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     if output.status.code() == Some(NAMESPACE_SETUP_FAILED) {
         skip(format!("cannot set up the network namespace: {err}"));
         return false;

@@ -8,13 +8,13 @@ use std::{
 
 /// The path of an example. `cargo test` builds the examples unless `--test` selects a test binary;
 /// in that case this builds a missing example.
-pub(crate) fn example(name: &str) -> PathBuf {
+pub fn example(name: &str) -> PathBuf {
     let test = env::current_exe().expect("the test binary has a path");
     let profile = test.ancestors().nth(2).expect("the test is in target/<profile>/deps");
     let path = profile.join("examples").join(name).with_extension(env::consts::EXE_EXTENSION);
     if !path.exists() {
         let mut build = Command::new(env!("CARGO"));
-        build.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+        build.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
         build.args(["build", "--quiet", "--example", name]);
         build.args(profile.ends_with("release").then_some("--release"));
         // Build scripts that watch this package's variables would run again.

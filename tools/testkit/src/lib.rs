@@ -1,5 +1,6 @@
-//! Helpers that the tests of all packages share: skipping, timeouts, temporary directories, network
-//! isolation, and an [in-memory network](net) for the protocol cores.
+//! Helpers that the tests of all packages share: waits, child processes, reserved ports, skipping,
+//! temporary directories, network isolation, and an [in-memory network](net) for the protocol
+//! cores.
 //!
 //! On Unix, cargo starts every test without mDNS and port mapping, even one that does not link
 //! this crate:
@@ -11,13 +12,27 @@
 //! }
 //! ```
 
+pub mod alone;
+pub mod blocking;
+mod capture;
+mod child_guard;
+pub mod child_role;
+mod command_output;
+mod example;
+pub mod memory;
 #[cfg(mosaik_mutants)]
 pub mod mutants;
 pub mod net;
 pub mod peers;
+mod ports;
+mod process;
 pub mod raft_store;
+mod runtime_dir;
 pub mod seeds;
+pub mod size;
 mod temp_dir;
+mod timer;
+mod wait;
 
 use std::{
     env,
@@ -31,7 +46,16 @@ use std::{
     time::Duration,
 };
 
-pub use self::temp_dir::{TempDir, unique};
+pub use self::{
+    child_guard::ChildGuard,
+    command_output::CommandOutput,
+    example::example,
+    ports::reserved_addr,
+    process::Process,
+    runtime_dir::RuntimeDir,
+    temp_dir::{TempDir, unique},
+    wait::{Outcome, eventually, eventually_async, long_run, soon},
+};
 
 /// Reports that the current test cannot run on this machine. The test should return afterwards.
 ///
@@ -69,6 +93,11 @@ pub fn scaled(timeout: Duration) -> Duration {
 /// It is far longer than any step takes on a busy machine, so it never measures speed.
 pub fn timeout() -> Duration {
     scaled(Duration::from_secs(120))
+}
+
+/// Like [`timeout`], for the few runs that take minutes by design.
+pub fn long_timeout() -> Duration {
+    scaled(Duration::from_secs(30 * 60))
 }
 
 /// Runs a block when the test binary starts, before the harness starts any thread.

@@ -1,7 +1,5 @@
 //! Measures a process's exact heap usage and its resident memory.
 
-#![allow(dead_code, reason = "each binary uses only some of these items")]
-
 use std::{
     alloc::{GlobalAlloc, Layout, System},
     fmt,
@@ -14,7 +12,7 @@ static ALLOCATIONS: AtomicUsize = AtomicUsize::new(0);
 
 /// The system allocator with a byte counter. Install it as the `global_allocator` to measure.
 #[derive(Debug)]
-pub(crate) struct Counting;
+pub struct Counting;
 
 fn record_growth(bytes: usize) {
     let live = LIVE.fetch_add(bytes, Ordering::Relaxed) + bytes;
@@ -52,24 +50,25 @@ unsafe impl GlobalAlloc for Counting {
 
 /// The memory of this process at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Memory {
+pub struct Memory {
     /// Bytes that are allocated now.
-    pub(crate) heap: usize,
+    pub heap: usize,
     /// The peak heap size since [`reset_peak`].
-    pub(crate) peak: usize,
+    pub peak: usize,
     /// The resident set size, or 0 if the OS does not report it.
-    pub(crate) resident: usize,
+    pub resident: usize,
 }
 
 impl Memory {
     /// Measures the current memory usage.
-    pub(crate) fn now() -> Self {
-        let (heap, peak) = (LIVE.load(Ordering::Relaxed), PEAK.load(Ordering::Relaxed));
+    pub fn now() -> Self {
+        let heap = LIVE.load(Ordering::Relaxed);
+        let peak = PEAK.load(Ordering::Relaxed);
         Self { heap, peak: peak.max(heap), resident: resident() }
     }
 
     /// Returns how far the peak heap size exceeded the heap size in `before`.
-    pub(crate) const fn growth_since(&self, before: &Self) -> usize {
+    pub const fn growth_since(&self, before: &Self) -> usize {
         self.peak.saturating_sub(before.heap)
     }
 }
@@ -83,12 +82,12 @@ impl fmt::Display for Memory {
 }
 
 /// Resets the peak heap size to the current size.
-pub(crate) fn reset_peak() {
+pub fn reset_peak() {
     PEAK.store(LIVE.load(Ordering::Relaxed), Ordering::Relaxed);
 }
 
 /// Returns the number of allocations since the process started.
-pub(crate) fn allocations() -> usize {
+pub fn allocations() -> usize {
     ALLOCATIONS.load(Ordering::Relaxed)
 }
 

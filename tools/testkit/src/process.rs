@@ -1,166 +1,194 @@
 //! A child process whose output lines a test can wait for.
 
 use std::{
-    io::{BufRead, BufReader, Read, Write},
-    process::{Child, ChildStdin, Command, ExitStatus, Stdio},
-    sync::{Arc, Condvar, Mutex, PoisonError},
+    io::Write,
+    iter,
+    process::{Command, ExitStatus, Stdio},
+    sync::Arc,
     thread,
-    time::{Duration, Instant},
+    time::Duration,
+};
+
+use crate::{
+    ChildGuard, CommandOutput, blocking,
+    capture::{Capture, Content},
+    long_timeout, timeout,
 };
 
 /// A running process; dropping it kills it and shows its output if the test is failing.
+///
+/// Its waits block the thread. They panic after [`timeout`], or as soon as the output that they
+/// wait for has ended.
 #[derive(Debug)]
-pub(crate) struct Process {
+pub struct Process {
     name: String,
-    child: Child,
-    input: Option<ChildStdin>,
-    out: Arc<Output>,
-    err: Arc<Output>,
-}
-
-/// The lines that a process has printed so far.
-#[derive(Debug, Default)]
-struct Output {
-    lines: Mutex<Vec<String>>,
-    more: Condvar,
+    child: ChildGuard,
+    out: Arc<Capture>,
+    err: Arc<Capture>,
+    limit: Duration,
 }
 
 impl Process {
-    /// Starts a process. `name` identifies it in failure messages.
-    pub(crate) fn start(name: &str, command: &mut Command) -> Self {
-        let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = piped.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let input = child.stdin.take();
-        let out = Output::of(child.stdout.take().expect("a pipe"));
-        let err = Output::of(child.stderr.take().expect("a pipe"));
-        Self { name: name.to_owned(), child, input, out, err }
+    /// Starts a process whose standard input stays open. `name` identifies it in failure messages.
+    #[track_caller]
+    pub fn start(name: &str, command: &mut Command) -> Self {
+        Self::start_with_stdin(name, command, Stdio::piped())
     }
 
-    /// Writes a line to the standard input of the process, which ends when this process does.
-    pub(crate) fn say(&mut self, line: &str) {
-        let input = self.input.as_mut().expect("standard input is open");
-        writeln!(input, "{line}").unwrap_or_else(|error| panic!("{}: {error}", self.name));
+    #[track_caller]
+    pub(crate) fn start_with_stdin(name: &str, command: &mut Command, stdin: Stdio) -> Self {
+        command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = ChildGuard::spawn(command).expect(name);
+        let out = Capture::start(child.stdout.take().expect("a pipe"));
+        let err = Capture::start(child.stderr.take().expect("a pipe"));
+        Self { name: name.to_owned(), child, out, err, limit: timeout() }
     }
 
-    /// Closes the process's standard input, which makes a [role](super::child_role) process exit.
-    pub(crate) fn close_stdin(&mut self) {
-        self.input = None;
-    }
-
-    /// Returns what the process has written to standard error so far.
-    pub(crate) fn log(&self) -> String {
-        self.find_err("its log", Instant::now(), |lines| Some(lines.join("\n")))
-    }
-
-    /// Waits until `find` returns something for the lines on standard output.
-    ///
-    /// # Panics
-    /// After the deadline.
-    pub(crate) fn find<T>(
-        &self,
-        what: &str,
-        deadline: Instant,
-        find: impl FnMut(&[String]) -> Option<T>,
-    ) -> T {
-        let found = self.out.find(deadline, find);
-        found.unwrap_or_else(|| panic!("{} did not print in time: {what}", self.name))
-    }
-
-    /// Waits until `find` returns something for the lines on standard error.
-    ///
-    /// # Panics
-    /// After the deadline.
-    pub(crate) fn find_err<T>(
-        &self,
-        what: &str,
-        deadline: Instant,
-        find: impl FnMut(&[String]) -> Option<T>,
-    ) -> T {
-        let found = self.err.find(deadline, find);
-        found.unwrap_or_else(|| panic!("{} did not print in time: {what}", self.name))
-    }
-
-    /// Waits until a line on standard error contains `text`.
-    pub(crate) fn wait_for_log(&self, text: &str, timeout: Duration) {
-        self.find_err(text, Instant::now() + timeout, |lines| {
-            lines.iter().any(|line| line.contains(text)).then_some(())
-        });
+    /// Makes all waits use [`long_timeout`], for a process that works for minutes by design.
+    #[must_use]
+    pub fn long_run(mut self) -> Self {
+        self.limit = long_timeout();
+        self
     }
 
     /// The process id.
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Sends a signal: `INT`, `TERM`, `KILL`.
-    pub(crate) fn signal(&self, signal: &str) {
-        let pid = self.pid().to_string();
-        let status = Command::new("kill").args(["-s", signal, &pid]).status().expect("kill runs");
-        assert!(status.success(), "{} cannot be signalled: {status}", self.name);
+    /// Returns the lines on standard output so far.
+    pub fn lines(&self) -> Vec<String> {
+        self.out.content().lines.clone()
     }
 
-    /// Waits until the process has ended.
+    /// Returns what the process has written to standard error so far.
+    pub fn log(&self) -> String {
+        self.err.content().lines.join("\n")
+    }
+
+    /// Writes a line to standard input.
+    #[track_caller]
+    pub fn say(&mut self, line: &str) {
+        self.send(&format!("{line}\n"));
+    }
+
+    /// Writes exactly this text to standard input.
+    #[track_caller]
+    pub fn send(&mut self, text: &str) {
+        let input = self.child.stdin.as_mut().expect("standard input is open");
+        input.write_all(text.as_bytes()).expect(&self.name);
+    }
+
+    /// Closes standard input, which makes a [role](crate::child_role) process exit.
+    pub fn close_stdin(&mut self) {
+        self.child.stdin = None;
+    }
+
+    /// Waits until `find` returns something for all the lines on standard output.
+    #[track_caller]
+    pub fn find<T>(&self, what: &str, mut find: impl FnMut(&[String]) -> Option<T>) -> T {
+        self.wait(&self.out, what, |content| find(&content.lines))
+    }
+
+    /// Waits until `find` returns something for all the lines on standard error.
+    #[track_caller]
+    pub fn find_err<T>(&self, what: &str, mut find: impl FnMut(&[String]) -> Option<T>) -> T {
+        self.wait(&self.err, what, |content| find(&content.lines))
+    }
+
+    /// Waits until a line on standard output contains `text`, and returns it.
+    #[track_caller]
+    pub fn wait_for_line(&self, text: &str) -> String {
+        self.find(text, |lines| lines.iter().find(|line| line.contains(text)).cloned())
+    }
+
+    /// Waits until a line on standard error contains `text`.
+    #[track_caller]
+    pub fn wait_for_log(&self, text: &str) {
+        self.find_err(text, |lines| lines.iter().any(|line| line.contains(text)).then_some(()));
+    }
+
+    /// Waits for the next line on standard output.
+    #[track_caller]
+    pub fn next_line(&self) -> String {
+        self.wait(&self.out, "the next line", Content::next_line)
+    }
+
+    /// Waits for the next line on standard error.
+    #[track_caller]
+    pub fn next_err_line(&self) -> String {
+        self.wait(&self.err, "the next line on standard error", Content::next_line)
+    }
+
+    /// Reads lines like [`next_line`](Self::next_line) until `find` returns something for one.
+    #[track_caller]
+    pub fn find_next<T>(&self, what: &str, mut find: impl FnMut(&str) -> Option<T>) -> T {
+        self.wait(&self.out, what, |content| {
+            iter::from_fn(|| content.next_line()).find_map(|line| find(&line))
+        })
+    }
+
+    /// Sends a signal, such as `INT`, `TERM`, `STOP` or `KILL`.
+    #[track_caller]
+    pub fn signal(&self, signal: &str) {
+        self.child.signal(signal);
+    }
+
+    /// Kills the process if it is still running, and waits until it has ended.
+    pub fn kill(&mut self) {
+        self.child.kill();
+    }
+
+    /// Returns the exit status if the process has ended.
+    pub fn status(&mut self) -> Option<ExitStatus> {
+        self.child.status()
+    }
+
+    /// Waits until the process has ended, without closing its standard input.
+    #[track_caller]
+    pub fn exited(&mut self) -> ExitStatus {
+        let reason = format!("{} is still running", self.name);
+        blocking::repeat(self.limit, || self.status().ok_or(&reason))
+    }
+
+    /// Closes standard input, waits until the process has ended, and returns all of its output.
     ///
     /// # Panics
-    /// After the deadline.
-    pub(crate) fn exited(&mut self, deadline: Instant) -> ExitStatus {
-        let deadline = extended(deadline);
-        loop {
-            if let Some(status) = self.child.try_wait().expect("the child's status is readable") {
-                return status;
-            }
-            assert!(Instant::now() < deadline, "{} did not end in time", self.name);
-            thread::sleep(Duration::from_millis(10));
+    /// If a signal ended the process.
+    #[track_caller]
+    pub fn finish(mut self) -> CommandOutput {
+        self.close_stdin();
+        let out = self.wait(&self.out, "its end", |content| content.complete_text());
+        let err = self.wait(&self.err, "its end", |content| content.complete_text());
+        let status = self.exited();
+        let Some(code) = status.code() else { panic!("{} ended with {status}", self.name) };
+        CommandOutput { code, out, err }
+    }
+
+    #[track_caller]
+    fn wait<T>(
+        &self,
+        pipe: &Capture,
+        what: &str,
+        find: impl FnMut(&mut Content) -> Option<T>,
+    ) -> T {
+        match pipe.wait(self.limit, find) {
+            Ok(found) => found,
+            Err(reason) => panic!("{}: {reason} while the test waited for: {what}", self.name),
         }
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.kill();
         if thread::panicking() {
-            for (pipe, output) in [("output", &self.out), ("errors", &self.err)] {
-                let lines = output.lines.lock().unwrap_or_else(PoisonError::into_inner);
-                eprintln!("---- {} of {} ----\n{}", pipe, self.name, lines.join("\n"));
+            for (title, pipe) in [("output", &self.out), ("errors", &self.err)] {
+                // The last lines often explain the failure. A grandchild may keep the pipe open.
+                _ = pipe.wait(Duration::from_secs(1), |_| None::<()>);
+                let text = pipe.content().lines.join("\n");
+                eprintln!("---- {title} of {} ----\n{text}", self.name);
             }
         }
     }
-}
-
-impl Output {
-    fn of(pipe: impl Read + Send + 'static) -> Arc<Self> {
-        let output = Arc::new(Self::default());
-        let filled = Arc::clone(&output);
-        thread::spawn(move || {
-            for line in BufReader::new(pipe).lines().map_while(Result::ok) {
-                filled.lines.lock().unwrap_or_else(PoisonError::into_inner).push(line);
-                filled.more.notify_all();
-            }
-        });
-        output
-    }
-
-    fn find<T>(
-        &self,
-        deadline: Instant,
-        mut find: impl FnMut(&[String]) -> Option<T>,
-    ) -> Option<T> {
-        let deadline = extended(deadline);
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
-        loop {
-            if let Some(found) = find(&lines) {
-                return Some(found);
-            }
-            let left = deadline.checked_duration_since(Instant::now())?;
-            let woken = self.more.wait_timeout(lines, left);
-            lines = woken.unwrap_or_else(PoisonError::into_inner).0;
-        }
-    }
-}
-
-/// Multiplies the time until a deadline by `TIME_FACTOR`.
-fn extended(deadline: Instant) -> Instant {
-    let now = Instant::now();
-    now + mosaik_testkit::scaled(deadline.saturating_duration_since(now))
 }

@@ -39,6 +39,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("mosaik-cli", &["mosaik", "mosaik-proto", "mosaik-sim", "mosaik-tickets", "mosaik-tee"]),
     ("mosaik-testkit", &["mosaik-proto"]),
+    ("mosaik-fixtures", &["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio", "mosaik-tee"]),
     ("mosaik-tests", &[]),
     ("orderbook", &["mosaik"]),
     ("quickstart", &["mosaik"]),
