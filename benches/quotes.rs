@@ -2,18 +2,16 @@
 //!
 //! `cargo bench --bench quotes [-- REGEX]`
 //!
-//! The quote comes from simulated hardware (`tee/tests/kit`), but has as many signatures and
+//! The quote comes from simulated hardware (`mosaik_fixtures::tdx`), but has as many signatures and
 //! certificates as a real one. If `MOSAIK_TDX_FIXTURES` names a directory with the samples of
 //! `dcap-qvl` in `phala/`, a real quote is measured too. Its revocation and TCB lists are longer.
 
-#[path = "../tee/tests/kit/mod.rs"]
-mod kit;
 #[path = "support/timing.rs"]
 mod timing;
 
 use std::{env, fs, hint::black_box, path::PathBuf, process::ExitCode, time::Duration};
 
-use kit::{DAY, Machine, Maker, NOW, Published};
+use mosaik_fixtures::tdx::{DAY, Machine, Maker, NOW, Published};
 use mosaik_proto::{
     NetworkId,
     crypto::SecretKey,

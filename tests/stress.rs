@@ -1,14 +1,12 @@
 //! Builds only the parts that have long stress runs, for `cargo xtask stress`.
 
-#[path = "../calls/main.rs"]
+#[path = "calls/main.rs"]
 mod calls;
-#[path = "../common/mod.rs"]
 mod common;
-#[path = "../cuts/main.rs"]
+#[path = "cuts/main.rs"]
 mod cuts;
-#[path = "../flood/main.rs"]
+#[path = "flood/main.rs"]
 mod flood;
-#[path = "../hostile/main.rs"]
+#[path = "hostile/main.rs"]
 mod hostile;
-#[path = "../support/mod.rs"]
 mod support;

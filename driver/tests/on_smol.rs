@@ -1,6 +1,5 @@
-//! Runs the shared test suites of `mosaik-driver` on smol.
+//! Runs the tests in `suites/` on smol.
 
-#[path = "../../driver/tests/suites/mod.rs"]
 mod suites;
 
 mod on {

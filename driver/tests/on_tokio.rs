@@ -1,6 +1,5 @@
-//! Runs the shared test suites of `mosaik-driver` on tokio.
+//! Runs the tests in `suites/` on tokio.
 
-#[path = "../../driver/tests/suites/mod.rs"]
 mod suites;
 
 mod on {

@@ -3,11 +3,9 @@
 //! Every byte of the synthetic pair is changed. Of the real samples, a debug build changes every
 //! seventh byte and a release build every byte.
 
-mod kit;
-
 use std::{ops::Range, thread};
 
-use kit::{Machine, Maker, NOW, Published, samples};
+use mosaik_fixtures::tdx::{Machine, Maker, NOW, Published, samples};
 use mosaik_proto::time::UnixMillis;
 use mosaik_tee::tdx::{Collateral, Policy, Quote, Verifier};
 use serde_json::{Map, Value};

@@ -1,8 +1,6 @@
 //! Tests the configfs-tsm provider against a mock kernel interface made of named pipes.
 #![cfg(unix)]
 
-mod kit;
-
 use std::{
     fs,
     path::Path,
@@ -11,7 +9,7 @@ use std::{
     thread,
 };
 
-use kit::{Machine, Maker};
+use mosaik_fixtures::tdx::{Machine, Maker};
 use mosaik_proto::tickets::TicketValidator as _;
 use mosaik_tee::tdx::{ConfigFs, ProviderError, QuoteProvider, Tdx};
 use mosaik_testkit::TempDir;

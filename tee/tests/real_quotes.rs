@@ -1,8 +1,6 @@
 //! Verifies quotes from real TDX machines against Intel's root certificate.
 
-mod kit;
-
-use kit::{Maker, Published, samples};
+use mosaik_fixtures::tdx::{Maker, NOW, Published, samples};
 use mosaik_proto::time::UnixMillis;
 use mosaik_tee::tdx::{
     Attestation, Collateral, CollateralError, Collaterals, Policy, QuoteError, TcbStatus, Verifier,
@@ -58,7 +56,7 @@ fn outdated_unknown_and_sgx_platforms_are_rejected() {
     let refused = verify(&quote, &collateral, Policy::lenient(), 1_772_707_802);
     assert!(matches!(refused, Err(QuoteError::BelowAllLevels(_))), "{refused:?}");
     let other = Maker::default().collateral(&Published::default());
-    let refused = verify(&samples::read("tdx_quote").0, &other, Policy::default(), kit::NOW);
+    let refused = verify(&samples::read("tdx_quote").0, &other, Policy::default(), NOW);
     assert!(matches!(refused, Err(QuoteError::NoCollateral { .. })), "{refused:?}");
     let refused = verify(&samples::read("sgx_quote").0, &other, Policy::default(), 1_751_624_924);
     assert_eq!(refused, Err(QuoteError::NotTdx));

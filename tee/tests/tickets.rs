@@ -1,10 +1,8 @@
 //! Tests of TDX tickets: peer binding, validity period and required measurements.
 
-mod kit;
-
 use std::time::Duration;
 
-use kit::{DAY, Machine, Maker, NOW, Published};
+use mosaik_fixtures::tdx::{DAY, Machine, Maker, NOW, Published};
 use mosaik_proto::{
     NetworkId,
     crypto::SecretKey,

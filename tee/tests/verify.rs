@@ -1,8 +1,6 @@
 //! Tests of quote verification and collateral parsing, with synthetic quotes.
 
-mod kit;
-
-use kit::{DAY, Machine, Maker, NOW, Published};
+use mosaik_fixtures::tdx::{DAY, Machine, Maker, NOW, Published};
 use mosaik_proto::time::UnixMillis;
 use mosaik_tee::tdx::{
     Attestation, Collateral, CollateralError, Collaterals, Policy, QuoteError, TcbStatus, Verifier,

@@ -1,9 +1,5 @@
 //! Integration tests of streams over real connections.
 
-#[cfg(feature = "tdx")]
-#[path = "../../tee/tests/kit/mod.rs"]
-mod kit;
-
 mod application_faults;
 #[cfg(feature = "tdx")]
 mod attested;

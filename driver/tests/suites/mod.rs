@@ -1,6 +1,6 @@
-//! Tests of the driver's interfaces, which each runtime adapter runs on its own runtime.
+//! Tests of the driver's interfaces, which run on each runtime adapter.
 //!
-//! The adapter's test crate provides a module `on` with:
+//! `on_tokio.rs` and `on_smol.rs` each provide a module `on` with:
 //!
 //! - `runtime()` and `quinn()`, which return the runtime for the event loop and for quinn;
 //! - `one_thread(future)` and `many_threads(future)`, which run a test;
@@ -17,7 +17,7 @@ macro_rules! tests {
             $(
                 #[test]
                 fn $test() {
-                    crate::on::$run(super::$test());
+                    crate::on::$run(mosaik_testkit::soon(super::$test()));
                 }
             )*
         }

@@ -22,6 +22,7 @@ use mosaik_driver::{
     transport::Transport,
 };
 use mosaik_proto::crypto::SecretKey;
+use mosaik_testkit::reserved_addr;
 use quinn::{
     AsyncTimer, AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit},
@@ -126,7 +127,9 @@ async fn the_task_transport_replaces_a_failed_socket() {
     let runtime = FaultyRuntime::new();
     let key = SecretKey::from_bytes(&[2; 32]);
     let addrs = BTreeSet::from([SocketAddr::from((Ipv4Addr::LOCALHOST, 0))]);
-    let b = QuicTransport::bind(Arc::clone(&runtime) as _, &key, &addrs).expect("bound");
+    // The port is unbound for a moment, in which the system could give an ephemeral one away.
+    let reserved = BTreeSet::from([reserved_addr()]);
+    let b = QuicTransport::bind(Arc::clone(&runtime) as _, &key, &reserved).expect("bound");
     let at = b.local_addrs();
     let a = QuicTransport::bind(on::quinn(), &[1; 32].into(), &addrs).expect("bound");
     for _ in 0..3 {
@@ -161,8 +164,8 @@ async fn the_polled_transport_replaces_a_failed_socket() {
     let home = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let builder =
         NetworkBuilder::new("a dead socket").with_runtime(OnFaultyRuntime(Arc::clone(&runtime)));
-    let b =
-        builder.with_secret_key(key.clone()).with_addresses(home).build().await.expect("a node");
+    let builder = builder.with_secret_key(key.clone()).with_addresses(reserved_addr());
+    let b = builder.build().await.expect("a node");
     let at = b.local().addr().addrs;
     let a = QuicTransport::bind(on::quinn(), &[1; 32].into(), &[home].into()).expect("bound");
     for _ in 0..3 {

@@ -524,12 +524,12 @@ macro_rules! on_both {
 
                     #[test]
                     fn tasks() {
-                        on::$run($test::<QuicTransport>());
+                        on::$run(mosaik_testkit::soon($test::<QuicTransport>()));
                     }
 
                     #[test]
                     fn polled() {
-                        on::$run($test::<StandaloneTransport>());
+                        on::$run(mosaik_testkit::soon($test::<StandaloneTransport>()));
                     }
                 }
             )*

@@ -2,7 +2,6 @@
 
 mod claim_rules;
 mod common;
-mod corpus;
 mod formats;
 mod holders;
 mod hostile;

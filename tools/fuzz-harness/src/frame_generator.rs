@@ -16,17 +16,17 @@ use super::{
 
 /// Values that a peer may have overheard from the node, and so can use.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Heard {
+pub(crate) struct Heard {
     /// The nonce of the last sync that the node began.
-    pub nonce: u64,
+    pub(crate) nonce: u64,
     /// The incarnation of the node's producer.
-    pub incarnation: u64,
+    pub(crate) incarnation: u64,
     /// The number at which the producer will begin, or the next one that its consumer waits for.
-    pub next: u64,
+    pub(crate) next: u64,
 }
 
 /// Makes a frame of the handshake.
-pub fn handshake(input: &mut Input<'_>, speaker: usize) -> Vec<u8> {
+pub(crate) fn handshake(input: &mut Input<'_>, speaker: usize) -> Vec<u8> {
     match input.below(4) {
         0 => input.bytes().to_vec(),
         1 => frame(2, Vec::new()),
@@ -35,7 +35,7 @@ pub fn handshake(input: &mut Input<'_>, speaker: usize) -> Vec<u8> {
 }
 
 /// Makes a frame of discovery.
-pub fn discovery(input: &mut Input<'_>, heard: Heard) -> Vec<u8> {
+pub(crate) fn discovery(input: &mut Input<'_>, heard: Heard) -> Vec<u8> {
     let kind = 16 + input.below(17);
     let payload = match kind {
         16 => have(input),
@@ -77,7 +77,7 @@ fn hashes(input: &mut Input<'_>) -> Vec<u8> {
 }
 
 /// Makes a frame of a stream.
-pub fn streams(input: &mut Input<'_>, heard: Heard) -> Vec<u8> {
+pub(crate) fn streams(input: &mut Input<'_>, heard: Heard) -> Vec<u8> {
     let bytes = match input.below(6) {
         0 => return input.bytes().to_vec(),
         1 => {
@@ -103,7 +103,7 @@ pub fn streams(input: &mut Input<'_>, heard: Heard) -> Vec<u8> {
 }
 
 /// Draws the size of an item: mostly small, sometimes larger than a chunk or a share of the window.
-pub fn size(input: &mut Input<'_>) -> usize {
+pub(crate) fn size(input: &mut Input<'_>) -> usize {
     match input.byte() {
         small @ 0..=0xef => small.into(),
         0xf0..=0xfc => input.short().into(),
@@ -112,7 +112,7 @@ pub fn size(input: &mut Input<'_>) -> usize {
 }
 
 /// `count` items of `size` bytes.
-pub fn batch(count: u32, size: usize) -> Vec<u8> {
+pub(crate) fn batch(count: u32, size: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     for _ in 0..count {
         match item::short(size) {
@@ -131,7 +131,7 @@ fn frame(kind: u8, payload: Vec<u8>) -> Vec<u8> {
 }
 
 /// Makes a hello that is correct but for one part, which the input selects.
-pub fn hello(input: &mut Input<'_>, speaker: usize) -> Vec<u8> {
+pub(crate) fn hello(input: &mut Input<'_>, speaker: usize) -> Vec<u8> {
     let wrong = input.byte();
     let network = if wrong == 0xff { NetworkId::from("other") } else { network() };
     let protocol = PROTOCOL_VERSION + u16::from(wrong == 0xfe);

@@ -15,6 +15,7 @@ use super::{
     input::Input,
 };
 
+/// Sends arbitrary frames to a member of a group.
 pub fn group_frames(data: &[u8]) {
     let mut input = Input::new(data);
     let mut world = GroupWorld::new();

@@ -30,29 +30,29 @@ const FRAME: u64 = 9 * 1024 * 1024;
 
 /// A channel as its other end sees it.
 #[derive(Debug, Default)]
-pub struct Channel {
+pub(crate) struct Channel {
     /// The peer at the other end: 0 has a smaller id than the node, 1 a larger one.
-    pub peer: usize,
+    pub(crate) peer: usize,
     /// True if the peer opened the channel.
-    pub theirs: bool,
+    pub(crate) theirs: bool,
     debt: u64,
     reader: FrameReader,
     /// Announcements that the node sent on this channel.
-    pub heard: u32,
+    pub(crate) heard: u32,
 }
 
-pub struct GroupWorld {
+pub(crate) struct GroupWorld {
     groups: Groups,
     out: Outbox<Action>,
-    pub now: Now,
+    pub(crate) now: Now,
     catalog: Catalog,
     paths: Paths,
-    pub me: PeerId,
-    pub peers: [PeerId; 2],
+    pub(crate) me: PeerId,
+    pub(crate) peers: [PeerId; 2],
     entries: [LocalEntry; 2],
-    pub channels: BTreeMap<ChannelId, Channel>,
+    pub(crate) channels: BTreeMap<ChannelId, Channel>,
     /// The lineage and seat of the node's last announcement.
-    pub mine: (Option<[u8; 16]>, [u8; 16]),
+    pub(crate) mine: (Option<[u8; 16]>, [u8; 16]),
     ids: u64,
     joined: bool,
     // --- the host ---
@@ -66,7 +66,7 @@ pub struct GroupWorld {
     chunks: usize,
 }
 
-pub fn config(network_of_three: bool) -> GroupConfig {
+pub(crate) fn config(network_of_three: bool) -> GroupConfig {
     let mut config = GroupConfig::new(Digest::from("group"), Digest::from("secret"));
     config.snapshots = network_of_three;
     config.restartable = true;
@@ -84,7 +84,7 @@ fn member(seed: u8) -> LocalEntry {
 }
 
 impl GroupWorld {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut members = [member(1), member(2), member(3)];
         members.sort_by_key(LocalEntry::id);
         let [small, mine, large] = members;
@@ -117,12 +117,12 @@ impl GroupWorld {
     }
 
     /// A number that was not given out before.
-    pub const fn fresh(&mut self) -> u64 {
+    pub(crate) const fn fresh(&mut self) -> u64 {
         self.ids += 1;
         self.ids
     }
 
-    pub fn join(&mut self) {
+    pub(crate) fn join(&mut self) {
         if !self.joined {
             self.joined = true;
             (self.window, self.executed, self.applied) = ((0, 0), (0, 0), LogIndex(0));
@@ -130,12 +130,12 @@ impl GroupWorld {
         }
     }
 
-    pub fn input(&mut self, input: Input) {
+    pub(crate) fn input(&mut self, input: Input) {
         self.step(Event::Input { group: config(true).id, input });
     }
 
     /// Links a peer, and adds its entry to the catalog.
-    pub fn meet(&mut self, peer: usize) {
+    pub(crate) fn meet(&mut self, peer: usize) {
         let id = self.peers[peer];
         self.catalog.set(self.entries[peer].signed().clone());
         if self.paths.get(&id).is_none() {
@@ -148,11 +148,11 @@ impl GroupWorld {
     }
 
     /// The binding of the present link, which both ends know.
-    pub fn binding(&self, peer: usize) -> [u8; 32] {
+    pub(crate) fn binding(&self, peer: usize) -> [u8; 32] {
         [self.paths.get(&self.peers[peer]).map_or(0, |path| path.link.0 as u8); 32]
     }
 
-    pub fn lose(&mut self, peer: usize) {
+    pub(crate) fn lose(&mut self, peer: usize) {
         let id = self.peers[peer];
         if self.paths.get(&id).is_some() {
             self.paths.set(id, None);
@@ -166,14 +166,14 @@ impl GroupWorld {
         }
     }
 
-    pub fn down(&mut self, channel: ChannelId) {
+    pub(crate) fn down(&mut self, channel: ChannelId) {
         if self.channels.remove(&channel).is_some() {
             self.step(Event::ChannelDown { channel, reason: DownReason::Finished });
         }
     }
 
     /// A channel that a peer opens.
-    pub fn accept(&mut self, peer: usize) -> Option<ChannelId> {
+    pub(crate) fn accept(&mut self, peer: usize) -> Option<ChannelId> {
         self.paths.get(&self.peers[peer])?;
         let channel = ChannelId::driver(self.fresh());
         self.channels.insert(channel, Channel { peer, theirs: true, ..Channel::default() });
@@ -181,7 +181,7 @@ impl GroupWorld {
         Some(channel)
     }
 
-    pub fn say(&mut self, channel: ChannelId, bytes: Vec<u8>, cut: usize) {
+    pub(crate) fn say(&mut self, channel: ChannelId, bytes: Vec<u8>, cut: usize) {
         let cut = cut.min(bytes.len());
         for chunk in [&bytes[..cut], &bytes[cut..]] {
             if self.channels.contains_key(&channel) && !chunk.is_empty() {
@@ -190,14 +190,14 @@ impl GroupWorld {
         }
     }
 
-    pub fn drain(&mut self, channel: ChannelId) {
+    pub(crate) fn drain(&mut self, channel: ChannelId) {
         if let Some(open) = self.channels.get_mut(&channel) {
             let bytes = core::mem::take(&mut open.debt) as u32;
             self.step(Event::Drained { channel, bytes });
         }
     }
 
-    pub fn advance(&mut self, by: Duration) {
+    pub(crate) fn advance(&mut self, by: Duration) {
         self.now.mono = self.now.mono + by;
         self.now.wall.0 += by.as_millis() as u64;
         self.step(Event::Timeout);
@@ -206,14 +206,14 @@ impl GroupWorld {
     // --- the host --------------------------------------------------------------------------
 
     /// The machine applies the oldest commands that it was handed.
-    pub fn apply(&mut self) {
+    pub(crate) fn apply(&mut self) {
         if let Some((through, _)) = self.applying.pop_front() {
             self.applied = through;
             self.input(Input::Applied(through));
         }
     }
 
-    pub fn execute(&mut self, count: u32, size: usize) {
+    pub(crate) fn execute(&mut self, count: u32, size: usize) {
         let data = super::frame_generator::batch(count, size);
         let (first, bytes) = self.executed;
         let after = (first + u64::from(count), bytes + data.len() as u64);
@@ -224,7 +224,7 @@ impl GroupWorld {
         }
     }
 
-    pub fn read(&mut self) {
+    pub(crate) fn read(&mut self) {
         let read = self.fresh();
         if self.joined {
             self.reads.insert(read);
@@ -232,7 +232,7 @@ impl GroupWorld {
         }
     }
 
-    pub fn keep_chunk(&mut self) {
+    pub(crate) fn keep_chunk(&mut self) {
         if self.chunks > 0 {
             self.chunks -= 1;
             self.input(Input::ChunkKept);
@@ -294,7 +294,7 @@ impl GroupWorld {
     // --- a step ----------------------------------------------------------------------------
 
     /// Handles one event, and checks what must hold after every step.
-    pub fn step(&mut self, event: Event) {
+    pub(crate) fn step(&mut self, event: Event) {
         let due = matches!(event, Event::Timeout);
         self.handle(event);
         let mut spins = 0;

@@ -4,47 +4,47 @@
 const STEPS: usize = 256;
 
 /// The bytes that are left. Once they end, every number is zero.
-pub struct Input<'a> {
+pub(crate) struct Input<'a> {
     rest: &'a [u8],
     steps: usize,
 }
 
 impl<'a> Input<'a> {
-    pub const fn new(rest: &'a [u8]) -> Self {
+    pub(crate) const fn new(rest: &'a [u8]) -> Self {
         Self { rest, steps: 0 }
     }
 
     /// Returns the opcode of the next step, or `None` when the input or the step limit is
     /// exhausted.
-    pub fn verb(&mut self) -> Option<u8> {
+    pub(crate) fn verb(&mut self) -> Option<u8> {
         self.steps += 1;
         (self.steps <= STEPS && !self.rest.is_empty()).then(|| self.byte())
     }
 
-    pub fn byte(&mut self) -> u8 {
+    pub(crate) fn byte(&mut self) -> u8 {
         let Some((first, rest)) = self.rest.split_first() else { return 0 };
         self.rest = rest;
         *first
     }
 
-    pub fn below(&mut self, end: u8) -> u8 {
+    pub(crate) fn below(&mut self, end: u8) -> u8 {
         self.byte() % end
     }
 
-    pub fn index(&mut self, end: usize) -> usize {
+    pub(crate) fn index(&mut self, end: usize) -> usize {
         usize::from(self.byte()) % end
     }
 
-    pub fn flag(&mut self) -> bool {
+    pub(crate) fn flag(&mut self) -> bool {
         self.byte() & 1 == 1
     }
 
-    pub fn short(&mut self) -> u16 {
+    pub(crate) fn short(&mut self) -> u16 {
         u16::from_be_bytes([self.byte(), self.byte()])
     }
 
     /// A number of any size; small and very large ones are likely.
-    pub fn number(&mut self) -> u64 {
+    pub(crate) fn number(&mut self) -> u64 {
         match self.byte() {
             small @ 0..=0xef => small.into(),
             0xf0..=0xf7 => self.short().into(),
@@ -54,14 +54,14 @@ impl<'a> Input<'a> {
     }
 
     /// Takes up to 255 bytes.
-    pub fn bytes(&mut self) -> &'a [u8] {
+    pub(crate) fn bytes(&mut self) -> &'a [u8] {
         let length = usize::from(self.byte()).min(self.rest.len());
         let (taken, rest) = self.rest.split_at(length);
         self.rest = rest;
         taken
     }
 
-    pub const fn rest(&self) -> &'a [u8] {
+    pub(crate) const fn rest(&self) -> &'a [u8] {
         self.rest
     }
 }

@@ -1,10 +1,9 @@
 //! The bodies of the fuzz targets: each takes bytes, drives a core with them and panics if a
 //! promise is broken.
 //!
-//! The fuzzer calls them (`fuzz_targets/`), and `proto/tests/corpora.rs`, which includes this file
-//! as a module, plays the committed corpora with them. So there is no clock, no thread and no
-//! unordered map here either.
-#![allow(unreachable_pub, missing_docs, reason = "a module of a test as well as a crate")]
+//! The fuzzer in `tools/fuzz` calls them, and this package's tests replay the committed corpora
+//! with them. An input must always have the same effect, so there is no clock, no thread and no
+//! unordered map here.
 
 mod deltas;
 mod entries;
@@ -15,10 +14,12 @@ mod hello;
 mod input;
 mod node_harness;
 mod peers;
+pub mod quotes;
 mod seeds;
 mod sequence;
 mod stream_frames;
 mod tcp;
+pub mod tickets;
 mod wire;
 
 pub use self::{
@@ -29,7 +30,7 @@ pub use self::{
 /// The entry point of a fuzz target.
 pub type Body = fn(&[u8]);
 
-/// All targets by their names.
+/// The targets for the cores, by their names.
 pub const TARGETS: [(&str, Body); 8] = [
     ("wire", wire),
     ("hello", hello),

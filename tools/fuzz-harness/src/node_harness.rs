@@ -35,36 +35,36 @@ const SPINS: usize = 64;
 
 /// Progress of one subscription of the node's consumers.
 #[derive(Debug, Default)]
-pub struct Taken {
+pub(crate) struct Taken {
     consumer: Option<ConsumerId>,
     next: u64,
     delivered: (u64, u64),
     consumed: (u64, u64),
 }
 
-pub struct World {
+pub(crate) struct World {
     node: Node,
     out: Outbox<Action>,
-    pub now: Now,
+    pub(crate) now: Now,
     local: LocalEntry,
     raises: u8,
-    pub heard: Heard,
+    pub(crate) heard: Heard,
     /// Links that are up, each with its peer.
-    pub links: BTreeMap<LinkId, usize>,
+    pub(crate) links: BTreeMap<LinkId, usize>,
     /// Open channels: their link, and the bytes that the transport still has.
-    pub channels: BTreeMap<ChannelId, (LinkId, u64)>,
+    pub(crate) channels: BTreeMap<ChannelId, (LinkId, u64)>,
     /// Channels that the node opened for streams, including closed ones.
-    pub subscriptions: Vec<ChannelId>,
+    pub(crate) subscriptions: Vec<ChannelId>,
     admitted: BTreeSet<mosaik_proto::PeerId>,
     /// Window of each producer, and the items and bytes that it was offered.
-    pub producers: BTreeMap<ProducerId, [(u64, u64); 2]>,
-    pub consumers: BTreeSet<ConsumerId>,
+    pub(crate) producers: BTreeMap<ProducerId, [(u64, u64); 2]>,
+    pub(crate) consumers: BTreeSet<ConsumerId>,
     taken: BTreeMap<SubscriptionId, Taken>,
     ids: u64,
 }
 
 impl World {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let now = Now { mono: Instant::ZERO, wall: UnixMillis(WALL) };
         let config = Config {
             discovery: Discovery { bootstrap: vec![peer(1).address()], ..Discovery::default() },
@@ -90,13 +90,13 @@ impl World {
     }
 
     /// A number that was not given out before.
-    pub const fn fresh(&mut self) -> u64 {
+    pub(crate) const fn fresh(&mut self) -> u64 {
         self.ids += 1;
         self.ids
     }
 
     /// Links a peer that dialled and said its hello; returns the link and the control channel.
-    pub fn admitted(&mut self, who: usize, version: usize) -> (LinkId, ChannelId) {
+    pub(crate) fn admitted(&mut self, who: usize, version: usize) -> (LinkId, ChannelId) {
         let (link, control) = (self.link_up(who, Side::Listener), ChannelId::driver(self.fresh()));
         self.step(Event::ChannelUp { link, channel: control });
         let mut bytes = vec![Protocol::Control as u8];
@@ -107,7 +107,7 @@ impl World {
         (link, control)
     }
 
-    pub fn link_up(&mut self, who: usize, side: Side) -> LinkId {
+    pub(crate) fn link_up(&mut self, who: usize, side: Side) -> LinkId {
         let link = LinkId(self.fresh());
         let (peer, rtt) = (peer(who).id, Duration::from_millis(3));
         self.step(Event::LinkUp { link, peer, side, rtt, binding: [link.0 as u8; 32] });
@@ -115,14 +115,14 @@ impl World {
     }
 
     /// A stream channel that the other end of the link opens.
-    pub fn stream_channel(&mut self, link: LinkId) -> ChannelId {
+    pub(crate) fn stream_channel(&mut self, link: LinkId) -> ChannelId {
         let channel = ChannelId::driver(self.fresh());
         self.step(Event::ChannelUp { link, channel });
         self.step(Event::Data { channel, chunk: Bytes::from_static(&[Protocol::Stream as u8]) });
         channel
     }
 
-    pub fn open_producer(&mut self, max_consumers: usize) {
+    pub(crate) fn open_producer(&mut self, max_consumers: usize) {
         let number = self.fresh();
         let producer = ProducerId(number);
         let mut config = ProducerConfig::new(stream());
@@ -135,7 +135,7 @@ impl World {
         self.step(Event::OpenProducer { producer, config });
     }
 
-    pub fn open_consumer(&mut self) {
+    pub(crate) fn open_consumer(&mut self) {
         let number = self.fresh();
         let consumer = ConsumerId(number);
         let mut config = ConsumerConfig::new(stream());
@@ -146,7 +146,7 @@ impl World {
     }
 
     /// Offers items to one of the producers if its window is open.
-    pub fn offer(&mut self, at: usize, items: u32, size: usize) {
+    pub(crate) fn offer(&mut self, at: usize, items: u32, size: usize) {
         let at = at % self.producers.len().max(1);
         let found = self.producers.iter_mut().nth(at);
         let Some((producer, [window, offered])) = found else { return };
@@ -164,7 +164,7 @@ impl World {
     }
 
     /// The application takes some of the items that wait for it.
-    pub fn consume(&mut self, at: usize, all: bool) {
+    pub(crate) fn consume(&mut self, at: usize, all: bool) {
         let at = at % self.taken.len().max(1);
         let found = self.taken.iter_mut().nth(at);
         let Some((subscription, Taken { consumer: Some(consumer), delivered, consumed, .. })) =
@@ -182,31 +182,31 @@ impl World {
     }
 
     /// The transport takes all bytes that were written to a channel.
-    pub fn drain(&mut self, channel: ChannelId) {
+    pub(crate) fn drain(&mut self, channel: ChannelId) {
         if let Some((_, debt)) = self.channels.get_mut(&channel) {
             let bytes = core::mem::take(debt) as u32;
             self.step(Event::Drained { channel, bytes });
         }
     }
 
-    pub fn advance(&mut self, by: Duration) {
+    pub(crate) fn advance(&mut self, by: Duration) {
         self.now.mono = self.now.mono + by;
         self.now.wall.0 += by.as_millis() as u64;
         self.step(Event::Timeout);
     }
 
     /// Signs the node's own entry anew.
-    pub fn raise(&mut self, above: mosaik_proto::discovery::PeerEntryVersion) {
+    pub(crate) fn raise(&mut self, above: mosaik_proto::discovery::PeerEntryVersion) {
         self.local.raise(self.now.wall, above);
         self.step(Event::LocalEntry(self.local.signed().clone()));
     }
 
-    pub fn depart(&self) -> mosaik_proto::discovery::Tombstone {
+    pub(crate) fn depart(&self) -> mosaik_proto::discovery::Tombstone {
         self.local.depart(self.now.wall)
     }
 
     /// Handles one event, and checks what must hold after every step.
-    pub fn step(&mut self, event: Event) {
+    pub(crate) fn step(&mut self, event: Event) {
         self.before(&event);
         let due = matches!(event, Event::Timeout);
         self.node.handle(self.now, event, &mut self.out);

@@ -13,37 +13,37 @@ use mosaik_proto::{
 };
 
 /// Wall time when a run starts.
-pub const WALL: u64 = 1_000_000_000;
+pub(crate) const WALL: u64 = 1_000_000_000;
 /// All peers; the last is the node itself.
-pub const PEERS: usize = 8;
+pub(crate) const PEERS: usize = 8;
 /// The index of the node itself.
-pub const ME: usize = PEERS - 1;
+pub(crate) const ME: usize = PEERS - 1;
 /// Entries of each peer.
-pub const VERSIONS: usize = 6;
+pub(crate) const VERSIONS: usize = 6;
 
 static ALL: LazyLock<Vec<Peer>> = LazyLock::new(|| (0..PEERS).map(Peer::new).collect());
 
-pub struct Peer {
-    pub id: PeerId,
+pub(crate) struct Peer {
+    pub(crate) id: PeerId,
     key: SecretKey,
-    pub entries: Vec<SignedPeerEntry>,
-    pub tombstones: Vec<Tombstone>,
+    pub(crate) entries: Vec<SignedPeerEntry>,
+    pub(crate) tombstones: Vec<Tombstone>,
 }
 
-pub fn peer(at: usize) -> &'static Peer {
+pub(crate) fn peer(at: usize) -> &'static Peer {
     &ALL[at % PEERS]
 }
 
-pub fn network() -> NetworkId {
+pub(crate) fn network() -> NetworkId {
     NetworkId::from("test")
 }
 
-pub fn stream() -> StreamId {
+pub(crate) fn stream() -> StreamId {
     StreamId::from("s")
 }
 
 /// The editable entry of the node under test.
-pub fn me() -> LocalEntry {
+pub(crate) fn me() -> LocalEntry {
     LocalEntry::new(network(), peer(ME).key.clone(), UnixMillis(WALL))
 }
 
@@ -78,7 +78,7 @@ impl Peer {
         Self { id: key.public(), key, entries, tombstones }
     }
 
-    pub fn address(&self) -> EndpointAddr {
+    pub(crate) fn address(&self) -> EndpointAddr {
         EndpointAddr::new(self.id, [([127, 0, 0, 1], 7).into()])
     }
 }

@@ -2,17 +2,16 @@
 //!
 //! Nobody has the keys of the test kit here, so whatever is accepted must say what the one good quote says. An input is
 //! a whole file, or changes of the good one, which reach further with fewer bytes.
-#![allow(unreachable_pub, missing_docs, reason = "a module of a test as well as a target")]
 
 use std::sync::LazyLock;
 
 use mosaik_proto::time::UnixMillis;
 use mosaik_tee::tdx::{Attestation, Collateral, Collaterals, Policy, Quote, TdxTicket, Verifier};
 
-/// The good files of the test kit. `tee/tests/corpora.rs` writes them.
-pub const QUOTE: &[u8] = include_bytes!("quotes/quote");
-pub const COLLATERAL: &str = include_str!("quotes/collateral.json");
-pub const ROOT: &[u8] = include_bytes!("quotes/root.der");
+/// The good files of the test kit. `tests/corpora/quotes.rs` writes them.
+const QUOTE: &[u8] = include_bytes!("quotes/quote");
+const COLLATERAL: &str = include_str!("quotes/collateral.json");
+const ROOT: &[u8] = include_bytes!("quotes/root.der");
 
 /// The time at which they are valid.
 pub const TIME: UnixMillis = UnixMillis(1_800_000_000_000);
@@ -28,6 +27,7 @@ fn judge(quote: &[u8], store: &Collaterals) -> Option<Attestation> {
     verifier.verify(quote, TIME).ok()
 }
 
+/// Parses and verifies a quote or collateral. The first byte selects the kind of input.
 pub fn quotes(data: &[u8]) {
     let (store, good) = &*GOOD;
     let Some((kind, rest)) = data.split_first() else { return };

@@ -1,6 +1,4 @@
 //! Tokens and keys that anybody may send or save: all of them are judged, none makes a panic.
-//!
-//! A file of its own beside the library: the fuzzer and the tests of `mosaik-tickets` include it.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use mosaik_proto::{ids::PeerId, tickets::Expiration, time::UnixMillis};
@@ -15,7 +13,7 @@ const PEER: PeerId = PeerId::from_bytes([0xab; 32]);
 
 /// The first byte says what the others are: a token as it comes, the header and the claims of one whose signature is good,
 /// or a key.
-pub(crate) fn tickets(data: &[u8]) {
+pub fn tickets(data: &[u8]) {
     let Some((kind, rest)) = data.split_first() else { return };
     match kind % 3 {
         0 => token(rest),
@@ -85,8 +83,7 @@ fn key(file: &[u8]) {
 }
 
 /// First inputs of the fuzzer.
-#[allow(dead_code, reason = "the fuzzer itself reads them from its corpus")]
-pub(crate) fn seeds() -> Vec<Vec<u8>> {
+pub fn seeds() -> Vec<Vec<u8>> {
     let signed =
         |header: &str, claims: &str| [&[1], header.as_bytes(), &[0], claims.as_bytes()].concat();
     let good = format!(r#"{{"sub":"{PEER}","iat":1799999999,"exp":1800000060}}"#);

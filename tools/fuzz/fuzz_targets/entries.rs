@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| mosaik_fuzz::entries(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mosaik_fuzz_harness::entries(data));

@@ -1,6 +1,3 @@
 #![no_main]
 
-#[path = "../src/quotes.rs"]
-mod quotes;
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quotes::quotes(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mosaik_fuzz_harness::quotes::quotes(data));

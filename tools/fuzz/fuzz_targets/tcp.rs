@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| mosaik_fuzz::tcp(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mosaik_fuzz_harness::tcp(data));

@@ -1,6 +1,3 @@
 #![no_main]
 
-#[path = "../src/tickets.rs"]
-mod tickets;
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| tickets::tickets(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mosaik_fuzz_harness::tickets::tickets(data));

@@ -1,26 +1,10 @@
-//! Replays the fuzz corpora in `tools/fuzz/corpus/<target>/`. See `docs/internals/fuzzing.md`.
+//! The fuzz targets for the protocol cores.
 
-#[path = "../../tools/fuzz/src/lib.rs"]
-mod fuzz;
+use std::fs;
 
-use std::{fs, path::PathBuf};
+use mosaik_fuzz_harness as fuzz;
 
-fn corpus(target: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "../tools/fuzz", "corpus", target].iter().collect()
-}
-
-/// Runs a fuzz target on every input in its corpus. A failure shows the input's file name.
-fn replay(target: &str, run: fuzz::Body) {
-    let folder = corpus(target);
-    let listing = fs::read_dir(&folder).expect("every target has a corpus");
-    let mut paths: Vec<_> = listing.map(|file| file.expect("a readable folder").path()).collect();
-    paths.sort();
-    assert!(!paths.is_empty(), "{} is empty", folder.display());
-    for path in paths {
-        println!("{}", path.display());
-        run(&fs::read(&path).expect("a readable input"));
-    }
-}
+use crate::{corpus, replay};
 
 #[test]
 fn every_input_of_the_corpora_is_survived() {

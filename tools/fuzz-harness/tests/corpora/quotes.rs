@@ -1,27 +1,15 @@
-//! Replays the corpus of the fuzz target `quotes` in `tools/fuzz/corpus/quotes/`. See `docs/internals/fuzzing.md`.
+//! The fuzz target `quotes`.
 
-#[path = "../../tools/fuzz/src/quotes.rs"]
-mod fuzz;
-mod kit;
+use std::{fs, path::Path};
 
-use std::{fs, path::PathBuf};
+use mosaik_fixtures::tdx::{Machine, Maker, NOW, Published};
+use mosaik_fuzz_harness::quotes as fuzz;
 
-use kit::{Machine, Maker, NOW, Published};
-
-fn folder(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "../tools/fuzz", name].iter().collect()
-}
+use crate::{corpus, replay};
 
 #[test]
 fn no_corpus_input_panics() {
-    let listing = fs::read_dir(folder("corpus/quotes")).expect("a corpus");
-    let mut paths: Vec<_> = listing.map(|file| file.expect("a readable folder").path()).collect();
-    paths.sort();
-    assert!(!paths.is_empty());
-    for path in paths {
-        println!("{}", path.display());
-        fuzz::quotes(&fs::read(&path).expect("a readable input"));
-    }
+    replay("quotes", fuzz::quotes);
     fuzz::quotes(&[]);
 }
 
@@ -35,7 +23,7 @@ fn the_valid_input_files_match_the_test_kits_time() {
 #[ignore = "changes the corpus"]
 fn write_seeds() {
     let maker = Maker::default();
-    let good = folder("src/quotes");
+    let good = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/quotes");
     let quote = maker.quote(&Machine::default());
     let collateral = maker.collateral(&Published::default());
     for (name, bytes) in [
@@ -46,7 +34,7 @@ fn write_seeds() {
         fs::write(good.join(name), bytes).expect("a file");
     }
     let seed = |name: &str, kind: u8, bytes: &[u8]| {
-        fs::write(folder("corpus/quotes").join(name), [&[kind], bytes].concat()).expect("a file");
+        fs::write(corpus("quotes").join(name), [&[kind], bytes].concat()).expect("a file");
     };
     seed("quote", 0, &quote);
     seed("quote-5", 0, &maker.quote(&Machine { version: 5, ..Machine::default() }));

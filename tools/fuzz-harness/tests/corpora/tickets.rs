@@ -1,24 +1,14 @@
-//! Replays the corpus of the fuzz target `tickets`. See `docs/internals/fuzzing.md`.
+//! The fuzz target `tickets`.
 
-#[path = "../../../tools/fuzz/src/tickets.rs"]
-mod fuzz;
+use std::fs;
 
-use std::{fs, path::PathBuf};
+use mosaik_fuzz_harness::tickets as fuzz;
 
-fn corpus() -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "../tools/fuzz", "corpus", "tickets"].iter().collect()
-}
+use crate::{corpus, replay};
 
 #[test]
 fn no_corpus_input_panics() {
-    let listing = fs::read_dir(corpus()).expect("the target has a corpus");
-    let mut paths: Vec<_> = listing.map(|file| file.expect("a readable folder").path()).collect();
-    paths.sort();
-    assert!(!paths.is_empty());
-    for path in paths {
-        println!("{}", path.display());
-        fuzz::tickets(&fs::read(&path).expect("a readable input"));
-    }
+    replay("tickets", fuzz::tickets);
 }
 
 #[test]
@@ -31,8 +21,8 @@ fn no_seed_input_panics() {
 #[test]
 #[ignore = "changes the corpus"]
 fn write_seeds() {
-    fs::create_dir_all(corpus()).expect("a folder");
+    fs::create_dir_all(corpus("tickets")).expect("a folder");
     for (at, seed) in fuzz::seeds().iter().enumerate() {
-        fs::write(corpus().join(format!("seed-{at}")), seed).expect("a file");
+        fs::write(corpus("tickets").join(format!("seed-{at}")), seed).expect("a file");
     }
 }
