@@ -1,8 +1,6 @@
 //! End-to-end tests of `mosaik tdx`.
 
 mod common;
-#[path = "../../tee/tests/kit/mod.rs"]
-mod kit;
 
 use std::{
     fs,
@@ -13,7 +11,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use kit::{DAY, Machine, Maker, NOW, Published, samples};
+use mosaik_fixtures::tdx::{DAY, Machine, Maker, NOW, Published, samples};
 use mosaik_proto::{
     NetworkId, PeerId,
     crypto::SecretKey,

@@ -11,10 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use mosaik_testkit::{Process, example};
 use mosaik_sim::netns::Hosts;
 use mosaik_testkit::TempDir;
 
-use crate::{example::example, process::Process};
 
 /// The timeout for anything that a test expects to happen.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use mosaik_testkit::example;
 use mosaik_sim::netns::Hosts;
 use mosaik_testkit::TempDir;
 
 use crate::{
     console::{DEPLOYING, steps},
-    example::example,
     host::{self, Host, Spec, TIMEOUT, eventually, set_access},
     stateful_set::secret,
 };

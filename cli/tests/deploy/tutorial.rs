@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, fs, time::Instant};
 
+use mosaik_testkit::Process;
 use mosaik_sim::netns::Hosts;
 use mosaik_testkit::TempDir;
 
 use crate::{
     console::{Step, steps},
     host::{self, Host, Spec, TIMEOUT, set_access, signal_child},
-    process::Process,
 };
 
 const TUTORIAL: &str = include_str!("../../../docs/guides/tutorial.md");

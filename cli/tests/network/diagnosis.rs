@@ -2,6 +2,7 @@
 
 use std::{io, time::Duration};
 
+use mosaik_fixtures::skewed_clock::ClockOffset;
 use mosaik::{
     Group, GroupKey, Network, Tag,
     driver::storage::disk::{Disk, DiskFile},
@@ -11,7 +12,6 @@ use mosaik::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    skewed_clock::ClockOffset,
     support::{Host, soon},
 };
 

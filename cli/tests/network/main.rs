@@ -17,7 +17,5 @@ mod retiring;
 #[cfg(unix)]
 mod runbook;
 mod secrets;
-#[path = "../../../tests/support/skewed_clock.rs"]
-mod skewed_clock;
 mod support;
 mod usage;
