@@ -1,7 +1,5 @@
 //! End-to-end tests of `mosaik tdx`.
 
-mod common;
-
 use std::{
     fs,
     io::{self, BufRead as _, BufReader, Write as _},
@@ -21,6 +19,8 @@ use mosaik_proto::{
 use mosaik_tee::tdx::{Quote, TdxTicket};
 use mosaik_testkit::TempDir;
 use serde_json::Value;
+
+use crate::common;
 
 /// Creates a temporary directory with the test kit's collateral and root certificate.
 fn with_collateral() -> TempDir {

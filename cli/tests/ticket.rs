@@ -1,11 +1,11 @@
 //! End-to-end tests of `mosaik ticket`.
 
-mod common;
-
 use std::fs;
 
 use mosaik_testkit::TempDir;
 use serde_json::Value;
+
+use crate::common;
 
 const PEER: &str = "29c882c0ad72ea174a1bc69e3bbbdf9834976b3f7a81d6568e419fbe792edb19";
 

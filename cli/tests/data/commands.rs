@@ -8,7 +8,7 @@ use mosaik::{
 };
 use serde_json::{Value, json};
 
-use crate::{
+use crate::data::{
     service::{OPERATORS, Service},
     support::Host,
 };

@@ -7,7 +7,7 @@ use std::{
     time::SystemTime,
 };
 
-use crate::{
+use crate::data::{
     service::Service,
     support::{Host, eventually, exit_code, finish},
 };

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::{
+use crate::data::{
     service::Service,
     support::{Host, eventually, exit_code},
 };

@@ -5,7 +5,7 @@ use std::{
     io::{BufRead as _, BufReader},
 };
 
-use crate::{
+use crate::data::{
     service::Service,
     support::{Host, eventually, exit_code, finish, output},
 };

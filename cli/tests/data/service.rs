@@ -19,7 +19,7 @@ use mosaik::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::support::Host;
+use crate::data::support::Host;
 
 /// The key of the tickets that permit writes to `guarded`.
 pub(crate) const OPERATORS: [u8; 32] = [7; 32];
@@ -48,7 +48,7 @@ impl Service {
     /// joins the other services of `host`.
     pub(crate) fn start(host: &Host, name: &str) -> Self {
         let mut command = Command::new(env::current_exe().expect("the test binary has a path"));
-        command.args(["--exact", "service::process", "--ignored", "--nocapture"]);
+        command.args(["--exact", "data::service::process", "--ignored", "--nocapture"]);
         command.env("APP_DATA", host.0.join(name)).env("APP_BOOK", host.0.join("book"));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().expect("the service starts");

@@ -11,10 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik_testkit::{Process, example};
 use mosaik_sim::netns::Hosts;
-use mosaik_testkit::TempDir;
-
+use mosaik_testkit::{Process, TempDir, example};
 
 /// The timeout for anything that a test expects to happen.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::{
+use crate::deploy::{
     console::DEPLOYING,
     host::{Host, TIMEOUT, eventually, has_all_users},
     manifest::{container, list, text},

@@ -14,7 +14,7 @@ use mosaik_sim::netns::Hosts;
 use mosaik_testkit::{TempDir, unique};
 use yaml_rust2::Yaml;
 
-use crate::{
+use crate::deploy::{
     console::{DEPLOYING, steps},
     host::{self, Host, Spec, TIMEOUT, eventually, set_access},
     manifest::{self, container, list, named, number, object, seconds, text},

@@ -6,11 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik_testkit::example;
 use mosaik_sim::netns::Hosts;
-use mosaik_testkit::TempDir;
+use mosaik_testkit::{TempDir, example};
 
-use crate::{
+use crate::deploy::{
     console::{DEPLOYING, steps},
     host::{self, Host, Spec, TIMEOUT, eventually, set_access},
     stateful_set::secret,

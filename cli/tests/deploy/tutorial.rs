@@ -2,11 +2,10 @@
 
 use std::{collections::BTreeMap, fs, time::Instant};
 
-use mosaik_testkit::Process;
 use mosaik_sim::netns::Hosts;
-use mosaik_testkit::TempDir;
+use mosaik_testkit::{Process, TempDir};
 
-use crate::{
+use crate::deploy::{
     console::{Step, steps},
     host::{self, Host, Spec, TIMEOUT, set_access, signal_child},
 };

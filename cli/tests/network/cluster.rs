@@ -18,7 +18,7 @@ use mosaik::{
     json::{Api, Audience},
 };
 
-use crate::support::{DEADLINE, Host};
+use crate::host::{DEADLINE, Host};
 
 /// The entry point of a service process. It has no code for the commands that operate it, and shuts down when its standard input closes.
 #[test]
@@ -104,7 +104,7 @@ impl Cluster {
     /// Starts an instance that the client does not use. It finds the instances on the same `lan`.
     pub(crate) fn spawn(&mut self, name: &str, lan: &str, founders: usize) -> SocketAddr {
         let mut command = Command::new(env::current_exe().expect("the test binary has a path"));
-        command.args(["--exact", "cluster::service", "--ignored", "--nocapture"]);
+        command.args(["--exact", "network::cluster::service", "--ignored", "--nocapture"]);
         command.env("APP_DATA", self.host.0.join(name)).env("APP_LAN", self.host.0.join(lan));
         command.env("APP_FOUNDERS", founders.to_string());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

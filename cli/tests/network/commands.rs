@@ -5,8 +5,8 @@ use std::fs;
 use mosaik::Network;
 
 use crate::{
-    diagnosis::Order,
-    support::{Host, soon},
+    host::{Host, soon},
+    network::diagnosis::Order,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

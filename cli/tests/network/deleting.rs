@@ -5,7 +5,7 @@ use mosaik::{
     collections::{Map, Store},
 };
 
-use crate::support::{Host, soon};
+use crate::host::{Host, soon};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_confirmed_command_deletes_and_only_what_it_names() {

@@ -2,18 +2,16 @@
 
 use std::{io, time::Duration};
 
-use mosaik_fixtures::skewed_clock::ClockOffset;
 use mosaik::{
     Group, GroupKey, Network, Tag,
     driver::storage::disk::{Disk, DiskFile},
     groups::{ConsensusConfig, GroupBuilder, NoOp, Wal},
     tickets::{Hs256, Jwt},
 };
+use mosaik_fixtures::skewed_clock::ClockOffset;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    support::{Host, soon},
-};
+use crate::host::{Host, soon};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Order(pub(crate) u64);

@@ -2,7 +2,7 @@
 
 use mosaik::{Network, collections::eventual::Map};
 
-use crate::support::{Host, soon};
+use crate::host::{Host, soon};
 
 #[tokio::test]
 async fn eventual_collections_are_shown_and_backed_up() {

@@ -9,8 +9,8 @@ use mosaik::{
 };
 
 use crate::{
-    diagnosis::Order,
-    support::{Host, soon},
+    host::{Host, soon},
+    network::diagnosis::Order,
 };
 
 #[tokio::test]
@@ -112,7 +112,7 @@ async fn ins_04_applications_do_not_see_a_monitoring_client() {
 
 #[tokio::test]
 async fn missing_nodes_and_topics_are_explained() {
-    let (empty, (host, _till, stock)) = (Host::new(), crate::diagnosis::shop().await);
+    let (empty, (host, _till, stock)) = (Host::new(), super::diagnosis::shop().await);
     let _orders = stock.streams().consume::<Order>();
     tokio::join!(
         empty.expect_output("top MOSAIK_TIMEOUT=1s", 3, &["No node of this user"]),

@@ -3,8 +3,8 @@
 use mosaik::collections::{Map, Store, StoreReader};
 
 use crate::{
-    diagnosis::Order,
-    support::{Host, soon},
+    host::{Host, soon},
+    network::diagnosis::Order,
 };
 
 #[tokio::test]

@@ -5,8 +5,8 @@ use std::fs;
 use mosaik::{Network, collections::Map};
 
 use crate::{
-    cluster::Cluster,
-    support::{Host, soon},
+    host::{Host, soon},
+    network::cluster::Cluster,
 };
 
 async fn three() -> Cluster {

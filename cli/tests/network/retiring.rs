@@ -2,7 +2,7 @@
 
 use mosaik::{Network, collections::Map, functions::Handler};
 
-use crate::support::{Host, soon};
+use crate::host::{Host, soon};
 
 /// Serves a function that writes to the node's map, and responds with `name`.
 fn serve(node: &Network, name: u8) -> (Map<u8, u8>, Handler<u8, u8>) {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::cluster::{Cluster, eventually, request};
+use crate::network::cluster::{Cluster, eventually, request};
 
 const RUNBOOK: &str = include_str!("../../../docs/operations/runbook.md");
 const CONFIRMED: &str = "MOSAIK_REMOVE_MEMBER_YES=1 MOSAIK_RETIRE_YES=1 MOSAIK_RESTORE_YES=1 \

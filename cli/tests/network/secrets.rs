@@ -4,7 +4,7 @@ use std::{fs, process::Stdio};
 
 use mosaik::{Network, network::Secrets};
 
-use crate::support::{Host, soon};
+use crate::host::{Host, soon};
 
 const NODE: &str = "node -n shop -l 127.0.0.1:0 --json --inspection anybody";
 

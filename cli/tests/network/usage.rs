@@ -11,7 +11,7 @@ use mosaik::{
     tickets::{EdDsaSigningKey, Hs256, JwtTicketBuilder},
 };
 
-use crate::support::{Host, soon};
+use crate::host::{Host, soon};
 
 const NODE: &str = "node -n shop -l 127.0.0.1:0 --json";
 

@@ -9,7 +9,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::support::{DEADLINE, Follower, Host};
+use crate::data::support::{DEADLINE, Follower, Host};
 
 pub(super) struct Server {
     pub(super) running: Follower,

@@ -6,7 +6,7 @@ use mosaik::json::MAX_REQUEST_BYTES;
 use serde_json::json;
 
 use super::client::{Connection, Server, address};
-use crate::{
+use crate::data::{
     service::Service,
     support::{Follower, Host, eventually},
 };

@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::client::Server;
-use crate::{
+use crate::data::{
     service::Service,
     support::{Follower, Host, eventually, finish},
 };

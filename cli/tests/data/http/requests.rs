@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::client::{Connection, Server};
-use crate::{
+use crate::data::{
     service::Service,
     support::{Host, eventually},
 };

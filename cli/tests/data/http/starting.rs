@@ -3,7 +3,7 @@
 use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt as _};
 
 use super::client::{Connection, Server, address};
-use crate::support::{Follower, Host};
+use crate::data::support::{Follower, Host};
 
 const TOKEN: &str = "0123456789abcdef-._~+/=";
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::client::{Next, Server};
-use crate::{
+use crate::data::{
     service::Service,
     support::{Host, eventually, exit_code},
 };

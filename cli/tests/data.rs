@@ -5,9 +5,6 @@
 mod commands;
 mod connecting;
 mod following;
-#[path = "../network/support.rs"]
-#[expect(dead_code, reason = "shared with the target `network`")]
-mod host;
 mod http;
 mod importing;
 mod service;

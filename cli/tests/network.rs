@@ -17,5 +17,4 @@ mod retiring;
 #[cfg(unix)]
 mod runbook;
 mod secrets;
-mod support;
 mod usage;

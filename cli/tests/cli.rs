@@ -1,0 +1,10 @@
+//! End-to-end tests of the CLI. They share one binary, which links once and lets them wait in
+//! parallel.
+
+mod common;
+mod data;
+mod deploy;
+mod host;
+mod network;
+mod tdx;
+mod ticket;
