@@ -8,8 +8,9 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{Pass, nodes, soon};
+use crate::common::{Pass, nodes};
 
 const MAP: StoreId = unique_id!("api.collections.map");
 const SCORES: CollectionDef<collections::Map<String, u64>> = CollectionDef::new(MAP);

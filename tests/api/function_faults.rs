@@ -20,11 +20,12 @@ use mosaik::{
     functions::{CallError, Requests, UploadError},
     *,
 };
+use mosaik_testkit::{eventually, soon, timeout};
 
-use crate::common::{LIMIT, Pass, eventually, nodes, soon};
+use crate::common::{Pass, nodes};
 
-function!(Own = u64 -> u64, "api.faults.own", own: true, keyed_timeout: LIMIT);
-function!(Work = u64 -> u64, "api.faults.work", timeout: LIMIT);
+function!(Own = u64 -> u64, "api.faults.own", own: true, timeout: timeout(), keyed_timeout: timeout());
+function!(Work = u64 -> u64, "api.faults.work", timeout: timeout());
 
 /// FUN-09: each numeric idempotency key runs once, even after its cached response is evicted.
 #[tokio::test]
@@ -34,7 +35,7 @@ async fn numeric_keys_run_once_each_even_after_eviction() -> anyhow::Result<()> 
     let handler =
         handler.serve(|n: usize, _| async move { Ok::<_, ()>(Bytes::from(vec![0; n])) })?;
     let fill = b.functions().caller::<usize, Bytes, ()>().with_function_id("fill");
-    let fill = fill.with_call_timeout(LIMIT).build();
+    let fill = fill.with_call_timeout(timeout()).build();
     for n in [1, 2, 6 << 20, (6 << 20) + 1, (6 << 20) + 2] {
         assert_eq!(fill.call_once(Digest::from_usize(n), n).await?.len(), n);
     }
@@ -162,7 +163,10 @@ async fn shutdown_drains_calls_of_every_form() -> anyhow::Result<()> {
     let (functions, first) = (b.functions(), a.local().id());
     let [plain, streams, uploads] = ["plain", "stream", "upload"].map(|name| {
         let caller = functions.caller::<u64, u64, ()>().with_function_id(name);
-        caller.prefer(move |peer| u32::from(peer.id() != first)).with_call_timeout(LIMIT).build()
+        caller
+            .prefer(move |peer| u32::from(peer.id() != first))
+            .with_call_timeout(timeout())
+            .build()
     });
     let calls = join_all([
         plain.call(1).boxed(),
@@ -174,7 +178,7 @@ async fn shutdown_drains_calls_of_every_form() -> anyhow::Result<()> {
         eventually(|| started.load(SeqCst) == 4).await;
         let other = spare.functions().handler().with_function_id("plain");
         let _other = other.serve(|_: u64, _| async { Ok::<_, ()>(0_u64) }).expect("served");
-        let ended = a.shutdown_within(LIMIT);
+        let ended = a.shutdown_within(timeout());
         // `inspect` resolves only after the event loop has handled the request above.
         a.inspect().await;
         assert_eq!(plain.call_once("new", 9).await.expect("another handler"), 0);
@@ -202,7 +206,7 @@ async fn a_burst_queues_in_a_zone() -> anyhow::Result<()> {
         stream::once(tokio::time::sleep(Duration::from_millis(25)).map(move |()| Ok(n)))
     })?;
     let work = b.functions().caller::<u64, u64, ()>().with_function_id("api.faults.work");
-    let work = work.in_zone(&zone).with_call_timeout(LIMIT).build();
+    let work = work.in_zone(&zone).with_call_timeout(timeout()).build();
     let all = soon(join_all((0..60).map(|n| work.stream(n).try_collect::<Vec<_>>()))).await;
     assert!(all.into_iter().collect::<Result<Vec<_>, _>>()?.concat().into_iter().eq(0..60));
     let own = a.functions().caller::<u64, u64, ()>().with_function_id("api.faults.work");

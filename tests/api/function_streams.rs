@@ -15,10 +15,11 @@ use mosaik::{
     functions::{CallError, FunctionDef},
     *,
 };
+use mosaik_testkit::{eventually, soon, timeout};
 
-use crate::common::{nodes, soon};
+use crate::common::nodes;
 
-function!(pub Count = u64 -> Result<u64, String>, "api.streams.count");
+function!(pub Count = u64 -> Result<u64, String>, "api.streams.count", timeout: timeout());
 
 /// FUN-08: response items arrive in order, an error ends the stream, and a call of the wrong form
 /// is refused with a reason.
@@ -88,12 +89,7 @@ async fn response_streams_apply_backpressure() -> anyhow::Result<()> {
     }
     assert_eq!(endless.stats().inflight(), 1);
     drop(items);
-    soon(async {
-        while endless.stats().inflight() > 0 {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    eventually(|| endless.stats().inflight() == 0).await;
     Ok(())
 }
 

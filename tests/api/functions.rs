@@ -12,9 +12,10 @@ use mosaik::{
     functions::{CallError, FunctionId, Handler, status::HandlerConditions},
     *,
 };
+use mosaik_testkit::{soon, timeout};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Pass, nodes, soon};
+use crate::common::{Pass, nodes};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {
@@ -26,12 +27,12 @@ const ID: FunctionId = unique_id!("api.functions.const");
 function!(Plain = u64 -> u64);
 function!(
     /// Adds the items of an order.
-    pub Total = Order -> Result<u64, String>, "api.functions.total", timeout: Duration::from_secs(20)
+    pub Total = Order -> Result<u64, String>, "api.functions.total", timeout: timeout()
 );
 function!(pub handler OnlyServed = u64 -> u64, ID);
 function!(pub(crate) caller OnlyCalled = u64 -> u64, ID,
     caller require_ticket: Pass::new("f"), require: |_| true,
-    timeout: Duration::from_secs(20), max_concurrent: 3);
+    timeout: timeout(), max_concurrent: 3);
 
 /// A function with state.
 struct Counter(AtomicU64);
@@ -78,7 +79,7 @@ async fn closures_types_and_declarations() -> anyhow::Result<()> {
     let count = b.functions().caller_for::<Counter>().build();
     assert_eq!(count.function_id(), counter.function_id());
     assert_eq!(count.call(3).await.expect("counted"), 3);
-    let refused = count.call_with_timeout(0, Duration::from_secs(20)).await;
+    let refused = count.call_with_timeout(0, timeout()).await;
     assert!(matches!(refused, Err(CallError::Application(why)) if why == "nothing to add"));
 
     let total: HandlerOf<Total> = Total::handler(&a, |order, _| async move {

@@ -8,8 +8,9 @@ use mosaik::{
     streams::Backoff,
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
-use crate::common::{counter::fast_elections, discover_all, is_ready, soon, unconnected_nodes};
+use crate::common::{counter::fast_elections, discover_all, is_ready, unconnected_nodes};
 
 #[test]
 fn the_consensus_builder_sets_each_field_and_checks_the_result() {
@@ -66,7 +67,7 @@ async fn the_defaults_of_a_node_reach_its_groups_collections_and_consumers() -> 
 
     let map = Map::<u8, u8>::new(&node, "map");
     let blocked = Some(groups::Blocked::Timing(InvalidTiming::NoForwardTimeout));
-    crate::common::eventually(|| map.admin().status().blocked == blocked).await;
+    eventually(|| map.admin().status().blocked == blocked).await;
     let own = node.groups().with_key(GroupKey::random()).with_consensus_config(fast_elections());
     soon(own.join().when().online()).await;
     Ok(())

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use mosaik::{declare::stream, discovery::Config, driver, *};
+use mosaik_testkit::soon;
 
-use crate::common::{soon, streams::assert_delivers};
+use crate::common::streams::assert_delivers;
 
 stream!(Numbers = u64, "numbers", max_consumers: 4);
 

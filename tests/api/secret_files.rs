@@ -6,14 +6,13 @@ use mosaik::{
     Digest, Network, NetworkBuilder, NetworkId,
     network::{Error, SecretError, Secrets},
 };
-
-use crate::{
-    common::{Pass, eventually, log, no_auto_bootstrap, soon},
-    support::{
-        TempDir,
-        alone::{full_name, in_own_process},
-    },
+use mosaik_testkit::{
+    TempDir,
+    alone::{full_name, in_own_process},
+    eventually, soon,
 };
+
+use crate::common::{Pass, log, no_auto_bootstrap};
 
 const OLD: &str = "5f1c9a07e3b84d62a0c7f49e18d35b6e92c04a7fd81b3e56c9f2047ab6e1d83c";
 const NEW: &str = "c27e90b4d1a6f3588e0b7c42f9d6a13507be4c98a2f61d0e73b5c8049fe2a6d1";

@@ -4,8 +4,9 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use mosaik::{declare::stream, *};
+use mosaik_testkit::soon;
 
-use crate::common::{Pass, soon, unconnected_nodes};
+use crate::common::{Pass, unconnected_nodes};
 
 const ID: StreamId = unique_id!("declare.const-id");
 const HEX: &str = "00112233445566778899aAbBcCdDeEfF00112233445566778899aabbccddeeff";

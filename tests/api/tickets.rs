@@ -8,8 +8,9 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{Data1, nodes, soon};
+use crate::common::{Data1, nodes};
 
 #[test]
 fn keys_of_every_kind() {

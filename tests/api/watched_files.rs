@@ -5,10 +5,10 @@ use mosaik::{
     tickets::{Duration, Hs256, Jwt, JwtTicketBuilder, KeySet, SigningKey, Ticket, WatchedFile},
     *,
 };
-use mosaik_testkit::TempDir;
+use mosaik_testkit::{TempDir, eventually, eventually_async, soon};
 use serde_json::json;
 
-use crate::common::{Data1, eventually, nodes, soon, streams::assert_delivers};
+use crate::common::{Data1, nodes, streams::assert_delivers};
 
 fn jwks(keys: &[u8]) -> String {
     let jwk = |n: &u8| json!({ "kty": "oct", "kid": n.to_string(), "k": URL_SAFE_NO_PAD.encode([*n; 32]) });
@@ -83,12 +83,7 @@ async fn a_peer_is_admitted_once_its_key_is_known() -> anyhow::Result<()> {
         .require_ticket(Jwt::with_keys(&keys))
         .build();
     for (stream, why) in [("out", "key is not accepted"), ("in", "no valid ticket")] {
-        soon(async {
-            while !n0.why(stream).await.to_string().contains(why) {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        })
-        .await;
+        eventually_async(async || n0.why(stream).await.to_string().contains(why)).await;
     }
     dir.write("jwks", jwks(&[1, 2]));
     assert!(file.reload()?);

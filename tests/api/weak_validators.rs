@@ -6,8 +6,9 @@ use mosaik::{
     tickets::{Duration, Hs256, Jwt, JwtTicketBuilder, Refusal, Zone},
     *,
 };
+use mosaik_testkit::{eventually_async, soon};
 
-use crate::common::{discover_all, no_auto_bootstrap, soon};
+use crate::common::{discover_all, no_auto_bootstrap};
 
 const KEY: Hs256 = Hs256::new([7; 32]);
 
@@ -64,12 +65,8 @@ async fn a_weak_validator_admits_nobody_on_a_strict_node() -> anyhow::Result<()>
     let _producer =
         strict.streams().producer::<u8>().with_stream_id("out").require_ticket(weak()).build()?;
     let _refused = lax.streams().consumer::<u8>().with_stream_id("out").build();
-    soon(async {
-        while !lax.why("out").await.to_string().contains(Refusal::Unnamed.text()) {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    eventually_async(async || lax.why("out").await.to_string().contains(Refusal::Unnamed.text()))
+        .await;
     let group = strict.groups().with_key(GroupKey::random()).require_ticket(weak()).join();
     assert!(group.config().authorize_peer(&lax.discovery().me()).is_err());
     Ok(())

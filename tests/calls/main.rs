@@ -1,6 +1,6 @@
 //! Tests calls to three handler processes, which are repeatedly killed and restarted.
 //!
-//! `cargo test --release --test calls -- --ignored --nocapture --test-threads 1` makes a million
+//! `cargo test --release --test stress calls:: -- --ignored --nocapture --test-threads 1` makes a million
 //! calls, 64 at a time and half of them with idempotency keys. It kills a handler every two seconds
 //! and prints the outcomes.
 //!
@@ -22,16 +22,15 @@ use mosaik::{
     functions::{CallError, Caller},
     *,
 };
+use mosaik_testkit::{Process, TempDir, soon};
 
 use crate::{
     common::{no_auto_bootstrap, node},
-    support::{Process, TempDir, child_role},
+    support::child_role,
 };
 
 const HANDLERS: usize = 3;
 const IN_FLIGHT: usize = 64;
-/// The timeout for starting a process on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The outcome of a call, as the caller saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,8 +142,7 @@ async fn run(calls: u64, every: Duration) {
     let caller = network.functions().caller::<u64, u64, ()>().with_function_id("triple");
     // Hedging spares calls without a key the wait for a dead handler's link to time out.
     let caller = caller.with_hedging(Duration::from_millis(100)).build();
-    let all = caller.when().available().minimum_of(HANDLERS);
-    tokio::time::timeout(TIMEOUT, all).await.expect("all handlers become available");
+    soon(caller.when().available().minimum_of(HANDLERS)).await;
 
     let (begun, mut killed, mut kills) = (Instant::now(), Instant::now(), 0);
     let mut ends = BTreeMap::new();

@@ -10,8 +10,9 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{nodes, soon, when_online};
+use crate::common::{nodes, when_online};
 
 macro_rules! version {
     ($module:ident: $($variant:ident)*) => {

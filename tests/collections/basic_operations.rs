@@ -6,8 +6,9 @@ use mosaik::{
     collections::{BoundedPriorityQueue, Cell, Error, Map, Once, PriorityQueue, Set, Vec, Version},
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{nodes, soon};
+use crate::common::nodes;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn maps_and_sets() -> anyhow::Result<()> {

@@ -3,8 +3,9 @@
 use mosaik::collections::{
     Cell, Counter, Map, MapReader, Once, PriorityQueue, Set, Store, StoreReader, Vec,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{nodes, soon};
+use crate::common::nodes;
 
 const fn is_clone<T: Clone>() {}
 

@@ -7,12 +7,10 @@ use std::{
 };
 
 use mosaik::{collections::Map, groups::Status, *};
+use mosaik_testkit::{TempDir, eventually, eventually_async, soon};
 use tokio::{runtime, sync::oneshot};
 
-use crate::{
-    common::{discover_all, eventually, no_auto_bootstrap, soon},
-    support::TempDir,
-};
+use crate::common::{discover_all, no_auto_bootstrap};
 
 /// A network id and the data directories of its hosts.
 pub(crate) struct Cluster {
@@ -95,7 +93,7 @@ impl Host {
 
     /// Returns the map's keys after a linearizable read.
     pub(crate) async fn keys(&self) -> Vec<u32> {
-        soon(async { while self.map.sync().await.is_err() {} }).await;
+        eventually_async(async || self.map.sync().await.is_ok()).await;
         self.map.keys().collect()
     }
 

@@ -6,8 +6,9 @@ use mosaik::{
     groups::Blocked,
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
-use crate::common::{discover_all, eventually, is_ready, no_auto_bootstrap, node, nodes, soon};
+use crate::common::{discover_all, is_ready, no_auto_bootstrap, node, nodes};
 
 const NAME: &str = "flags";
 collection!(Flags = Set<u8>, "flags", founders: 2);

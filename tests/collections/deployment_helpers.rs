@@ -3,11 +3,9 @@
 use std::path::PathBuf;
 
 use mosaik::{driver::Network, *};
+use mosaik_testkit::{TempDir, soon};
 
-use crate::{
-    common::{log, no_auto_bootstrap, soon},
-    support::TempDir,
-};
+use crate::common::{log, no_auto_bootstrap};
 
 macro_rules! version {
     ($module:ident: $plan:ident { $($variant:ident)* }, $account:ident { $($fields:tt)* }) => {

@@ -15,8 +15,9 @@ mod writes;
 use std::path::Path;
 
 use mosaik::{driver, *};
+use mosaik_testkit::{eventually_async, soon};
 
-use crate::common::{no_auto_bootstrap, soon};
+use crate::common::no_auto_bootstrap;
 
 /// Starts a node with a data directory, which finds no peers on its own.
 async fn durable(id: NetworkId, dir: impl AsRef<Path>) -> Network {
@@ -27,20 +28,10 @@ async fn durable(id: NetworkId, dir: impl AsRef<Path>) -> Network {
 
 /// Connects two nodes. A connection that is still closing may fail the first attempts.
 async fn connect(a: &driver::Network, b: &driver::Network) {
-    soon(async {
-        while a.discovery().sync_with(b.local().addr()).await.is_err() {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    eventually_async(async || a.discovery().sync_with(b.local().addr()).await.is_ok()).await;
 }
 
 /// Waits until `node.why(name)` satisfies `fits`.
 async fn diagnosed(node: &driver::Network, name: &str, fits: impl Fn(&proto::why::Why) -> bool) {
-    soon(async {
-        while !fits(&node.why(name).await) {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    eventually_async(async || fits(&node.why(name).await)).await;
 }

@@ -7,11 +7,9 @@ use mosaik::{
     collections::{Change, Map, Set, Step, Store},
     *,
 };
+use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::{
-    common::{eventually, nodes, soon},
-    support::TempDir,
-};
+use crate::common::nodes;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_entry_expires_after_its_ttl() -> anyhow::Result<()> {

@@ -10,13 +10,11 @@ use mosaik::{
     groups::Blocked,
     *,
 };
+use mosaik_testkit::{TempDir, soon};
 use serde::{Deserialize, Serialize};
 
 use super::{deletion::hosts::Hosts, leases::across_a_restart};
-use crate::{
-    common::{nodes, soon},
-    support::TempDir,
-};
+use crate::common::nodes;
 
 /// Opens a standalone log and one in a store.
 async fn both<T: Value>(node: &driver::Network) -> anyhow::Result<[Log<T>; 2]> {

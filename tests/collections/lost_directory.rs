@@ -7,9 +7,9 @@ use mosaik::{
     collections::{Error, Map, eventual},
     groups::Blocked,
 };
+use mosaik_testkit::{eventually, soon};
 
 use super::deployment_helpers::Deployment;
-use crate::common::{eventually, soon};
 
 async fn reports_the_loss(map: &Map<u8, u8>) {
     let reported = |blocked: &Blocked| blocked.to_string().contains("deleted, moved or replaced");

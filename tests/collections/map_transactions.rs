@@ -5,8 +5,9 @@ use mosaik::{
     collections::{Condition, Error, Map, Step},
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{nodes, soon};
+use crate::common::nodes;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_applies_all_steps_or_none() -> anyhow::Result<()> {

@@ -6,11 +6,9 @@ use mosaik::{
     collections::{Error, Map, Step, Store, VersionError, Versioned},
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::{
-    collections::leases::across_a_restart,
-    common::{nodes, soon},
-};
+use crate::{collections::leases::across_a_restart, common::nodes};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn col_10_a_version_detects_every_write_of_its_key() -> anyhow::Result<()> {

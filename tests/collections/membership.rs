@@ -6,11 +6,9 @@ use mosaik::{
     groups::Role,
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::{
-    collections::cluster::{Cluster, Host, voters_are},
-    common::soon,
-};
+use crate::collections::cluster::{Cluster, Host, voters_are};
 
 #[tokio::test]
 async fn scaling_down_closes_other_handles_and_keeps_the_last_node_writable() {

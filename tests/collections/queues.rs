@@ -13,13 +13,11 @@ use mosaik::{
     declare::collection,
     *,
 };
+use mosaik_testkit::{TempDir, eventually, soon};
 use serde::{Deserialize, Serialize};
 
 use super::leases::across_a_restart;
-use crate::{
-    common::{eventually, nodes, soon},
-    support::TempDir,
-};
+use crate::common::nodes;
 
 /// Opens a standalone queue and one in a store.
 async fn both<T: Value>(node: &driver::Network) -> anyhow::Result<[Queue<T>; 2]> {

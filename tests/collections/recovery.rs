@@ -7,10 +7,11 @@ use mosaik::{
     collections::{Change, RetireError, SyncError, Version},
     groups::{Blocked, Role},
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::{
     collections::cluster::{Cluster, Host, voters_are},
-    common::{discover_all, eventually, soon},
+    common::discover_all,
 };
 
 #[tokio::test]

@@ -3,10 +3,11 @@
 use anyhow::Result;
 use futures::{FutureExt, StreamExt};
 use mosaik::collections::{Change, Store};
+use mosaik_testkit::soon;
 
 use crate::{
     collections::deployment_helpers::{Deployment, on_both_runtimes},
-    common::{soon, when_online},
+    common::when_online,
 };
 
 on_both_runtimes!(writes_to_other_collections_do_not_wake_a_watch);

@@ -6,8 +6,9 @@ use mosaik::{
     declare::collection,
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{discover_all, no_auto_bootstrap, node, nodes, soon};
+use crate::common::{discover_all, no_auto_bootstrap, node, nodes};
 
 collection!(Shop = Store, "shop");
 

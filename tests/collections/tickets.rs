@@ -7,8 +7,9 @@ use mosaik::{
     collections::{CollectionConfig, Map},
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{Pass, nodes, soon, when_online};
+use crate::common::{Pass, nodes, when_online};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_is_disconnected_when_its_ticket_expires() -> anyhow::Result<()> {

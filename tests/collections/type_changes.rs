@@ -9,10 +9,11 @@ use mosaik::{
     tickets::Zone,
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::{
     collections::deployment_helpers::{Deployment, on_both_runtimes, renamed, v1, v2},
-    common::{Pass, eventually, is_ready, soon, when_online},
+    common::{Pass, is_ready, when_online},
 };
 
 on_both_runtimes!(

@@ -8,12 +8,10 @@ use mosaik::{
     collections::{Change, Error, Map, ReadError, Step, Store, Undecodable},
     *,
 };
+use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    collections::deployment_helpers::{Deployment, on_both_runtimes, v1, v2},
-    common::soon,
-};
+use crate::collections::deployment_helpers::{Deployment, on_both_runtimes, v1, v2};
 
 on_both_runtimes!(unreadable_writes_are_refused, an_old_version_reports_new_variants);
 

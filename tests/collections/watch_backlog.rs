@@ -6,8 +6,9 @@ use mosaik::{
     Bytes,
     collections::{Change, Map, Set, Store, Version, eventual},
 };
+use mosaik_testkit::soon;
 
-use crate::common::{nodes, soon};
+use crate::common::nodes;
 
 const MIB: usize = 1024 * 1024;
 

@@ -5,8 +5,9 @@ use mosaik::{
     collections::{Change, Changes, Counter, Map, PriorityQueue, Set, Step, Vec, Version},
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{nodes, soon, when_online};
+use crate::common::{nodes, when_online};
 
 async fn next<K, V>(changes: &mut Changes<K, V>) -> Change<K, V> {
     soon(changes.next()).await.expect("the node runs")

@@ -7,10 +7,11 @@ use mosaik::{
     proto::limits,
     *,
 };
+use mosaik_testkit::{soon, timeout};
 
 use crate::{
     collections::cluster::Cluster,
-    common::{discover_all, nodes, soon, when_online},
+    common::{discover_all, nodes, when_online},
 };
 
 /// A number of writes that exceeds the limit on commands in flight.
@@ -51,7 +52,7 @@ async fn large_writes_do_not_overtake_each_other() {
 async fn shutdown_commits_queued_writes() {
     let (cluster, [host]) = Cluster::with_hosts(["a"]).await;
     (1..MANY).for_each(|key| drop(host.map.insert(key, key)));
-    soon(host.node.shutdown_within(crate::common::LIMIT)).await;
+    soon(host.node.shutdown_within(timeout())).await;
     drop(host);
     assert_eq!(cluster.start("a", &[]).await.keys().await.len(), MANY as usize);
 }

@@ -10,8 +10,9 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::soon;
 
-use super::{nodes, soon};
+use super::nodes;
 
 /// Fills in a `StateMachine` whose query is `()`, given its kind of state sync and its name.
 macro_rules! machine {

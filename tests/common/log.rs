@@ -10,13 +10,11 @@ use tracing_subscriber::{
     prelude::*,
 };
 
-use crate::support;
-
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 mosaik_testkit::before_main!({
     // A test that runs in a process of its own may install another subscriber.
-    if !support::is_child() {
+    if !mosaik_testkit::alone::is_child() {
         let record = fmt::layer().with_ansi(false).with_writer(|| Recorder);
         let print = fmt::layer().with_writer(io::stderr);
         tracing_subscriber::registry()

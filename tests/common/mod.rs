@@ -1,4 +1,4 @@
-//! Shared test helpers: connected nodes, and timeouts that report the caller's source line.
+//! Shared test helpers: connected nodes, stream items and tickets.
 
 #![allow(dead_code, reason = "each test binary uses only some of these items")]
 
@@ -12,7 +12,7 @@ use std::{
     panic::Location,
     pin::pin,
     task::{Context, Waker},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use futures::future::{join_all, try_join_all};
@@ -22,17 +22,8 @@ use mosaik::{
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     *,
 };
-use mosaik_testkit::scaled;
+use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
-
-/// The default timeout, far above what any test step needs on a busy machine.
-pub(crate) const LIMIT: Duration = Duration::from_secs(120);
-
-/// Awaits a future with the default timeout. A failure reports the calling line.
-#[track_caller]
-pub(crate) fn soon<T>(what: impl Future<Output = T>) -> impl Future<Output = T> {
-    within(LIMIT, what)
-}
 
 /// Runs a linearizable query. Retries it while no leader answers within `query_timeout`, which a
 /// busy machine can exceed.
@@ -50,19 +41,6 @@ pub(crate) fn strong_read<M: groups::StateMachine<Query = ()>>(
     })
 }
 
-/// Awaits a future with a custom timeout, which must be far above its usual duration. A failure
-/// reports the calling line.
-#[track_caller]
-pub(crate) fn within<T>(limit: Duration, what: impl Future<Output = T>) -> impl Future<Output = T> {
-    let (at, limit) = (Location::caller(), scaled(limit));
-    async move {
-        match tokio::time::timeout(limit, what).await {
-            Ok(value) => value,
-            Err(_) => panic!("timed out after {limit:?} at {at}"),
-        }
-    }
-}
-
 /// Asserts that a future does not resolve within `duration`.
 #[track_caller]
 pub(crate) fn assert_pending<T>(
@@ -77,29 +55,12 @@ pub(crate) fn assert_pending<T>(
     }
 }
 
-/// Polls until `look` returns true, for conditions without an event. Returns the time that it took.
-#[track_caller]
-pub(crate) fn eventually(mut look: impl FnMut() -> bool) -> impl Future<Output = Duration> {
-    let (at, limit) = (Location::caller(), scaled(LIMIT));
-    async move {
-        let start = Instant::now();
-        while !look() {
-            assert!(
-                start.elapsed() < limit,
-                "the condition is still false after {limit:?} at {at}"
-            );
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        start.elapsed()
-    }
-}
-
 /// Waits until a newly opened group or collection is online, and evaluates to its handle.
 #[allow(unused_macros, reason = "each test binary uses only some of these items")]
 macro_rules! when_online {
     ($open:expr) => {{
         let handle = $open;
-        $crate::common::soon(handle.when().online()).await;
+        mosaik_testkit::soon(handle.when().online()).await;
         handle
     }};
 }

@@ -6,9 +6,10 @@ use mosaik::{
     Datum, Network,
     streams::{ChannelInfo, Consumer, Producer},
 };
+use mosaik_testkit::soon;
 use tokio::task::JoinHandle;
 
-use super::{Data2, nodes, soon};
+use super::{Data2, nodes};
 
 /// Starts two connected nodes, with a default producer on the first and a default consumer on the
 /// second. The subscription may not be established yet.

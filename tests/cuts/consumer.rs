@@ -8,7 +8,7 @@ use mosaik::{
     *,
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::{
     common::{no_auto_bootstrap, node},
@@ -95,5 +95,5 @@ pub(crate) async fn run(network: NetworkId, known: EndpointAddr, told: Receiver<
     say("found", found);
     // Keep running until the producer has reported its gaps. The process exits when the test closes
     // its input.
-    sleep_until(Instant::now() + Duration::from_secs(600)).await;
+    std::future::pending::<()>().await;
 }

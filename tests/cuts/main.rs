@@ -1,7 +1,7 @@
 //! Tests a stream across random network outages (cuts). Two processes run in separate network
 //! namespaces, and the route between them is blackholed and restored.
 //!
-//! `cargo test --release --test cuts -- --ignored --nocapture --test-threads 1` runs two variants
+//! `cargo test --release --test stress cuts:: -- --ignored --nocapture --test-threads 1` runs two variants
 //! with a hundred outages each and prints the results. `MOSAIK_SEED=N` repeats a run's schedule.
 
 #![cfg(unix)]
@@ -20,13 +20,11 @@ use mosaik::{
     proto::{limits::SILENCE_MAX, rng::Rng},
     *,
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use mosaik_testkit::{Process, child_role::answer};
+use serde::{Deserialize, Serialize};
 
-use crate::support::{Hosts, Process, child_role, hosts};
+use crate::support::{Hosts, child_role, hosts};
 use consumer::ConsumerReport;
-
-/// The default timeout of a step. It is long because dials back off on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Name of the stream.
 const STREAM: &str = "cuts";
@@ -126,15 +124,13 @@ impl Endpoints {
 
     /// Returns the number of items that the consumer has received so far.
     fn arrived(&self) -> u64 {
-        self.consumer.find("progress", Instant::now() + TIMEOUT, progress)
+        self.consumer.find("progress", progress)
     }
 
     /// Waits until this many items have arrived.
     fn wait_for_items(&self, items: u64) {
         let what = format!("item {items}");
-        self.consumer.find(&what, Instant::now() + TIMEOUT, |lines| {
-            progress(lines).filter(|arrived| *arrived >= items)
-        });
+        self.consumer.find(&what, |lines| progress(lines).filter(|arrived| *arrived >= items));
     }
 
     fn cut(&mut self, cut: Outage) -> Duration {
@@ -223,10 +219,6 @@ fn without_superseded(gaps: &[(u64, u64)]) -> Vec<(u64, u64)> {
         latest.push((first, last));
     }
     latest
-}
-
-fn answer<T: DeserializeOwned>(process: &Process, word: &str) -> T {
-    child_role::answer(process, word, TIMEOUT)
 }
 
 /// The entry point of this test's child processes.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use mosaik::{streams::StreamEvent, *};
+use mosaik_testkit::timeout;
 use tokio::time::sleep;
 
 use crate::{
@@ -19,8 +20,6 @@ const BURST: u64 = 128;
 const BURST_PAUSE: Duration = Duration::from_millis(10);
 /// The items that follow a pause. The producer accepts that many without hearing from its consumer.
 const LAST_ITEMS: u64 = 10 * BURST;
-/// The shutdown timeout, which is longer than any outage.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends until the test says stop, then reports gaps.
 pub(crate) async fn run(network: NetworkId, witness: bool, told: Receiver<String>) {
@@ -52,7 +51,7 @@ pub(crate) async fn run(network: NetworkId, witness: bool, told: Receiver<String
     say("sent", sent);
     while let Ok(word) = told.recv() {
         if word == "end" {
-            node.shutdown_within(SHUTDOWN_TIMEOUT).await;
+            node.shutdown_within(timeout()).await;
             say("ended", producer.missed());
         } else {
             let all = std::iter::from_fn(|| connections.try_recv().expect("no overflow"));

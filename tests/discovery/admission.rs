@@ -7,10 +7,10 @@ use mosaik::{
     network::{Error, LimitsError, LinkLimits},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data2, Pass, eventually, isolated_nodes, no_auto_bootstrap, node, soon,
-    streams::assert_delivers,
+    Data2, Pass, isolated_nodes, no_auto_bootstrap, node, streams::assert_delivers,
 };
 
 fn linked(a: &Network, b: &Network) -> bool {

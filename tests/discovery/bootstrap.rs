@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use mosaik::*;
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data1, assert_pending, discover_all, eventually, no_auto_bootstrap, node, nodes, soon,
-    streams::assert_delivers, unconnected_nodes,
+    Data1, assert_pending, discover_all, no_auto_bootstrap, node, nodes, streams::assert_delivers,
+    unconnected_nodes,
 };
 
 fn local() -> discovery::ConfigBuilder {
@@ -61,8 +62,7 @@ async fn thirty_two_nodes_join_through_one_seed() {
 async fn local_discovery_starts_at_once() -> anyhow::Result<()> {
     let id = NetworkId::random();
     let all = [node(id, local()).await, node(id, local()).await, node(id, local()).await];
-    let took = eventually(|| all_discovered(&all)).await;
-    println!("three nodes with nothing but a name: {took:?}");
+    eventually(|| all_discovered(&all)).await;
 
     // A node without local discovery and a node of another network are not found.
     let isolated = node(id, no_auto_bootstrap()).await;

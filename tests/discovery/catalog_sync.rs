@@ -8,10 +8,11 @@ use mosaik::{
     proto::{crypto::SecretKey, discovery::LocalEntry, time::UnixMillis},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Pass, assert_pending, discover_all, event, eventually, is_ready, isolated_nodes, known_entry,
-    no_auto_bootstrap, node, node_with_key, nodes, soon, unconnected_nodes,
+    Pass, assert_pending, discover_all, event, is_ready, isolated_nodes, known_entry,
+    no_auto_bootstrap, node, node_with_key, nodes, unconnected_nodes,
 };
 
 #[tokio::test]

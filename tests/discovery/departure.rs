@@ -7,11 +7,11 @@ use mosaik::{
     discovery::{Event, RecvError},
     *,
 };
-use mosaik_testkit::scaled;
+use mosaik_testkit::{eventually, scaled, soon};
 
 use crate::common::{
-    Data1, assert_pending, discover_all, event, eventually, isolated_nodes, no_auto_bootstrap,
-    node, node_with_key, nodes, soon,
+    Data1, assert_pending, discover_all, event, isolated_nodes, no_auto_bootstrap, node,
+    node_with_key, nodes,
 };
 
 pub(super) fn departed(event: &Event) -> Option<PeerId> {
@@ -214,8 +214,8 @@ async fn old_entries_are_purged() {
     assert_eq!(event(&mut events, discovered).await, b.local().id());
 
     let there = || a.discovery().catalog().get(&b.local().id()).is_some();
-    let lived = eventually(|| !there()).await;
-    assert!(start.elapsed() >= purge, "{lived:?}");
+    eventually(|| !there()).await;
+    assert!(start.elapsed() >= purge);
     let catalog = a.discovery().catalog();
     assert_eq!((catalog.peers_count(), catalog.signed_peers().count()), (0, 0));
     assert_eq!(event(&mut events, departed).await, b.local().id());
@@ -272,7 +272,8 @@ fn a_crash_without_a_leave_message_is_detected() {
     let start = Instant::now();
     dying.shutdown_background();
     alive.block_on(async {
-        let streams = eventually(|| consumer.producers().count() == 0).await;
+        eventually(|| consumer.producers().count() == 0).await;
+        let streams = start.elapsed();
         for events in &mut events {
             let left = soon(event(events, departed)).await;
             assert_eq!(left, gone);

@@ -1,5 +1,6 @@
 //! Tests that closed links report their reason and leak no tasks.
 use mosaik::*;
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::*;
 
@@ -25,8 +26,7 @@ fn a_dropped_network_leaks_no_tasks() {
         let ends = (a.closed(), b.closed());
         drop((a, b));
         soon(async { tokio::join!(ends.0, ends.1) }).await;
-        let took = eventually(|| tasks() == 0).await;
-        println!("all tasks ended after {took:?}");
+        eventually(|| tasks() == 0).await;
     });
 }
 

@@ -6,9 +6,10 @@ use mosaik::{
     proto::{crypto::SecretKey, discovery::LocalEntry, time::UnixMillis},
     *,
 };
+use mosaik_testkit::soon;
 
 use crate::{
-    common::{discover_all, event, isolated_nodes, no_auto_bootstrap, node, soon},
+    common::{discover_all, event, isolated_nodes, no_auto_bootstrap, node},
     discovery::departure::{departed, purging_pair},
 };
 

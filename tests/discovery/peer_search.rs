@@ -1,11 +1,9 @@
 //! Tests automatic peer discovery at startup, over real sockets and files.
 
 use mosaik::{collections::Map, driver::book::Books, *};
+use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::{
-    common::{eventually, soon, when_online},
-    support::TempDir,
-};
+use crate::common::when_online;
 
 /// DISC-55: nodes that start together with default settings form one cluster.
 #[tokio::test]

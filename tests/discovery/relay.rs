@@ -4,8 +4,9 @@ use mosaik::{
     network::{RelayMode, Way},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
-use crate::common::{eventually, no_auto_bootstrap, nodes, soon};
+use crate::common::{no_auto_bootstrap, nodes};
 
 async fn relay_only_node(relays: &[Network]) -> Network {
     let builder = Network::builder(*relays[0].network_id()).with_discovery(no_auto_bootstrap());

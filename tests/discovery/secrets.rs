@@ -17,11 +17,9 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::{TempDir, alone::in_own_process, eventually, eventually_async, soon};
 
-use crate::{
-    common::{discover_all, eventually, log, no_auto_bootstrap, soon, when_online},
-    support::{TempDir, alone::in_own_process},
-};
+use crate::common::{discover_all, log, no_auto_bootstrap, when_online};
 
 const OLD: &str = "h4Kq0v9ZpX2mWc7tRb1LsE8d";
 const NEW: &str = "Tz6yB3nJf8UaQ1xGk5Ve0MrC";
@@ -53,23 +51,13 @@ async fn refusal(at: &Network, peer: &Network, code: CloseCode) {
         found.peer == peer.local().id()
             && matches!(found.reason, Reason::Refused(refusal) if refusal.code == code)
     };
-    soon(async {
-        while !at.why("config").await.unheard.iter().any(is_named) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    eventually_async(async || at.why("config").await.unheard.iter().any(is_named)).await;
     assert!(at.why("config").await.to_string().contains("network secret"));
 }
 
 /// Writes an entry, and repeats the write if its outcome is unknown.
 async fn put(map: &Map<u64, u64>, key: u64) {
-    soon(async {
-        while map.insert(key, key).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    eventually_async(async || map.insert(key, key).await.is_ok()).await;
 }
 
 /// LINK-21, LINK-22: the outsiders know all names and a member's address, and a member dials them.

@@ -3,15 +3,15 @@
 use std::{
     io::{ErrorKind, Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
-    time::Duration,
 };
 
 use mosaik::{
     network::{LinkLimits, Way},
     *,
 };
+use mosaik_testkit::{eventually, soon, timeout};
 
-use crate::common::{eventually, no_auto_bootstrap, soon};
+use crate::common::no_auto_bootstrap;
 
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -21,7 +21,7 @@ fn tcp_addr(seed: &driver::Network) -> SocketAddr {
 
 /// Returns true if the node closes the connection. The timeout only detects a hang.
 fn is_closed(mut stream: &TcpStream) -> bool {
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout");
+    stream.set_read_timeout(Some(timeout())).expect("a timeout");
     match stream.read(&mut [0; 1]) {
         Ok(count) => count == 0,
         Err(error) => error.kind() == ErrorKind::ConnectionReset,

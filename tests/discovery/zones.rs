@@ -8,10 +8,10 @@ use mosaik::{
     tickets::{Refusal, Zone},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data1, Data2, Pass, assert_pending, eventually, known_entry, nodes, soon,
-    streams::assert_delivers, when_online,
+    Data1, Data2, Pass, assert_pending, known_entry, nodes, streams::assert_delivers, when_online,
 };
 
 fn zone(pass: Pass) -> Zone {

@@ -10,14 +10,11 @@ use std::{
 
 use futures::Sink;
 use mosaik::{streams::Producer, *};
+use mosaik_testkit::{alone::in_own_process, memory::Memory, soon};
 
-use crate::{
-    common::{
-        Data2, is_ready, nodes, soon,
-        streams::{assert_delivers, expect_range},
-    },
-    flood::memory::Memory,
-    support::alone::in_own_process,
+use crate::common::{
+    Data2, is_ready, nodes,
+    streams::{assert_delivers, expect_range},
 };
 
 /// Number of futures that wait at the same time.

@@ -1,7 +1,7 @@
 //! Measures what a consumer that never reads costs under full load: memory at both ends, and how
 //! long it blocks the other consumers.
 //!
-//! `cargo test --release --test flood -- --ignored --nocapture --test-threads 1` sends a million
+//! `cargo test --release --test stress flood:: -- --ignored --nocapture --test-threads 1` sends a million
 //! items of 1 KiB and prints the results. It runs once in a single process, and once with separate
 //! processes for the producer and the stalled consumer.
 
@@ -9,8 +9,6 @@
 
 mod dropped_futures;
 mod item;
-#[path = "../support/memory.rs"]
-pub(crate) mod memory;
 mod producer;
 mod resident_memory;
 mod snapshots;
@@ -18,7 +16,6 @@ mod stalled_consumer;
 
 use std::time::Duration;
 
-use crate::common::soon;
 use futures::future::{join_all, try_join_all};
 use mosaik::{
     discovery::EndpointAddr,
@@ -26,15 +23,16 @@ use mosaik::{
     proto::limits::{BATCH_BYTES, CHANNEL_DEBT, LAG_TIMEOUT, LANE_BYTES, TAIL_BYTES, WINDOW_BYTES},
     *,
 };
-use serde::de::DeserializeOwned;
-
-use crate::support::{
-    Process,
+use mosaik_testkit::{
     alone::in_own_process,
-    child_role::{self, say},
+    child_role::answer,
+    long_run,
+    memory::{Counting, Memory},
+    soon,
 };
+
+use crate::support::child_role::{self, say};
 use item::Item;
-use memory::{Counting, Memory};
 use producer::{ProducerNode, ProducerStats};
 use stalled_consumer::{Buffered, Received, StalledConsumer};
 
@@ -43,8 +41,6 @@ static HEAP: Counting = Counting;
 
 /// The number of consumers that keep reading.
 const READERS: usize = 9;
-/// The longest that a run may take, on a busy machine too.
-const TIMEOUT: Duration = Duration::from_secs(300);
 const MIB: usize = 1024 * 1024;
 
 /// The allowance for other allocations, such as idle links, tasks and tables.
@@ -107,7 +103,7 @@ impl Readers {
             })
             .collect();
         async move {
-            let all = crate::common::within(TIMEOUT, try_join_all(tasks));
+            let all = long_run(try_join_all(tasks));
             drop(all.await.expect("every reader got everything"));
         }
     }
@@ -191,10 +187,10 @@ async fn in_one_process(flood: Flood) {
 async fn in_three_processes(flood: Flood) {
     let network = NetworkId::random();
     let words = format!("source {network} {} {}", flood.items, flood.lag.as_millis());
-    let mut producer = child_role::start(module_path!(), None, &words);
+    let mut producer = child_role::start(module_path!(), None, &words).long_run();
     let address: EndpointAddr = answer(&producer, "address");
     let words = format!("never {network} {address}");
-    let mut never = child_role::start(module_path!(), None, &words);
+    let mut never = child_role::start(module_path!(), None, &words).long_run();
     let readers = Readers::open(network, &address).await;
     let calm = readers.read(producer::BASELINE, producer::baseline_items(flood.items));
     let all = readers.read(producer::FLOOD, flood.items);
@@ -213,11 +209,6 @@ async fn in_three_processes(flood: Flood) {
     within("the producer's process", sent.growth, PRODUCER + OTHER_MEMORY, &sent.memory);
     within("the stalled consumer's process", held.growth, CONSUMER + OTHER_MEMORY, &held.memory);
     outcome.check(&flood);
-}
-
-/// Waits for the value that a child process prints after this label.
-fn answer<T: DeserializeOwned>(process: &Process, word: &str) -> T {
-    child_role::answer(process, word, TIMEOUT)
 }
 
 /// The entry point of this test's child processes.

@@ -7,16 +7,15 @@ use mosaik::{
     streams::{Producer, StreamEvent},
     *,
 };
+use mosaik_testkit::{
+    memory::{self, Memory},
+    soon,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    common::{gaps, soon},
-    flood::{
-        READERS,
-        item::Item,
-        memory::{self, Memory},
-        node, stalled_consumer,
-    },
+    common::gaps,
+    flood::{READERS, item::Item, node, stalled_consumer},
 };
 
 /// The baseline stream, which every consumer reads.

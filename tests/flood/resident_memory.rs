@@ -2,12 +2,10 @@
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 use mosaik::{collections::Map, *};
+use mosaik_testkit::{TempDir, alone::in_own_process, eventually, memory::Memory, soon};
 
-use super::{MIB, memory::Memory};
-use crate::{
-    common::{eventually, no_auto_bootstrap, soon},
-    support::{TempDir, alone::in_own_process},
-};
+use super::MIB;
+use crate::common::no_auto_bootstrap;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_entries_leave_the_resident_set() {

@@ -6,15 +6,16 @@ use std::sync::{
 };
 
 use mosaik::*;
-
-use super::{
-    MIB,
+use mosaik_testkit::{
+    TempDir,
+    alone::in_own_process,
+    eventually,
     memory::{self, Memory},
+    soon,
 };
-use crate::{
-    common::{eventually, numbered_nodes, soon},
-    support::{TempDir, alone::in_own_process, generated::Generated},
-};
+
+use super::MIB;
+use crate::{common::numbered_nodes, support::generated::Generated};
 
 /// GRP-104, GRP-105: a snapshot of 60 MB is written, loaded, sent and installed.
 #[tokio::test(flavor = "multi_thread")]

@@ -5,15 +5,15 @@ use mosaik::{
     streams::{ChannelInfo, Consumer, StreamEvent},
     *,
 };
+use mosaik_testkit::{
+    memory::{self, Memory},
+    soon,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    common::{gaps, soon},
-    flood::{
-        item::Item,
-        memory::{self, Memory},
-        node, producer,
-    },
+    common::gaps,
+    flood::{item::Item, node, producer},
 };
 
 /// The discovery tag of the stalled consumer's node.

@@ -6,10 +6,11 @@ use mosaik::{
     groups::{ApplyContext, Here, Instant, StateMachine, Upkeep},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
     counter::{join_with, machine, online_group},
-    eventually, nodes, soon,
+    nodes,
 };
 
 /// A state machine that counts down by proposing its own commands.

@@ -5,10 +5,11 @@ use mosaik::{
     groups::{CommandError, IndexRange},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
     counter::{Counter, leader_of, online_counters, value},
-    eventually, soon, strong_read,
+    strong_read,
 };
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,10 +9,11 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::soon;
 
 use crate::common::{
     counter::{Counter, join_fast, join_with, machine, value},
-    discover_all, isolated_nodes, no_auto_bootstrap, node, soon,
+    discover_all, isolated_nodes, no_auto_bootstrap, node,
 };
 
 /// A state machine that hands out unique numbers as the results of its commands.

@@ -6,13 +6,11 @@ use mosaik::{
     groups::{self, Blocked, Notice, StoreFault},
     *,
 };
+use mosaik_testkit::{TempDir, soon};
 
-use crate::{
-    common::{
-        counter::{Counter, join_durable, online, status_where, store_fault, value},
-        discover_all, numbered_node, numbered_nodes, soon, strong_read, when_online,
-    },
-    support::TempDir,
+use crate::common::{
+    counter::{Counter, join_durable, online, status_where, store_fault, value},
+    discover_all, numbered_node, numbered_nodes, strong_read, when_online,
 };
 
 fn join_all_in(nodes: &[Network], key: GroupKey, dirs: &TempDir) -> Vec<Group<Counter>> {

@@ -19,11 +19,9 @@ use mosaik::{
     proto::limits,
     *,
 };
+use mosaik_fixtures::hooked_store::{Call, HookedStore};
 
-use crate::{
-    common::{CodecError, counter::machine},
-    support::hooked_store::{Call, HookedStore},
-};
+use crate::common::{CodecError, counter::machine};
 
 /// A counter that can be configured to panic on one command or on queries.
 #[derive(Clone, Debug, Default)]

@@ -5,6 +5,7 @@ use mosaik::{
     proto::limits,
     *,
 };
+use mosaik_testkit::soon;
 
 use crate::{
     common::{
@@ -12,7 +13,7 @@ use crate::{
             Counter, counters, fast_elections, join_with, member, new_group, online,
             online_counters, online_group, status_where, store_fault, value,
         },
-        nodes, soon, strong_read,
+        nodes, strong_read,
     },
     groups::fault_injection::{
         Blob, DiskFaults, FaultyCommand, PanickingCounter, Slow, Tally, VersionedCommand,

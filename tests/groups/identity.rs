@@ -15,14 +15,12 @@ use mosaik::{
     *,
 };
 use mosaik_proto::groups::GroupTerms;
+use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::{
-    common::{
-        assert_pending,
-        counter::{self, Counter, member, online, status_where, store_fault, value},
-        eventually, nodes, numbered_node, soon, strong_read, when_online,
-    },
-    support::TempDir,
+use crate::common::{
+    assert_pending,
+    counter::{self, Counter, member, online, status_where, store_fault, value},
+    nodes, numbered_node, strong_read, when_online,
 };
 
 fn key() -> GroupKey {

@@ -2,10 +2,11 @@
 
 use futures::future::join_all;
 use mosaik::*;
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
     counter::{Counter, join_fast, leader_of, online, value},
-    eventually, nodes, soon,
+    nodes,
 };
 
 #[tokio::test(flavor = "multi_thread")]

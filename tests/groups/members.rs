@@ -5,13 +5,14 @@ use mosaik::{
     groups::{Blocked, CommandError, LeadershipPreference, NoOp, OperatorError, Rejection, Role},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
     Pass, assert_pending,
     counter::{
         Counter, join, join_fast, leader_of, member, online, online_counters, status_where, value,
     },
-    eventually, nodes, soon, strong_read,
+    nodes, strong_read,
 };
 
 fn observe(node: &Network, key: GroupKey) -> Group<Counter> {

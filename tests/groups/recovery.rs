@@ -7,14 +7,15 @@ use mosaik::{
     groups::{Blocked, Notice, Status},
     *,
 };
+use mosaik_testkit::{TempDir, soon};
 
 use crate::{
     common::{
         assert_pending,
         counter::{Counter, join_durable, online, status_where, value},
-        numbered_nodes, soon, strong_read,
+        numbered_nodes, strong_read,
     },
-    support::{TempDir, files_below},
+    support::files_below,
 };
 
 /// A group of three members, each with its own data directory.

@@ -6,10 +6,11 @@ use mosaik::{
     groups::{ApplyContext, Blocked, Image, SnapshotMachine, StateMachine},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
     counter::{join_fast, machine},
-    discover_all, eventually, isolated_nodes, soon, strong_read,
+    discover_all, isolated_nodes, strong_read,
 };
 
 macro_rules! sum {

@@ -9,11 +9,9 @@ use std::{
 };
 
 use mosaik::{groups::Index, *};
+use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::{
-    common::{discover_all, eventually, no_auto_bootstrap, nodes, soon},
-    support::TempDir,
-};
+use crate::common::{discover_all, no_auto_bootstrap, nodes};
 
 /// Only one member runs the task. When its node stops or the task returns, another member starts it
 /// with a higher fencing token.

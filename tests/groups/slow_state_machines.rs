@@ -4,7 +4,6 @@ use std::{
     future::pending,
     sync::{Arc, Condvar, Mutex},
     thread,
-    time::Duration,
 };
 
 use futures::future::join3;
@@ -16,8 +15,9 @@ use mosaik::{
     *,
 };
 use mosaik_driver_smol::{Executor, Smol};
+use mosaik_testkit::{soon, timeout};
 
-use crate::common::{counter::join_fast, isolated_nodes, soon, streams::assert_delivers};
+use crate::common::{counter::join_fast, isolated_nodes, streams::assert_delivers};
 
 stream!(Numbers = u64, "machines.numbers");
 
@@ -34,9 +34,8 @@ impl Gate {
     fn wait(&self) {
         let state = self.state.lock().expect("no panic");
         let shut = |state: &mut (bool, bool)| !state.0;
-        let timeout = Duration::from_secs(20);
         let (mut state, waited) =
-            self.opened.wait_timeout_while(state, timeout, shut).expect("no panic");
+            self.opened.wait_timeout_while(state, timeout(), shut).expect("no panic");
         state.1 |= waited.timed_out();
     }
 

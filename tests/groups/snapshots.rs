@@ -9,14 +9,14 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::{TempDir, soon};
 
 use crate::{
     common::{
         counter::{machine, member, online},
-        discover_all, numbered_node, numbered_nodes, soon, strong_read,
+        discover_all, numbered_node, numbered_nodes, strong_read,
     },
     groups::fault_injection::DiskFaults,
-    support::TempDir,
 };
 
 /// A state machine that adds numbers. Its commands carry text to fill the log.

@@ -9,14 +9,12 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::{
-    common::{
-        Pass,
-        counter::{Counter, counters, join_durable, join_fast, leader_of, machine, value},
-        discover_all, eventually, is_ready, no_auto_bootstrap, node, nodes, soon,
-    },
-    support::TempDir,
+use crate::common::{
+    Pass,
+    counter::{Counter, counters, join_durable, join_fast, leader_of, machine, value},
+    discover_all, is_ready, no_auto_bootstrap, node, nodes,
 };
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,17 +13,15 @@ use mosaik::{
     groups::{Blocked, Wal},
     *,
 };
+use mosaik_fixtures::hooked_store::HookedStore;
+use mosaik_testkit::{TempDir, eventually, soon};
 
 use crate::{
     common::{
         counter::{online, status_where},
-        eventually, numbered_nodes, soon,
+        numbered_nodes,
     },
-    support::{
-        TempDir,
-        generated::{Generated, snapshot_files},
-        hooked_store::HookedStore,
-    },
+    support::generated::{Generated, snapshot_files},
 };
 
 /// Starts a member whose log begins after a snapshot.

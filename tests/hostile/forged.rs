@@ -13,9 +13,10 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::{alone::in_own_process, eventually, soon};
 
 use crate::{
-    common::{Data2, eventually, no_auto_bootstrap, node, soon},
+    common::{Data2, no_auto_bootstrap, node},
     hostile::peers::{
         Hostile, Victim, counted,
         entries::{Fields, item, signed, wall},
@@ -23,7 +24,6 @@ use crate::{
         peer::{Pipe, Raw},
         report,
     },
-    support::alone::in_own_process,
 };
 
 /// Sends items and then a probe; returns the frames before the probe's answer, or the code that
@@ -288,7 +288,8 @@ async fn ten_thousand_invented_peers() -> anyhow::Result<()> {
     known_raw.link.close(CloseCode::UNEXPECTED);
     let id = known.id();
     drop(known);
-    let gone = eventually(|| !there(id)).await;
+    eventually(|| !there(id)).await;
+    let gone = died.elapsed();
     println!("a death was noticed {gone:?} after it, {:?} after the flood", died - start);
 
     // A real producer of that stream is found among the invented ones.

@@ -11,9 +11,10 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::{
-    common::{Data2, eventually, soon},
+    common::Data2,
     hostile::peers::{
         CONTROL, HELLO, Hostile, READY, STREAM, Victim, counted,
         entries::item,

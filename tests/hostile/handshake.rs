@@ -14,18 +14,16 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
-use crate::{
-    common::{eventually, soon},
-    hostile::peers::{
-        CONTROL, HELLO, Hostile, READY, STREAM, Victim, counted,
-        counts::refused,
-        entries::{Fields, hello, wall},
-        memory,
-        peer::{Raw, announced, frame, subscribe},
-        report,
-        victim::hasty,
-    },
+use crate::hostile::peers::{
+    CONTROL, HELLO, Hostile, READY, STREAM, Victim, counted,
+    counts::refused,
+    entries::{Fields, hello, wall},
+    memory,
+    peer::{Raw, announced, frame, subscribe},
+    report,
+    victim::hasty,
 };
 
 /// An invalid handshake: its description, the bytes of its first channel, and the expected close

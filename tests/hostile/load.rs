@@ -13,9 +13,10 @@ use mosaik::{
     proto::{discovery::frames, limits},
     *,
 };
+use mosaik_testkit::{alone::in_own_process, eventually, soon, timeout};
 
 use crate::{
-    common::{Data2, eventually, no_auto_bootstrap, node, soon},
+    common::{Data2, no_auto_bootstrap, node},
     hostile::peers::{
         Hostile, Victim, counted,
         counts::refused,
@@ -25,7 +26,6 @@ use crate::{
         report,
         victim::patient,
     },
-    support::alone::in_own_process,
 };
 
 /// Waits until the victim has exactly `links` links; its catalog keeps the entries of peers that
@@ -72,7 +72,7 @@ async fn connect_and_drop(count: usize, limit: Duration) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn some_fresh_keys_connect_and_drop() {
-    connect_and_drop(400, Duration::from_secs(60)).await;
+    connect_and_drop(400, timeout()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

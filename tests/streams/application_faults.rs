@@ -4,9 +4,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use futures::{FutureExt as _, future::join_all};
 use mosaik::*;
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data1, Data2, eventually, no_auto_bootstrap, node, nodes, soon,
+    Data1, Data2, no_auto_bootstrap, node, nodes,
     streams::{assert_delivers, stream_pair, take},
 };
 

@@ -1,4 +1,4 @@
-//! Tests streams that require TDX attestation, using the simulated hardware in `tee/tests/kit`.
+//! Tests streams that require TDX attestation, using the simulated hardware in `mosaik_fixtures::tdx`.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering},
@@ -13,11 +13,10 @@ use mosaik::{
     tickets::{Expiration, Tdx, Ticket},
     *,
 };
+use mosaik_fixtures::tdx::{DAY, Machine, Maker, Published};
+use mosaik_testkit::{eventually, soon};
 
-use crate::{
-    common::{Data1, assert_pending, eventually, nodes, soon, streams::assert_delivers},
-    streams::kit::{DAY, Machine, Maker, Published},
-};
+use crate::common::{Data1, assert_pending, nodes, streams::assert_delivers};
 
 /// A quote provider for a simulated TDX machine, which counts its quotes.
 #[derive(Default)]

@@ -7,10 +7,10 @@ use mosaik::{
     streams::{StreamEvent, producer},
     *,
 };
-use mosaik_testkit::scaled;
+use mosaik_testkit::{eventually, scaled, soon};
 
 use crate::common::{
-    Data1, Data2, assert_pending, eventually, gaps, known_entry, nodes, soon,
+    Data1, Data2, assert_pending, gaps, known_entry, nodes,
     streams::{assert_delivers, expect_range, send_range, spawn_sender, stream_pair},
 };
 

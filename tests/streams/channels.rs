@@ -6,9 +6,10 @@ use mosaik::{
     streams::{Backoff, Lag, Replay, State},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data2, eventually, is_ready, nodes, soon,
+    Data2, is_ready, nodes,
     streams::{send_range, stream_pair, subscription},
 };
 

@@ -5,8 +5,9 @@ use mosaik::{
     streams::StreamEvent,
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{Data1, nodes, soon, streams::stream_pair};
+use crate::common::{Data1, nodes, streams::stream_pair};
 
 /// Reads events until they end, and returns the peers that disconnected.
 async fn read_until_closed(mut events: Events<StreamEvent>) -> Vec<PeerId> {

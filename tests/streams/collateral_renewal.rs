@@ -16,16 +16,12 @@ use mosaik::{
     tdx::{Collateral, Collaterals, Policy, Quote, TdxTicket, Verifier},
     tickets::{Expiration, Tdx, Ticket, WatchedFile},
 };
+use mosaik_fixtures::tdx::{DAY, Machine, Maker, NOW, Published};
 use mosaik_sim::{
     Fault, HostId,
     level2::{Host, World},
 };
-use mosaik_testkit::TempDir;
-
-use crate::{
-    streams::kit::{DAY, Machine, Maker, NOW, Published},
-    support::alone::in_own_process,
-};
+use mosaik_testkit::{TempDir, alone::in_own_process};
 
 fn collateral(issued: u64) -> String {
     let next = issued + 30 * DAY;

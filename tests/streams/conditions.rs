@@ -9,10 +9,9 @@ use std::{
 };
 
 use mosaik::*;
+use mosaik_testkit::{eventually, soon};
 
-use crate::common::{
-    Data1, assert_pending, eventually, is_ready, nodes, soon, streams::assert_delivers,
-};
+use crate::common::{Data1, assert_pending, is_ready, nodes, streams::assert_delivers};
 
 #[tokio::test]
 async fn online_and_offline() {

@@ -6,11 +6,10 @@ use mosaik::{
     streams::{StreamEvent, producer::Error},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::common::{
-    Data2, eventually, is_ready, no_auto_bootstrap, nodes, soon, streams::send_range,
-};
+use crate::common::{Data2, is_ready, no_auto_bootstrap, nodes, streams::send_range};
 
 /// Runs a node that dials `peer` on its own runtime, which stops abruptly when `main` returns, as a
 /// process would.

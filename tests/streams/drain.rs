@@ -1,8 +1,9 @@
 //! Accepted items outlive the producer's last handle.
 use mosaik::Bytes;
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data2, eventually, known_entry, nodes, soon,
+    Data2, known_entry, nodes,
     streams::{expect_range, send_range},
 };
 

@@ -11,9 +11,10 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::{eventually, soon};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{assert_pending, eventually, nodes, soon};
+use crate::common::{assert_pending, nodes};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct V1 {

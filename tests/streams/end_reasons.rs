@@ -7,9 +7,10 @@ use mosaik::{
     streams::{ChannelInfo, EndReason, StreamEvent},
     *,
 };
+use mosaik_testkit::soon;
 
 use crate::common::{
-    Data2, Pass, gaps, nodes, soon,
+    Data2, Pass, gaps, nodes,
     streams::{read_gaps, send_range, stream_pair, subscription},
 };
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use mosaik::streams::StreamEvent;
+use mosaik_testkit::soon;
 
-use crate::common::{Data2, assert_pending, nodes, soon, streams::send_range};
+use crate::common::{Data2, assert_pending, nodes, streams::send_range};
 
 /// STR-26: a consumer receives from producers on its own node only if it opts in.
 #[tokio::test]

@@ -6,9 +6,10 @@ use mosaik::{
     streams::{Consumer, StreamEvent},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data2, eventually, is_ready, nodes, soon,
+    Data2, is_ready, nodes,
     streams::{expect_range, send_range},
 };
 

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use mosaik::streams::{EndReason, StreamKind};
+use mosaik_testkit::soon;
 
 use crate::common::{
-    Data2, assert_pending, gaps, nodes, soon,
+    Data2, assert_pending, gaps, nodes,
     streams::{assert_delivers, read_gaps, send_range, subscription},
 };
 

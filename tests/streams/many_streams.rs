@@ -1,8 +1,9 @@
 //! Tests a node that opens thousands of streams.
 
 use mosaik::*;
+use mosaik_testkit::eventually;
 
-use crate::common::{eventually, known_entry, nodes};
+use crate::common::{known_entry, nodes};
 
 /// Signing costs more for a larger entry, so streams that are opened or closed in a row share a
 /// signature.

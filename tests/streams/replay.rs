@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use mosaik::streams::{Replay, StreamEvent};
+use mosaik_testkit::soon;
 
 use crate::common::{
-    Data2, gaps, nodes, soon,
+    Data2, gaps, nodes,
     streams::{read_gaps, send_range, take},
 };
 

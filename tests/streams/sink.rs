@@ -1,6 +1,7 @@
 //! The contract of `Sink`, and predicates that misbehave in conditions.
 use futures::{Sink as _, SinkExt, StreamExt as _};
 use mosaik::{streams::producer, *};
+use mosaik_testkit::soon;
 use std::{future::Future, pin::pin, task::Poll};
 
 use crate::common::{

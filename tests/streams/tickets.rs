@@ -10,9 +10,10 @@ use mosaik::{
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data1, Pass, assert_pending, eventually, nodes, soon,
+    Data1, Pass, assert_pending, nodes,
     streams::{assert_delivers, subscribed},
 };
 

@@ -7,9 +7,10 @@ use mosaik::{
     streams::{StreamDef, producer},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    CodecError, Data1, Data2, assert_pending, discover_all, eventually, is_ready, nodes, soon,
+    CodecError, Data1, Data2, assert_pending, discover_all, is_ready, nodes,
     streams::{assert_delivers, expect_range, spawn_sender, stream_pair, subscription},
     unconnected_nodes,
 };

@@ -2,8 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
+use mosaik_testkit::{eventually, soon};
+
 use crate::common::{
-    Data2, eventually, nodes, soon,
+    Data2, nodes,
     streams::{assert_delivers, send_range},
 };
 

@@ -7,9 +7,10 @@ use mosaik::{
     streams::{Job, StreamEvent, Worker, producer::Error},
     *,
 };
+use mosaik_testkit::{eventually_async, soon};
 
 use crate::{
-    common::{Data2, assert_pending, nodes, soon, streams::send_range},
+    common::{Data2, assert_pending, nodes, streams::send_range},
     streams::undelivered::{sink, sorted},
 };
 
@@ -105,12 +106,7 @@ async fn str_32_unacknowledged_jobs_apply_backpressure() -> anyhow::Result<()> {
         }
     }
     let name = producer.stream_id().to_string();
-    soon(async {
-        while !n0.why(&name).await.to_string().contains("unacknowledged") {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    eventually_async(async || n0.why(&name).await.to_string().contains("unacknowledged")).await;
     for number in 0..sent {
         assert_eq!(
             next(&mut worker).await.confirm(),

@@ -1,7 +1,8 @@
 //! Restores that deviate from the procedure still end in one cluster (STORE-29).
 
+use mosaik_testkit::{eventually, soon};
+
 use super::test_hosts::Deployment;
-use crate::common::{eventually, soon};
 
 #[tokio::test]
 async fn hosts_restored_from_the_same_file_form_one_cluster() {

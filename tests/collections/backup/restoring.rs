@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::{StreamExt, future::join_all};
 use mosaik::{backup, collections::Change, groups::Index};
+use mosaik_testkit::{eventually, soon};
 
 use super::test_hosts::{Deployment, reset};
-use crate::common::{eventually, soon};
 
 #[tokio::test]
 async fn store_27_versions_rise_across_restores_and_watchers_are_reset() {

@@ -8,9 +8,9 @@ use mosaik::{
     collections::Map,
     groups::{GroupKey, InMemoryLogStore, Index},
 };
+use mosaik_testkit::{eventually, soon};
 
 use super::test_hosts::{Deployment, files};
-use crate::common::{eventually, soon};
 
 #[tokio::test]
 async fn store_21_a_restarted_member_serves_reads_without_a_quorum() {

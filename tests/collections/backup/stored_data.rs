@@ -7,9 +7,10 @@ use mosaik::{
     tickets::Zone,
 };
 use mosaik_proto::discovery::StoredGroup;
+use mosaik_testkit::{eventually, soon};
 
 use super::test_hosts::{Deployment, Host};
-use crate::common::{Pass, discover_all, eventually, no_auto_bootstrap, soon};
+use crate::common::{Pass, discover_all, no_auto_bootstrap};
 
 /// Starts a node that finds no peers by itself, and opens nothing.
 async fn node(site: &Deployment, name: &str) -> Network {

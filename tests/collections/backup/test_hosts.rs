@@ -13,11 +13,9 @@ use mosaik::{
     collections::{Change, Changes, Map, Version},
     groups::Notice,
 };
+use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::{
-    common::{eventually, soon},
-    support::{TempDir, files_below},
-};
+use crate::support::files_below;
 
 /// A network id and a temporary directory for its data directories and backups.
 pub(super) struct Deployment {

@@ -7,12 +7,9 @@ use mosaik::{
     backup::{self, RestoreOptions},
     collections::Map,
 };
+use mosaik_testkit::{TempDir, eventually, soon};
 
 use super::hosts::Numbers;
-use crate::{
-    common::{eventually, soon},
-    support::TempDir,
-};
 
 struct Site(NetworkId, TempDir);
 

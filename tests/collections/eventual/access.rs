@@ -1,9 +1,10 @@
 //! Tickets and zones decide who receives and changes the content.
 
 use mosaik::{collections::eventual::Set, proto::why::Reason, tickets::Zone, *};
+use mosaik_testkit::soon;
 
 use super::diagnosed;
-use crate::common::{Pass, known_entry, nodes, soon};
+use crate::common::{Pass, known_entry, nodes};
 
 #[tokio::test]
 async fn only_peers_with_a_ticket_merge() -> anyhow::Result<()> {

@@ -5,9 +5,10 @@ use mosaik::{
     collections::eventual::{Cell, Change, Map, Set},
     *,
 };
+use mosaik_testkit::soon;
 
 use super::connect;
-use crate::common::{isolated_nodes, log, soon};
+use crate::common::{isolated_nodes, log};
 
 /// EVT-40
 #[tokio::test]

@@ -16,14 +16,13 @@ use mosaik::{
     },
     *,
 };
+use mosaik_fixtures::hooked_store::{Call, HookedStore};
+use mosaik_testkit::{TempDir, eventually, eventually_async, soon, timeout};
 
 use super::{connect, diagnosed, durable};
 use crate::{
-    common::{eventually, log, no_auto_bootstrap, soon},
-    support::{
-        TempDir, files_below,
-        hooked_store::{Call, HookedStore},
-    },
+    common::{log, no_auto_bootstrap},
+    support::files_below,
 };
 
 type Blobs = Map<u32, Bytes>;
@@ -65,7 +64,7 @@ async fn writes_survive_restarts_and_backups() -> anyhow::Result<()> {
     // A shutdown stores the writes that were not awaited.
     drop(map.remove(&0));
     (2..2_000).for_each(|key| drop(map.insert(key, Bytes::new())));
-    soon(node.shutdown_within(crate::common::LIMIT)).await;
+    soon(node.shutdown_within(timeout())).await;
     let refused = backup::force_new_cluster(dir.join("a"), None, |_| {});
     assert!(matches!(refused, Err(backup::Error::NoGroups { .. })), "{refused:?}");
     let node = durable(id, dir.join("a")).await;
@@ -191,7 +190,7 @@ async fn no_write_is_acknowledged_while_the_disk_fails() -> anyhow::Result<()> {
     }
     diagnosed(&node, "blobs", |why| why.to_string().contains("no space")).await;
     fail(None);
-    soon(async { while map.insert(3, Bytes::new()).await.is_err() {} }).await;
+    eventually_async(async || map.insert(3, Bytes::new()).await.is_ok()).await;
     soon(node.shutdown()).await;
     let node = start().await?;
     assert!(loaded(&node).await.iter().eq(&map) && map.keys().eq(1..=3));

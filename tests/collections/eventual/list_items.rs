@@ -5,9 +5,10 @@ use mosaik::{
     collections::eventual::{Change, Error, Vec as List},
     *,
 };
+use mosaik_testkit::soon;
 
 use super::{connect, diagnosed};
-use crate::common::{isolated_nodes, nodes, soon};
+use crate::common::{isolated_nodes, nodes};
 
 #[tokio::test]
 async fn an_id_names_its_item_after_others_have_shifted_it() -> anyhow::Result<()> {

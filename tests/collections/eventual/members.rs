@@ -6,12 +6,10 @@ use mosaik::{
     collections::eventual::{Counter, Map},
     *,
 };
+use mosaik_testkit::{TempDir, eventually, soon, timeout};
 
 use super::{connect, durable};
-use crate::{
-    common::{assert_pending, eventually, no_auto_bootstrap, node, soon},
-    support::TempDir,
-};
+use crate::common::{assert_pending, no_auto_bootstrap, node};
 
 type Blobs = Map<u32, Bytes>;
 
@@ -81,7 +79,7 @@ async fn the_content_survives_a_rolling_update_and_the_last_member_counts_its_lo
         let new = node(id, no_auto_bootstrap()).await;
         let copy = Blobs::new(&new, "blobs");
         connect(&old, &new).await;
-        soon(old.shutdown_within(Duration::from_secs(60))).await;
+        soon(old.shutdown_within(timeout())).await;
         assert_eq!(soon(map.when().closed()).await, 0);
         (old, map) = (new, copy);
     }

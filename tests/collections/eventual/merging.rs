@@ -6,9 +6,10 @@ use mosaik::{
     declare::collection,
     driver, *,
 };
+use mosaik_testkit::soon;
 
 use super::{connect, diagnosed};
-use crate::common::{assert_pending, is_ready, isolated_nodes, soon};
+use crate::common::{assert_pending, is_ready, isolated_nodes};
 
 /// One collection of each type.
 struct All {

@@ -7,9 +7,9 @@ use mosaik::{
     collections::eventual::{Counter, Map, Vec as List},
     *,
 };
+use mosaik_testkit::{TempDir, soon};
 
 use super::{connect, durable};
-use crate::{common::soon, support::TempDir};
 
 struct Host {
     node: Network,

@@ -16,12 +16,11 @@ use mosaik::{
         storage::{LogStore, StoreError, Wal},
     },
 };
+use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_sim::{
     Failure, Fault, Slowdown,
     level2::{Host, World},
 };
-
-use crate::support::hooked_store::{Call, HookedStore};
 
 const STEP: Duration = Duration::from_millis(250);
 

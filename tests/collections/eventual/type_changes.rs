@@ -6,12 +6,10 @@ use mosaik::{
     collections::eventual::{Error, Map, ReadError},
     *,
 };
+use mosaik_testkit::{TempDir, eventually, soon};
 
 use super::{connect, durable};
-use crate::{
-    common::{eventually, is_ready, log, nodes, soon},
-    support::TempDir,
-};
+use crate::common::{is_ready, log, nodes};
 
 macro_rules! version {
     ($module:ident: $name:ident { $($variant:ident)* }) => {

@@ -5,8 +5,9 @@ use mosaik::{
     collections::eventual::{Change, Counter, Map, Vec as List},
     proto::limits,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{nodes, soon};
+use crate::common::nodes;
 
 #[tokio::test]
 async fn a_watch_yields_changes_until_the_node_shuts_down() -> anyhow::Result<()> {

@@ -6,8 +6,9 @@ use mosaik::{
     proto::limits,
     *,
 };
+use mosaik_testkit::soon;
 
-use crate::common::{is_ready, nodes, soon};
+use crate::common::{is_ready, nodes};
 
 #[tokio::test]
 async fn unawaited_writes_happen_in_order() -> anyhow::Result<()> {

@@ -1,24 +1,20 @@
 //! Simulates many peers on one socket. It uses quinn directly, because each transport needs its own
 //! socket.
 
-#[path = "../../support/stranger_tls.rs"]
-mod tls;
-
 use std::{net::SocketAddr, sync::Arc};
 
 use mosaik::{
     CloseCode, Network, NetworkId, SecretKey, driver::quic::ALPN, proto::wire::PROTOCOL_VERSION,
 };
+use mosaik_fixtures::stranger_tls as tls;
+use mosaik_testkit::soon;
 use quinn::{Connection, ConnectionError, Endpoint, crypto::rustls::QuicClientConfig};
 use rustls::crypto::ring;
 
-use crate::{
-    common::soon,
-    hostile::peers::{
-        CONTROL, HELLO, READY,
-        entries::{Fields, hello},
-        peer::frame,
-    },
+use crate::hostile::peers::{
+    CONTROL, HELLO, READY,
+    entries::{Fields, hello},
+    peer::frame,
 };
 
 /// A client that connects to a node repeatedly, each time with a new key.

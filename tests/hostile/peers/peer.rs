@@ -13,12 +13,12 @@ use mosaik::{
         wire::{self, Frame, FrameReader, Head, PROTOCOL_VERSION, header},
     },
 };
+use mosaik_testkit::soon;
 
 use super::{
     CONTROL, HELLO, READY, STREAM,
     entries::{Fields, hello},
 };
-use crate::common::soon;
 
 /// A malicious peer with its own key and transport.
 pub(crate) struct Hostile {

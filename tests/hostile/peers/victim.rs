@@ -14,14 +14,14 @@ use mosaik::{
     proto::limits,
     streams::{Producer, StreamEvent},
 };
-use mosaik_testkit::scaled;
+use mosaik_testkit::{eventually, scaled, soon};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     task::JoinHandle,
 };
 
 use super::counts;
-use crate::common::{Data2, discover_all, no_auto_bootstrap, node, soon};
+use crate::common::{Data2, discover_all, no_auto_bootstrap, node};
 
 /// Limits how many attack tests run at once. Each saturates a processor, which could make another
 /// fail spuriously.
@@ -110,7 +110,7 @@ impl Victim {
         self.stop.store(true, Ordering::Relaxed);
         let sent = soon(self.sender).await.expect("the sender was never refused");
         let arrived = self.arrived;
-        crate::common::eventually(|| arrived.load(Ordering::Relaxed) == sent).await;
+        eventually(|| arrived.load(Ordering::Relaxed) == sent).await;
         assert!(!self.receiver.is_finished(), "the receiver saw nothing wrong");
         self.receiver.abort();
         assert_eq!(self.producer.missed(), 0);
