@@ -10,9 +10,9 @@ use mosaik::{
 };
 use mosaik_sim::Fault;
 
-use crate::{
-    collections::simulated_nodes::{Node, Nodes},
-    common::Pass,
+use crate::common::{
+    Pass,
+    simulated_nodes::{Node, Nodes},
 };
 
 const SECRET: &str = "f3a1c09b7e6d4258a0b1c2d3e4f59687";

@@ -23,7 +23,6 @@ mod queues;
 mod readiness;
 mod recovery;
 mod replication;
-mod simulated_nodes;
 mod space;
 mod store_watches;
 mod stores;

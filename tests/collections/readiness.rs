@@ -13,7 +13,7 @@ use mosaik::{
 use mosaik_proto::limits;
 use mosaik_sim::Fault;
 
-use crate::collections::simulated_nodes::Nodes;
+use crate::common::simulated_nodes::Nodes;
 
 #[test]
 fn a_node_is_ready_while_all_its_groups_are_online() {

@@ -12,7 +12,7 @@ use mosaik::{
 use mosaik_sim::level2::Network;
 
 use self::volume::Volume;
-use crate::collections::simulated_nodes::Nodes;
+use crate::common::simulated_nodes::Nodes;
 
 const KB: usize = 1_000;
 const MB: usize = 1_000 * KB;

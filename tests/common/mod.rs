@@ -4,6 +4,7 @@
 
 pub(crate) mod counter;
 pub(crate) mod log;
+pub(crate) mod simulated_nodes;
 pub(crate) mod streams;
 
 use std::{

@@ -21,7 +21,7 @@ use mosaik_sim::{
     level2::{Host, Network},
 };
 
-use crate::collections::simulated_nodes::Nodes;
+use crate::common::simulated_nodes::Nodes;
 
 pub(crate) type Numbers = Map<u32, u32>;
 

@@ -9,7 +9,7 @@ use mosaik::{
 };
 use mosaik_sim::level2::{Bottleneck, Paths};
 
-use crate::collections::{deletion::hosts::Hosts, simulated_nodes::Nodes};
+use crate::{collections::deletion::hosts::Hosts, common::simulated_nodes::Nodes};
 
 const SECOND: Duration = Duration::from_secs(1);
 
