@@ -2,8 +2,9 @@
 //!
 //! # Other pages
 //!
-//! The pages on operations (security, the runbook, upgrades), the reference (guarantees, CLI,
-//! metrics) and the internals are in the repository. `docs/README.md` is their index.
+//! The concepts (`docs/concepts.md`), the pages on operations (security, the runbook, upgrades), the
+//! reference (guarantees, CLI, metrics) and the internals are in the repository. `docs/README.md` is
+//! their index.
 
 /// Publishes a guide as a module. Its examples are tested if every `$feature` is enabled.
 ///
