@@ -48,7 +48,7 @@ impl From<&Ticket> for Revocation {
 /// A revocation list that validators consult at run time. Clones share the same list.
 ///
 /// A revoked ticket is rejected, and the connections and subscriptions that rely on it are closed
-/// within a second. The list is only in memory, so the application must refill it after a restart.
+/// within two seconds. The list is only in memory, so the application must refill it after a restart.
 ///
 /// ```
 /// use mosaik::tickets::{Hs256, Jwt, Revocation, Revocations};

@@ -11,7 +11,7 @@ use super::VerifyingKey;
 ///
 /// A validator created by [`with_keys`](crate::Jwt::with_keys) sees changes to the set. When a key
 /// is removed, its tickets are rejected, and the connections and subscriptions that rely on them
-/// are closed within a second.
+/// are closed within two seconds.
 ///
 /// ```
 /// use mosaik::tickets::{EdDsaSigningKey, Jwt, KeySet};
