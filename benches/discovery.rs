@@ -6,15 +6,12 @@
 //! All processes join through the first one, in a network namespace whose kernel counts their IP
 //! traffic. That needs root and `ip`. `serf` is taken from `PATH`. Linux only.
 
-#[path = "support/report.rs"]
-mod report;
-
 use std::{
     collections::BTreeSet,
     env, fs,
     io::{BufRead, BufReader},
     net::SocketAddr,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::mpsc::{Receiver, Sender, channel},
     thread::{self, sleep},
     time::{Duration, Instant},
@@ -23,7 +20,9 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
 use mosaik::{Network, discovery::Event};
+use mosaik_bench_support::report;
 use mosaik_sim::netns::Hosts;
+use mosaik_testkit::ChildGuard;
 
 /// The time after convergence that still counts towards the join.
 const SETTLE: Duration = Duration::from_secs(15);
@@ -141,7 +140,7 @@ struct Change {
 }
 
 struct Cluster {
-    processes: Vec<Process>,
+    processes: Vec<ChildGuard>,
     events: Receiver<Change>,
     /// The members that each node knows, including itself.
     views: Vec<BTreeSet<String>>,
@@ -165,16 +164,7 @@ impl Cluster {
     }
 }
 
-/// A child process that is killed when dropped.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
-fn start(system: System, number: u16, events: Sender<Change>) -> Result<Process> {
+fn start(system: System, number: u16, events: Sender<Change>) -> Result<ChildGuard> {
     let mut command = Command::new(match system {
         System::Mosaik => env::current_exe()?,
         System::Serf => "serf".into(),
@@ -186,7 +176,7 @@ fn start(system: System, number: u16, events: Sender<Change>) -> Result<Process>
             .arg(format!("-rpc-addr={}", addr(number + 10_000)))
             .args((number > 0).then(|| format!("-join={}", addr(0)))),
     };
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+    let mut child = ChildGuard::spawn(command.stdin(Stdio::null()).stdout(Stdio::piped()))?;
     let output = BufReader::new(child.stdout.take().context("no output")?);
     thread::spawn(move || {
         for line in output.lines().map_while(Result::ok) {
@@ -200,7 +190,7 @@ fn start(system: System, number: u16, events: Sender<Change>) -> Result<Process>
             let _ = events.send(Change { at, observer, member, joined: kind == "Join" });
         }
     });
-    Ok(Process(child))
+    Ok(child)
 }
 
 /// Runs one mosaik node, which prints membership changes as Serf's log does.
@@ -243,8 +233,8 @@ fn sent() -> Result<f64> {
 }
 
 /// Returns the resident memory of a process, without the shared pages of its program.
-fn private_memory(process: &Process) -> Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", process.0.id()))?;
+fn private_memory(process: &ChildGuard) -> Result<f64> {
+    let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
     let value =
         status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
     Ok(value.trim().trim_end_matches(" kB").parse::<f64>()? * 1024.0)

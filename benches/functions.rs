@@ -8,12 +8,10 @@
 //! | `functions/calls/64` | calls per second with 64 in flight |
 //! | `functions/large` | calls per second with 8 in flight and 64 KiB in each direction |
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use mosaik::{Bytes, Network, NetworkId, functions::Caller, streams::Producer};
-use support::{
+use mosaik_bench_support::{
     load::call_rate,
     options::{self, Options},
     report::{comparison, median, percentile, result},

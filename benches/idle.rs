@@ -7,10 +7,6 @@
 //! to create one, the traffic of the whole host is counted. CPU time is that of all threads. Memory
 //! is the growth of resident memory per added node, including the additional connections.
 
-#[path = "../tests/support/memory.rs"]
-mod memory;
-mod support;
-
 use std::{
     fs,
     process::Stdio,
@@ -19,10 +15,10 @@ use std::{
 
 use clap::Parser;
 use futures::future::join_all;
-use memory::{Counting, Memory};
 use mosaik::{Network, NetworkId, discovery::Config};
+use mosaik_bench_support::{options, runtime::RuntimeKind};
 use mosaik_sim::netns::Hosts;
-use support::{options, runtime::RuntimeKind};
+use mosaik_testkit::memory::{Counting, Memory};
 
 #[global_allocator]
 static HEAP: Counting = Counting;

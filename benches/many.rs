@@ -6,8 +6,6 @@
 //! whole process: the peak number of threads until all groups accept writes, and the resources in
 //! use once the node is idle.
 
-mod support;
-
 use std::{
     fs,
     path::Path,
@@ -21,7 +19,7 @@ use std::{
 use clap::Parser;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use mosaik::{GroupKey, Network, NetworkId, collections::Map};
-use support::{
+use mosaik_bench_support::{
     counter::CommandCounter,
     options,
     process::{cpu_time, status},

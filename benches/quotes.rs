@@ -6,11 +6,9 @@
 //! certificates as a real one. If `MOSAIK_TDX_FIXTURES` names a directory with the samples of
 //! `dcap-qvl` in `phala/`, a real quote is measured too. Its revocation and TCB lists are longer.
 
-#[path = "support/timing.rs"]
-mod timing;
-
 use std::{env, fs, hint::black_box, path::PathBuf, process::ExitCode, time::Duration};
 
+use mosaik_bench_support::timing::Timer;
 use mosaik_fixtures::tdx::{DAY, Machine, Maker, NOW, Published};
 use mosaik_proto::{
     NetworkId,
@@ -20,7 +18,6 @@ use mosaik_proto::{
     time::UnixMillis,
 };
 use mosaik_tee::tdx::{Collateral, MeasurementsCriteria, Policy, Quote, Tdx, TdxTicket, Verifier};
-use timing::Timer;
 
 /// The time limits for a new quote and for a cached one, in microseconds.
 const VERIFY: f64 = 600.0;

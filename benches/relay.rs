@@ -3,10 +3,8 @@
 //!
 //! `cargo bench --bench relay [-- [--rounds N] [--seconds S] FILTER…]`
 
-mod support;
-
 use mosaik::{Bytes, Network, NetworkId, functions::Caller, network::RelayMode};
-use support::{
+use mosaik_bench_support::{
     load::call_rate,
     options::{self, Options},
     report::{comparison, median},

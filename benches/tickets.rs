@@ -9,11 +9,6 @@
 //! | `ticket/jwt/flood` | 10,000 distinct forged tickets from one peer; rate limiting rejects most of them unverified |
 //! | `ticket/jwt/floods` | the same from 10,000 peers |
 
-#[path = "support/report.rs"]
-mod report;
-#[path = "support/timing.rs"]
-mod timing;
-
 use std::{cell::LazyCell, time::Duration};
 
 use criterion::BatchSize;
@@ -26,7 +21,7 @@ use mosaik::{
         JwtTicketBuilder, Refusal, SigningKey, Ticket, TicketValidator, now,
     },
 };
-use timing::Timer;
+use mosaik_bench_support::{report, timing::Timer};
 
 /// The number of tickets in a flood.
 const FLOOD: u32 = 10_000;

@@ -6,11 +6,6 @@
 //! without framing or checksums. Every sample starts with an empty file in the same directory.
 //! `wal-thread` goes through a store's thread, with one write in flight.
 
-#[path = "support/report.rs"]
-mod report;
-#[path = "support/timing.rs"]
-mod timing;
-
 use std::{
     fs::{self, File},
     io::Write as _,
@@ -20,12 +15,12 @@ use std::{
 };
 
 use criterion::{BatchSize, Bencher};
+use mosaik_bench_support::{report, timing::Timer};
 use mosaik_driver::storage::{LogStore, Report, StoreThread, Task, Wal};
 use mosaik_proto::{
     raft::{Kind, LogIndex, Origin, Run, Term, Ticket, Write},
     streams::item,
 };
-use timing::Timer;
 
 fn main() {
     let mut timer = Timer::from_args(10, Duration::from_secs(2));

@@ -6,10 +6,9 @@ use std::{io, net::SocketAddr, ops::Range, time::Duration};
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use mosaik::{Network, collections::Map};
+use mosaik_bench_support::etcd::post;
 use serde_json::json;
 use tokio::time::{interval, timeout};
-
-use crate::etcd::post;
 
 /// Interval between attempts to write. Earlier attempts stay in flight.
 const RETRY: Duration = Duration::from_millis(50);

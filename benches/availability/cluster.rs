@@ -5,7 +5,7 @@ use std::{
     ffi::OsStr,
     fs,
     io::{BufRead, BufReader, Write},
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread::sleep,
@@ -14,9 +14,9 @@ use std::{
 
 use anyhow::{Context, Error, Result, ensure};
 use mosaik::UniqueId;
+use mosaik_bench_support::etcd::member_args;
 use mosaik_sim::netns::Hosts;
-
-use crate::etcd::member_args;
+use mosaik_testkit::{ChildGuard, reserved_addr};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum System {
@@ -31,22 +31,19 @@ pub(crate) struct Cluster {
     dir: PathBuf,
     /// Each node's address for peers, and for etcd's clients.
     addrs: Vec<[SocketAddr; 2]>,
-    agents: Vec<Child>,
+    agents: Vec<ChildGuard>,
     /// The etcd processes. Empty for mosaik, whose agents are the nodes.
-    servers: Vec<Child>,
+    servers: Vec<ChildGuard>,
 }
 
 impl Cluster {
     pub(crate) fn new(system: System, size: usize, isolated: bool) -> Result<Self> {
         let hosts = isolated.then(|| Hosts::new(size as u8)).transpose().map_err(Error::msg)?;
-        let mut reserved = Vec::new();
-        let mut addr = |node: usize| -> Result<SocketAddr> {
-            let listener = TcpListener::bind("127.0.0.1:0")?;
-            let free = listener.local_addr()?;
-            reserved.push(listener);
-            Ok(hosts.as_ref().map_or(free, |hosts| (hosts.addr(node as u8), free.port()).into()))
+        let addr = |node: usize| {
+            let local = reserved_addr();
+            hosts.as_ref().map_or(local, |hosts| (hosts.addr(node as u8), local.port()).into())
         };
-        let addrs = (0..size).map(|node| Ok([addr(node)?, addr(node)?])).collect::<Result<_>>()?;
+        let addrs = (0..size).map(|node| [addr(node), addr(node)]).collect();
         // The system's temporary directory may be in memory.
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(UniqueId::random().to_string());
         fs::create_dir_all(&dir)?;
@@ -71,13 +68,14 @@ impl Cluster {
             if let System::Etcd = self.system {
                 let mut etcd = self.command(node, "etcd");
                 etcd.args(member_args(node, &self.addrs));
-                self.servers.push(etcd.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+                etcd.stdout(Stdio::null()).stderr(Stdio::null());
+                self.servers.push(ChildGuard::spawn(&mut etcd)?);
                 agent.args(["etcd", &client.to_string()]);
             } else {
                 let seeds = if peers.len() > 1 { &peers[..] } else { &[] };
                 agent.args(["mosaik", &format!("node{node}"), &peers[node]]).args(seeds);
             }
-            self.agents.push(agent.spawn()?);
+            self.agents.push(ChildGuard::spawn(&mut agent)?);
         }
         Ok(())
     }
@@ -113,9 +111,12 @@ impl Cluster {
     }
 
     pub(crate) fn kill_all(&mut self) {
-        let mut all: Vec<_> = self.servers.drain(..).chain(self.agents.drain(..)).collect();
-        all.iter_mut().for_each(|process| drop(process.kill()));
-        all.iter_mut().for_each(|process| drop(process.wait()));
+        // All get the signal before any is waited for, so that they fail together.
+        for process in self.servers.iter_mut().chain(&mut self.agents) {
+            _ = Child::kill(process);
+        }
+        self.servers.clear();
+        self.agents.clear();
     }
 
     /// Separates `side` from the other nodes. Receivers drop the packets: a blackhole route would

@@ -11,10 +11,6 @@
 
 mod agent;
 mod cluster;
-#[path = "../support/etcd.rs"]
-mod etcd;
-#[path = "../support/report.rs"]
-mod report;
 
 use std::{
     process::Command,
@@ -24,6 +20,7 @@ use std::{
 
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
+use mosaik_bench_support::report;
 use mosaik_sim::netns::Hosts;
 
 use crate::cluster::{Cluster, System};

@@ -4,18 +4,15 @@ use std::time::Instant;
 
 use futures::future::join_all;
 use mosaik::collections::eventual;
+use mosaik_bench_support::{
+    load::Load,
+    options::Options,
+    report::{median, percentile, result},
+    runtime::NodeRuntime,
+};
 use tokio::time::sleep;
 
-use crate::{
-    FILL_BATCH, key,
-    replicated::Nodes,
-    support::{
-        load::Load,
-        options::Options,
-        report::{median, percentile, result},
-        runtime::NodeRuntime,
-    },
-};
+use crate::{FILL_BATCH, key, replicated::Nodes};
 
 type Map = eventual::Map<String, u64>;
 

@@ -14,16 +14,14 @@ use mosaik::{
         groups::Index,
     },
 };
-
-use crate::{
-    FILL_BATCH, key, scattered,
-    support::{
-        options::Options,
-        report::comparison,
-        runtime::{Node, NodeRuntime},
-    },
+use mosaik_bench_support::{
+    options::Options,
+    report::comparison,
+    runtime::{Node, NodeRuntime},
     timing::Timer,
 };
+
+use crate::{FILL_BATCH, key, scattered};
 
 const SMALL: usize = 1_000;
 const LARGE: usize = 100_000;

@@ -21,12 +21,8 @@ mod eventual;
 mod local;
 mod memory;
 mod replicated;
-#[path = "../support/mod.rs"]
-mod support;
-#[path = "../support/timing.rs"]
-mod timing;
 
-use support::{
+use mosaik_bench_support::{
     options::{self, Options},
     runtime::{NodeRuntime, RuntimeKind},
 };

@@ -10,11 +10,11 @@ use mosaik::{
     collections::{Map, Set},
     discovery::Config,
 };
-
-use crate::{
-    FILL_BATCH, key, scattered,
-    support::{options::Options, process::status, report::comparison, runtime::NodeRuntime},
+use mosaik_bench_support::{
+    options::Options, process::status, report::comparison, runtime::NodeRuntime,
 };
+
+use crate::{FILL_BATCH, key, scattered};
 
 /// The environment variable that tells a child process which collection type to fill.
 pub(crate) const FILL: &str = "FILL_COLLECTION";

@@ -12,17 +12,15 @@ use mosaik::{
     discovery::Config,
     driver::Network,
 };
+use mosaik_bench_support::{
+    load::Load,
+    options::Options,
+    report::{median, percentile, result},
+    runtime::{Node, NodeRuntime},
+};
 use tokio::time::sleep;
 
-use crate::{
-    FILL_BATCH, key,
-    support::{
-        load::Load,
-        options::Options,
-        report::{median, percentile, result},
-        runtime::{Node, NodeRuntime},
-    },
-};
+use crate::{FILL_BATCH, key};
 
 type Writer = Arc<MapWriter<String, u64>>;
 type Reader = MapReader<String, u64>;

@@ -1,6 +1,7 @@
 //! Steps of the discovery core in isolation.
 
 use bytes::Bytes;
+use mosaik_bench_support::steps::{Case, Steps};
 use mosaik_proto::{
     Core as _, Outbox,
     discovery::{Action, Config, Discovery, Env, Event, LocalEntry, frames},
@@ -11,10 +12,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::peers::network;
 
-use crate::{
-    network::{NOW, entry},
-    steps::{Case, Steps},
-};
+use crate::network::{NOW, entry};
 
 /// The number of peers in the catalog in addition to the connected ones.
 const KNOWN: u64 = 300;

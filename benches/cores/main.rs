@@ -6,13 +6,16 @@
 
 mod discovery;
 mod network;
-#[path = "../support/steps.rs"]
-mod steps;
 mod streams;
 mod timers;
 
+use mosaik_bench_support::{allocations::Counting, steps::Steps};
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
+
 fn main() {
-    let mut steps = steps::Steps::from_args();
+    let mut steps = Steps::from_args();
     streams::run(&mut steps);
     discovery::run(&mut steps);
     timers::run(&mut steps);

@@ -1,12 +1,10 @@
 //! Stream events handled by a whole node core, as a driver would pass them.
 
 use bytes::Bytes;
+use mosaik_bench_support::steps::{Case, Steps};
 use mosaik_proto::{Core as _, ids::ChannelId, node::Event};
 
-use crate::{
-    network::{NOW, Network},
-    steps::{Case, Steps},
-};
+use crate::network::{NOW, Network};
 
 /// The number of 32-byte items that fill a producer's send queue.
 const BATCH: u32 = 1_000;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use mosaik_bench_support::steps::{Case, Steps};
 use mosaik_proto::time::{Instant, TimerQueue};
-
-use crate::steps::{Case, Steps};
 
 const KEYS: u64 = 1_000;
 const PER_STEP: usize = 64;

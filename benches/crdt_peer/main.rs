@@ -10,8 +10,6 @@
 
 mod libraries;
 mod replicas;
-#[path = "../support/report.rs"]
-mod report;
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -22,12 +20,12 @@ use std::{
     time::Instant,
 };
 
+use mosaik_bench_support::report::{comparison, result};
 use mosaik_proto::collections::Blob;
 
 use crate::{
     libraries::{Automerge, Library, Loro, Mosaik, Yrs},
     replicas::Replicas,
-    report::{comparison, result},
 };
 
 const KEYS: usize = 100_000;

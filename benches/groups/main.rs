@@ -21,8 +21,6 @@ mod flow;
 #[path = "../streams/raw.rs"]
 #[allow(dead_code, reason = "shared with the streams benchmark")]
 mod raw;
-#[path = "../support/mod.rs"]
-mod support;
 #[path = "../streams/tls.rs"]
 mod tls;
 
@@ -37,7 +35,7 @@ use std::{
 use clap::ValueEnum as _;
 use counting_wal::{CountingWal, Counts};
 use mosaik::{discovery::Config, *};
-use support::{
+use mosaik_bench_support::{
     counter::CommandCounter,
     load::Load,
     options::{self, Options},

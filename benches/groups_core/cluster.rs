@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use mosaik_bench_support::steps::Case;
 use mosaik_proto::{
     Core as _, Digest, Outbox, PeerId,
     discovery::Catalog,
@@ -18,8 +19,6 @@ use mosaik_testkit::{
     net::{Network, pairs},
     peers::{self, edited, local, network},
 };
-
-use crate::steps::Case;
 
 const PAYLOAD: usize = 16;
 const WALL: UnixMillis = UnixMillis(peers::WALL);

@@ -8,13 +8,15 @@
 //! one allocation each for the bytes that a transport would deliver.
 
 mod cluster;
-#[path = "../support/steps.rs"]
-mod steps;
 
 use cluster::{Cluster, Request};
+use mosaik_bench_support::{allocations::Counting, steps::Steps};
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
 
 fn main() {
-    let mut steps = steps::Steps::from_args();
+    let mut steps = Steps::from_args();
     for (role, on_leader) in [("leader", true), ("follower", false)] {
         for batch in [1, 64, 1024] {
             let name = format!("groups-core/{role}/{batch}/16B");

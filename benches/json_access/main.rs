@@ -8,20 +8,9 @@
 //!
 //! `MOSAIK_BIN` names the `mosaik` program. Without it, the benchmark builds the program with cargo.
 
-#[path = "../support/cluster.rs"]
-mod cluster;
 mod connection;
-#[path = "../support/etcd.rs"]
-mod etcd;
-#[path = "../support/etcd_cluster.rs"]
-mod etcd_cluster;
 mod member;
-#[path = "../support/report.rs"]
-mod report;
 mod system;
-#[expect(dead_code, reason = "this benchmark does not measure disks")]
-#[path = "../sizing/usage.rs"]
-mod usage;
 
 use std::{
     env, fs,
@@ -34,12 +23,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use cluster::Cluster;
-use etcd_cluster::Etcd;
-use report::{comparison, median, percentile, result};
+use mosaik_bench_support::{
+    cluster::Cluster,
+    etcd_cluster::Etcd,
+    report::{comparison, median, percentile, result},
+};
+use mosaik_testkit::ChildGuard;
 use serde_json::Value;
 use system::System;
-use usage::Process;
 
 #[derive(Parser)]
 struct Options {
@@ -127,13 +118,13 @@ async fn compare(options: &Options, program: &Path, dir: &Path) -> Result<()> {
 }
 
 /// Starts `mosaik http`, and returns its address.
-fn serve(mut command: Command, dir: &Path) -> Result<(Process, SocketAddr)> {
+fn serve(mut command: Command, dir: &Path) -> Result<(ChildGuard, SocketAddr)> {
     let token_file = dir.join("http.token");
     fs::write(&token_file, connection::TOKEN)?;
     command.arg("--token-file").arg(token_file).stdout(Stdio::piped());
-    let mut server = Process(command.spawn().with_context(|| format!("{command:?}"))?);
+    let mut server = ChildGuard::spawn(&mut command)?;
     let mut line = String::new();
-    BufReader::new(server.0.stdout.as_mut().context("no stdout")?).read_line(&mut line)?;
+    BufReader::new(server.stdout.as_mut().context("no stdout")?).read_line(&mut line)?;
     let addr = line.split_once("http://").context("`mosaik http` did not start")?.1;
     Ok((server, addr.trim().parse()?))
 }

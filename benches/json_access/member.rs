@@ -8,6 +8,7 @@ use mosaik::{
     collections::Store,
     json::{Api, Audience},
 };
+use mosaik_bench_support::cluster::Response;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const NETWORK: &str = "json-access";
@@ -16,11 +17,6 @@ pub(crate) const NETWORK: &str = "json-access";
 pub(crate) enum Request {
     /// Waits until all members vote. The response's count is 1 on the leader.
     Settle,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Response {
-    pub(crate) count: u64,
 }
 
 #[tokio::main]
@@ -37,7 +33,7 @@ pub(crate) async fn run(dir: &str, seeds: &[&str]) -> Result<()> {
         store.counter("settled").add(1).await?;
         store.admin().redundant().await;
         let count = (store.admin().status().leader == Some(network.local().id())).into();
-        println!("{}", serde_json::to_string(&Response { count })?);
+        println!("{}", serde_json::to_string(&Response { count, times: Vec::new() })?);
     }
     Ok(())
 }

@@ -12,7 +12,6 @@
 
 use std::{
     future::Future,
-    net::TcpListener,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -119,10 +118,7 @@ async fn ours() -> Arc<Map<String, u64>> {
 
 /// Starts three hiqlite nodes and returns the client of the leader.
 async fn theirs() -> Client {
-    let free = || {
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-        port.expect("a free port").to_string()
-    };
+    let free = || mosaik_testkit::reserved_addr().to_string();
     let node = |id| Node { id, addr_raft: free(), addr_api: free() };
     let nodes: Vec<_> = (1..=NODES as u64).map(node).collect();
     let start = |node: &Node| {

@@ -3,13 +3,14 @@
 use std::{
     io::{self, BufRead as _, BufReader, Write as _},
     os::unix::process::CommandExt as _,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::mpsc::{self, Receiver, RecvTimeoutError},
     thread,
     time::Duration,
 };
 
 use anyhow::{Result, bail};
+use mosaik_testkit::ChildGuard;
 
 use crate::link::check;
 
@@ -17,20 +18,13 @@ use crate::link::check;
 pub(crate) const ERROR: &str = "error: ";
 
 /// A child process that is killed on drop, or when the thread that started it exits.
-pub(crate) struct Process(Child);
+pub(crate) struct Process(ChildGuard);
 
 impl Process {
     pub(crate) fn start(command: &mut Command) -> io::Result<Self> {
         // SAFETY: the closure makes one system call, without pointers, and does not allocate.
         unsafe { command.pre_exec(|| check(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))) };
-        command.spawn().map(Self)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        ChildGuard::spawn(command).map(Self)
     }
 }
 

@@ -6,15 +6,8 @@
 //! mosaik's callers run in the leader, unless a row says `follower`. JetStream's are a client of the
 //! stream's leader. Each rate is the median of the rounds, in which the systems take turns.
 
-#[path = "../support/cluster.rs"]
-mod cluster;
 mod member;
 mod nats;
-#[path = "../support/report.rs"]
-mod report;
-#[expect(dead_code, reason = "this benchmark does not measure disks")]
-#[path = "../sizing/usage.rs"]
-mod usage;
 
 use std::{
     fs,
@@ -25,10 +18,12 @@ use std::{
 
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
-use cluster::Cluster;
 use member::{Request, Work};
+use mosaik_bench_support::{
+    cluster::Cluster,
+    report::{comparison, median, percentile, result},
+};
 use nats::Nats;
-use report::{comparison, median, percentile, result};
 
 /// The work, the number of callers, and the member in which they run.
 const RATES: [(Work, u64, usize); 8] = [

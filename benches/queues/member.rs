@@ -11,6 +11,7 @@ use mosaik::{
     Bytes, Network,
     collections::{Queue, Store},
 };
+use mosaik_bench_support::cluster::Response;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
@@ -53,12 +54,6 @@ pub(crate) enum Request {
     Hold,
     /// Waits for a job, and confirms it.
     Take,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Response {
-    pub(crate) count: u64,
-    pub(crate) times: Vec<Duration>,
 }
 
 #[tokio::main]

@@ -5,7 +5,7 @@
 
 use std::{
     io::{BufRead, BufReader, BufWriter, Read, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::Path,
     process::{Command, Stdio},
     thread::sleep,
@@ -13,19 +13,17 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use mosaik_testkit::{ChildGuard, reserved_addr};
 use serde_json::{Value, json};
 
-use crate::{
-    member::{JOB_BYTES, Work},
-    usage::Process,
-};
+use crate::member::{JOB_BYTES, Work};
 
 /// The time within which the servers must have elected their leaders.
 const STARTUP: Duration = Duration::from_secs(60);
 
 /// A JetStream cluster. Its servers are killed on drop.
 pub(crate) struct Nats {
-    _servers: Vec<Process>,
+    _servers: Vec<ChildGuard>,
     ports: Vec<u16>,
     /// The number of streams created so far.
     streams: u32,
@@ -39,9 +37,7 @@ impl Nats {
             return Ok(None);
         };
         print!("{}", String::from_utf8_lossy(&version.stdout));
-        let listeners = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0"));
-        let ports = listeners.into_iter().map(|listener| Ok(listener?.local_addr()?.port()));
-        let mut ports = ports.collect::<Result<Vec<_>>>()?;
+        let mut ports: Vec<_> = (0..6).map(|_| reserved_addr().port()).collect();
         let routes = ports.split_off(3);
         let routes: Vec<_> = routes.iter().map(|port| format!("nats://127.0.0.1:{port}")).collect();
         let mut servers = Vec::new();
@@ -51,7 +47,7 @@ impl Nats {
             command.args(["--name", &number.to_string(), "--cluster_name", "bench"]);
             command.args(["--cluster", &routes[number], "--routes", &routes.join(",")]);
             command.arg("--store_dir").arg(dir.join(format!("nats{number}")));
-            servers.push(Process(command.stderr(Stdio::null()).spawn()?));
+            servers.push(ChildGuard::spawn(command.stderr(Stdio::null()))?);
         }
         Ok(Some(Self { _servers: servers, ports, streams: 0 }))
     }

@@ -9,14 +9,14 @@
 //! has committed them. Building the batch is part of the step. Messages are moved without being
 //! serialized, and logs are compacted every 65,536 commits. All figures are per command.
 
-mod cluster;
-mod rows;
-#[path = "../support/steps.rs"]
-mod steps;
+use mosaik_bench_support::{allocations::Counting, raft_cluster, raft_rows, steps::Steps};
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
 
 fn main() {
-    let mut steps = steps::Steps::from_args();
-    for (name, batch, payload) in rows::all() {
-        steps.run(&name, batch, || cluster::Cluster::new(batch, payload));
+    let mut steps = Steps::from_args();
+    for (name, batch, payload) in raft_rows::all() {
+        steps.run(&name, batch, || raft_cluster::Cluster::new(batch, payload));
     }
 }

@@ -1,12 +1,11 @@
 //! Three members of tikv's `raft`, with batched appends enabled.
 
+use mosaik_bench_support::{raft_rows::COMPACT_EVERY, steps::Case};
 use raft::{
     Config, RawNode, StateRole,
     eraftpb::{ConfState, EntryType, Message},
     storage::MemStorage,
 };
-
-use crate::{rows::COMPACT_EVERY, steps::Case};
 
 pub(crate) struct Cluster {
     members: Vec<RawNode<MemStorage>>,

@@ -3,14 +3,14 @@
 use std::{net::SocketAddr, path::Path};
 
 use anyhow::Result;
-use serde_json::json;
-
-use crate::{
+use mosaik_bench_support::{
     etcd::post,
     etcd_cluster::Etcd,
-    member::{PASSES, Workload},
     usage::{DiskPeak, Peaks, status_bytes},
 };
+use serde_json::json;
+
+use crate::member::{PASSES, Workload};
 
 /// Returns `None` if there is no `etcd` on `PATH`.
 #[tokio::main]
@@ -24,7 +24,7 @@ pub(crate) async fn measure(workload: Workload, dir: &Path) -> Result<Option<Pea
     for _ in 0..PASSES {
         write(client, workload).await?;
     }
-    let memory = status_bytes(etcd.processes[0].0.id(), "VmHWM:")?;
+    let memory = status_bytes(etcd.processes[0].id(), "VmHWM:")?;
     Ok(Some(Peaks { memory, disk: disk.finish() }))
 }
 

@@ -9,15 +9,8 @@
 //!
 //! etcd runs as a single member. Its history is compacted after each tenth of the content.
 
-#[path = "../support/etcd.rs"]
-mod etcd;
-#[path = "../support/etcd_cluster.rs"]
-mod etcd_cluster;
 mod etcd_run;
 mod member;
-#[path = "../support/report.rs"]
-mod report;
-mod usage;
 
 use std::{
     fs,
@@ -30,8 +23,10 @@ use std::{
 use anyhow::Result;
 use clap::Parser;
 use member::{Member, PASSES, Workload};
-use report::{comparison, result};
-use usage::{DiskPeak, Peaks, disk_bytes};
+use mosaik_bench_support::{
+    report::{comparison, result},
+    usage::{DiskPeak, Peaks, disk_bytes, status_bytes},
+};
 
 /// How long after `clear()` the disk and the backup are measured.
 const AFTER_CLEAR: Duration = Duration::from_secs(60);
@@ -115,7 +110,7 @@ fn measure(name: &str, workload: Workload, count: u8, dir: &Path) -> Result<Peak
     members[0].ask("clear")?;
     sleep(AFTER_CLEAR);
     print("disk-after-clear", dirs.iter().map(|dir| disk_bytes(dir)).max().unwrap_or(0));
-    print("memory-after-clear", usage::status_bytes(members[0].pid(), "VmRSS:")?);
+    print("memory-after-clear", status_bytes(members[0].pid(), "VmRSS:")?);
     let backup = dir.join("backup");
     members[0].ask(&format!("backup {}", backup.display()))?;
     print("backup-after-clear", fs::metadata(backup)?.len());
@@ -127,7 +122,7 @@ fn checked_peak(members: &mut [Member], workload: Workload) -> Result<u64> {
     let mut peak = 0;
     for member in members {
         member.ask(&format!("check {} {}", workload.keys, PASSES - 1))?;
-        peak = peak.max(usage::status_bytes(member.pid(), "VmHWM:")?);
+        peak = peak.max(status_bytes(member.pid(), "VmHWM:")?);
     }
     Ok(peak)
 }

@@ -10,8 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use mosaik::{Bytes, Network, collections::Map};
-
-use crate::usage::Process;
+use mosaik_testkit::ChildGuard;
 
 /// The passes over all keys: one that loads them, and three that overwrite them.
 pub(crate) const PASSES: u8 = 4;
@@ -35,7 +34,7 @@ impl Workload {
 
 /// A running member, which is killed on drop.
 pub(crate) struct Member {
-    process: Process,
+    process: ChildGuard,
     addr: String,
 }
 
@@ -54,14 +53,14 @@ impl Member {
         command.arg("member").arg(dir).args(seeds.iter().map(|seed| &seed.addr));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
         command.env("MOSAIK_RUNTIME_DIR", dir.with_extension("run"));
-        let process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+        let process = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let mut member = Self { process, addr: String::new() };
         member.addr = member.ask("addr")?;
         Ok(member)
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.process.0.id()
+        self.process.id()
     }
 
     /// Writes every key once.
@@ -77,7 +76,7 @@ impl Member {
     }
 
     pub(crate) fn ask(&mut self, request: &str) -> Result<String> {
-        let child = &mut self.process.0;
+        let child = &mut self.process;
         writeln!(child.stdin.as_mut().context("no stdin")?, "{request}")?;
         let mut response = String::new();
         BufReader::new(child.stdout.as_mut().context("no stdout")?).read_line(&mut response)?;

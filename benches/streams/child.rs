@@ -5,9 +5,11 @@ use std::{
     process::{self, ChildStdout, Command, Stdio},
 };
 
+use mosaik_testkit::ChildGuard;
+
 /// A child process that is killed on drop.
 pub(crate) struct Child {
-    process: process::Child,
+    _process: ChildGuard,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
@@ -15,21 +17,14 @@ impl Child {
     pub(crate) fn start(args: &[&str]) -> io::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         let mut process =
-            command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+            ChildGuard::spawn(command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let lines = BufReader::new(process.stdout.take().expect("stdout is piped")).lines();
-        Ok(Self { process, lines })
+        Ok(Self { _process: process, lines })
     }
 
     /// Waits for the next line that the process prints.
     pub(crate) fn line(&mut self) -> io::Result<String> {
         self.lines.next().unwrap_or_else(|| Err(io::Error::other("the child process has exited")))
-    }
-}
-
-impl Drop for Child {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -10,10 +10,9 @@ use std::{
 };
 
 use mosaik::{Bytes, Datum};
+use mosaik_bench_support::process::cpu_time;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
-
-use crate::support::process::cpu_time;
 
 /// An item with a sequence number, so that the receiver can detect gaps and duplicates.
 pub(crate) trait Item: Datum + Clone {

@@ -15,8 +15,6 @@ mod flow;
 mod nodes;
 mod raw;
 mod runtimes;
-#[path = "../support/mod.rs"]
-mod support;
 mod tls;
 
 use std::{any::Any, time::Duration};
@@ -24,12 +22,12 @@ use std::{any::Any, time::Duration};
 use child::Child;
 use clap::{Parser, ValueEnum};
 use flow::{Flow, Item, Large, Medium, Small};
-use raw::Peer;
-use support::{
+use mosaik_bench_support::{
     options,
     report::{comparison, percentile},
     runtime::{Node, NodeRuntime, RuntimeKind},
 };
+use raw::Peer;
 
 /// The values that one measurement produces, one per row.
 type Measured = Vec<f64>;

@@ -8,11 +8,9 @@ use mosaik::{
     proto::discovery::EndpointAddr,
     streams::{Consumer, Producer},
 };
+use mosaik_bench_support::runtime::{Node, NodeRuntime};
 
-use crate::{
-    flow::{Flow, Item, PACK, Small, receive},
-    support::runtime::{Node, NodeRuntime},
-};
+use crate::flow::{Flow, Item, PACK, Small, receive};
 
 async fn node(runtime: &NodeRuntime, network: NetworkId) -> Node {
     runtime.node(network, Config::builder().no_auto_bootstrap()).await

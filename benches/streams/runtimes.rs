@@ -4,14 +4,15 @@
 
 use std::{future::pending, thread};
 
+use mosaik_bench_support::{
+    options::Options,
+    report::comparison,
+    runtime::{NodeRuntime, RuntimeKind},
+};
+
 use crate::{
     flow::{Flow, Item, Large, Medium, Small},
     nodes,
-    support::{
-        options::Options,
-        report::comparison,
-        runtime::{NodeRuntime, RuntimeKind},
-    },
 };
 
 /// Compares a smol runtime with the tokio runtime that has as many threads.

@@ -1,12 +1,10 @@
 //! TLS for the raw quinn baseline, with mosaik's settings: ring, AES-128-GCM and a raw Ed25519 key.
 //! Certificates are not verified, because this program is both ends.
 
-#[path = "../../tests/support/stranger_tls.rs"]
-mod stranger;
-
 use std::sync::Arc;
 
 use mosaik::SecretKey;
+use mosaik_fixtures::stranger_tls as stranger;
 use rustls::{
     ClientConfig, ServerConfig,
     crypto::{CryptoProvider, ring},

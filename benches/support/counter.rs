@@ -6,11 +6,12 @@ use mosaik::{
     unique_id,
 };
 
-pub(crate) type Payload = [u8; 16];
+/// A command.
+pub type Payload = [u8; 16];
 
 /// A state machine that counts the commands applied to it.
 #[derive(Debug, Default)]
-pub(crate) struct CommandCounter(u64);
+pub struct CommandCounter(u64);
 
 impl StateMachine for CommandCounter {
     type Command = Payload;
@@ -22,6 +23,7 @@ impl StateMachine for CommandCounter {
         unique_id!("mosaik.bench.groups")
     }
 
+    #[inline]
     fn apply(&mut self, _: Payload, _: &dyn ApplyContext) {
         self.0 += 1;
     }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 /// Returns the arguments of one member. `addrs` has each member's address for peers and for clients.
-pub(crate) fn member_args(member: usize, addrs: &[[SocketAddr; 2]]) -> [String; 6] {
+pub fn member_args(member: usize, addrs: &[[SocketAddr; 2]]) -> [String; 6] {
     let all = addrs.iter().enumerate().map(|(n, [peer, _])| format!("node{n}=http://{peer}"));
     let [peer, client] = addrs[member];
     [
@@ -24,7 +24,7 @@ pub(crate) fn member_args(member: usize, addrs: &[[SocketAddr; 2]]) -> [String; 
 }
 
 /// Calls etcd's JSON gateway. HTTP/1.0 avoids chunked responses.
-pub(crate) async fn post(addr: SocketAddr, path: &str, body: Value) -> Result<Value> {
+pub async fn post(addr: SocketAddr, path: &str, body: Value) -> Result<Value> {
     let body = body.to_string();
     let request =
         format!("POST /v3/{path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());

@@ -15,7 +15,7 @@ use tokio::{sync::oneshot, time::sleep};
 use super::runtime::NodeRuntime;
 
 /// Tasks that each run one operation at a time until they are stopped.
-pub(crate) struct Load {
+pub struct Load {
     stop: Arc<AtomicBool>,
     completed: Arc<AtomicU64>,
     tasks: Vec<oneshot::Receiver<Vec<Duration>>>,
@@ -24,7 +24,7 @@ pub(crate) struct Load {
 impl Load {
     /// Starts `tasks` tasks, which record the latency of each operation if `timed` is set.
     /// `operation` gets a number that counts up from a different start in each task.
-    pub(crate) fn start<F: Future<Output = ()> + Send>(
+    pub fn start<F: Future<Output = ()> + Send>(
         runtime: &NodeRuntime,
         tasks: usize,
         timed: bool,
@@ -50,12 +50,12 @@ impl Load {
     }
 
     /// Returns the number of operations that have completed.
-    pub(crate) fn completed(&self) -> u64 {
+    pub fn completed(&self) -> u64 {
         self.completed.load(Relaxed)
     }
 
     /// Warms up, measures for `time`, and stops. Returns operations per second and the latencies.
-    pub(crate) async fn measure(self, time: Duration) -> (f64, Vec<Duration>) {
+    pub async fn measure(self, time: Duration) -> (f64, Vec<Duration>) {
         sleep(time / 4).await;
         let (before, start) = (self.completed(), Instant::now());
         sleep(time).await;
@@ -64,7 +64,7 @@ impl Load {
     }
 
     /// Stops the tasks, and returns the latencies that they recorded.
-    pub(crate) async fn stop(self) -> Vec<Duration> {
+    pub async fn stop(self) -> Vec<Duration> {
         self.stop.store(true, Relaxed);
         let mut latencies = Vec::new();
         for task in self.tasks {
@@ -75,7 +75,7 @@ impl Load {
 }
 
 /// Returns the calls per second that the current task completes with `in_flight` concurrent calls.
-pub(crate) async fn call_rate<T, E: std::fmt::Debug, F: Future<Output = Result<T, E>>>(
+pub async fn call_rate<T, E: std::fmt::Debug, F: Future<Output = Result<T, E>>>(
     time: Duration,
     in_flight: usize,
     call: impl Fn() -> F,

@@ -13,9 +13,10 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use crate::{rows::COMPACT_EVERY, steps::Case};
+use crate::{raft_rows::COMPACT_EVERY, steps::Case};
 
-pub(crate) struct Cluster {
+/// The members and the messages between them.
+pub struct Cluster {
     members: Vec<Raft>,
     seats: Vec<Seat>,
     inbox: VecDeque<(usize, usize, Message)>,
@@ -30,7 +31,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Elects a leader, which proposes `outstanding` commands of `payload` bytes in each step.
-    pub(crate) fn new(outstanding: usize, payload: usize) -> Self {
+    pub fn new(outstanding: usize, payload: usize) -> Self {
         let seats: Vec<Seat> = (0..3)
             .map(|n| Seat { peer: PeerId::from_bytes([n + 1; 32]), id: SeatId([n; 16]) })
             .collect();

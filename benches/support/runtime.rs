@@ -18,7 +18,7 @@ use tokio::{
 
 /// An async runtime and its number of threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum RuntimeKind {
+pub enum RuntimeKind {
     /// tokio with one thread per CPU
     Tokio,
     /// tokio with one thread
@@ -31,7 +31,7 @@ pub(crate) enum RuntimeKind {
 
 impl RuntimeKind {
     /// Builds the tokio runtime that runs the benchmark itself. It has one thread for `Tokio1`.
-    pub(crate) fn tokio(self) -> Runtime {
+    pub fn tokio(self) -> Runtime {
         let mut builder = match self {
             Self::Tokio1 => Builder::new_current_thread(),
             _ => Builder::new_multi_thread(),
@@ -40,7 +40,7 @@ impl RuntimeKind {
     }
 
     /// Runs `future` on a new runtime from [`Self::tokio`].
-    pub(crate) fn block_on(self, future: impl Future<Output = ()>) {
+    pub fn block_on(self, future: impl Future<Output = ()>) {
         let runtime = self.tokio();
         runtime.block_on(future);
         runtime.shutdown_timeout(Duration::from_secs(3));
@@ -54,7 +54,7 @@ impl fmt::Display for RuntimeKind {
 }
 
 /// A node on any runtime. Dropping it stops the node.
-pub(crate) struct Node(Box<dyn AsRef<Network> + Send + Sync>);
+pub struct Node(Box<dyn AsRef<Network> + Send + Sync>);
 
 impl Deref for Node {
     type Target = Network;
@@ -66,7 +66,7 @@ impl Deref for Node {
 
 /// A handle to the runtime on which a benchmark runs its nodes and its load.
 #[derive(Clone)]
-pub(crate) struct NodeRuntime {
+pub struct NodeRuntime {
     launcher: Launcher,
     tasks: Arc<dyn quinn::Runtime>,
 }
@@ -79,7 +79,7 @@ enum Launcher {
 
 impl NodeRuntime {
     /// Returns a smol runtime, or for the tokio kinds the runtime of the calling task.
-    pub(crate) fn new(kind: RuntimeKind) -> Self {
+    pub fn new(kind: RuntimeKind) -> Self {
         let smol = match kind {
             RuntimeKind::Tokio | RuntimeKind::Tokio1 => return Self::tokio(Handle::current()),
             RuntimeKind::Smol => Smol::default(),
@@ -93,13 +93,14 @@ impl NodeRuntime {
         Self { tasks: smol.clone().runtime().quinn(), launcher: Launcher::Smol(smol) }
     }
 
-    pub(crate) fn tokio(handle: Handle) -> Self {
+    /// Returns the tokio runtime of this handle.
+    pub fn tokio(handle: Handle) -> Self {
         let tasks = TokioRuntime::with_handle(handle.clone()).quinn();
         Self { launcher: Launcher::Tokio(Tokio::on(handle)), tasks }
     }
 
     /// Starts a node on a free loopback port.
-    pub(crate) async fn node(&self, network: NetworkId, discovery: ConfigBuilder) -> Node {
+    pub async fn node(&self, network: NetworkId, discovery: ConfigBuilder) -> Node {
         match self.launcher.clone() {
             Launcher::Tokio(tokio) => node(network, discovery, tokio).await,
             Launcher::Smol(smol) => node(network, discovery, smol).await,
@@ -107,7 +108,7 @@ impl NodeRuntime {
     }
 
     /// Spawns a task, which keeps running if the returned receiver is dropped.
-    pub(crate) fn spawn<T: Send + 'static>(
+    pub fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> oneshot::Receiver<T> {

@@ -4,23 +4,17 @@
 //! benchmark also runs itself under callgrind to count instructions. The counts, unlike the time,
 //! do not depend on the machine's load.
 
-#[path = "allocations.rs"]
-mod allocations;
-#[path = "report.rs"]
-mod report;
-#[path = "timing.rs"]
-mod timing;
-
 use std::{
     cell::{LazyCell, RefCell},
     env,
+    hint::black_box,
     process::{self, Command},
     time::Duration,
 };
 
 use criterion::BatchSize;
 
-use self::timing::Timer;
+use crate::{allocations, report, timing::Timer};
 
 /// Steps before counting starts, in which buffers and tables reach their final size.
 const WARM_UP: usize = 200;
@@ -30,7 +24,7 @@ const COUNTED: usize = 400;
 const CALLGRIND_CASE: &str = "CALLGRIND_CASE";
 
 /// A step that can be repeated any number of times.
-pub(crate) trait Case {
+pub trait Case {
     /// Whether [`prepare`](Self::prepare) must run before each step. Each step is then timed
     /// separately, so its time includes one clock read.
     const PREPARES: bool = false;
@@ -38,6 +32,7 @@ pub(crate) trait Case {
     /// Cleans up after the previous step and builds the input of the next. Not measured.
     fn prepare(&mut self) {}
 
+    /// Performs the work that is measured.
     fn step(&mut self);
 
     /// Returns the number of messages that the nodes have exchanged, if the case counts them.
@@ -47,7 +42,7 @@ pub(crate) trait Case {
 }
 
 /// The cost of one operation, in each of the [`METRICS`] that was measured.
-pub(crate) struct Cost([Option<f64>; 4]);
+pub struct Cost([Option<f64>; 4]);
 
 /// The unit of each metric, and the suffix that marks it in the names of `RESULT` lines.
 const METRICS: [(&str, &str); 4] =
@@ -55,7 +50,7 @@ const METRICS: [(&str, &str); 4] =
 
 impl Cost {
     /// Prints a `RESULT` line per metric, compared with `peer` if there is one.
-    pub(crate) fn print(&self, name: &str, peer: Option<(&str, Self)>) {
+    pub fn print(&self, name: &str, peer: Option<(&str, Self)>) {
         let (group, case) = name.split_once('/').expect("the name starts with a group");
         for (metric, (unit, suffix)) in METRICS.into_iter().enumerate() {
             let Some(ours) = self.0[metric] else { continue };
@@ -69,24 +64,26 @@ impl Cost {
 }
 
 /// Measures the cases that the command line selects. It takes criterion's options.
-pub(crate) struct Steps(Option<Timer>);
+pub struct Steps(Option<Timer>);
 
 impl Steps {
-    pub(crate) fn from_args() -> Self {
+    /// Reads the command line. The program's global allocator must be [`allocations::Counting`].
+    pub fn from_args() -> Self {
+        drop(black_box(Box::new(0)));
+        assert!(allocations::total() > 0, "the global allocator does not count allocations");
         let timed = env::var_os(CALLGRIND_CASE).is_none();
         Self(timed.then(|| Timer::from_args(50, Duration::from_secs(1))))
     }
 
     /// Measures a case whose step performs `operations` operations, and prints the cost of one.
-    #[allow(dead_code, reason = "comparisons call `measure` instead")]
-    pub(crate) fn run<C: Case>(&mut self, name: &str, operations: usize, new: impl Fn() -> C) {
+    pub fn run<C: Case>(&mut self, name: &str, operations: usize, new: impl Fn() -> C) {
         if let Some(cost) = self.measure(name, operations, new) {
             cost.print(name, None);
         }
     }
 
     /// Returns the cost of one operation, or `None` if the case is not selected.
-    pub(crate) fn measure<C: Case>(
+    pub fn measure<C: Case>(
         &mut self,
         name: &str,
         operations: usize,
@@ -138,7 +135,7 @@ fn count(mut case: impl Case) -> (u64, Option<u64>) {
 fn counted_step(step: &mut dyn FnMut()) {
     step();
     // Prevents a tail call, which would leave this function before the step runs.
-    std::hint::black_box(());
+    black_box(());
 }
 
 /// Returns the instructions of [`COUNTED`] steps, or `None` if callgrind is unavailable.

@@ -1,36 +1,31 @@
 //! Timing with criterion, with access to the samples for `RESULT` lines.
 
-#![allow(dead_code, reason = "each benchmark uses only a part of this module")]
-
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{env, fs, path::PathBuf, time::Duration};
 
 use criterion::{Bencher, Criterion, SamplingMode, Throughput};
 use serde_json::Value;
 
 /// The time of one operation, in nanoseconds.
 #[derive(Clone, Copy)]
-pub(crate) struct Timing {
-    pub(crate) median: f64,
+pub struct Timing {
+    /// The time in the median sample.
+    pub median: f64,
     /// The time in the fastest sample, which other load on the machine affects least.
-    pub(crate) fastest: f64,
+    pub fastest: f64,
 }
 
 /// A criterion instance that takes about `time` per benchmark.
-pub(crate) struct Timer(Criterion);
+pub struct Timer(Criterion);
 
 impl Timer {
     /// Creates a timer that ignores the command line.
-    pub(crate) fn new(samples: usize, time: Duration) -> Self {
+    pub fn new(samples: usize, time: Duration) -> Self {
         let criterion = Criterion::default().output_directory(&directory()).nresamples(10_000);
         Self(criterion.sample_size(samples).measurement_time(time).warm_up_time(time / 4))
     }
 
     /// Creates a timer that takes criterion's options, such as a filter or `--save-baseline`.
-    pub(crate) fn from_args(samples: usize, time: Duration) -> Self {
+    pub fn from_args(samples: usize, time: Duration) -> Self {
         Self(Self::new(samples, time).0.configure_from_args())
     }
 
@@ -39,7 +34,7 @@ impl Timer {
     ///
     /// Returns `None` if criterion took no samples: the name does not match the filter, or this is
     /// `cargo test`.
-    pub(crate) fn time(
+    pub fn time(
         &mut self,
         name: &str,
         operations: usize,
@@ -68,5 +63,7 @@ impl Timer {
 
 /// Returns `target/criterion`.
 fn directory() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("criterion")
+    let program = env::current_exe().expect("the benchmark has a path");
+    let target = program.ancestors().nth(3).expect("the benchmark is in target/<profile>/deps");
+    target.join("criterion")
 }

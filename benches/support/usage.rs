@@ -3,7 +3,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Child,
     sync::mpsc::{self, RecvTimeoutError, Sender},
     thread::{self, JoinHandle},
     time::Duration,
@@ -12,29 +11,22 @@ use std::{
 use anyhow::{Context, Result};
 
 /// The highest resident memory and disk usage of a run, in bytes.
-pub(crate) struct Peaks {
-    pub(crate) memory: u64,
-    pub(crate) disk: u64,
-}
-
-/// A child process that is killed on drop.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+pub struct Peaks {
+    /// Resident memory.
+    pub memory: u64,
+    /// Allocated disk space.
+    pub disk: u64,
 }
 
 /// Samples the size of some directories.
-pub(crate) struct DiskPeak {
+pub struct DiskPeak {
     stop: Sender<()>,
     thread: JoinHandle<u64>,
 }
 
 impl DiskPeak {
-    pub(crate) fn watch(dirs: Vec<PathBuf>) -> Self {
+    /// Starts a thread that samples until [`finish`](Self::finish).
+    pub fn watch(dirs: Vec<PathBuf>) -> Self {
         let (stop, stopped) = mpsc::channel();
         let thread = thread::spawn(move || {
             let mut peak = 0;
@@ -48,14 +40,14 @@ impl DiskPeak {
     }
 
     /// Returns the largest size that one directory had.
-    pub(crate) fn finish(self) -> u64 {
+    pub fn finish(self) -> u64 {
         drop(self.stop);
         self.thread.join().expect("sampling does not panic")
     }
 }
 
 /// Returns the bytes allocated to the files below a directory.
-pub(crate) fn disk_bytes(dir: &Path) -> u64 {
+pub fn disk_bytes(dir: &Path) -> u64 {
     let size = |entry: fs::DirEntry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => disk_bytes(&entry.path()),
         #[cfg(unix)]
@@ -67,7 +59,7 @@ pub(crate) fn disk_bytes(dir: &Path) -> u64 {
 }
 
 /// Returns a size in `/proc/PID/status`, such as `VmHWM:`.
-pub(crate) fn status_bytes(pid: u32, field: &str) -> Result<u64> {
+pub fn status_bytes(pid: u32, field: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let size = status.lines().find_map(|line| line.strip_prefix(field)?.trim().strip_suffix(" kB"));
     Ok(size.with_context(|| format!("no {field} in the status"))?.parse::<u64>()? * 1_024)

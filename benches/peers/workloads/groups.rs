@@ -1,8 +1,6 @@
 //! A Raft group of three members in the client's process, compared with openraft. Neither takes
 //! snapshots. The callers run on the leader, and each waits for one command at a time.
 
-#[path = "../../support/counter.rs"]
-mod counter;
 #[cfg(feature = "peers")]
 mod openraft;
 
@@ -10,8 +8,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use mosaik::{GroupKey, driver::storage::Wal};
+use mosaik_bench_support::counter::CommandCounter;
 
-use self::counter::CommandCounter;
 use crate::{
     end::End,
     figure::Figure,

@@ -5,6 +5,7 @@ mod network;
 
 use std::{collections::BTreeMap, io::Cursor, sync::Arc, time::Duration};
 
+use mosaik_bench_support::counter::Payload;
 use openraft::{
     BasicNode, Config, Entry, EntryPayload, LogId, Raft, RaftSnapshotBuilder, Snapshot,
     SnapshotMeta, SnapshotPolicy, StoredMembership, storage::RaftStateMachine,
@@ -12,7 +13,7 @@ use openraft::{
 use tokio::net::TcpListener;
 
 use self::log::{Log, Stored};
-use super::{counter::Payload, measure};
+use super::measure;
 use crate::end::End;
 
 openraft::declare_raft_types!(Types: D = Payload, R = ());
