@@ -15,7 +15,7 @@ use mosaik::{
 use mosaik_testkit::{soon, timeout};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Pass, nodes};
+use crate::common::{Pass, nodes, simulated_nodes::Nodes};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {
@@ -166,30 +166,31 @@ async fn refusals_have_reasons_and_fail_over() -> anyhow::Result<()> {
 
 /// TKT-10: only zone members can find and call a function in the zone. Others are told that it does
 /// not exist.
-#[tokio::test]
-async fn only_members_call_in_a_zone() -> anyhow::Result<()> {
-    let [serving, member, outside] = nodes().await;
+#[test]
+fn only_members_call_in_a_zone() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [serving, member, outside] = sim.connected();
     let pass = Pass::new("api.functions.zone");
     let zone = tickets::Zone::new("api", pass);
     pass.grant([&serving, &member]);
     let secret = serving.functions().handler().with_function_id("secret").in_zone(&zone);
     let secret = secret.serve(|n: u64, _| async move { Ok::<_, ()>(n + 1) })?;
-    let caller = |of: &Network| {
+    let caller = |of: &driver::Network| {
         of.functions().caller::<u64, u64, ()>().with_function_id("secret").in_zone(&zone).build()
     };
     let inside = caller(&member);
-    assert_eq!(soon(inside.call(1)).await?, 2);
+    assert_eq!(sim.wait(inside.call(1))?, 2);
     assert!(
         serving.discovery().me().functions().is_empty(),
         "nothing in the zone is advertised to outsiders"
     );
     let short = Duration::from_millis(300);
     let out = caller(&outside);
-    assert!(matches!(out.call_with_timeout(1, short).await, Err(CallError::Unavailable)));
+    assert!(matches!(sim.wait(out.call_with_timeout(1, short)), Err(CallError::Unavailable)));
     outside.discovery().add_ticket(pass.ticket())?;
-    assert_eq!(soon(out.call(1)).await?, 2);
+    assert_eq!(sim.wait(out.call(1))?, 2);
     drop(secret);
-    soon(inside.when().offline()).await;
+    sim.wait(inside.when().offline());
     Ok(())
 }
 

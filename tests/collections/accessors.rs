@@ -12,7 +12,7 @@ use mosaik::{
 };
 use mosaik_testkit::soon;
 
-use crate::common::{nodes, when_online};
+use crate::common::{nodes, retry_sync, when_online};
 
 macro_rules! version {
     ($module:ident: $($variant:ident)*) => {
@@ -101,7 +101,7 @@ async fn a_watch_yields_old_writes_unless_it_starts_after_sync() -> anyhow::Resu
     let reader = Map::<u8, u8>::reader(&n1, "m");
     let mut from_start = reader.changes_since(Version::default());
     soon(reader.when().online()).await;
-    soon(reader.sync()).await?;
+    retry_sync(|| reader.sync()).await;
     let mut after_sync = reader.changes();
     assert_eq!(soon(from_start.next()).await.map(|change| change.version()), Some(old));
     let new = soon(writer.insert(2, 2)).await?;

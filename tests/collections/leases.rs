@@ -9,36 +9,37 @@ use mosaik::{
 };
 use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::common::nodes;
+use crate::common::{nodes, simulated_nodes::Nodes};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_entry_expires_after_its_ttl() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn an_entry_expires_after_its_ttl() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let (map, other) = (Map::<String, u64>::new(&n0, "m"), Map::<String, u64>::new(&n1, "m"));
-    soon(map.when().online()).await;
-    soon(other.when().online()).await;
+    sim.wait(map.when().online());
+    sim.wait(other.when().online());
     let mut changes = other.changes();
     let [short, long, stays] = ["short", "long", "stays"].map(String::from);
-    let begun = std::time::Instant::now();
-    soon(map.insert_for(short.clone(), 1, Duration::from_millis(300))).await?;
-    soon(map.insert_for(long.clone(), 2, Duration::from_secs(3_600))).await?;
-    soon(map.insert_for(stays.clone(), 3, Duration::from_millis(300))).await?;
-    soon(map.insert(stays.clone(), 4)).await?;
+    let begun = sim.now();
+    sim.wait(map.insert_for(short.clone(), 1, Duration::from_millis(300)))?;
+    sim.wait(map.insert_for(long.clone(), 2, Duration::from_secs(3_600)))?;
+    sim.wait(map.insert_for(stays.clone(), 3, Duration::from_millis(300)))?;
+    sim.wait(map.insert(stays.clone(), 4))?;
     let expired = loop {
-        let change = soon(changes.next()).await.expect("the node runs");
+        let change = sim.wait(changes.next()).expect("the node runs");
         if let Change::Expired { key, value, version } = change {
             break (key, value, version);
         }
     };
     assert_eq!((&expired.0, expired.1), (&short, 1));
-    assert!(begun.elapsed() >= Duration::from_millis(300), "an entry never expires early");
-    soon(map.when().reaches(expired.2)).await;
+    assert!(sim.now().since(begun) >= Duration::from_millis(300), "an entry never expires early");
+    sim.wait(map.when().reaches(expired.2));
     assert!(
         map.keys().eq([long.clone(), stays.clone()]),
         "rewriting an entry without a TTL keeps it"
     );
-    assert!(soon(other.touch(&long)).await?.matched());
-    assert!(!soon(other.touch(&short)).await?.matched());
+    assert!(sim.wait(other.touch(&long))?.matched());
+    assert!(!sim.wait(other.touch(&short))?.matched());
     Ok(())
 }
 

@@ -14,13 +14,13 @@ use mosaik_testkit::{TempDir, soon};
 use serde::{Deserialize, Serialize};
 
 use super::{deletion::hosts::Hosts, leases::across_a_restart};
-use crate::common::nodes;
+use crate::common::{nodes, retry_sync};
 
 /// Opens a standalone log and one in a store.
 async fn both<T: Value>(node: &driver::Network) -> anyhow::Result<[Log<T>; 2]> {
     let logs = [Log::new(node, "events"), <Store>::new(node, "app").log("events").await?];
-    logs[0].sync().await?;
-    logs[1].sync().await?;
+    retry_sync(|| logs[0].sync()).await;
+    retry_sync(|| logs[1].sync()).await;
     Ok(logs)
 }
 

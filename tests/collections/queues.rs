@@ -17,13 +17,13 @@ use mosaik_testkit::{TempDir, eventually, soon};
 use serde::{Deserialize, Serialize};
 
 use super::leases::across_a_restart;
-use crate::common::nodes;
+use crate::common::{nodes, retry_sync};
 
 /// Opens a standalone queue and one in a store.
 async fn both<T: Value>(node: &driver::Network) -> anyhow::Result<[Queue<T>; 2]> {
     let queues = [Queue::new(node, "jobs"), <Store>::new(node, "app").queue("jobs").await?];
-    queues[0].sync().await?;
-    queues[1].sync().await?;
+    retry_sync(|| queues[0].sync()).await;
+    retry_sync(|| queues[1].sync()).await;
     Ok(queues)
 }
 

@@ -56,9 +56,13 @@ async fn every_survivor_logs_a_missing_voter_and_its_return() {
     c.stop().await;
     for host in [&a, &b] {
         eventually(|| host.logged(&["WARN", "voter unreachable", &missing])).await;
-        let status = host.map.admin().status();
-        let leader = format!("leader={} term={}", status.leader.expect("a leader"), status.term.0);
-        assert!(host.logged(&["INFO", &leader]));
+        // The survivors may be electing a leader.
+        host.until(|status| {
+            status.leader.is_some_and(|leader| {
+                host.logged(&["INFO", &format!("leader={leader} term={}", status.term.0)])
+            })
+        })
+        .await;
         assert!(!host.logged(&["no quorum"]));
     }
     let _c = cluster.start("c", &[&a, &b]).await;

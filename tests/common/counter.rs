@@ -99,12 +99,16 @@ pub(crate) fn member<M: StateMachine>(
 }
 
 /// Joins a node to the counter group with this key.
-pub(crate) fn join(node: &Network, key: GroupKey) -> Group<Counter> {
+pub(crate) fn join(node: &driver::Network, key: GroupKey) -> Group<Counter> {
     join_with(node, key, Counter::default())
 }
 
 /// Joins a group with this state machine and default settings.
-pub(crate) fn join_with<M: StateMachine>(node: &Network, key: GroupKey, machine: M) -> Group<M> {
+pub(crate) fn join_with<M: StateMachine>(
+    node: &driver::Network,
+    key: GroupKey,
+    machine: M,
+) -> Group<M> {
     member(node, key, machine).join()
 }
 
@@ -118,7 +122,7 @@ pub(crate) fn join_fast<M: StateMachine>(
 }
 
 /// Joins a counter group with [`fast_elections`] and its storage in `dir`.
-pub(crate) fn join_durable(node: &Network, key: GroupKey, dir: &Path) -> Group<Counter> {
+pub(crate) fn join_durable(node: &driver::Network, key: GroupKey, dir: &Path) -> Group<Counter> {
     let builder = member(node, key, Counter::default());
     builder.with_data_dir(dir).with_consensus_config(fast_elections()).join()
 }

@@ -10,20 +10,19 @@ pub(crate) mod streams;
 use std::{
     fmt,
     future::Future,
-    panic::Location,
     pin::pin,
     task::{Context, Waker},
-    time::Duration,
 };
 
 use futures::future::{join_all, try_join_all};
 use mosaik::{
+    collections::SyncError,
     discovery::{Event, Events, RecvError},
     streams::StreamEvent,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     *,
 };
-use mosaik_testkit::soon;
+use mosaik_testkit::{eventually_async, soon};
 use serde::{Deserialize, Serialize};
 
 /// Runs a linearizable query. Retries it while no leader answers within `query_timeout`, which a
@@ -42,18 +41,15 @@ pub(crate) fn strong_read<M: groups::StateMachine<Query = ()>>(
     })
 }
 
-/// Asserts that a future does not resolve within `duration`.
-#[track_caller]
-pub(crate) fn assert_pending<T>(
-    duration: Duration,
-    what: impl Future<Output = T>,
-) -> impl Future<Output = ()> {
-    let at = Location::caller();
-    async move {
-        if tokio::time::timeout(duration, what).await.is_ok() {
-            panic!("the future resolved within {duration:?} at {at}, but should stay pending");
-        }
-    }
+/// Repeats a collection's `sync` while no quorum answers in time, like [`strong_read`].
+pub(crate) async fn retry_sync<T, F: Future<Output = Result<T, SyncError>>>(
+    sync: impl Fn() -> F,
+) -> T {
+    eventually_async(async || match sync().await {
+        Err(error @ SyncError::Unavailable(_)) => Err(error),
+        result => Ok(result.expect("the read is served")),
+    })
+    .await
 }
 
 /// Waits until a newly opened group or collection is online, and evaluates to its handle.
@@ -75,8 +71,8 @@ pub(crate) fn is_ready<T>(future: impl Future<Output = T>) -> bool {
 
 /// Synchronizes the catalogs of every pair of nodes.
 #[track_caller]
-pub(crate) fn discover_all<'a>(
-    networks: impl IntoIterator<Item = &'a Network>,
+pub(crate) fn discover_all<'a, L: 'a>(
+    networks: impl IntoIterator<Item = &'a driver::NetworkOn<L>>,
 ) -> impl Future<Output = ()> {
     let networks: Vec<_> = networks.into_iter().collect();
     let mut syncs = Vec::new();
@@ -145,7 +141,7 @@ pub(crate) async fn numbered_nodes(id: NetworkId, count: u8) -> Vec<Network> {
 
 /// Returns the entry for node `of` in the catalog of node `at`.
 #[track_caller]
-pub(crate) fn known_entry(of: &Network, at: &Network) -> discovery::PeerEntry {
+pub(crate) fn known_entry(of: &driver::Network, at: &driver::Network) -> discovery::PeerEntry {
     at.discovery().catalog().get(&of.local().id()).expect("the peer is in the catalog").clone()
 }
 
@@ -220,17 +216,13 @@ impl Pass {
     }
 
     /// Gives each of these nodes a ticket that never expires.
-    pub(crate) fn grant<'a>(&self, nodes: impl IntoIterator<Item = &'a Network>) {
+    pub(crate) fn grant<'a, L: 'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a driver::NetworkOn<L>>,
+    ) {
         for node in nodes {
             node.discovery().add_ticket(self.ticket()).expect("room for a ticket");
         }
-    }
-
-    /// A ticket that is valid for this time.
-    pub(crate) fn valid_for(&self, life: Duration) -> Ticket {
-        self.until(Expiration::after(
-            chrono::Duration::from_std(life).expect("the lifetime is in range"),
-        ))
     }
 
     pub(crate) fn until(&self, expiration: Expiration) -> Ticket {

@@ -7,7 +7,6 @@ use mosaik::{
     streams::{ChannelInfo, Consumer, Producer},
 };
 use mosaik_testkit::soon;
-use tokio::task::JoinHandle;
 
 use super::{Data2, nodes};
 
@@ -56,17 +55,17 @@ pub(crate) async fn send_range(producer: &Producer<Data2>, numbers: impl Iterato
     }
 }
 
-/// Sends these items in order from another task, on a clone of the producer.
-pub(crate) fn spawn_sender<D: Datum + Debug>(
+/// Returns a task that sends these items in order, on a clone of the producer.
+pub(crate) fn sender<D: Datum + Debug, I: Iterator<Item = D> + Send>(
     producer: &Producer<D>,
-    items: impl Iterator<Item = D> + Send + 'static,
-) -> JoinHandle<()> {
+    items: I,
+) -> impl Future<Output = ()> + use<D, I> {
     let producer = producer.clone();
-    tokio::spawn(async move {
+    async move {
         for item in items {
             soon(producer.send(item)).await.expect("the item is accepted");
         }
-    })
+    }
 }
 
 /// Returns the numbers of the next `count` items.

@@ -20,7 +20,7 @@ use mosaik::{
     proto::{limits::SILENCE_MAX, rng::Rng},
     *,
 };
-use mosaik_testkit::{Process, child_role::answer};
+use mosaik_testkit::{Process, child_role::answer, size::pick};
 use serde::{Deserialize, Serialize};
 
 use crate::support::{Hosts, child_role, hosts};
@@ -80,7 +80,7 @@ impl Outage {
 /// Returns the run's seed, which determines the outages but not the kernel's timing.
 fn seed() -> u64 {
     let given = std::env::var("MOSAIK_SEED").ok().and_then(|seed| seed.parse().ok());
-    given.unwrap_or_else(|| u64::from(std::process::id()))
+    given.unwrap_or_else(|| pick(1, u64::from(std::process::id())))
 }
 
 fn rng(seed: u64, what: &str) -> Rng {

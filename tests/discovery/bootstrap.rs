@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use mosaik::*;
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::{eventually, reserved_addr, soon};
 
 use crate::common::{
-    Data1, assert_pending, discover_all, no_auto_bootstrap, node, nodes, streams::assert_delivers,
-    unconnected_nodes,
+    Data1, discover_all, no_auto_bootstrap, node, nodes, simulated_nodes::Nodes,
+    streams::assert_delivers,
 };
 
 fn local() -> discovery::ConfigBuilder {
@@ -22,7 +22,7 @@ fn memory() -> u64 {
     line.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) / 1024
 }
 
-fn all_discovered(all: &[Network]) -> bool {
+fn all_discovered<L>(all: &[driver::NetworkOn<L>]) -> bool {
     all.iter().all(|n| n.discovery().catalog().peers_count() == all.len() - 1)
 }
 
@@ -39,13 +39,21 @@ async fn from_one_seed(count: usize) {
     eventually(|| all_discovered(&all)).await;
     let (took, grown) = (start.elapsed(), memory().saturating_sub(before));
     println!("{count} nodes from one seed: all know all after {took:?}, {grown} MiB more in use");
-    assert_pending(Duration::from_secs(1), async {
-        loop {
-            assert!(all_discovered(&all), "all nodes still know each other");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+}
+
+#[test]
+fn nodes_that_joined_through_one_seed_keep_knowing_each_other() {
+    let mut sim = Nodes::over_quic();
+    let mut all = vec![sim.node(no_auto_bootstrap())];
+    let seed = all[0].local().addr();
+    all.extend(
+        (1..pick(10, 32)).map(|_| sim.node(no_auto_bootstrap().with_bootstrap(seed.clone()))),
+    );
+    sim.until(|| all_discovered(&all));
+    for _ in 0..100 {
+        sim.run_for(Duration::from_millis(20));
+        assert!(all_discovered(&all));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,57 +69,58 @@ async fn thirty_two_nodes_join_through_one_seed() {
 #[tokio::test]
 async fn local_discovery_starts_at_once() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let all = [node(id, local()).await, node(id, local()).await, node(id, local()).await];
+    let mut all = vec![node(id, local()).await, node(id, local()).await, node(id, local()).await];
     eventually(|| all_discovered(&all)).await;
 
     // A node without local discovery and a node of another network are not found.
     let isolated = node(id, no_auto_bootstrap()).await;
     let other = node(NetworkId::random(), local()).await;
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    // A node that starts after them is found, so a search has run meanwhile.
+    all.push(node(id, local()).await);
+    eventually(|| all_discovered(&all)).await;
     assert_eq!(isolated.discovery().catalog().peers_count(), 0);
     assert_eq!(other.discovery().catalog().peers_count(), 0);
     assert!(all_discovered(&all));
     Ok(())
 }
 
+#[test]
+fn local_discovery_never_finds_nodes_that_opt_out_or_belong_to_another_network() {
+    let mut sim = Nodes::over_quic();
+    let all = [(); 3].map(|()| sim.node(local()));
+    let others = [sim.node(no_auto_bootstrap()), sim.foreign_node(local())];
+    sim.run_for(Duration::from_secs(30));
+    assert_eq!(others.map(|node| node.discovery().catalog().peers_count()), [0, 0]);
+    assert!(all_discovered(&all));
+}
+
 /// By default, two nodes without peers start searching after eight seconds and find each other.
-#[tokio::test]
-async fn isolated_nodes_search_after_eight_seconds() {
-    let start = Instant::now();
-    let [a, b] = unconnected_nodes().await;
+#[test]
+fn isolated_nodes_search_after_eight_seconds() {
+    let mut sim = Nodes::over_quic();
+    let start = sim.now();
+    let [a, b] = sim.unconnected();
     let producer = a.streams().produce::<Data1>();
     let mut consumer = b.streams().consume::<Data1>();
     let met = || a.discovery().catalog().peers_count() + b.discovery().catalog().peers_count() == 2;
-    while start.elapsed() < Duration::from_millis(7_700) {
-        // The thread may be suspended between the two checks of the clock.
-        assert!(
-            !met() || start.elapsed() >= Duration::from_millis(7_700),
-            "the nodes found each other too early"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    eventually(met).await;
-    println!("met after {:?}", start.elapsed());
-    assert_delivers(&producer, &mut consumer, Data1("hello".into())).await;
+    sim.until(met);
+    let after = sim.now().since(start);
+    assert!(after >= Duration::from_millis(7_700), "the nodes met after only {after:?}");
+    sim.wait(assert_delivers(&producer, &mut consumer, Data1("hello".into())));
 }
 
 /// A node that has peers does not search for more.
-#[tokio::test]
-async fn nodes_with_peers_do_not_search() {
-    let id = NetworkId::random();
-    let a = node(id, discovery::Config::builder()).await;
-    let b = node(id, discovery::Config::builder()).await;
-    discover_all([&a, &b]).await;
-    let listed = node(id, local()).await;
+#[test]
+fn nodes_with_peers_do_not_search() {
+    let mut sim = Nodes::over_quic();
+    let a = sim.node(discovery::Config::builder());
+    let b = sim.node(discovery::Config::builder());
+    sim.wait(discover_all([&a, &b]));
+    let listed = sim.node(local());
     // The searching node finds only nodes that advertise themselves. The other two do not, because
     // they have a peer.
-    assert_pending(Duration::from_secs(10), async {
-        loop {
-            assert_eq!(listed.discovery().catalog().peers_count(), 0);
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    })
-    .await;
+    sim.assert_pending(Duration::from_secs(10), listed.discovery().events().recv());
+    assert_eq!(listed.discovery().catalog().peers_count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +148,8 @@ async fn a_host_name_works_as_a_seed() -> anyhow::Result<()> {
     let id = NetworkId::random();
     let seed = node(id, no_auto_bootstrap()).await;
     let port = seed.local().addr().addrs.iter().find(|addr| addr.is_ipv4()).expect("one").port();
-    let names = ["localhost:9".to_owned(), format!("dns:localhost:{port}\n")];
+    let names =
+        [format!("localhost:{}", reserved_addr().port()), format!("dns:localhost:{port}\n")];
     let by_name = Network::builder(id)
         .with_discovery(no_auto_bootstrap())
         .with_bootstrap(names)
@@ -152,7 +162,7 @@ async fn a_host_name_works_as_a_seed() -> anyhow::Result<()> {
     assert!(text.contains("`http://seed/`") && text.contains("host:port"), "{text}");
 
     // Both nodes have no peers, and the seed starts second.
-    let free = std::net::UdpSocket::bind("127.0.0.1:0")?.local_addr()?;
+    let free = reserved_addr();
     let early = Network::builder(NetworkId::from(id.hashed())).with_discovery(no_auto_bootstrap());
     let early = early.with_bootstrap(free.to_string()).build().await?;
     let late = Network::builder(NetworkId::from(id.hashed())).with_discovery(no_auto_bootstrap());

@@ -11,8 +11,8 @@ use mosaik::{
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Pass, assert_pending, discover_all, event, is_ready, isolated_nodes, known_entry,
-    no_auto_bootstrap, node, node_with_key, nodes, unconnected_nodes,
+    Pass, discover_all, event, is_ready, isolated_nodes, known_entry, no_auto_bootstrap, node,
+    nodes, simulated_nodes::Nodes, unconnected_nodes,
 };
 
 #[tokio::test]
@@ -58,14 +58,15 @@ async fn sync_with_a_bare_id() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn sync_with_itself_and_with_an_unknown_peer() -> anyhow::Result<()> {
-    let a = Network::new(NetworkId::random()).await?;
-    soon(a.discovery().sync_with(a.local().addr())).await?;
+#[test]
+fn sync_with_itself_and_with_an_unknown_peer() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let a = sim.start(|builder| builder).network;
+    sim.wait(a.discovery().sync_with(a.local().addr()))?;
     assert_eq!(a.discovery().catalog().peers_count(), 0);
 
-    let nobody = SecretKey::generate().public();
-    let error = soon(a.discovery().sync_with(nobody)).await;
+    let nobody = SecretKey::from([1; 32]).public();
+    let error = sim.wait(a.discovery().sync_with(nobody));
     assert_eq!(error, Err(discovery::Error::Unreachable));
     assert!(a.discovery().catalog().get(&nobody).is_none());
     Ok(())
@@ -122,14 +123,18 @@ async fn bootstrap_by_id_and_by_address() {
 }
 
 /// A bootstrap peer that has not started yet is redialled until it is up.
-#[tokio::test]
-async fn bootstrap_before_the_peer_exists() {
-    let id = NetworkId::random();
-    let key = SecretKey::generate();
-    let early = node(id, no_auto_bootstrap().with_bootstrap(key.public())).await;
-    assert_pending(Duration::from_millis(700), early.discovery().catalog_changed()).await;
-    let late = node_with_key(id, key).await;
-    eventually(|| early.discovery().catalog().get(&late.local().id()).is_some()).await;
+#[test]
+fn bootstrap_before_the_peer_exists() {
+    let mut sim = Nodes::over_quic();
+    let key = SecretKey::from([1; 32]);
+    let early = sim.node(no_auto_bootstrap().with_bootstrap(key.public()));
+    sim.assert_pending(Duration::from_secs(2), early.discovery().catalog_changed());
+    let late = sim
+        .start(move |builder| {
+            builder.with_discovery(no_auto_bootstrap()).with_secret_key(key.clone())
+        })
+        .network;
+    sim.until(|| early.discovery().catalog().get(&late.local().id()).is_some());
 }
 
 #[tokio::test]
@@ -207,38 +212,40 @@ async fn local_entry_changes_are_visible_immediately() -> anyhow::Result<()> {
 }
 
 /// Entries get no new version without a change.
-#[tokio::test]
-async fn the_version_changes_only_with_the_entry() {
-    let [a, b] = nodes().await;
+#[test]
+fn the_version_changes_only_with_the_entry() {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = sim.connected();
     let version = a.discovery().me().update_version();
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    sim.run_for(Duration::from_secs(30));
     assert_eq!(a.discovery().me().update_version(), version);
     let seen = b.discovery().catalog().get(&a.local().id()).map(PeerEntry::update_version);
     assert_eq!(seen, Some(version));
 }
 
-#[tokio::test]
-async fn events_report_catalog_changes() -> anyhow::Result<()> {
-    let [a, b] = unconnected_nodes().await;
+#[test]
+fn events_report_catalog_changes() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = sim.unconnected();
     let mut events = a.discovery().events();
     assert!(!is_ready(events.recv()));
-    discover_all([&a, &b]).await;
-    let Ok(Event::PeerDiscovered(entry)) = soon(events.recv()).await else { panic!("discovered") };
+    sim.wait(discover_all([&a, &b]));
+    let Ok(Event::PeerDiscovered(entry)) = sim.wait(events.recv()) else { panic!("discovered") };
     assert_eq!(entry.id(), b.local().id());
     b.discovery().add_tags("new")?;
-    let Ok(Event::PeerUpdated(entry)) = soon(events.recv()).await else { panic!("updated") };
+    let Ok(Event::PeerUpdated(entry)) = sim.wait(events.recv()) else { panic!("updated") };
     assert!(entry.tags().contains(&"new".into()));
     b.discovery().add_tags("new")?;
-    soon(a.discovery().sync_with(b.local().addr())).await?;
-    assert_pending(Duration::from_millis(200), events.recv()).await;
+    sim.wait(a.discovery().sync_with(b.local().addr()))?;
+    sim.assert_pending(Duration::from_secs(2), events.recv());
     drop(b);
-    assert_eq!(soon(events.recv()).await, Ok(Event::PeerDeparted(entry.id())));
+    assert_eq!(sim.wait(events.recv()), Ok(Event::PeerDeparted(entry.id())));
     assert!(a.discovery().catalog().get(&entry.id()).is_none(), "gone before the event is seen");
     let mut late = a.discovery().events();
-    assert_pending(Duration::from_millis(100), late.recv()).await;
-    soon(a.shutdown()).await;
-    assert_eq!(soon(events.recv()).await, Err(RecvError::Closed));
-    assert_eq!(soon(late.next()).await, None);
+    sim.assert_pending(Duration::from_secs(2), late.recv());
+    sim.wait(a.shutdown());
+    assert_eq!(sim.wait(events.recv()), Err(RecvError::Closed));
+    assert_eq!(sim.wait(late.next()), None);
     Ok(())
 }
 
@@ -333,22 +340,24 @@ async fn signed_entries_can_be_fed() -> anyhow::Result<()> {
 }
 
 /// An entry from the future is refused on every path; an old one is not.
-#[tokio::test]
-async fn entries_from_the_future_are_refused() -> anyhow::Result<()> {
-    let id = NetworkId::random();
-    let now = chrono::Utc::now().timestamp_millis() as u64;
+#[test]
+fn entries_from_the_future_are_refused() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let a = sim.node(no_auto_bootstrap());
+    let now = sim.wall().0;
     let at = |ahead: i64| {
         let wall = UnixMillis(now.saturating_add_signed(ahead * 1_000));
-        LocalEntry::new(id, SecretKey::generate(), wall).signed().clone()
+        LocalEntry::new(*a.network_id(), SecretKey::from(Digest::from_u64(wall.0)), wall)
+            .signed()
+            .clone()
     };
-    let a = node(id, no_auto_bootstrap()).await;
     assert!(!a.discovery().feed(at(120)), "two minutes ahead");
     assert!(a.discovery().feed(at(20)), "within the default of 50 s");
     assert!(a.discovery().feed(at(-100_000_000)), "three years old");
     assert_eq!(a.discovery().catalog().signed_peers_count(), 2);
 
-    let strict = node(id, no_auto_bootstrap().with_max_time_drift(Duration::from_secs(5))).await;
-    soon(strict.discovery().sync_with(a.local().addr())).await?;
+    let strict = sim.node(no_auto_bootstrap().with_max_time_drift(Duration::from_secs(5)));
+    sim.wait(strict.discovery().sync_with(a.local().addr()))?;
     // The catalog holds node a and the old entry, but not the entry dated 20 s ahead.
     assert_eq!(strict.discovery().catalog().signed_peers_count(), 2);
     Ok(())

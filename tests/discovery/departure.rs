@@ -7,11 +7,12 @@ use mosaik::{
     discovery::{Event, RecvError},
     *,
 };
-use mosaik_testkit::{eventually, scaled, soon};
+use mosaik_sim::{Fault, HostId, level2};
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data1, assert_pending, discover_all, event, isolated_nodes, no_auto_bootstrap, node,
-    node_with_key, nodes,
+    Data1, discover_all, event, isolated_nodes, no_auto_bootstrap, node, node_with_key, nodes,
+    simulated_nodes::Nodes,
 };
 
 pub(super) fn departed(event: &Event) -> Option<PeerId> {
@@ -28,14 +29,11 @@ fn discovered(event: &Event) -> Option<PeerId> {
     }
 }
 
-/// Starts two unconnected nodes. The first purges entries after the returned time.
-pub(super) async fn purging_pair() -> (Network, Network, Duration) {
-    let (id, purge) = (NetworkId::random(), scaled(Duration::from_secs(3)));
-    (
-        node(id, no_auto_bootstrap().with_purge_after(purge)).await,
-        node(id, no_auto_bootstrap()).await,
-        purge,
-    )
+const PURGE: Duration = Duration::from_secs(3);
+
+/// Starts two unconnected nodes. The first purges entries after [`PURGE`].
+pub(super) fn purging_pair(sim: &mut Nodes) -> [level2::Network; 2] {
+    [sim.node(no_auto_bootstrap().with_purge_after(PURGE)), sim.node(no_auto_bootstrap())]
 }
 
 /// Dropping a node announces its departure. `sim/tests/worlds/latency_bounds.rs` checks that peers do
@@ -138,118 +136,121 @@ async fn a_restart_with_the_same_key_is_the_same_peer() {
 }
 
 /// A second node with the same key starts while the first still appears alive, as after a crash.
-#[tokio::test]
-async fn a_second_node_with_the_same_key_does_not_spin() {
-    let id = NetworkId::random();
-    let key = SecretKey::generate();
-    let a = node(id, no_auto_bootstrap()).await;
-    let (one, two) = (node_with_key(id, key.clone()).await, node_with_key(id, key.clone()).await);
+#[test]
+fn a_second_node_with_the_same_key_does_not_spin() {
+    let mut sim = Nodes::over_quic();
+    let a = sim.node(no_auto_bootstrap());
+    let [one, two] = [(); 2].map(|()| {
+        sim.start(move |builder| {
+            builder.with_discovery(no_auto_bootstrap()).with_secret_key(SecretKey::from([1; 32]))
+        })
+        .network
+    });
     for twin in [&one, &two] {
-        soon(twin.discovery().sync_with(a.local().addr())).await.expect("met");
+        sim.wait(twin.discovery().sync_with(a.local().addr())).expect("met");
     }
     let versions = || [&one, &two].map(|n| n.discovery().me().update_version().counter);
-    let (start, before) = (Instant::now(), versions());
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    let (start, before) = (sim.now(), versions());
+    sim.run_for(Duration::from_secs(4));
     let raised = versions().iter().zip(before).map(|(after, before)| after - before).max();
-    let seconds = start.elapsed().as_secs();
+    let seconds = sim.now().since(start).as_secs();
     assert!(raised < Some(2 * seconds), "raised {raised:?} times within {seconds} s");
     assert_eq!(a.discovery().catalog().peers_count(), 1);
 }
 
-#[tokio::test]
-async fn networks_stay_apart() {
-    let ours = NetworkId::random();
-    let [a, b] = isolated_nodes(ours).await;
-    let foreign = node(NetworkId::random(), no_auto_bootstrap()).await;
-    discover_all([&a, &b]).await;
+#[test]
+fn networks_stay_apart() {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = sim.isolated();
+    let foreign = sim.foreign_node(no_auto_bootstrap());
+    sim.wait(discover_all([&a, &b]));
     let mut events = foreign.discovery().events();
     let _consumer = foreign.streams().consume::<Data1>();
     let producer = a.streams().produce::<Data1>();
     // The sync may fail or not; only what it leaves behind is checked.
-    let _ = soon(foreign.discovery().sync_with(a.local().addr())).await;
-    foreign.discovery().dial([a.local().addr(), b.local().addr()]).await;
-    assert_pending(Duration::from_millis(500), events.recv()).await;
+    let _ = sim.wait(foreign.discovery().sync_with(a.local().addr()));
+    sim.wait(foreign.discovery().dial([a.local().addr(), b.local().addr()]));
+    sim.assert_pending(Duration::from_secs(2), events.recv());
     assert_eq!(foreign.discovery().catalog().peers_count(), 0);
     assert_eq!(a.discovery().catalog().peers_count(), 1);
     assert_eq!(producer.consumers().count(), 0);
 }
 
-#[tokio::test]
-async fn an_announce_interval_keeps_an_entry_fresh() {
-    let id = NetworkId::random();
+#[test]
+fn an_announce_interval_keeps_an_entry_fresh() {
+    let mut sim = Nodes::over_quic();
     let interval = Duration::from_millis(200);
     let fresh = no_auto_bootstrap().with_announce_interval(interval).with_announce_jitter(0.1);
-    let purge = scaled(Duration::from_secs(4));
-    let a = node(id, no_auto_bootstrap().with_purge_after(purge)).await;
-    let fresh = node(id, fresh).await;
-    let stale = node(id, no_auto_bootstrap()).await;
+    let purge = Duration::from_secs(4);
+    let a = sim.node(no_auto_bootstrap().with_purge_after(purge));
+    let fresh = sim.node(fresh);
+    let stale = sim.node(no_auto_bootstrap());
     let mut events = a.discovery().events();
-    discover_all([&a, &fresh, &stale]).await;
+    sim.wait(discover_all([&a, &fresh, &stale]));
     let version = fresh.discovery().me().update_version();
 
-    assert_eq!(event(&mut events, departed).await, stale.local().id());
+    assert_eq!(sim.wait(event(&mut events, departed)), stale.local().id());
     assert!(fresh.discovery().me().update_version() > version.next().next());
     assert!(a.discovery().catalog().get(&fresh.local().id()).is_some());
-    eventually(|| {
+    sim.until(|| {
         let seen = a.discovery().catalog().get(&fresh.local().id()).map(|e| e.update_version());
         seen > Some(version.next().next())
-    })
-    .await;
-    assert_pending(purge + Duration::from_secs(1), async {
-        // An entry that was only signed again causes no event.
-        let Ok(event) = events.recv().await else { return };
-        panic!("{event:?}");
-    })
-    .await;
+    });
+    // An entry that was only signed again causes no event.
+    sim.assert_pending(purge + Duration::from_secs(1), events.recv());
 }
 
 /// A purged entry is hidden from reads at once, and its event follows; only a higher version comes
 /// back.
-#[tokio::test]
-async fn old_entries_are_purged() {
-    let (a, b, purge) = purging_pair().await;
+#[test]
+fn old_entries_are_purged() {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = purging_pair(&mut sim);
     let mut events = a.discovery().events();
-    let start = Instant::now();
-    discover_all([&a, &b]).await;
-    assert_eq!(event(&mut events, discovered).await, b.local().id());
+    let start = sim.now();
+    sim.wait(discover_all([&a, &b]));
+    assert_eq!(sim.wait(event(&mut events, discovered)), b.local().id());
 
     let there = || a.discovery().catalog().get(&b.local().id()).is_some();
-    eventually(|| !there()).await;
-    assert!(start.elapsed() >= purge);
+    sim.until(|| !there());
+    assert!(sim.now().since(start) >= PURGE);
     let catalog = a.discovery().catalog();
     assert_eq!((catalog.peers_count(), catalog.signed_peers().count()), (0, 0));
-    assert_eq!(event(&mut events, departed).await, b.local().id());
+    assert_eq!(sim.wait(event(&mut events, departed)), b.local().id());
     assert!(b.discovery().catalog().get(&a.local().id()).is_some(), "b does not purge entries");
 
     for _ in 0..3 {
-        soon(a.discovery().sync_with(b.local().addr())).await.expect("they are linked");
+        sim.wait(a.discovery().sync_with(b.local().addr())).expect("they are linked");
         assert!(!there(), "the same version is never admitted again");
     }
-    assert_pending(Duration::from_millis(100), events.recv()).await;
+    sim.assert_pending(Duration::from_secs(2), events.recv());
     b.discovery().add_tags("alive").expect("a tag");
-    assert_eq!(event(&mut events, discovered).await, b.local().id());
+    assert_eq!(sim.wait(event(&mut events, discovered)), b.local().id());
     assert!(there());
-    assert_eq!(event(&mut events, departed).await, b.local().id());
+    assert_eq!(sim.wait(event(&mut events, departed)), b.local().id());
 }
 
-/// Reads check an entry's age themselves, so purging works while this test blocks the event loop.
-#[tokio::test(flavor = "current_thread")]
-async fn purged_entries_are_hidden_while_the_event_loop_is_blocked() {
-    let (a, b, purge) = purging_pair().await;
-    discover_all([&a, &b]).await;
+/// Reads check an entry's age themselves, so purging works while the event loop is blocked.
+#[test]
+fn purged_entries_are_hidden_while_the_event_loop_is_blocked() {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = purging_pair(&mut sim);
+    sim.wait(discover_all([&a, &b]));
     assert_eq!(a.discovery().catalog().peers_count(), 1);
-    std::thread::sleep(purge + Duration::from_millis(50));
+    sim.0.inject(Fault::Freeze(HostId(0), 2 * PURGE));
+    sim.run_for(PURGE + Duration::from_millis(50));
     let catalog = a.discovery().catalog();
     assert!(catalog.get(&b.local().id()).is_none());
     assert_eq!((catalog.peers_count(), catalog.peers().count(), catalog.iter().count()), (0, 0, 1));
 }
 
 /// By default, a live peer's entry is kept however old it is.
-#[tokio::test]
-async fn live_peers_are_kept_by_default() {
-    let [a, b] = nodes().await;
+#[test]
+fn live_peers_are_kept_by_default() {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = sim.connected();
     let mut events = a.discovery().events();
-    assert_pending(Duration::from_secs(6), events.recv()).await;
+    sim.assert_pending(Duration::from_secs(60), events.recv());
     assert!(a.discovery().catalog().get(&b.local().id()).is_some());
 }
 

@@ -2,49 +2,48 @@
 
 use std::time::Duration;
 
-use mosaik::{
-    proto::{crypto::SecretKey, discovery::LocalEntry, time::UnixMillis},
-    *,
-};
-use mosaik_testkit::soon;
+use mosaik::proto::{crypto::SecretKey, discovery::LocalEntry, time::UnixMillis};
 
 use crate::{
-    common::{discover_all, event, isolated_nodes, no_auto_bootstrap, node},
+    common::{discover_all, event, no_auto_bootstrap, simulated_nodes::Nodes},
     discovery::departure::{departed, purging_pair},
 };
 
-#[tokio::test]
-async fn feed_applies_the_configured_clock_drift_limit() {
-    let id = NetworkId::random();
-    let wall = UnixMillis(chrono::Utc::now().timestamp_millis() as u64 + 20_000);
-    let ahead = LocalEntry::new(id, SecretKey::generate(), wall).signed().clone();
-    let strict = node(id, no_auto_bootstrap().with_max_time_drift(Duration::from_secs(5))).await;
+#[test]
+fn feed_applies_the_configured_clock_drift_limit() {
+    let mut sim = Nodes::over_quic();
+    let strict = sim.node(no_auto_bootstrap().with_max_time_drift(Duration::from_secs(5)));
+    let wall = UnixMillis(sim.wall().0 + 20_000);
+    let ahead =
+        LocalEntry::new(*strict.network_id(), SecretKey::from([1; 32]), wall).signed().clone();
     let taken = strict.discovery().feed(ahead.clone());
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    sim.run_for(Duration::from_secs(2));
     let shown = strict.discovery().catalog().get(&ahead.id()).is_some();
     assert_eq!((taken, shown), (false, false), "(taken, shown)");
 }
 
-#[tokio::test]
-async fn feed_does_not_revive_departed_peers() {
-    let [a, b] = isolated_nodes(NetworkId::random()).await;
+#[test]
+fn feed_does_not_revive_departed_peers() {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = sim.isolated();
     let mut events = a.discovery().events();
-    discover_all([&a, &b]).await;
+    sim.wait(discover_all([&a, &b]));
     let last = b.discovery().me();
-    soon(b.shutdown()).await;
-    event(&mut events, departed).await;
+    sim.wait(b.shutdown());
+    sim.wait(event(&mut events, departed));
     let taken = a.discovery().feed(last.clone());
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    sim.run_for(Duration::from_secs(2));
     let shown = a.discovery().catalog().get(&last.id()).is_some();
     assert_eq!((taken, shown), (false, false), "(taken, shown)");
 }
 
-#[tokio::test]
-async fn a_purged_version_is_not_admitted_again_by_feed() {
-    let (a, b, _) = purging_pair().await;
+#[test]
+fn a_purged_version_is_not_admitted_again_by_feed() {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = purging_pair(&mut sim);
     let mut events = a.discovery().events();
-    discover_all([&a, &b]).await;
-    event(&mut events, departed).await;
+    sim.wait(discover_all([&a, &b]));
+    sim.wait(event(&mut events, departed));
     let taken = a.discovery().feed(b.discovery().me());
     let shown = a.discovery().catalog().get(&b.local().id()).is_some();
     assert_eq!((taken, shown), (false, false), "(taken, shown)");

@@ -9,7 +9,7 @@ use mosaik::{
     network::{LinkLimits, Way},
     *,
 };
-use mosaik_testkit::{eventually, soon, timeout};
+use mosaik_testkit::{eventually, reserved_addr, soon, timeout};
 
 use crate::common::no_auto_bootstrap;
 
@@ -91,7 +91,8 @@ async fn a_tcp_port_in_use_is_named_and_is_free_after_a_shutdown() {
     let error = builder().with_tcp_address(addr).build().await.expect_err("the port is in use");
     assert!(error.to_string().contains(&format!("TCP {addr}")), "{error}");
 
-    let node = builder().with_tcp_address(ANY_PORT).build().await.expect("a node");
+    // Another test could get an ephemeral port as soon as it is free.
+    let node = builder().with_tcp_address(reserved_addr()).build().await.expect("a node");
     let addr = tcp_addr(&node);
     soon(node.shutdown()).await;
     eventually(|| TcpStream::connect(addr).is_err()).await;

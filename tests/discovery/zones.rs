@@ -8,10 +8,10 @@ use mosaik::{
     tickets::{Refusal, Zone},
     *,
 };
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::soon;
 
 use crate::common::{
-    Data1, Data2, Pass, assert_pending, known_entry, nodes, streams::assert_delivers, when_online,
+    Data1, Data2, Pass, known_entry, nodes, simulated_nodes::Nodes, streams::assert_delivers,
 };
 
 fn zone(pass: Pass) -> Zone {
@@ -20,57 +20,60 @@ fn zone(pass: Pass) -> Zone {
 
 /// TKT-10: zone members find a stream immediately. Other nodes learn nothing from the producer or
 /// from members, and get the same response as for a stream that does not exist.
-#[tokio::test]
-async fn only_members_learn_of_a_stream() -> anyhow::Result<()> {
-    let [producing, member, outside] = nodes().await;
+#[test]
+fn only_members_learn_of_a_stream() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [producing, member, outside] = sim.connected();
     let pass = Pass::new("zone.stream");
     pass.grant([&producing, &member]);
     let producer = producing.streams().producer::<Data1>().in_zone(&zone(pass)).build()?;
     let stream = *producer.stream_id();
     let mut inside = member.streams().consumer::<Data1>().in_zone(&zone(pass)).build();
-    assert_delivers(&producer, &mut inside, Data1("for members".into())).await;
+    sim.wait(assert_delivers(&producer, &mut inside, Data1("for members".into())));
     assert!(known_entry(&producing, &member).produces(&stream));
 
     // Without a ticket, knowing the name, the zone and the id is not enough.
     let zoned = outside.streams().consumer::<Data1>().in_zone(&zone(pass)).build();
     let by_id = outside.streams().consumer::<Data1>().with_stream_id(stream).build();
     let plain = outside.streams().consume::<Data1>();
-    soon(outside.discovery().sync_with(member.local().addr())).await?;
-    assert_pending(Duration::from_millis(300), async {
+    sim.wait(outside.discovery().sync_with(member.local().addr()))?;
+    sim.assert_pending(Duration::from_secs(2), async {
         tokio::select! {
             () = zoned.when().subscribed() => {}
             () = by_id.when().subscribed() => {}
             () = plain.when().subscribed() => {}
         }
-    })
-    .await;
+    });
     let seen = known_entry(&producing, &outside);
     assert!(!seen.produces(&stream) && seen.streams().is_empty());
     assert_eq!(producer.consumers().count(), 1);
 
     // Adding a ticket subscribes the consumer, and removing it unsubscribes both ends.
     outside.discovery().add_ticket(pass.ticket())?;
-    soon(zoned.when().subscribed()).await;
+    sim.wait(zoned.when().subscribed());
     outside.discovery().remove_tickets_of(pass.class)?;
-    soon(zoned.when().unsubscribed()).await;
-    eventually(|| producer.consumers().count() == 1).await;
+    sim.wait(zoned.when().unsubscribed());
+    sim.until(|| producer.consumers().count() == 1);
     // Members also learn when the producer is dropped.
     drop(producer);
-    eventually(|| !known_entry(&producing, &member).produces(&stream)).await;
+    sim.until(|| !known_entry(&producing, &member).produces(&stream));
     Ok(())
 }
 
 /// TKT-10: a group and a collection in a zone are shared by members only.
-#[tokio::test]
-async fn only_members_share_a_collection() -> anyhow::Result<()> {
-    let [a, b, outside] = nodes().await;
+#[test]
+fn only_members_share_a_collection() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [a, b, outside] = sim.connected();
     let pass = Pass::new("zone.map");
     pass.grant([&a, &b]);
-    let id = StoreId::random();
+    let id = StoreId::from("map");
     let config = || CollectionConfig::default().in_zone(&zone(pass));
-    let map = when_online!(Map::<String, u64>::new_with_config(&a, id, config()));
-    soon(map.insert("alice".into(), 100)).await?;
-    let reader = when_online!(Map::<String, u64>::reader_with_config(&b, id, config()));
+    let map = Map::<String, u64>::new_with_config(&a, id, config());
+    sim.wait(map.when().online());
+    sim.wait(map.insert("alice".into(), 100))?;
+    let reader = Map::<String, u64>::reader_with_config(&b, id, config());
+    sim.wait(reader.when().online());
     assert_eq!(reader.get("alice"), Some(100));
     assert!(
         known_entry(&a, &outside).groups().is_empty(),
@@ -78,9 +81,9 @@ async fn only_members_share_a_collection() -> anyhow::Result<()> {
     );
 
     let other = Map::<String, u64>::reader_with_config(&outside, id, config());
-    assert_pending(Duration::from_millis(500), other.when().online()).await;
+    sim.assert_pending(Duration::from_secs(2), other.when().online());
     outside.discovery().add_ticket(pass.ticket())?;
-    soon(other.when().online()).await;
+    sim.wait(other.when().online());
     assert_eq!(other.get("alice"), Some(100));
     Ok(())
 }

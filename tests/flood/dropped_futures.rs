@@ -5,21 +5,22 @@ use std::{
     future::Future,
     pin::pin,
     task::{Context, Waker},
-    time::Duration,
 };
 
 use futures::Sink;
-use mosaik::{streams::Producer, *};
+use mosaik::{proto::limits, streams::Producer, *};
 use mosaik_testkit::{alone::in_own_process, memory::Memory, soon};
 
 use crate::common::{
     Data2, is_ready, nodes,
-    streams::{assert_delivers, expect_range},
+    streams::{assert_delivers, expect_range, send_range},
 };
 
 /// Number of futures that wait at the same time.
 const CONCURRENT_FUTURES: usize = 50_000;
 const ROUNDS: usize = 4;
+/// The items in the replay buffer.
+const TAIL: u64 = 1_024;
 
 /// Polls many futures once, drops them, and returns the bytes that are still allocated.
 ///
@@ -28,7 +29,7 @@ async fn poll_and_drop<F: Future>(prepare: impl Fn(), make: impl Fn() -> F) -> u
     let mut cx = Context::from_waker(Waker::noop());
     let mut before = 0;
     for round in 0..=ROUNDS {
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        tokio::task::yield_now().await;
         prepare();
         let waiting: Vec<_> = (0..CONCURRENT_FUTURES)
             .map(|_| {
@@ -63,7 +64,8 @@ async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
     }
     let [n0] = nodes().await;
     let producer = n0.streams().producer::<Data2>().with_buffer_size(1);
-    let producer = producer.disconnect_lagging(false).build()?;
+    let producer =
+        producer.with_tail(TAIL, limits::TAIL_BYTES).disconnect_lagging(false).build()?;
     // Other tasks of the node allocate too, but not per future.
     let slack = 256 * 1024;
     for (what, left) in [
@@ -80,13 +82,9 @@ async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
     let consumer = n0.streams().consumer::<Data2>().with_own(true);
     let mut consumer = consumer.with_window(512, 100_000).build();
     soon(producer.when().online()).await;
-    let mut sent = 0;
-    // Send until the window, the replay buffer and the send queue are all full.
-    while tokio::time::timeout(Duration::from_secs(1), producer.send(Data2(sent))).await.is_ok() {
-        sent += 1;
-    }
-    // On a slow machine that second can pass while there is still room.
-    let sent = Cell::new(sent);
+    // Fill the window and the replay buffer. `fill` takes any room that is left in the send queue.
+    send_range(&producer, 0..TAIL).await;
+    let sent = Cell::new(TAIL);
     let fill = || {
         while producer.try_send(Data2(sent.get())).is_ok() {
             sent.set(sent.get() + 1);

@@ -5,27 +5,31 @@ use mosaik::{
     groups::{CommandError, IndexRange},
     *,
 };
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::soon;
 
 use crate::common::{
-    counter::{Counter, leader_of, online_counters, value},
+    counter::{Counter, join, leader_of, online, online_counters, value},
+    simulated_nodes::Nodes,
     strong_read,
 };
 
-#[tokio::test(flavor = "multi_thread")]
-async fn three_members_form_and_agree_on_a_leader() {
-    let (nodes, groups) = online_counters::<3>().await;
-    let leader = soon(groups[0].when().leader_elected()).await;
+#[test]
+fn three_members_form_and_agree_on_a_leader() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<3>();
+    let groups = nodes.each_ref().map(|node| join(node, GroupKey::from_secret("group")));
+    sim.wait(online(&groups));
+    let leader = sim.wait(groups[0].when().leader_elected());
     for group in &groups {
-        soon(group.when().leader_is(leader)).await;
+        sim.wait(group.when().leader_is(leader));
         assert_eq!(group.id(), groups[0].id());
-        eventually(|| group.bonds().len() == 2).await;
+        sim.until(|| group.bonds().len() == 2);
         assert!(group.bonds().iter().all(|bond| bond.peer().id() != group_node(group, &nodes)));
     }
     assert_eq!(groups.iter().filter(|group| group.is_leader()).count(), 1);
 }
 
-fn group_node(group: &Group<Counter>, nodes: &[Network]) -> PeerId {
+fn group_node(group: &Group<Counter>, nodes: &[mosaik_sim::level2::Network]) -> PeerId {
     let seat = group.status().seat.expect("the member has a replica id");
     assert!(nodes.iter().any(|node| node.local().id() == seat.peer));
     seat.peer

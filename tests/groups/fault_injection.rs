@@ -10,7 +10,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Instant,
+    thread,
 };
 
 use mosaik::{
@@ -82,17 +82,34 @@ impl<C: Counted> StateMachine for Tally<C> {
     }
 }
 
-/// A command that is slow to apply.
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Slow;
+/// A state machine that counts its commands, and is slow to apply them until it is released.
+#[derive(Default)]
+pub(crate) struct Slow {
+    applied: u32,
+    released: AtomicBool,
+}
 
-impl Counted for Slow {
-    fn apply(self) -> u64 {
-        let begin = Instant::now();
-        while begin.elapsed() < 2 * limits::APPLY_SLICE {
-            std::hint::spin_loop();
+impl Slow {
+    pub(crate) fn release(&self) {
+        self.released.store(true, Ordering::Relaxed);
+    }
+}
+
+impl StateMachine for Slow {
+    type Command = ();
+    type QueryResult = u32;
+    machine!(LogReplaySync, "slow");
+
+    fn apply(&mut self, (): (), _: &dyn ApplyContext) {
+        self.applied += 1;
+        if !self.released.load(Ordering::Relaxed) {
+            // Each command takes longer, so that a batch outlasts any pause of the test's thread.
+            thread::sleep(2 * limits::APPLY_SLICE * self.applied);
         }
-        1
+    }
+
+    fn query(&self, (): ()) -> u32 {
+        self.applied
     }
 }
 

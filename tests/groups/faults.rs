@@ -5,7 +5,7 @@ use mosaik::{
     proto::limits,
     *,
 };
-use mosaik_testkit::soon;
+use mosaik_testkit::{eventually_async, soon};
 
 use crate::{
     common::{
@@ -108,19 +108,19 @@ async fn a_query_that_panics_is_an_error_of_that_query() {
 /// A query runs between the commands of a slow batch, without waiting for the whole batch.
 async fn queries_run_between_the_commands_of_a_slow_batch() {
     const MANY: usize = 100;
-    let (_nodes, groups) = online_group::<Tally<Slow>, 2>().await;
-    soon(groups[0].execute(Slow)).await.expect("the command commits");
-    let many = groups[0].execute_many(vec![Slow; MANY]);
-    let seen = loop {
-        let seen = *soon(groups[0].query((), Weak)).await.expect("weak queries are local");
-        if seen > 1 {
-            break seen;
-        }
-        tokio::task::yield_now().await;
-    };
-    assert!(seen < MANY as u64, "of {MANY} commands {seen} were applied before the first answer");
+    let (_nodes, groups) = online_group::<Slow, 2>().await;
+    groups[1].read(Slow::release);
+    soon(groups[0].execute(())).await.expect("the command commits");
+    let many = groups[0].execute_many([(); MANY]);
+    let seen = eventually_async(async || {
+        let seen = *groups[0].query((), Weak).await.expect("weak queries are local");
+        (seen > 1).then_some(seen)
+    })
+    .await;
+    groups[0].read(Slow::release);
+    assert!(seen < MANY as u32, "of {MANY} commands {seen} were applied before the first answer");
     soon(many).await.expect("the command commits");
-    assert_eq!(strong_read(&groups[1]).await, MANY as u64 + 1);
+    assert_eq!(strong_read(&groups[1]).await, MANY as u32 + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,9 +18,10 @@ use mosaik_proto::groups::GroupTerms;
 use mosaik_testkit::{TempDir, eventually, soon};
 
 use crate::common::{
-    assert_pending,
     counter::{self, Counter, member, online, status_where, store_fault, value},
-    nodes, numbered_node, strong_read, when_online,
+    nodes, numbered_node,
+    simulated_nodes::Nodes,
+    strong_read, when_online,
 };
 
 fn key() -> GroupKey {
@@ -43,7 +44,7 @@ const fn millis(millis: u64) -> Duration {
 
 /// Joins a group with this state machine and its storage under `dir`.
 fn join<M: StateMachine>(
-    node: &Network,
+    node: &driver::Network,
     dir: &Path,
     machine: M,
     change: impl FnOnce(GroupBuilder<'_, M>) -> GroupBuilder<'_, M>,
@@ -128,19 +129,24 @@ async fn grp_01_a_store_of_the_first_release_is_found() {
     assert_eq!(run_once(dir.path(), |builder| builder).await, 5);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn grp_01_a_store_of_the_first_release_in_use_is_waited_for() {
-    let dir = counted_to_one().await;
+#[test]
+fn grp_01_a_store_of_the_first_release_in_use_is_waited_for() {
+    let mut sim = Nodes::over_quic();
+    let dir = TempDir::new();
+    let node = sim.numbered(1);
+    let first = join(&node, dir.path(), Counter::default(), |builder| builder);
+    sim.wait(first.execute(1)).expect("the command commits");
+    sim.wait(node.shutdown());
     let path = convert_to_legacy_layout(dir.path(), millis(500));
     let lock = File::open(path.join("lock")).expect("there");
     lock.try_lock().expect("the store is not locked");
-    let node = node().await;
+    let node = sim.numbered(1);
     let group = join(&node, dir.path(), Counter::default(), |builder| builder);
-    assert_pending(millis(500), group.when().online()).await;
+    sim.assert_pending(Duration::from_secs(2), group.when().online());
     assert!(path.exists(), "a store in use is not renamed");
     drop(lock);
-    soon(group.when().online()).await;
-    assert_eq!(value(&group).await, 1);
+    sim.wait(group.when().online());
+    assert_eq!(sim.wait(value(&group)), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -279,21 +285,23 @@ async fn grp_58_invalid_timing_is_refused() {
     soon(group.when().online()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn members_retire_down_to_one() {
-    let (nodes, dirs) = (nodes::<3>().await, TempDir::new());
+#[test]
+fn members_retire_down_to_one() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<3>();
+    let dirs = TempDir::new();
     let mut groups: Vec<_> = (0..3)
         .map(|i| join(&nodes[i], &dirs.path().join(i.to_string()), Counter::default(), |b| b))
         .collect();
-    online(&groups).await;
-    soon(groups[0].execute(1)).await.expect("the command commits");
-    futures::future::join_all(groups.iter().map(|group| soon(group.when().redundant()))).await;
+    sim.wait(online(&groups));
+    sim.wait(groups[0].execute(1)).expect("the command commits");
+    sim.wait(futures::future::join_all(groups.iter().map(|group| soon(group.when().redundant()))));
     for left in [2, 1] {
-        soon(groups.remove(0).retire()).await;
-        status_where(&groups[0], move |status| status.voters.len() == left).await;
+        sim.wait(groups.remove(0).retire());
+        sim.wait(status_where(&groups[0], move |status| status.voters.len() == left));
     }
-    soon(groups[0].when().is_leader()).await;
-    soon(groups[0].execute(1)).await.expect("a single voter commits");
-    assert_eq!(value(&groups[0]).await, 2);
-    assert_pending(millis(300), groups[0].when().redundant()).await;
+    sim.wait(groups[0].when().is_leader());
+    sim.wait(groups[0].execute(1)).expect("a single voter commits");
+    assert_eq!(sim.wait(value(&groups[0])), 2);
+    sim.assert_pending(Duration::from_secs(2), groups[0].when().redundant());
 }

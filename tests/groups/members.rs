@@ -1,5 +1,7 @@
 //! Tests group membership: handles, observers, initial members, tickets and operator requests.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use mosaik::{
     groups::{Blocked, CommandError, LeadershipPreference, NoOp, OperatorError, Rejection, Role},
@@ -8,14 +10,14 @@ use mosaik::{
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Pass, assert_pending,
-    counter::{
-        Counter, join, join_fast, leader_of, member, online, online_counters, status_where, value,
-    },
-    nodes, strong_read,
+    Pass,
+    counter::{Counter, join, join_fast, leader_of, member, online, status_where, value},
+    nodes,
+    simulated_nodes::Nodes,
+    strong_read,
 };
 
-fn observe(node: &Network, key: GroupKey) -> Group<Counter> {
+fn observe(node: &driver::Network, key: GroupKey) -> Group<Counter> {
     join_fast(node, key, Counter { observes: true, ..Counter::default() })
 }
 
@@ -107,72 +109,79 @@ async fn observers_replicate_and_read_but_neither_vote_nor_write() {
     assert!(matches!(refused, CommandError::Rejected(_, Rejection::ReadOnly)));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn observers_do_not_bootstrap_a_group() {
-    let nodes = nodes::<2>().await;
-    let key = GroupKey::random();
+#[test]
+fn observers_do_not_bootstrap_a_group() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<2>();
+    let key = GroupKey::from_secret("group");
     let groups = [observe(&nodes[0], key), observe(&nodes[1], key)];
     // Three seconds is several times as long as a bootstrap takes.
-    assert_pending(std::time::Duration::from_secs(3), groups[0].when().online()).await;
+    sim.assert_pending(Duration::from_secs(3), groups[0].when().online());
     assert!(groups.iter().all(|group| group.leader().is_none()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_status_lists_voters_and_their_progress() {
-    let (_nodes, groups) = online_counters::<3>().await;
+#[test]
+fn the_status_lists_voters_and_their_progress() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<3>();
+    let groups = nodes.each_ref().map(|node| join(node, GroupKey::from_secret("group")));
+    sim.wait(online(&groups));
     assert_eq!(groups[0].config().consensus().bootstrap_delay.as_secs(), 3);
     assert_eq!(groups[0].config().group_id(), groups[0].id());
-    soon(groups[0].execute(1)).await.expect("the command commits");
-    let leader = leader_of(&groups).await;
+    sim.wait(groups[0].execute(1)).expect("the command commits");
+    let leader = sim.wait(leader_of(&groups));
     let full = groups[leader].when().status_is(|status| {
         let known = status.voters.iter().all(|member| member.lag.is_some() && member.linked);
         let full = status.tolerates == 1 && status.voters.len() == 3;
         (full && known && status.committed == 1).then_some(status.clone())
     });
-    let status = soon(full).await;
+    let status = sim.wait(full);
     assert_eq!((status.role, status.tolerates, status.blocked), (Role::Leader, 1, None));
     assert!(status.lineage.is_some() && status.online);
     assert_eq!(groups[leader].log_position().index(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn leadership_is_transferred_on_request() {
-    let (nodes, groups) = online_counters::<3>().await;
-    soon(groups[0].execute(1)).await.expect("the command commits");
-    let leader = leader_of(&groups).await;
+#[test]
+fn leadership_is_transferred_on_request() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<3>();
+    let groups = nodes.each_ref().map(|node| join(node, GroupKey::from_secret("group")));
+    sim.wait(online(&groups));
+    sim.wait(groups[0].execute(1)).expect("the command commits");
+    let leader = sim.wait(leader_of(&groups));
     let next = (leader + 1) % 3;
-    let refused = soon(groups[next].transfer(None)).await;
+    let refused = sim.wait(groups[next].transfer(None));
     assert_eq!(refused, Err(OperatorError::NotLeader));
-    status_where(&groups[leader], |status| status.voters.len() == 3).await;
-    soon(groups[leader].transfer(nodes[next].local().id()))
-        .await
-        .expect("leadership is transferred");
-    soon(groups[next].when().is_leader()).await;
-    soon(groups[leader].when().is_follower()).await;
-    soon(groups[leader].execute(1)).await.expect("the command commits");
-    let refused = soon(groups[next].recover([nodes[leader].local().id()])).await;
+    sim.wait(status_where(&groups[leader], |status| status.voters.len() == 3));
+    sim.wait(groups[leader].transfer(nodes[next].local().id())).expect("leadership is transferred");
+    sim.wait(groups[next].when().is_leader());
+    sim.wait(groups[leader].when().is_follower());
+    sim.wait(groups[leader].execute(1)).expect("the command commits");
+    let refused = sim.wait(groups[next].recover([nodes[leader].local().id()]));
     assert!(refused.is_err(), "there is nothing to recover");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn commands_wait_for_missing_founders() {
-    let nodes = nodes::<3>().await;
-    let key = GroupKey::random();
-    let found = |node: &Network| member(node, key, Counter::default()).with_founders(3).join();
+#[test]
+fn commands_wait_for_missing_founders() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<3>();
+    let key = GroupKey::from_secret("group");
+    let found =
+        |node: &driver::Network| member(node, key, Counter::default()).with_founders(3).join();
     let mut groups = vec![found(&nodes[0]), found(&nodes[1])];
     // The leader reports that initial members are missing.
     let blocked = groups.iter().map(|group| {
         let waits = |status: &groups::Status| matches!(status.blocked, Some(Blocked::Founders));
         group.when().status_is(move |status| waits(status).then_some(()))
     });
-    soon(futures::future::select_all(blocked)).await;
+    sim.wait(futures::future::select_all(blocked));
     let mut waits = groups[0].execute(1);
-    assert_pending(std::time::Duration::from_millis(300), &mut waits).await;
+    sim.assert_pending(Duration::from_secs(2), &mut waits);
     groups.push(found(&nodes[2]));
-    soon(waits).await.expect("the command commits once all founders have joined");
-    online(&groups).await;
-    let leader = leader_of(&groups).await;
-    status_where(&groups[leader], |status| status.voters.len() == 3).await;
+    sim.wait(waits).expect("the command commits once all founders have joined");
+    sim.wait(online(&groups));
+    let leader = sim.wait(leader_of(&groups));
+    sim.wait(status_where(&groups[leader], |status| status.voters.len() == 3));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,8 +1,8 @@
 //! Lost and damaged stores, and how a group recovers from them.
 
-use std::{fs, path::PathBuf};
+use std::{fs, path::PathBuf, time::Duration};
 
-use futures::future::join_all;
+use futures::future::{join_all, select_all};
 use mosaik::{
     groups::{Blocked, Notice, Status},
     *,
@@ -11,9 +11,10 @@ use mosaik_testkit::{TempDir, soon};
 
 use crate::{
     common::{
-        assert_pending,
         counter::{Counter, join_durable, online, status_where, value},
-        numbered_nodes, strong_read,
+        discover_all, numbered_nodes,
+        simulated_nodes::Nodes,
+        strong_read,
     },
     support::files_below,
 };
@@ -88,10 +89,7 @@ async fn losing_two_of_three_stores_blocks_elections_until_recovery() {
     named.sort();
     assert_eq!(lost, named, "the status names the lost voters");
     let waits = trio.groups[1].execute(1);
-    let elected = trio.groups.iter().map(|group| group.when().leader_elected());
-    let elected = futures::future::select_all(elected);
-    // Three seconds are several times as long as an election takes.
-    assert_pending(std::time::Duration::from_secs(3), elected).await;
+    assert!(trio.groups.iter().all(|group| group.leader().is_none()));
 
     soon(trio.groups[0].recover(named)).await.expect("recovered");
     soon(trio.groups[0].when().online()).await;
@@ -106,6 +104,33 @@ async fn losing_two_of_three_stores_blocks_elections_until_recovery() {
         assert_eq!(value, sum + 1);
     }
     trio.wait_until_redundant().await;
+}
+
+#[test]
+fn no_leader_is_ever_elected_after_two_of_three_stores_are_lost() {
+    let dirs = TempDir::new();
+    let dir = |at: usize| dirs.join(at.to_string());
+    let key = GroupKey::from_secret("group");
+    let mut sim = Nodes::over_quic();
+    let start = |sim: &mut Nodes| {
+        let nodes = [1, 2, 3].map(|number| sim.numbered(number));
+        sim.wait(discover_all(&nodes));
+        let groups = [0, 1, 2].map(|at| join_durable(&nodes[at], key, &dir(at)));
+        (nodes, groups)
+    };
+    let (nodes, groups) = start(&mut sim);
+    sim.wait(groups[0].execute(1)).expect("the command commits");
+    sim.wait(join_all(groups.iter().map(|group| group.when().redundant())));
+    sim.wait(join_all(nodes.iter().map(|node| node.shutdown())));
+    for lost in [1, 2] {
+        fs::remove_dir_all(dir(lost)).expect("deleted");
+    }
+
+    let (_nodes, groups) = start(&mut sim);
+    let _waiting = groups[1].execute(1);
+    let elected = select_all(groups.iter().map(|group| group.when().leader_elected()));
+    sim.assert_pending(Duration::from_secs(30), elected);
+    assert!(matches!(groups[0].status().blocked, Some(Blocked::NeedsRecovery { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread")]

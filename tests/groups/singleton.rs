@@ -11,18 +11,19 @@ use std::{
 use mosaik::{groups::Index, *};
 use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::common::{discover_all, no_auto_bootstrap, nodes};
+use crate::common::{discover_all, no_auto_bootstrap, nodes, simulated_nodes::Nodes};
 
 /// Only one member runs the task. When its node stops or the task returns, another member starts it
 /// with a higher fencing token.
-#[tokio::test(flavor = "multi_thread")]
-async fn one_member_runs_the_task() {
-    let nodes = nodes::<3>().await;
-    let key = GroupKey::random();
+#[test]
+fn one_member_runs_the_task() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<3>();
+    let key = GroupKey::from_secret("group");
     let (running, begun) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
     let members = nodes.each_ref().map(|node| {
         let (node, running, begun) = (node.clone(), running.clone(), begun.clone());
-        tokio::spawn(async move {
+        sim.spawn(async move {
             let builder = node.groups().with_key(key).with_founders(3);
             let (me, ended) = (node.local().id(), node.closed());
             let work = builder.singleton(async |fence: Index| {
@@ -32,23 +33,24 @@ async fn one_member_runs_the_task() {
                 if begun.lock().expect("the lock is not poisoned").len() < 2 {
                     std::future::pending::<()>().await;
                 }
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                node.local().sleep(Duration::from_millis(50)).await;
             });
             tokio::select! {
+                biased;
                 done = work => done,
                 () = ended => None,
             }
         })
     });
     let count = || begun.lock().expect("the lock is not poisoned").len();
-    eventually(|| count() == 1).await;
+    sim.until(|| count() == 1);
     let first = begun.lock().expect("the lock is not poisoned")[0].0;
     let at =
         nodes.iter().position(|node| node.local().id() == first).expect("a member runs the task");
-    soon(nodes[at].shutdown()).await;
-    eventually(|| count() == 3).await;
-    let results = soon(futures::future::join_all(members)).await;
-    let done = results.into_iter().filter(|done| matches!(done, Ok(Some(())))).count();
+    sim.wait(nodes[at].shutdown());
+    sim.until(|| count() == 3);
+    let results = sim.wait(futures::future::join_all(members));
+    let done = results.into_iter().filter(Option::is_some).count();
     assert_eq!(done, 2, "the other two members ran the task to completion");
     let fences: Vec<Index> =
         begun.lock().expect("the lock is not poisoned").iter().map(|(_, n)| *n).collect();

@@ -13,25 +13,27 @@ use mosaik_testkit::{TempDir, eventually, soon};
 
 use crate::common::{
     Pass,
-    counter::{Counter, counters, join_durable, join_fast, leader_of, machine, value},
+    counter::{Counter, counters, join, join_durable, join_fast, leader_of, machine, value},
     discover_all, is_ready, no_auto_bootstrap, node, nodes,
+    simulated_nodes::Nodes,
 };
 
-#[tokio::test(flavor = "multi_thread")]
-async fn leader_changed_resolves_to_the_new_leader() {
-    let nodes = nodes::<3>().await;
-    let groups = counters(&nodes);
-    soon(groups[0].execute(1)).await.expect("committed");
-    join_all(groups.iter().map(|group| soon(group.when().redundant()))).await;
-    let leader = leader_of(&groups).await;
+#[test]
+fn leader_changed_resolves_to_the_new_leader() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<3>();
+    let groups = nodes.each_ref().map(|node| join(node, GroupKey::from_secret("group")));
+    sim.wait(groups[0].execute(1)).expect("committed");
+    sim.wait(join_all(groups.iter().map(|group| soon(group.when().redundant()))));
+    let leader = sim.wait(leader_of(&groups));
     let [old, new] = [leader, (leader + 1) % 3].map(|at| nodes[at].local().id());
     let observer = &groups[(leader + 2) % 3];
-    soon(observer.when().leader_is(old)).await;
+    sim.wait(observer.when().leader_is(old));
 
     let mut changed = observer.when().leader_changed();
     assert!(!is_ready(&mut changed), "the current leader is not a change");
-    soon(groups[leader].transfer(new)).await.expect("transferred");
-    assert_eq!(soon(changed).await, new);
+    sim.wait(groups[leader].transfer(new)).expect("transferred");
+    assert_eq!(sim.wait(changed), new);
 }
 
 #[tokio::test(flavor = "multi_thread")]

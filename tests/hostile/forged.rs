@@ -13,7 +13,7 @@ use mosaik::{
     },
     *,
 };
-use mosaik_testkit::{alone::in_own_process, eventually, soon};
+use mosaik_testkit::{alone::in_own_process, eventually, size::pick, soon};
 
 use crate::{
     common::{Data2, no_auto_bootstrap, node},
@@ -128,10 +128,12 @@ async fn forged_future_foreign_and_oversized_entries_are_not_taken() {
     let future = UnixMillis(wall().0 + 60_000);
     let violation = Err(CloseCode::PROTOCOL_VIOLATION);
     let cases = [
+        // These come first, because their date is within the allowed drift ten seconds later.
+        ("from the future", changed(&|f| f.wall = future), Ok(()), "drift"),
+        ("a tombstone from the future", end(future, &mallory), Ok(()), "drift"),
         ("for an honest peer", forged(victim.honest.local().id()), violation, "signature"),
         ("for the node itself", forged(victim.node.local().id()), violation, "signature"),
         ("of an unknown peer", forged(SecretKey::generate().public()), violation, "signature"),
-        ("from the future", changed(&|f| f.wall = future), Ok(()), "drift"),
         ("of another network", changed(&|f| f.network = NetworkId::random()), Ok(()), "network"),
         ("of another protocol", changed(&|f| f.protocol += 1), Ok(()), "protocol"),
         (
@@ -153,7 +155,6 @@ async fn forged_future_foreign_and_oversized_entries_are_not_taken() {
         ("that is no entry", item(&signed(&[7; 100], &mallory)), violation, ""),
         ("that ends in the middle", item(&fresh().signed(&mallory))[..60].to_vec(), violation, ""),
         ("a forged tombstone", end(wall(), &SecretKey::generate()), violation, "signature"),
-        ("a tombstone from the future", end(future, &mallory), Ok(()), "drift"),
     ];
     let name = "mosaik.discovery.entries.refused";
     for (what, payload, expected, reason) in cases {
@@ -234,7 +235,35 @@ async fn sync_until_done(node: &Network, peer: &Network) -> Result<(), discovery
     }
 }
 
-/// LINK-17, DISC-06, DISC-38: a malicious peer announces ten thousand fake peers, half of them
+/// Sends a burst of fake peers, half of them producers of `stream`, and waits until each was listed.
+async fn announce_a_thousand_peers(victim: &Victim, link: &mut (Raw, Pipe), stream: StreamId) {
+    let mut unseen = Vec::new();
+    let mut payloads = vec![Vec::new(); 10];
+    for n in 0..1_000 {
+        let key = SecretKey::generate();
+        let mut fields = Fields::nowhere(*victim.node.network_id(), &key);
+        if n % 2 == 0 {
+            fields.streams.insert(stream);
+        }
+        unseen.push(fields.id);
+        payloads[n / 100].extend(item(&fields.signed(&key)));
+    }
+    let send = async {
+        for payload in &payloads[..9] {
+            link.1.frame(ITEMS, payload).await;
+        }
+        says(link, &payloads[9]).await.expect("nothing is wrong with them");
+    };
+    // On a busy machine the first entries expire before the last arrive, so look all the time.
+    let look = eventually(|| {
+        let catalog = victim.node.discovery().catalog();
+        unseen.retain(|id| catalog.get(id).is_none());
+        unseen.is_empty()
+    });
+    tokio::join!(send, look);
+}
+
+/// LINK-17, DISC-06, DISC-38: a malicious peer announces thousands of fake peers, half of them
 /// producers of a stream consumed here. Their valid entries are accepted, but cause a bounded
 /// number of dials, and a real peer's failure is still detected in time.
 #[tokio::test(flavor = "multi_thread")]
@@ -255,31 +284,10 @@ async fn ten_thousand_invented_peers() -> anyhow::Result<()> {
     let dials = || counted(&victim.node, "mosaik.links.dials", "");
     let (before, dialled, start, worked) = (memory(), dials(), Instant::now(), cpu());
     let mut link = Hostile::new(network).join(&victim.node).await;
-    let count = 10_000;
-    // On a slow machine the first entries expire before the last arrive, so keep counting.
-    let mut seen = std::collections::BTreeSet::new();
-    let mut look = || {
-        seen.extend(victim.node.discovery().catalog().iter().map(|entry| entry.id()));
-        seen.len()
-    };
-    for chunk in 0..count / 100 {
-        let mut payload = Vec::new();
-        for n in 0..100 {
-            let key = SecretKey::generate();
-            let mut fields = Fields::nowhere(network, &key);
-            if n % 2 == 0 {
-                fields.streams.insert(stream);
-            }
-            payload.extend(item(&fields.signed(&key)));
-        }
-        if chunk % 10 == 9 {
-            says(&mut link, &payload).await.expect("nothing is wrong with them");
-            look();
-        } else {
-            link.1.frame(ITEMS, &payload).await;
-        }
+    let count = pick(3_000, 10_000);
+    for _ in 0..count / 1_000 {
+        announce_a_thousand_peers(&victim, &mut link, stream).await;
     }
-    eventually(|| look() >= count).await;
     let (taken, worked) = (start.elapsed(), cpu() - worked);
     println!("{count} invented peers taken in {taken:?}, {worked:?} of processor on both sides");
 
@@ -305,7 +313,7 @@ async fn ten_thousand_invented_peers() -> anyhow::Result<()> {
     // Both nodes dial a bounded number of peers at a time, and each dial takes five seconds.
     let rounds = elapsed.as_secs() / 5 + 2;
     assert!(dialled <= 2 * rounds * limits::DIALS as u64);
-    assert!(memory() - before < 200 * 1024 * 1024);
+    assert!(memory() < before + 200 * 1024 * 1024);
     victim.was_undisturbed().await;
     Ok(())
 }

@@ -21,6 +21,7 @@ use crate::{
         memory,
         peer::{accept, announced, frame, subscribe, subscribe_with},
         report,
+        victim::patient,
     },
 };
 
@@ -295,8 +296,7 @@ async fn the_largest_numbers_are_only_numbers() {
 /// without a protocol byte.
 #[tokio::test(flavor = "multi_thread")]
 async fn channels_above_the_limits_are_refused() {
-    let limits =
-        LinkLimits { channels_per_link: 16, unnamed_channels_per_link: 8, ..LinkLimits::default() };
+    let limits = LinkLimits { channels_per_link: 16, unnamed_channels_per_link: 8, ..patient() };
     let victim = Victim::with(limits).await;
     let refused = || counted(&victim.node, "mosaik.links.channels.refused", "");
     let me = Hostile::new(*victim.node.network_id());

@@ -14,7 +14,7 @@ use mosaik::{
     },
     *,
 };
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::{eventually, scaled, soon};
 
 use crate::hostile::peers::{
     CONTROL, HELLO, Hostile, READY, STREAM, Victim, counted,
@@ -184,9 +184,10 @@ async fn a_hello_that_trickles_costs_what_it_sends() {
         };
         let mut control = raw.open(CONTROL).await;
         control.send(&announced(HELLO, limits::HELLO_BYTES)).await;
+        // The bytes keep coming beyond the timeout.
         for _ in 0..30 {
             control.send(&[0]).await;
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            tokio::time::sleep(hasty().handshake_timeout / 20).await;
         }
         // The node's own count below is exact: the only packet with the code may be lost on a busy
         // machine.
@@ -259,7 +260,8 @@ async fn wrong_answers_are_refused_with_their_code() {
 /// sources.
 #[tokio::test(flavor = "multi_thread")]
 async fn handshakes_that_never_end_leave_room_for_others() {
-    let limits = LinkLimits { handshakes: 32, ..LinkLimits::default() };
+    let handshake_timeout = scaled(limits::HANDSHAKE_TIMEOUT).min(limits::HANDSHAKE_TIMEOUT_MOST);
+    let limits = LinkLimits { handshakes: 32, handshake_timeout, ..LinkLimits::default() };
     let victim = Victim::with(limits).await;
     let to = victim.node.local().addr();
     let target =
@@ -305,7 +307,7 @@ async fn handshakes_that_never_end_leave_room_for_others() {
 /// until they time out.
 #[tokio::test(flavor = "multi_thread")]
 async fn links_without_a_hello_leave_room_for_others() {
-    let wait = mosaik_testkit::scaled(Duration::from_secs(10));
+    let wait = scaled(Duration::from_secs(10)).min(limits::HANDSHAKE_TIMEOUT_MOST);
     let limits = LinkLimits { handshakes: 32, handshake_timeout: wait, ..LinkLimits::default() };
     let victim = Victim::with(limits).await;
     let network = *victim.node.network_id();

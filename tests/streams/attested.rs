@@ -14,9 +14,12 @@ use mosaik::{
     *,
 };
 use mosaik_fixtures::tdx::{DAY, Machine, Maker, Published};
+use mosaik_sim::{Fault, level2};
 use mosaik_testkit::{eventually, soon};
 
-use crate::common::{Data1, assert_pending, nodes, streams::assert_delivers};
+use crate::common::{
+    Data1, discover_all, is_ready, nodes, simulated_nodes::Nodes, streams::assert_delivers,
+};
 
 /// A quote provider for a simulated TDX machine, which counts its quotes.
 #[derive(Default)]
@@ -46,46 +49,59 @@ fn attested() -> Tdx {
         .with_verifier(verifier.trusting_root(maker.root()))
 }
 
-fn quotes(network: &Network) -> NetworkTdxOps {
+/// Starts connected nodes whose wall clocks show the real time, with which quotes are dated.
+fn nodes_in_the_present<const N: usize>(sim: &mut Nodes) -> [level2::Network; N] {
+    let nodes = sim.unconnected();
+    let offset_ms = tickets::now().ahead_of(sim.wall());
+    for host in sim.0.hosts() {
+        sim.0.inject(Fault::Jump(host, offset_ms));
+    }
+    sim.wait(discover_all(&nodes));
+    nodes
+}
+
+fn quotes(network: &driver::Network) -> NetworkTdxOps {
     network.tdx().with_provider(Hardware::default())
 }
 
-#[tokio::test]
-async fn only_a_node_with_its_own_quote_is_admitted() -> anyhow::Result<()> {
-    let [n0, n1, n2] = nodes().await;
+#[test]
+fn only_a_node_with_its_own_quote_is_admitted() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1, n2] = nodes_in_the_present(&mut sim);
     let producer = n0.streams().producer::<Data1>().require_ticket(attested()).build()?;
     let mut consumer = n1.streams().consume::<Data1>();
     let _thief = n2.streams().consume::<Data1>();
-    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
 
     let end = quotes(&n1).install_own_ticket()?;
     assert!(end > Expiration::in_6h() && end < Expiration::in_n_hours(25));
-    assert_delivers(&producer, &mut consumer, Data1("in".into())).await;
+    sim.wait(assert_delivers(&producer, &mut consumer, Data1("in".into())));
 
     // The ticket is public: it travels in the entry of its owner.
     let stolen: Vec<Ticket> = n1.discovery().me().tickets().values().cloned().collect();
     assert_eq!(stolen.len(), 1);
     n2.discovery().add_ticket(stolen[0].clone())?;
-    assert_pending(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed().minimum_of(2));
 
     let other = Machine { mrtd: [1; 48], ..Machine::default() };
     let other = Hardware { machine: other, ..Hardware::default() };
     n2.tdx().with_provider(other).install_own_ticket()?;
-    assert_pending(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed().minimum_of(2));
     quotes(&n2).install_own_ticket()?;
-    soon(producer.when().subscribed().minimum_of(2)).await;
+    sim.wait(producer.when().subscribed().minimum_of(2));
     Ok(())
 }
 
-#[tokio::test]
-async fn a_ticket_is_renewed_until_shutdown() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn a_ticket_is_renewed_until_shutdown() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = nodes_in_the_present(&mut sim);
     let producer = n0.streams().producer::<Data1>().require_ticket(attested()).build()?;
     let _consumer = n1.streams().consume::<Data1>();
     let keeping = quotes(&n1).with_lifetime(Duration::from_secs(4)).keep_ticket();
-    let keeping = tokio::spawn(keeping);
-    soon(producer.when().subscribed()).await;
-    let cut = tokio::spawn(producer.when().unsubscribed());
+    let keeping = sim.spawn(keeping);
+    sim.wait(producer.when().subscribed());
+    let cut = sim.spawn(producer.when().unsubscribed());
     let begin = || {
         let me = n1.discovery().me();
         let ticket = me.tickets_of(TICKET_CLASS).next().expect("a ticket");
@@ -93,10 +109,17 @@ async fn a_ticket_is_renewed_until_shutdown() -> anyhow::Result<()> {
     };
     let first = begin();
     // The third ticket is issued when the first has expired.
-    eventually(|| begin().0 >= first.0 + 4_000).await;
-    assert!(!cut.is_finished(), "renewal leaves no gap");
-    n1.shutdown().await;
-    soon(keeping).await??;
+    // Virtual time advances no faster than real time, so a busy machine cannot make a renewal late.
+    let start = sim.now();
+    while begin().0 < first.0 + 4_000 || sim.now().since(start) < Duration::from_secs(5) {
+        assert!(sim.now().since(start) < Duration::from_secs(10), "the ticket is not renewed");
+        let step = Duration::from_millis(250);
+        std::thread::sleep(step);
+        sim.run_for(step);
+    }
+    assert!(!is_ready(cut), "renewal leaves no gap");
+    sim.wait(n1.shutdown());
+    sim.wait(keeping)?;
     Ok(())
 }
 

@@ -1,113 +1,120 @@
 //! Tests backpressure, slow and lost consumers, and the end of a stream.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use mosaik::{
     streams::{StreamEvent, producer},
     *,
 };
-use mosaik_testkit::{eventually, scaled, soon};
+use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data1, Data2, assert_pending, gaps, known_entry, nodes,
-    streams::{assert_delivers, expect_range, send_range, spawn_sender, stream_pair},
+    Data1, Data2, gaps, is_ready, known_entry, nodes,
+    simulated_nodes::Nodes,
+    streams::{assert_delivers, expect_range, send_range, sender, stream_pair},
 };
 
 /// A consumer that does not read applies backpressure to its producer, and loses nothing.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_slow_consumer_applies_backpressure() -> anyhow::Result<()> {
+#[test]
+fn a_slow_consumer_applies_backpressure() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
     const ITEMS: usize = 3_000;
     const SIZE: usize = 10_000;
-    let [n0, n1] = nodes().await;
+    let [n0, n1] = sim.connected();
     let producer = n0.streams().producer::<Vec<u8>>().disconnect_lagging(false).build()?;
     let mut consumer = n1.streams().consume::<Vec<u8>>();
-    soon(producer.when().subscribed()).await;
-    let sending = spawn_sender(&producer, (0..ITEMS).map(|n| vec![n as u8; SIZE]));
+    sim.wait(producer.when().subscribed());
+    let mut sending = sim.spawn(sender(&producer, (0..ITEMS).map(|n| vec![n as u8; SIZE])));
     // 30 MB do not fit: the windows hold 2 MiB, the replay buffer 4 MiB, the send queue 512 KiB.
     let info = producer.consumers().next().expect("a consumer");
-    tokio::time::sleep(Duration::from_millis(700)).await;
-    assert!(!sending.is_finished(), "the sender waits");
+    sim.run_for(Duration::from_secs(2));
+    assert!(!is_ready(&mut sending), "the sender waits");
     let ahead = info.stats().bytes();
     assert!(ahead < 8_000_000, "{ahead} bytes were sent ahead");
     for n in 0..ITEMS {
-        let item = soon(consumer.next()).await.expect("an item");
+        let item = sim.wait(consumer.next()).expect("an item");
         assert!(item.len() == SIZE && item[0] == n as u8, "item {n}");
     }
-    soon(sending).await?;
+    sim.wait(sending);
     Ok(())
 }
 
 /// Reads `count` items with a pause before each, and asserts that the consumer stays connected.
-async fn read_slowly(
+fn read_slowly(
     lag: Duration,
     (window_items, window_bytes): (u64, u64),
     count: u64,
     pause: impl Fn(u64) -> Duration,
 ) -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let producer = n0.streams().producer::<Data2>().with_lag_timeout(lag).build()?;
     let mut consumer = n1.streams().consumer().with_window(window_items, window_bytes).build();
-    soon(producer.when().subscribed()).await;
+    sim.wait(producer.when().subscribed());
     let mut events = producer.events();
-    let sending = spawn_sender(&producer, (0..count).map(Data2));
+    let sending = sim.spawn(sender(&producer, (0..count).map(Data2)));
     for n in 0..count {
-        tokio::time::sleep(pause(n)).await;
-        assert_eq!(soon(consumer.next()).await, Some(Data2(n)));
+        sim.run_for(pause(n));
+        assert_eq!(sim.wait(consumer.next()), Some(Data2(n)));
     }
-    soon(sending).await?;
+    sim.wait(sending);
     let mut told = std::iter::from_fn(|| events.try_recv().ok().flatten());
     assert!(!told.any(|event| matches!(event, StreamEvent::Disconnected { .. })));
     Ok(())
 }
 
 /// A consumer that reads a little from time to time is not disconnected.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_slow_consumer_is_not_disconnected() -> anyhow::Result<()> {
-    let lag = scaled(Duration::from_secs(3));
-    read_slowly(lag, (4, 1_000), 24, |_| lag / 12).await
+#[test]
+fn a_slow_consumer_is_not_disconnected() -> anyhow::Result<()> {
+    let lag = Duration::from_secs(3);
+    read_slowly(lag, (4, 1_000), 24, |_| lag / 12)
 }
 
 /// A consumer that works slowly through a large batch is not disconnected.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_slow_consumer_of_a_large_batch_is_not_disconnected() -> anyhow::Result<()> {
-    let lag = scaled(Duration::from_secs(4));
+#[test]
+fn a_slow_consumer_of_a_large_batch_is_not_disconnected() -> anyhow::Result<()> {
+    let lag = Duration::from_secs(4);
     // A quarter of the window takes longer than the lag timeout.
-    read_slowly(lag, (64, 100_000), 200, |n| if n < 20 { lag / 8 } else { Duration::ZERO }).await
+    read_slowly(lag, (64, 100_000), 200, |n| if n < 20 { lag / 8 } else { Duration::ZERO })
 }
 
 /// A consumer that reads nothing is disconnected, and the others continue.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stalled_consumer_is_disconnected() -> anyhow::Result<()> {
-    let [n0, n1, n2] = nodes().await;
-    let lag = scaled(Duration::from_secs(3));
+#[test]
+fn a_stalled_consumer_is_disconnected() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1, n2] = sim.connected();
+    let lag = Duration::from_secs(3);
     let producer = n0.streams().producer::<Vec<u8>>().with_lag_timeout(lag).build()?;
     let mut reader = n1.streams().consume::<Vec<u8>>();
     let mut stuck = n2.streams().consumer::<Vec<u8>>().with_window(2, 10_000).build();
-    soon(producer.when().subscribed().minimum_of(2)).await;
+    sim.wait(producer.when().subscribed().minimum_of(2));
     let (mut seen, mut told) = (stuck.events(), producer.events());
     let victim = producer.consumers().find(|c| c.peer().id() == n2.local().id());
     let cut = victim.expect("the consumer is subscribed").disconnected();
     let numbered = |n: u32| [&n.to_le_bytes()[..], &[0; 9_996]].concat();
-    let sending = spawn_sender(&producer, (0..2_000).map(numbered));
-    let start = Instant::now();
+    let sending = sim.spawn(sender(&producer, (0..2_000).map(numbered)));
+    let start = sim.now();
     let reading = async {
         for n in 0_u32..2_000 {
             let item = reader.next().await.expect("an item");
             assert_eq!(item[..4], n.to_le_bytes(), "the reader misses nothing");
         }
     };
-    let (_, ()) = soon(async { tokio::join!(cut, reading) }).await;
-    assert!(start.elapsed() >= lag, "the consumer is not disconnected before the lag timeout");
-    soon(sending).await?;
+    let (_, ()) = sim.wait(async { tokio::join!(cut, reading) });
+    assert!(
+        sim.now().since(start) >= lag,
+        "the consumer is not disconnected before the lag timeout"
+    );
+    sim.wait(sending);
 
     // The consumer first gets its buffered items, then resumes and learns what it missed.
-    let first = soon(stuck.next()).await.expect("an item");
+    let first = sim.wait(stuck.next()).expect("an item");
     assert_eq!(first[..4], 0_u32.to_le_bytes());
     let mut last = 0;
     let mut got = 1;
     while last < 1_999 {
-        let item = soon(stuck.next()).await.expect("an item");
+        let item = sim.wait(stuck.next()).expect("an item");
         let n = u32::from_le_bytes(item[..4].try_into()?);
         assert!(n > last, "in order, and once");
         (last, got) = (n, got + 1);
@@ -149,26 +156,27 @@ async fn windows_count_items() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn dropping_the_producer_ends_the_stream() {
-    let [n0, n1] = nodes().await;
+#[test]
+fn dropping_the_producer_ends_the_stream() {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let producer = n0.streams().produce::<Data1>();
     let stream = *producer.stream_id();
     let mut consumer = n1.streams().consume::<Data1>();
     let clone = producer.clone();
-    assert_delivers(&producer, &mut consumer, Data1("last".into())).await;
+    sim.wait(assert_delivers(&producer, &mut consumer, Data1("last".into())));
     drop(producer);
     assert!(n0.discovery().me().streams().contains(&stream), "a clone is left");
-    assert_pending(Duration::from_millis(100), consumer.when().unsubscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), consumer.when().unsubscribed());
     drop(clone);
     assert!(!n0.discovery().me().streams().contains(&stream));
-    soon(consumer.when().unsubscribed()).await;
-    eventually(|| consumer.producers().count() == 0).await;
-    eventually(|| !known_entry(&n0, &n1).streams().contains(&stream)).await;
+    sim.wait(consumer.when().unsubscribed());
+    sim.until(|| consumer.producers().count() == 0);
+    sim.until(|| !known_entry(&n0, &n1).streams().contains(&stream));
 
     // The consumer stays, and follows the next producer.
     let again = n0.streams().produce::<Data1>();
-    assert_delivers(&again, &mut consumer, Data1("first".into())).await;
+    sim.wait(assert_delivers(&again, &mut consumer, Data1("first".into())));
 }
 
 #[tokio::test]
@@ -209,27 +217,31 @@ async fn dropping_the_network_of_the_consumer() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn dropping_the_network_of_the_producer() -> anyhow::Result<()> {
-    let ([n0, n1], producer, mut consumer) = stream_pair::<Data1>().await;
-    soon(producer.when().online()).await;
-    let parked = tokio::spawn({
+#[test]
+fn dropping_the_network_of_the_producer() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
+    let producer = n0.streams().produce::<Data1>();
+    let mut consumer = n1.streams().consume::<Data1>();
+    sim.wait(producer.when().online());
+    sim.wait(consumer.when().subscribed());
+    let parked = sim.spawn({
         let other = n0.streams().producer::<Data1>().with_stream_id("nobody").build()?;
         async move { other.send(Data1("never".into())).await }
     });
     let (closed, handle) = (n0.closed(), n0.streams().clone());
     drop(n0);
-    soon(consumer.when().unsubscribed()).await;
-    soon(closed).await;
-    let error = soon(producer.send(Data1("late".into()))).await;
+    sim.wait(consumer.when().unsubscribed());
+    sim.wait(closed);
+    let error = sim.wait(producer.send(Data1("late".into())));
     assert_eq!(error, Err(producer::Error::Closed(Some(Data1("late".into())))));
-    assert!(matches!(soon(parked).await?, Err(producer::Error::Closed(_))));
-    assert_pending(Duration::from_millis(200), consumer.next()).await;
+    assert!(matches!(sim.wait(parked), Err(producer::Error::Closed(_))));
+    sim.assert_pending(Duration::from_secs(2), consumer.next());
     // Opening a stream on an ended node does not panic.
     assert!(handle.produce::<Data2>().try_send(Data2(1)).is_err());
-    assert_eq!(soon(handle.consume::<Data2>().next()).await, None);
+    assert_eq!(sim.wait(handle.consume::<Data2>().next()), None);
     drop(n1);
-    assert_eq!(soon(consumer.next()).await, None);
+    assert_eq!(sim.wait(consumer.next()), None);
     Ok(())
 }
 

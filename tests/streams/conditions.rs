@@ -9,9 +9,9 @@ use std::{
 };
 
 use mosaik::*;
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::soon;
 
-use crate::common::{Data1, assert_pending, is_ready, nodes, streams::assert_delivers};
+use crate::common::{Data1, is_ready, nodes, simulated_nodes::Nodes, streams::assert_delivers};
 
 #[tokio::test]
 async fn online_and_offline() {
@@ -151,9 +151,10 @@ async fn online_when_defines_the_online_state() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn a_producer_admits_consumers_by_their_current_tags() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn a_producer_admits_consumers_by_their_current_tags() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let producer = n0
         .streams()
         .producer::<Data1>()
@@ -161,22 +162,23 @@ async fn a_producer_admits_consumers_by_their_current_tags() -> anyhow::Result<(
         .require(|peer| !peer.tags().contains(&"out".into()))
         .build()?;
     let mut consumer = n1.streams().consume::<Data1>();
-    assert_pending(Duration::from_millis(300), producer.when().subscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
     n1.discovery().add_tags("in")?;
-    soon(producer.when().subscribed()).await;
+    sim.wait(producer.when().subscribed());
     n1.discovery().add_tags("out")?;
-    soon(producer.when().unsubscribed()).await;
-    eventually(|| consumer.producers().all(|p| !p.is_connected())).await;
+    sim.wait(producer.when().unsubscribed());
+    sim.until(|| consumer.producers().all(|p| !p.is_connected()));
     n1.discovery().remove_tags("out")?;
-    assert_delivers(&producer, &mut consumer, Data1("back".into())).await;
+    sim.wait(assert_delivers(&producer, &mut consumer, Data1("back".into())));
     n1.discovery().remove_tags("in")?;
-    soon(producer.when().offline()).await;
+    sim.wait(producer.when().offline());
     Ok(())
 }
 
-#[tokio::test]
-async fn a_consumer_selects_producers_by_their_current_tags() -> anyhow::Result<()> {
-    let [n0, n1, n2] = nodes().await;
+#[test]
+fn a_consumer_selects_producers_by_their_current_tags() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1, n2] = sim.connected();
     n0.discovery().add_tags("good")?;
     let (good, other) = (n0.streams().produce::<Data1>(), n1.streams().produce::<Data1>());
     let consumer = n2
@@ -184,14 +186,14 @@ async fn a_consumer_selects_producers_by_their_current_tags() -> anyhow::Result<
         .consumer::<Data1>()
         .require(|peer| peer.tags().contains(&"good".into()))
         .build();
-    soon(good.when().subscribed()).await;
-    assert_pending(Duration::from_millis(200), other.when().subscribed()).await;
+    sim.wait(good.when().subscribed());
+    sim.assert_pending(Duration::from_secs(2), other.when().subscribed());
     assert_eq!(consumer.producers().count(), 1);
     n1.discovery().add_tags("good")?;
-    soon(other.when().subscribed()).await;
+    sim.wait(other.when().subscribed());
     n0.discovery().remove_tags("good")?;
-    soon(good.when().unsubscribed()).await;
-    eventually(|| consumer.producers().count() == 1).await;
+    sim.wait(good.when().unsubscribed());
+    sim.until(|| consumer.producers().count() == 1);
     assert_eq!(consumer.producers().next().map(|p| p.peer().id()), Some(n1.local().id()));
     Ok(())
 }
@@ -212,29 +214,31 @@ async fn predicates_see_round_trip_times() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn a_freed_consumer_slot_is_reused() -> anyhow::Result<()> {
-    let [n0, n1, n2] = nodes().await;
+#[test]
+fn a_freed_consumer_slot_is_reused() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1, n2] = sim.connected();
     let producer = n0.streams().producer::<Data1>().with_max_consumers(1).build()?;
     assert_eq!(producer.config().max_consumers, 1);
     let mut first = n1.streams().consume::<Data1>();
-    soon(producer.when().subscribed()).await;
+    sim.wait(producer.when().subscribed());
     let mut second = n2.streams().consume::<Data1>();
-    assert_pending(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed().minimum_of(2));
     assert!(second.producers().all(|p| !p.is_connected()));
-    assert_delivers(&producer, &mut first, Data1("one".into())).await;
+    sim.wait(assert_delivers(&producer, &mut first, Data1("one".into())));
     let mut free = producer.when().unsubscribed();
     drop(first);
-    soon(&mut free).await;
-    soon(second.when().subscribed()).await;
+    sim.wait(&mut free);
+    sim.wait(second.when().subscribed());
     assert_eq!(producer.consumers().next().map(|c| c.peer().id()), Some(n2.local().id()));
-    assert_delivers(&producer, &mut second, Data1("two".into())).await;
+    sim.wait(assert_delivers(&producer, &mut second, Data1("two".into())));
     Ok(())
 }
 
-#[tokio::test]
-async fn a_panicking_predicate_denies() -> anyhow::Result<()> {
-    let [n0, n1, n2] = nodes().await;
+#[test]
+fn a_panicking_predicate_denies() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1, n2] = sim.connected();
     let calls = Arc::new(AtomicUsize::new(0));
     let producer = n0
         .streams()
@@ -249,8 +253,8 @@ async fn a_panicking_predicate_denies() -> anyhow::Result<()> {
         .build()?;
     let consumer = n1.streams().consume::<Data1>();
     let picky = n2.streams().consumer::<Data1>().require(|_| panic!("deliberate")).build();
-    eventually(|| calls.load(Relaxed) > 0).await;
-    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
+    sim.until(|| calls.load(Relaxed) > 0);
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
     assert_eq!(picky.producers().count(), 0);
     drop((consumer, picky));
 
@@ -258,10 +262,10 @@ async fn a_panicking_predicate_denies() -> anyhow::Result<()> {
     let other = n0.streams().producer::<Data1>().with_stream_id("other").build()?;
     let mut readers =
         [&n1, &n2].map(|n| n.streams().consumer::<Data1>().with_stream_id("other").build());
-    soon(other.when().subscribed().minimum_of(2)).await;
-    other.send(Data1("alive".into())).await?;
+    sim.wait(other.when().subscribed().minimum_of(2));
+    sim.wait(other.send(Data1("alive".into())))?;
     for reader in &mut readers {
-        assert_eq!(soon(reader.next()).await, Some(Data1("alive".into())));
+        assert_eq!(sim.wait(reader.next()), Some(Data1("alive".into())));
     }
     Ok(())
 }

@@ -6,10 +6,14 @@ use mosaik::{
     streams::{StreamEvent, producer::Error},
     *,
 };
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::{eventually, soon, timeout};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::common::{Data2, is_ready, no_auto_bootstrap, nodes, streams::send_range};
+use crate::common::{
+    Data2, is_ready, no_auto_bootstrap, nodes,
+    simulated_nodes::Nodes,
+    streams::{expect_range, send_range},
+};
 
 /// Runs a node that dials `peer` on its own runtime, which stops abruptly when `main` returns, as a
 /// process would.
@@ -63,7 +67,7 @@ async fn str_27_shutdown_delivers_accepted_items() -> anyhow::Result<()> {
             let producer = network.streams().produce::<Data2>();
             producer.when().subscribed().minimum_of(2).await;
             send_range(&producer, 0..100).await;
-            network.shutdown().await;
+            network.shutdown_within(timeout()).await;
             assert!(matches!(producer.send(Data2(100)).await, Err(Error::Closed(_))));
             Ok(())
         });
@@ -76,6 +80,19 @@ async fn str_27_shutdown_delivers_accepted_items() -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// STR-27: the default timeout of a shutdown leaves a slow consumer the time to read everything.
+#[test]
+fn str_27_shutdown_waits_for_consumers_by_default() {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
+    let producer = n0.streams().produce::<Data2>();
+    let mut narrow = n1.streams().consumer::<Data2>().with_window(3, 1_000).build();
+    sim.wait(send_range(&producer, 0..100));
+    sim.assert_pending(Duration::from_secs(2), n0.shutdown());
+    sim.wait(expect_range(&mut narrow, 0..100));
+    sim.wait(n0.closed());
 }
 
 /// STR-27: a shutdown waits for a stalled consumer up to the given timeout, and reports the missed

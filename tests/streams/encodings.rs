@@ -1,7 +1,7 @@
 //! Tests that the sender refuses values that could never be decoded, and that both ends report
 //! values that one consumer cannot decode.
 
-use std::fmt::Debug;
+use std::{fmt::Debug, time::Duration};
 
 use mosaik::{
     streams::{
@@ -11,10 +11,10 @@ use mosaik::{
     },
     *,
 };
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{assert_pending, nodes};
+use crate::common::{nodes, simulated_nodes::Nodes};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct V1 {
@@ -38,7 +38,10 @@ struct Skips {
     c: Vec<u8>,
 }
 
-async fn pair<P: Datum, C: Datum>(from: &Network, to: &Network) -> (Producer<P>, Consumer<C>) {
+async fn pair<P: Datum, C: Datum>(
+    from: &driver::Network,
+    to: &driver::Network,
+) -> (Producer<P>, Consumer<C>) {
     let producer = from.streams().producer::<P>().with_stream_id("both").build();
     let consumer = to.streams().consumer::<C>().with_stream_id("both").build();
     let producer = producer.unwrap_or_else(|_| panic!("the stream already has a producer"));
@@ -76,22 +79,23 @@ async fn an_encoding_error_does_not_wait_for_a_consumer() {
 }
 
 /// STR-25: both ends count the items that the consumer cannot decode, and the stream continues.
-#[tokio::test]
-async fn str_25_both_ends_report_undecodable_items() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
-    let (producer, mut consumer) = pair::<V1, V2>(&n0, &n1).await;
+#[test]
+fn str_25_both_ends_report_undecodable_items() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
+    let (producer, mut consumer) = sim.wait(pair::<V1, V2>(&n0, &n1));
     let (mut theirs, mut ours) = (producer.events(), consumer.events());
     for id in 0..3 {
-        producer.send(V1 { id, name: "a".into() }).await?;
+        sim.wait(producer.send(V1 { id, name: "a".into() }))?;
     }
-    assert!(soon(producer.flush()).await.is_ok());
-    assert_pending(std::time::Duration::from_millis(50), consumer.next()).await;
+    assert!(sim.wait(producer.flush()).is_ok());
+    sim.assert_pending(Duration::from_secs(2), consumer.next());
     assert_eq!(consumer.missed(), 3);
-    eventually(|| producer.missed() == 3).await;
+    sim.until(|| producer.missed() == 3);
     let mut heard = [0, 0];
     for (events, heard) in [&mut theirs, &mut ours].into_iter().zip(&mut heard) {
         while *heard < 3 {
-            match soon(events.recv()).await? {
+            match sim.wait(events.recv())? {
                 StreamEvent::Undecodable { items, last, .. } => {
                     *heard += items;
                     assert_eq!(*heard, last + 1);

@@ -11,6 +11,7 @@ use mosaik_testkit::soon;
 
 use crate::common::{
     Data2, Pass, gaps, nodes,
+    simulated_nodes::Nodes,
     streams::{read_gaps, send_range, stream_pair, subscription},
 };
 
@@ -33,24 +34,25 @@ async fn assert_both_report(pair: [ChannelInfo; 2], reason: EndReason) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stalled_consumer_ends_as_too_slow() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn a_stalled_consumer_ends_as_too_slow() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let lag = Duration::from_millis(300);
     let builder = n0.streams().producer::<Data2>().with_lag_timeout(lag).with_tail(16, 1 << 20);
     let producer = builder.online_when(|c| c.minimum_of(0)).build()?;
     let mut consumer = n1.streams().consumer::<Data2>().with_window(4, 1_000).build();
-    let ends = subscription(&producer, &consumer).await;
+    let ends = sim.wait(subscription(&producer, &consumer));
     let (mut told, mut seen) = (producer.events(), consumer.events());
-    send_range(&producer, 0..8).await;
-    assert_both_report(ends, EndReason::TooSlow).await;
-    assert_eq!(end(&mut told).await, EndReason::TooSlow);
-    assert_eq!(end(&mut seen).await, EndReason::TooSlow);
+    sim.wait(send_range(&producer, 0..8));
+    sim.wait(assert_both_report(ends, EndReason::TooSlow));
+    assert_eq!(sim.wait(end(&mut told)), EndReason::TooSlow);
+    assert_eq!(sim.wait(end(&mut seen)), EndReason::TooSlow);
     // The producer is no longer blocked, and its replay buffer moves past the consumer's position.
-    send_range(&producer, 8..100).await;
+    sim.wait(send_range(&producer, 8..100));
     // The items must leave the send queue before the consumer reconnects.
-    soon(producer.flush()).await?;
-    let missed = read_gaps(&mut consumer, 100).await;
+    sim.wait(producer.flush())?;
+    let missed = sim.wait(read_gaps(&mut consumer, 100));
     assert!(!missed.is_empty());
     assert_eq!((gaps(&mut seen), gaps(&mut told)), (missed.clone(), missed));
     Ok(())

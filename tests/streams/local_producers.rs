@@ -5,29 +5,30 @@ use std::time::Duration;
 use mosaik::streams::StreamEvent;
 use mosaik_testkit::soon;
 
-use crate::common::{Data2, assert_pending, nodes, streams::send_range};
+use crate::common::{Data2, nodes, simulated_nodes::Nodes, streams::send_range};
 
 /// STR-26: a consumer receives from producers on its own node only if it opts in.
-#[tokio::test]
-async fn str_26_a_consumer_can_opt_in_to_local_producers() -> anyhow::Result<()> {
-    let [node] = nodes().await;
+#[test]
+fn str_26_a_consumer_can_opt_in_to_local_producers() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [node] = sim.connected();
     let producer = node.streams().produce::<Data2>();
     let mut deaf = node.streams().consume::<Data2>();
     let mut own = node.streams().consumer::<Data2>().with_own(true).with_window(4, 1_000).build();
     let mut events = own.events();
-    soon(producer.when().subscribed()).await;
-    send_range(&producer, 0..20).await;
+    sim.wait(producer.when().subscribed());
+    sim.wait(send_range(&producer, 0..20));
     for n in 0..20 {
-        let (item, from) = soon(own.recv_from()).await.expect("an item");
+        let (item, from) = sim.wait(own.recv_from()).expect("an item");
         assert_eq!((item, from.peer, from.number), (Data2(n), node.local().id(), n));
     }
-    soon(producer.flush()).await?;
-    assert_pending(Duration::from_millis(50), deaf.next()).await;
+    sim.wait(producer.flush())?;
+    sim.assert_pending(Duration::from_secs(2), deaf.next());
     assert_eq!(own.missed(), 0);
     drop(producer);
-    soon(own.when().unsubscribed()).await;
+    sim.wait(own.when().unsubscribed());
     let me = node.local().id();
-    assert_eq!(soon(events.recv()).await?, StreamEvent::Connected { peer: me, first: 0 });
+    assert_eq!(sim.wait(events.recv())?, StreamEvent::Connected { peer: me, first: 0 });
     Ok(())
 }
 

@@ -6,10 +6,11 @@ use mosaik::{
     streams::{Consumer, StreamEvent},
     *,
 };
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::soon;
 
 use crate::common::{
     Data2, is_ready, nodes,
+    simulated_nodes::Nodes,
     streams::{expect_range, send_range},
 };
 
@@ -25,22 +26,23 @@ async fn first_gap(consumer: &Consumer<Data2>) -> StreamEvent {
 }
 
 /// STR-41: the count includes items that never left the send queue, for remote and local consumers.
-#[tokio::test]
-async fn str_41_a_shutdown_that_times_out_is_counted_exactly() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn str_41_a_shutdown_that_times_out_is_counted_exactly() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let producer = n0.streams().producer::<Data2>().with_tail(8, 1_000).disconnect_lagging(false);
     let producer = producer.build()?;
     let local = n0.streams().consumer::<Data2>().with_window(2, 1_000).with_own(true).build();
     let remote = n1.streams().consumer::<Data2>().with_window(2, 1_000).build();
-    soon(producer.when().subscribed().minimum_of(2)).await;
-    send_range(&producer, 0..10).await;
-    eventually(|| remote.producers().any(|it| it.lag().items == 2)).await;
-    send_range(&producer, 10..100).await;
-    soon(n0.shutdown_within(Duration::from_secs(1))).await;
+    sim.wait(producer.when().subscribed().minimum_of(2));
+    sim.wait(send_range(&producer, 0..10));
+    sim.until(|| remote.producers().any(|it| it.lag().items == 2));
+    sim.wait(send_range(&producer, 10..100));
+    sim.wait(n0.shutdown_within(Duration::from_secs(1)));
     for mut consumer in [local, remote] {
-        soon(consumer.when().unsubscribed()).await;
-        eventually(|| (consumer.missed(), consumer.unknown_gaps()) == (98, 0)).await;
-        expect_range(&mut consumer, 0..2).await;
+        sim.wait(consumer.when().unsubscribed());
+        sim.until(|| (consumer.missed(), consumer.unknown_gaps()) == (98, 0));
+        sim.wait(expect_range(&mut consumer, 0..2));
     }
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! Tests lossy streams: producers never block, and every gap is reported exactly.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mosaik::streams::{EndReason, StreamKind};
-use mosaik_testkit::soon;
 
 use crate::common::{
-    Data2, assert_pending, gaps, nodes,
+    Data2, gaps, nodes,
+    simulated_nodes::Nodes,
     streams::{assert_delivers, read_gaps, send_range, subscription},
 };
 
@@ -33,19 +33,19 @@ async fn a_lossy_producer_never_waits() -> anyhow::Result<()> {
 
 /// STR-18: a stalled consumer neither blocks the producer nor is disconnected. Both ends know which
 /// items it missed, and it resumes immediately.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stalled_consumer_resumes_at_the_oldest_buffered_item() -> anyhow::Result<()> {
+#[test]
+fn a_stalled_consumer_resumes_at_the_oldest_buffered_item() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
     const ITEMS: u64 = 20_000;
-    let [n0, n1, n2] = nodes().await;
+    let [n0, n1, n2] = sim.connected();
     let lag = Duration::from_millis(300);
     let builder = n0.streams().producer::<Data2>().lossy().with_tail(64, 1 << 20);
     let producer = builder.with_lag_timeout(lag).build()?;
     let mut stuck = n1.streams().consumer::<Data2>().with_window(8, 1_000).build();
     let mut reader = n2.streams().consume::<Data2>();
-    soon(producer.when().subscribed().minimum_of(2)).await;
+    sim.wait(producer.when().subscribed().minimum_of(2));
     let (mut seen, mut told) = (stuck.events(), producer.events());
     let info = producer.consumers().find(|c| c.peer().id() == n1.local().id()).expect("listed");
-    let start = Instant::now();
     let reading = async {
         let mut got = 0;
         while got + reader.missed() < ITEMS {
@@ -54,16 +54,15 @@ async fn a_stalled_consumer_resumes_at_the_oldest_buffered_item() -> anyhow::Res
         got
     };
     let sending = send_range(&producer, 0..ITEMS);
-    let (got, ()) = soon(async { tokio::join!(reading, sending) }).await;
+    let (got, ()) = sim.wait(async { tokio::join!(reading, sending) });
     assert!(got > 0);
-    println!("{ITEMS} items in {:?}, the reader got {got}", start.elapsed());
     // Long after any lag timeout the consumer is still subscribed, and its lag counts the unsent
     // items.
-    assert_pending(3 * lag, info.disconnected()).await;
+    sim.assert_pending(3 * lag, info.disconnected());
     assert_eq!(info.ended(), None);
     assert_eq!(info.lag().items, ITEMS - 8);
 
-    let missed = read_gaps(&mut stuck, ITEMS).await;
+    let missed = sim.wait(read_gaps(&mut stuck, ITEMS));
     assert!(!missed.is_empty());
     assert_eq!(gaps(&mut seen), missed, "the consumer's events report exactly these gaps");
     let missing: u64 = missed.iter().map(|(first, last)| last - first + 1).sum();
@@ -74,21 +73,22 @@ async fn a_stalled_consumer_resumes_at_the_oldest_buffered_item() -> anyhow::Res
 }
 
 /// Dropping a lossy producer closes its subscriptions gracefully.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lossy_stream_closes_gracefully() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn a_lossy_stream_closes_gracefully() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let lag = Duration::from_millis(200);
     let producer = n0.streams().producer::<Data2>().lossy().with_lag_timeout(lag).build()?;
     let mut stuck = n1.streams().consumer::<Data2>().with_window(2, 1_000).build();
-    let [_, there] = subscription(&producer, &stuck).await;
-    send_range(&producer, 0..100).await;
+    let [_, there] = sim.wait(subscription(&producer, &stuck));
+    sim.wait(send_range(&producer, 0..100));
     drop(producer);
-    soon(there.disconnected()).await;
+    sim.wait(there.disconnected());
     assert_eq!(
         there.ended(),
         Some(EndReason::Closed),
         "the subscription is closed, and not dropped as too slow"
     );
-    assert_eq!(soon(stuck.next()).await, Some(Data2(0)));
+    assert_eq!(sim.wait(stuck.next()), Some(Data2(0)));
     Ok(())
 }

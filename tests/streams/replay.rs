@@ -7,6 +7,7 @@ use mosaik_testkit::soon;
 
 use crate::common::{
     Data2, gaps, nodes,
+    simulated_nodes::Nodes,
     streams::{read_gaps, send_range, take},
 };
 
@@ -71,39 +72,38 @@ async fn a_restarted_producer_is_replayed_too() -> anyhow::Result<()> {
 
 /// STR-19: a consumer that requests a replay and then stalls does not block the producer or the
 /// live consumer.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_replaying_consumer_applies_no_backpressure() -> anyhow::Result<()> {
+#[test]
+fn a_replaying_consumer_applies_no_backpressure() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
     const KEPT: u64 = 1_000;
-    let [n0, n1, n2] = nodes().await;
+    let [n0, n1, n2] = sim.connected();
     let builder = n0.streams().producer::<Data2>().disconnect_lagging(false);
     let producer = builder.with_tail(KEPT, 1 << 20).with_buffer_size(1_024).build()?;
     let mut live = n1.streams().consume::<Data2>();
-    soon(producer.when().subscribed()).await;
+    sim.wait(producer.when().subscribed());
     for n in 0..KEPT {
-        producer.send(Data2(n)).await?;
-        assert_eq!(take(&mut live, 1).await, [n]);
+        sim.wait(producer.send(Data2(n)))?;
+        assert_eq!(sim.wait(take(&mut live, 1)), [n]);
     }
     let late = n2.streams().consumer::<Data2>().with_replay(Replay::Tail).with_window(8, 1_000);
     let mut late = late.build();
     let mut told = producer.events();
-    soon(producer.when().subscribed().minimum_of(2)).await;
+    sim.wait(producer.when().subscribed().minimum_of(2));
     // With `disconnect_lagging(false)`, any backpressure from the late consumer would block
     // forever.
     for n in KEPT..5 * KEPT {
-        soon(producer.send(Data2(n))).await?;
-        assert_eq!(take(&mut live, 1).await, [n]);
+        sim.wait(producer.send(Data2(n)))?;
+        assert_eq!(sim.wait(take(&mut live, 1)), [n]);
     }
     // The late consumer gets the remaining items, and both ends know which it missed.
     let mut events = late.events().with_history();
-    let missed = read_gaps(&mut late, 5 * KEPT).await;
+    let missed = sim.wait(read_gaps(&mut late, 5 * KEPT));
     let missing: u64 = missed.iter().map(|(first, last)| last - first + 1).sum();
     assert!(missing > 0 && late.missed() == missing, "{missed:?}");
     assert_eq!([gaps(&mut events), gaps(&mut told)], [missed.clone(), missed]);
     // A consumer that has caught up applies backpressure like any other.
     let sending = send_range(&producer, 5 * KEPT..7 * KEPT);
     let drain = async { take(&mut live, 2 * KEPT).await };
-    let stuck =
-        tokio::time::timeout(Duration::from_millis(300), async { tokio::join!(sending, drain) });
-    assert!(stuck.await.is_err(), "the producer waits for it");
+    sim.assert_pending(Duration::from_secs(2), async { tokio::join!(sending, drain) });
     Ok(())
 }

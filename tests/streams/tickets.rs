@@ -1,19 +1,16 @@
 //! Tests tickets, and streams that require them.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use mosaik::{
     discovery::PeerEntry,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     *,
 };
-use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    Data1, Pass, assert_pending, nodes,
+    Data1, Pass, is_ready,
+    simulated_nodes::Nodes,
     streams::{assert_delivers, subscribed},
 };
 
@@ -79,53 +76,57 @@ async fn entries_validate_tickets() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn a_producer_requires_a_ticket() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn a_producer_requires_a_ticket() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let pass = Pass::new("of-consumer");
     let producer = n0.streams().producer::<Data1>().require_ticket(pass).build()?;
+    let expired = sim.expiry_in(Duration::ZERO);
     let mut consumer = n1.streams().consume::<Data1>();
-    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
     for wrong in [
         Pass { secret: 1, ..pass }.ticket(),
         Pass::new("other-class").ticket(),
-        pass.until(Expiration::already_expired()),
+        pass.until(expired),
         Ticket::new(pass.class, Bytes::new()),
     ] {
         n1.discovery().add_ticket(wrong)?;
     }
-    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
 
     // One valid ticket of several is enough, and is accepted at once.
     n1.discovery().add_ticket(pass.ticket())?;
-    assert_delivers(&producer, &mut consumer, Data1("in".into())).await;
+    sim.wait(assert_delivers(&producer, &mut consumer, Data1("in".into())));
 
     // Without its ticket the consumer loses the subscription at once.
     n1.discovery().remove_ticket(pass.ticket().id())?;
-    soon(producer.when().unsubscribed()).await;
+    sim.wait(producer.when().unsubscribed());
     assert!(!producer.is_online());
     Ok(())
 }
 
-#[tokio::test]
-async fn a_consumer_requires_a_ticket() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn a_consumer_requires_a_ticket() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let pass = Pass::new("of-producer");
     let producer = n0.streams().produce::<Data1>();
     let mut consumer = n1.streams().consumer::<Data1>().require_ticket(pass).build();
-    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
     assert_eq!(consumer.producers().count(), 0);
     n0.discovery().add_ticket(pass.ticket())?;
-    assert_delivers(&producer, &mut consumer, Data1("in".into())).await;
+    sim.wait(assert_delivers(&producer, &mut consumer, Data1("in".into())));
     n0.discovery().remove_tickets_of(pass.class)?;
-    soon(producer.when().unsubscribed()).await;
-    eventually(|| consumer.producers().count() == 0).await;
+    sim.wait(producer.when().unsubscribed());
+    sim.until(|| consumer.producers().count() == 0);
     Ok(())
 }
 
-#[tokio::test]
-async fn several_validators_must_all_pass() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn several_validators_must_all_pass() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let (first, second) = (Pass::new("first"), Pass::new("second"));
     let producer = n0
         .streams()
@@ -135,76 +136,75 @@ async fn several_validators_must_all_pass() -> anyhow::Result<()> {
         .build()?;
     let _consumer = n1.streams().consume::<Data1>();
     n1.discovery().add_ticket(first.ticket())?;
-    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
     n1.discovery().add_ticket(second.ticket())?;
-    soon(producer.when().subscribed()).await;
+    sim.wait(producer.when().subscribed());
     n1.discovery().remove_tickets_of(first.class)?;
-    soon(producer.when().unsubscribed()).await;
+    sim.wait(producer.when().unsubscribed());
     Ok(())
 }
 
-/// Returns the lifetime of the test tickets, which is long enough to subscribe on a busy machine.
-fn ticket_lifetime() -> Duration {
-    mosaik_testkit::scaled(Duration::from_secs(6))
-}
+const LIFETIME: Duration = Duration::from_secs(6);
 
-#[tokio::test]
-async fn the_producer_disconnects_on_expiry() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn the_producer_disconnects_on_expiry() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let pass = Pass::new("expiry.producer");
-    let start = Instant::now();
-    n1.discovery().add_ticket(pass.valid_for(ticket_lifetime()))?;
+    let start = sim.now();
+    n1.discovery().add_ticket(pass.until(sim.expiry_in(LIFETIME)))?;
     let producer = n0.streams().producer::<Data1>().require_ticket(pass).build()?;
     let consumer = n1.streams().consume::<Data1>();
-    soon(producer.when().subscribed()).await;
-    soon(producer.when().unsubscribed()).await;
-    let after = start.elapsed();
-    assert!(after >= ticket_lifetime() - Duration::from_millis(50), "{after:?}");
-    assert_pending(Duration::from_millis(300), producer.when().subscribed()).await;
+    sim.wait(producer.when().subscribed());
+    sim.wait(producer.when().unsubscribed());
+    let after = sim.now().since(start);
+    assert!(after >= LIFETIME - Duration::from_millis(50), "{after:?}");
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
     assert!(consumer.producers().all(|p| !p.is_connected()));
     n1.discovery().replace_ticket(pass.ticket())?;
-    soon(producer.when().subscribed()).await;
+    sim.wait(producer.when().subscribed());
     Ok(())
 }
 
-#[tokio::test]
-async fn the_consumer_disconnects_on_expiry() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn the_consumer_disconnects_on_expiry() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let pass = Pass::new("expiry.consumer");
-    let start = Instant::now();
-    n0.discovery().add_ticket(pass.valid_for(ticket_lifetime()))?;
+    let start = sim.now();
+    n0.discovery().add_ticket(pass.until(sim.expiry_in(LIFETIME)))?;
     let producer = n0.streams().produce::<Data1>();
     let consumer = n1.streams().consumer::<Data1>().require_ticket(pass).build();
-    soon(consumer.when().subscribed()).await;
-    soon(consumer.when().unsubscribed()).await;
-    let after = start.elapsed();
-    assert!(after >= ticket_lifetime() - Duration::from_millis(50), "{after:?}");
-    soon(producer.when().offline()).await;
+    sim.wait(consumer.when().subscribed());
+    sim.wait(consumer.when().unsubscribed());
+    let after = sim.now().since(start);
+    assert!(after >= LIFETIME - Duration::from_millis(50), "{after:?}");
+    sim.wait(producer.when().offline());
     Ok(())
 }
 
 /// Renewing a ticket in time keeps the subscription open and loses no item.
-#[tokio::test]
-async fn renewal_keeps_the_subscription_open() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn renewal_keeps_the_subscription_open() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let pass = Pass::new("renewal");
     for n in [&n0, &n1] {
-        n.discovery().add_ticket(pass.valid_for(ticket_lifetime()))?;
+        n.discovery().add_ticket(pass.until(sim.expiry_in(LIFETIME)))?;
     }
     let producer = n0.streams().producer::<Data1>().require_ticket(pass).build()?;
     let mut consumer = n1.streams().consumer::<Data1>().require_ticket(pass).build();
-    subscribed(&producer, &consumer).await;
+    sim.wait(subscribed(&producer, &consumer));
     let cut = [producer.when().unsubscribed(), consumer.when().unsubscribed()];
-    let [of_producer, of_consumer] = cut.map(tokio::spawn);
-    tokio::time::sleep(ticket_lifetime() / 6).await;
+    let [of_producer, of_consumer] = cut.map(|cut| sim.spawn(cut));
+    sim.run_for(LIFETIME / 6);
     n0.discovery().replace_ticket(pass.ticket())?;
-    n1.discovery().add_ticket(pass.until(Expiration::in_1h()))?;
+    n1.discovery().add_ticket(pass.until(sim.expiry_in(Duration::from_secs(3_600))))?;
     for n in 0..15 {
-        assert_delivers(&producer, &mut consumer, Data1(n.to_string())).await;
-        tokio::time::sleep(ticket_lifetime() / 10).await;
+        sim.wait(assert_delivers(&producer, &mut consumer, Data1(n.to_string())));
+        sim.run_for(LIFETIME / 10);
     }
-    tokio::task::yield_now().await;
-    assert!(!of_producer.is_finished() && !of_consumer.is_finished());
+    assert!(!is_ready(of_producer) && !is_ready(of_consumer));
     Ok(())
 }
 
@@ -225,15 +225,16 @@ impl TicketValidator for Panics {
     }
 }
 
-#[tokio::test]
-async fn a_panicking_validator_denies() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn a_panicking_validator_denies() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     n1.discovery().add_ticket(Ticket::new(id!("panics"), Bytes::new()))?;
     let closed = n0.streams().producer::<Data1>().require_ticket(Panics).build()?;
     let _consumer = n1.streams().consume::<Data1>();
-    assert_pending(Duration::from_millis(300), closed.when().subscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), closed.when().subscribed());
     let open = n0.streams().producer::<Data1>().with_stream_id("open").build()?;
     let mut reader = n1.streams().consumer::<Data1>().with_stream_id("open").build();
-    assert_delivers(&open, &mut reader, Data1("alive".into())).await;
+    sim.wait(assert_delivers(&open, &mut reader, Data1("alive".into())));
     Ok(())
 }

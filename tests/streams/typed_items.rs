@@ -10,8 +10,9 @@ use mosaik::{
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    CodecError, Data1, Data2, assert_pending, discover_all, is_ready, nodes,
-    streams::{assert_delivers, expect_range, spawn_sender, stream_pair, subscription},
+    CodecError, Data1, Data2, discover_all, is_ready, nodes,
+    simulated_nodes::Nodes,
+    streams::{assert_delivers, expect_range, sender, stream_pair, subscription},
     unconnected_nodes,
 };
 
@@ -38,17 +39,19 @@ async fn many_items_in_order() -> anyhow::Result<()> {
     const ITEMS: u64 = 100_000;
     let (_nodes, producer, mut consumer) = stream_pair::<Data2>().await;
     soon(producer.when().subscribed()).await;
-    let sending = spawn_sender(&producer, (0..ITEMS).map(Data2));
+    let sending = tokio::spawn(sender(&producer, (0..ITEMS).map(Data2)));
     expect_range(&mut consumer, 0..ITEMS).await;
     sending.await?;
     assert_eq!(consumer.stats().datums(), ITEMS);
-    assert_pending(Duration::from_millis(50), consumer.next()).await;
+    // No duplicate arrives before the next item.
+    assert_delivers(&producer, &mut consumer, Data2(ITEMS)).await;
     Ok(())
 }
 
-#[tokio::test]
-async fn sends_wait_for_the_first_consumer() {
-    let [n0, n1] = nodes().await;
+#[test]
+fn sends_wait_for_the_first_consumer() {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let producer = n0.streams().produce::<Data1>();
     assert!(!producer.is_online());
     let error = producer.try_send(text(1)).expect_err("offline");
@@ -58,20 +61,20 @@ async fn sends_wait_for_the_first_consumer() {
 
     // A parked send is woken by the first consumer, through every interface.
     let mut sink = producer.clone();
-    let parked = [
-        tokio::spawn({
+    let mut parked = [
+        sim.spawn({
             let producer = producer.clone();
             async move { producer.send(text(2)).await }
         }),
-        tokio::spawn(async move { SinkExt::send(&mut sink, text(3)).await }),
+        sim.spawn(async move { SinkExt::send(&mut sink, text(3)).await }),
     ];
-    tokio::time::sleep(Duration::from_millis(50)).await;
-    assert!(parked.iter().all(|task| !task.is_finished()));
+    sim.run_for(Duration::from_secs(2));
+    assert!(parked.iter_mut().all(|task| !is_ready(task)));
     let mut consumer = n1.streams().consume::<Data1>();
     for task in parked {
-        soon(task).await.expect("a task").expect("sent");
+        sim.wait(task).expect("sent");
     }
-    let mut got = [soon(consumer.next()).await, soon(consumer.next()).await];
+    let mut got = [sim.wait(consumer.next()), sim.wait(consumer.next())];
     got.sort_by_key(|item| item.clone().map(|item| item.0));
     assert_eq!(got, [Some(text(2)), Some(text(3))]);
 }
@@ -155,9 +158,10 @@ async fn closing_a_handle_closes_that_handle() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn one_producer_per_stream_and_node() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
+#[test]
+fn one_producer_per_stream_and_node() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1] = sim.connected();
     let first = n0.streams().producer::<Data1>().with_max_consumers(7).build()?;
     let second = n0.streams().produce::<Data1>();
     let third = match n0.streams().producer::<Data1>().with_max_consumers(1).build() {
@@ -170,17 +174,17 @@ async fn one_producer_per_stream_and_node() -> anyhow::Result<()> {
     };
     assert_eq!((second.config().max_consumers, third.config().max_consumers), (7, 7));
     let mut consumer = n1.streams().consume::<Data1>();
-    soon(third.when().online()).await;
+    sim.wait(third.when().online());
     drop((first, third));
-    assert_delivers(&second, &mut consumer, text(1)).await;
+    sim.wait(assert_delivers(&second, &mut consumer, text(1)));
 
     // Another id with the same type is another stream.
     const OTHER: StreamDef<Data1> = StreamDef::with_stream_id(unique_id!("other"));
     let other = n0.streams().producer_of(OTHER).build()?;
     assert_eq!(other.stream_id(), unique_id!("other"));
     let mut of_other = n1.streams().consumer_of(OTHER).build();
-    assert_delivers(&other, &mut of_other, text(2)).await;
-    assert_pending(Duration::from_millis(50), consumer.next()).await;
+    sim.wait(assert_delivers(&other, &mut of_other, text(2)));
+    sim.assert_pending(Duration::from_secs(2), consumer.next());
     Ok(())
 }
 
@@ -342,15 +346,15 @@ async fn large_items() -> anyhow::Result<()> {
 }
 
 /// A node does not consume from itself.
-#[tokio::test]
-async fn a_node_ignores_its_own_producers_by_default() -> anyhow::Result<()> {
-    let n = Network::new(NetworkId::random()).await?;
+#[test]
+fn a_node_ignores_its_own_producers_by_default() {
+    let mut sim = Nodes::over_quic();
+    let n = sim.start(|builder| builder).network;
     let producer = n.streams().produce::<Data1>();
     let consumer = n.streams().consume::<Data1>();
-    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
+    sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
     assert_eq!(consumer.producers().count(), 0);
     assert!(consumer.is_online(), "a consumer is online without producers, by default");
-    Ok(())
 }
 
 #[tokio::test]

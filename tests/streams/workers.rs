@@ -10,7 +10,7 @@ use mosaik::{
 use mosaik_testkit::{eventually_async, soon};
 
 use crate::{
-    common::{Data2, assert_pending, nodes, streams::send_range},
+    common::{Data2, nodes, simulated_nodes::Nodes, streams::send_range},
     streams::undelivered::{sink, sorted},
 };
 
@@ -26,27 +26,28 @@ async fn next(worker: &mut Worker<Data2>) -> Job<Data2> {
 
 /// STR-31: a job is redelivered to another worker if its task panics, is cancelled or returns an
 /// error.
-#[tokio::test(flavor = "multi_thread")]
-async fn str_31_a_job_whose_task_fails_is_redelivered() -> anyhow::Result<()> {
-    let [n0, n1, n2] = nodes().await;
+#[test]
+fn str_31_a_job_whose_task_fails_is_redelivered() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [n0, n1, n2] = sim.connected();
     let producer = Tasks::producer(&n0);
     let mut fails = Tasks::worker(&n1, "all");
-    soon(producer.when().subscribed()).await;
-    producer.send(Data2(7)).await?;
-    let job = next(&mut fails).await;
+    sim.wait(producer.when().subscribed());
+    sim.wait(producer.send(Data2(7)))?;
+    let job = sim.wait(next(&mut fails));
     assert!(!job.repeated() && *job == Data2(7) && job.sender().peer == n0.local().id());
     let mut steady = Tasks::worker(&n2, "all");
-    soon(producer.when().subscribed().minimum_of(2)).await;
-    let panics = tokio::spawn(async move {
+    sim.wait(producer.when().subscribed().minimum_of(2));
+    let panics = std::thread::spawn(move || {
         let _job = job;
         panic!("injected panic");
     });
-    assert!(panics.await.is_err());
-    let job = next(&mut steady).await;
+    assert!(panics.join().is_err());
+    let job = sim.wait(next(&mut steady));
     assert_eq!((job.repeated(), job.deliveries(), job.sender().number), (true, 2, 0));
-    assert_pending(Duration::from_millis(100), producer.flush()).await;
+    sim.assert_pending(Duration::from_secs(2), producer.flush());
     assert_eq!(job.confirm(), Data2(7));
-    soon(producer.flush()).await?;
+    sim.wait(producer.flush())?;
     Ok(())
 }
 

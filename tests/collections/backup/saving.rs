@@ -11,13 +11,14 @@ use mosaik::{
 use mosaik_testkit::{eventually, soon};
 
 use super::test_hosts::{Deployment, files};
+use crate::common::retry_sync;
 
 #[tokio::test]
 async fn store_21_a_restarted_member_serves_reads_without_a_quorum() {
     let site = Deployment::new();
     let hosts = site.cluster(["a", "b", "c"], 0..3).await;
     // A follower applies entries before its own disk has them, but stores only a durable commit point.
-    let applied = soon(hosts[1].map.admin().sync()).await.expect("a quorum");
+    let applied = retry_sync(|| hosts[1].map.admin().sync()).await;
     let stored = || backup::list(site.path("b")).is_ok_and(|groups| groups[0].committed >= applied);
     eventually(stored).await;
     join_all(hosts.into_iter().map(|host| host.stop())).await;
@@ -73,7 +74,7 @@ async fn store_24_a_follower_under_load_saves_every_acknowledged_write() -> anyh
     loop {
         key += 1;
         leader.insert(key..key + 1).await;
-        let acknowledged = leader.map.admin().sync().await?;
+        let acknowledged = retry_sync(|| leader.map.admin().sync()).await;
         let load = Map::insert(&leader.map, 0, format!("{key:02}").repeat(500_000));
         let saved = soon(follower.node.backup(site.path("file"))).await?;
         assert!(saved.manifest.groups[0].last >= acknowledged);

@@ -15,7 +15,7 @@ use mosaik::{
 };
 use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::support::files_below;
+use crate::{common::retry_sync, support::files_below};
 
 /// A network id and a temporary directory for its data directories and backups.
 pub(super) struct Deployment {
@@ -96,7 +96,7 @@ impl Host {
     /// Returns the map's keys after a linearizable read.
     pub(super) async fn sync(&self) -> Vec<u32> {
         soon(self.map.when().online()).await;
-        soon(self.map.admin().sync()).await.expect("a quorum");
+        retry_sync(|| self.map.admin().sync()).await;
         self.map.keys().collect()
     }
 

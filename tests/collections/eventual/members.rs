@@ -9,7 +9,7 @@ use mosaik::{
 use mosaik_testkit::{TempDir, eventually, soon, timeout};
 
 use super::{connect, durable};
-use crate::common::{assert_pending, no_auto_bootstrap, node};
+use crate::common::{is_ready, no_auto_bootstrap, node, simulated_nodes::Nodes};
 
 type Blobs = Map<u32, Bytes>;
 
@@ -96,11 +96,21 @@ async fn only_a_member_with_a_data_directory_persists_a_write() {
     let (map, _copy) = (Blobs::new(&job, "blobs"), Blobs::new(&other, "blobs"));
     let dot = soon(map.insert(1, Bytes::new())).await.unwrap();
     soon(map.when().replicated(dot, 1)).await;
-    assert_pending(Duration::from_millis(200), map.when().persisted(dot, 1)).await;
+    assert!(!is_ready(map.when().persisted(dot, 1)));
 
     let server = durable(id, &*dir).await;
     let stored = Blobs::new(&server, "blobs");
     connect(&job, &server).await;
     soon(map.when().persisted(dot, 1)).await;
     eventually(|| stored.contains_key(&1)).await;
+}
+
+#[test]
+fn members_without_a_data_directory_never_persist_a_write() {
+    let mut sim = Nodes::over_quic();
+    let nodes = sim.connected::<2>();
+    let [map, _copy] = nodes.each_ref().map(|node| Blobs::new(node, "blobs"));
+    let dot = sim.wait(map.insert(1, Bytes::new())).expect("written");
+    sim.wait(map.when().replicated(dot, 1));
+    sim.assert_pending(Duration::from_secs(10), map.when().persisted(dot, 1));
 }

@@ -1,5 +1,7 @@
 //! What each type does with concurrent writes, as the guide shows it.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use mosaik::{
     collections::eventual::{Cell, Counter, Dot, Map, Set, Vec as List, When},
@@ -9,7 +11,7 @@ use mosaik::{
 use mosaik_testkit::soon;
 
 use super::{connect, diagnosed};
-use crate::common::{assert_pending, is_ready, isolated_nodes};
+use crate::common::{discover_all, is_ready, isolated_nodes, simulated_nodes::Nodes};
 
 /// One collection of each type.
 struct All {
@@ -142,16 +144,16 @@ async fn a_new_member_is_synced_and_a_reader_passes_writes_on() -> anyhow::Resul
     Ok(())
 }
 
-#[tokio::test]
-async fn a_raft_collection_of_the_same_name_is_another_collection() -> anyhow::Result<()> {
-    let [a, b] = isolated_nodes(NetworkId::random()).await;
+#[test]
+fn a_raft_collection_of_the_same_name_is_another_collection() -> anyhow::Result<()> {
+    let mut sim = Nodes::over_quic();
+    let [a, b] = sim.isolated();
     let (eventual, raft) =
         (Map::<u8, u8>::new(&a, "twin"), collections::Map::<u8, u8>::new(&b, "twin"));
-    soon(eventual.insert(1, 1)).await?;
-    connect(&a, &b).await;
-    diagnosed(&a, "twin", |why| why.reasons().any(|it| *it == proto::why::Reason::OtherMachine))
-        .await;
-    assert_pending(std::time::Duration::from_millis(50), eventual.when().synced()).await;
+    sim.wait(eventual.insert(1, 1))?;
+    sim.wait(discover_all([&a, &b]));
+    sim.assert_pending(Duration::from_secs(2), eventual.when().synced());
+    assert!(sim.wait(a.why("twin")).reasons().any(|it| *it == proto::why::Reason::OtherMachine));
     assert!(raft.is_empty() && raft.group_id() != eventual.group_id());
     Ok(())
 }

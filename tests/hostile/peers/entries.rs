@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
+    sync::LazyLock,
     time::SystemTime,
 };
 
@@ -61,8 +62,8 @@ impl Fields {
     /// Returns the fields of a valid entry whose address is unreachable.
     pub(crate) fn nowhere(network: NetworkId, key: &SecretKey) -> Self {
         let mut fields = Self::honest(network, key);
-        // Packets to the discard port on loopback are lost, and no error comes back.
-        fields.addrs.insert(([127, 0, 0, 1], 9).into());
+        static NOWHERE: LazyLock<SocketAddr> = LazyLock::new(mosaik_testkit::reserved_addr);
+        fields.addrs.insert(*NOWHERE);
         fields
     }
 

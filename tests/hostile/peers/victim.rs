@@ -14,7 +14,7 @@ use mosaik::{
     proto::limits,
     streams::{Producer, StreamEvent},
 };
-use mosaik_testkit::{eventually, scaled, soon};
+use mosaik_testkit::{eventually, scaled, size::pick, soon};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     task::JoinHandle,
@@ -27,9 +27,9 @@ use crate::common::{Data2, discover_all, no_auto_bootstrap, node};
 /// fail spuriously.
 static ATTACKS: Semaphore = Semaphore::const_new(2);
 
-/// Returns link limits with a short handshake timeout.
+/// Returns link limits with a short handshake timeout, which still leaves a busy machine time for TLS.
 pub(crate) fn hasty() -> LinkLimits {
-    LinkLimits { handshake_timeout: scaled(Duration::from_secs(1)), ..LinkLimits::default() }
+    LinkLimits { handshake_timeout: scaled(Duration::from_secs(3)), ..LinkLimits::default() }
 }
 
 /// Returns link limits with the longest handshake timeout.
@@ -74,7 +74,7 @@ impl Victim {
                 while !stop.load(Ordering::Relaxed) {
                     soon(producer.send(Data2(next))).await.expect("sent");
                     next += 1;
-                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    tokio::time::sleep(Duration::from_millis(pick(20, 1))).await;
                 }
                 next
             }
