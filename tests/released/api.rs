@@ -1,5 +1,7 @@
-//! The crate of the test for default ids. The recorded ids hash the paths of types in `api::ids`,
-//! so the crate and the module must keep their names.
+//! The tests of released ids and errors. The recorded ids hash the paths of types in `api::ids`, so
+//! the crate and that module must keep their names.
 
+#[cfg(test)]
+mod errors;
 #[cfg(test)]
 mod ids;
