@@ -2,6 +2,7 @@
 
 use std::{
     fmt::{self, Display},
+    panic::resume_unwind,
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
@@ -48,7 +49,7 @@ impl Seeds {
                 Err(failure) => {
                     println!("seed {seed}: {failure} [{faults}]");
                     println!(
-                        "    replay: cargo run --release -p mosaik-sim -- --trace {arguments} --seeds 1 --first {seed}"
+                        "    replay: cargo run --profile stress -p mosaik-sim -- --trace {arguments} --seeds 1 --first {seed}"
                     );
                     results.failed.push(failure);
                 }
@@ -102,8 +103,21 @@ pub(crate) fn each<T: Send>(
             seeds.map(|seed| (seed, run(seed))).collect::<Vec<_>>()
         };
         let threads: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().filter_map(|thread| thread.join().ok()).flatten().collect::<Vec<_>>()
+        // A thread that panicked takes its results with it, so the run must not pass.
+        let joined = threads.into_iter().map(|thread| thread.join());
+        joined
+            .flat_map(|results| results.unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect::<Vec<_>>()
     });
     results.sort_by_key(|(seed, _)| *seed);
     results
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    #[should_panic(expected = "seed 3 is broken")]
+    fn a_panic_outside_of_a_simulation_fails_the_run() {
+        super::each(1, 4, |seed| assert_ne!(seed, 3, "seed 3 is broken"));
+    }
 }
