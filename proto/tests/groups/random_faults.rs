@@ -171,7 +171,7 @@ fn calm(cluster: &mut Cluster, plan: Plan, seed: u64) {
 }
 
 mosaik_testkit::seeded_tests! {
-    seeds = 40;
+    seeds = 3, full = 40;
     three_with_stores_crash_at_will:
         |seed| run(seed, Plan { durable: true, crashes: true, ..PLAN }, 60);
     five_with_stores_crash_at_will:

@@ -23,7 +23,7 @@ const fn plan(hosts: usize, durable: bool) -> Plan {
 }
 
 mosaik_testkit::seeded_tests! {
-    seeds = 300;
+    seeds = 30, full = 300;
     three_with_disks: |seed| plan(3, true).run(seed);
     five_with_disks: |seed| plan(5, true).run(seed);
     two_with_disks: |seed| plan(2, true).run(seed);

@@ -8,12 +8,12 @@ use mosaik_proto::time::Instant;
 use super::{World, runtime::SimRuntime, shared_state::Kernel, transport::SimTransport};
 
 /// The number of seeds with which each scenario runs.
-const SEEDS: u64 = if cfg!(debug_assertions) { 4 } else { 20 };
+const SEEDS: u64 = 20;
 /// The timeout of a scenario in virtual time.
 const LIMIT: Duration = Duration::from_secs(3_600);
 
 /// Runs each scenario of the [conformance suite](mod@mosaik_driver::conformance) in the simulator,
-/// with twenty seeds (four in debug builds).
+/// with twenty seeds.
 pub struct SimHarness {
     kernel: Kernel,
 }

@@ -7,17 +7,18 @@ use mosaik_sim::{
     collections::{Action, Answer, Check, Checked, End, Event, History, Kind, Lease, Op, Settled},
     level2::Collections,
 };
+use mosaik_testkit::{seeds, size};
 
 /// Runs every kind of collection with the real handles, and checks that runs are deterministic.
 #[test]
 fn collections_are_what_a_sequential_program_has() -> Result<(), Failure> {
-    let (seeds, faults) = if cfg!(debug_assertions) { (10, 3) } else { (100, 12) };
-    for seed in 1..=seeds {
+    let faults = size::pick(3, 12);
+    for (position, seed) in seeds::sweep(1..11, 100).enumerate() {
         let world = Collections { faults: Duration::from_secs(faults), ..Collections::new(seed) };
-        let run = || world.run().inspect_err(|_| eprintln!("seed {seed}"));
+        let run = || world.run();
         let report = run()?;
         assert!(report.checked.acknowledged > 10, "seed {seed}: {report}");
-        if seed < 10 && [Kind::Set, Kind::Leases, Kind::Store].contains(&world.kind) {
+        if position < 9 && [Kind::Set, Kind::Leases, Kind::Store].contains(&world.kind) {
             assert_eq!(run()?, report, "seed {seed}");
         }
     }

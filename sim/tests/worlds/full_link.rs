@@ -13,14 +13,12 @@ use mosaik_sim::{
     level2::{Bottleneck, Host, Network, Options, Paths, World},
     net,
 };
+use mosaik_testkit::size;
 
 const STREAMS: usize = 8;
 const ITEM_BYTES: usize = 1_024;
 const LARGE_ITEM: usize = 64 * 1024;
 const WARM_UP: Duration = Duration::from_secs(8);
-/// Unoptimised builds use a slower link and a shorter run, because each packet is really encrypted.
-const BITS_PER_SECOND: u64 = if cfg!(debug_assertions) { 8_000_000 } else { 20_000_000 };
-const MEASURED: Duration = Duration::from_secs(if cfg!(debug_assertions) { 20 } else { 600 });
 
 /// The measurements of both hosts.
 #[derive(Debug, Default)]
@@ -129,22 +127,25 @@ fn a_full_link_is_shared_fairly_and_keeps_its_leader() -> Result<(), Failure> {
     let a = world.spawn_node("sender", move |host| sender(host, of_a.clone()));
     let b = world.spawn_node("receiver", move |host| receiver(host, of_b.clone()));
     let queue = Duration::from_millis(50);
-    world.limit_link(a, b, Bottleneck { bits_per_second: BITS_PER_SECOND, queue });
+    // Each packet is really encrypted, so the rate and the duration decide the cost of this test.
+    let bits_per_second = size::pick(8_000_000, 20_000_000);
+    let measured = Duration::from_secs(size::pick(20, 600));
+    world.limit_link(a, b, Bottleneck { bits_per_second, queue });
     world.run_for(WARM_UP)?;
     let leaders = std::mem::take(&mut stats.lock().leaders);
     *stats.lock() = Stats { leaders, ..Stats::default() };
-    world.run_for(MEASURED)?;
+    world.run_for(measured)?;
 
     let stats = stats.lock();
     println!("{stats:?}");
     let total: u64 = stats.received.iter().sum();
-    let capacity = BITS_PER_SECOND / 8 * MEASURED.as_secs() / ITEM_BYTES as u64;
+    let capacity = bits_per_second / 8 * measured.as_secs() / ITEM_BYTES as u64;
     assert!((capacity * 3 / 4..=capacity).contains(&total), "{total} of {capacity} items");
     let share = total / STREAMS as u64;
     assert!(stats.received.iter().all(|it| it.abs_diff(share) <= share / 5), "{stats:?}");
     // Calls that waited for their turn behind the streams would reach half of this rate.
     assert!(
-        stats.calls > 9 * MEASURED.as_secs() && stats.slowest_call < Duration::from_secs(1),
+        stats.calls > 9 * measured.as_secs() && stats.slowest_call < Duration::from_secs(1),
         "{stats:?}"
     );
     assert!(

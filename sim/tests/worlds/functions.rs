@@ -5,6 +5,7 @@ use mosaik_sim::{
     level2::{CallCut, Functions},
     scenario::cuts::Kind,
 };
+use mosaik_testkit::{seeds, size};
 
 use crate::support::run_twice;
 
@@ -12,7 +13,7 @@ use crate::support::run_twice;
 /// not run did not run. Runs are deterministic.
 #[test]
 fn fun_06_some_seeds() -> Result<(), Failure> {
-    for seed in 1..=if cfg!(debug_assertions) { 4 } else { 100 } {
+    for seed in seeds::sweep(1..5, 100) {
         let report = run_twice(seed, || Functions::new(seed).run())?;
         assert!(report.calls.answered > 200, "seed {seed}: {report}");
     }
@@ -29,8 +30,8 @@ fn fun_06_a_handler_whose_clock_went_back() -> Result<(), Failure> {
 /// FUN-04, FUN-06: interrupted after any message, a call goes to another handler or, with a key, back to the one that had it.
 #[test]
 fn fun_06_a_cut_after_every_message() {
-    // Each interruption needs its own simulation, which is slow in debug builds.
-    let step = if cfg!(debug_assertions) { 9 } else { 1 };
+    // Each interruption needs its own simulation.
+    let step = size::pick(9, 1);
     for kind in Kind::ALL {
         for (of_handler, keyed) in [(true, true), (true, false), (false, true), (false, false)] {
             let mut message = 1;

@@ -7,14 +7,15 @@ use mosaik_sim::{
     Failure, Fault, HostId,
     level2::{Groups, Options, Scenario, World},
 };
+use mosaik_testkit::seeds;
 
 use crate::support::run_twice;
 
 /// NODE-02, STR-09, DISC-30: no invariant breaks under faults, and the nodes recover afterwards.
 #[test]
 fn some_seeds_of_the_fault_world() -> Result<(), Failure> {
-    for seed in 1..=if cfg!(debug_assertions) { 4 } else { 60 } {
-        let report = Scenario::new(seed).run().inspect_err(|_| eprintln!("seed {seed}"))?;
+    for seed in seeds::sweep(1..5, 60) {
+        let report = Scenario::new(seed).run()?;
         assert!(report.taken > 1_000, "seed {seed}: {report}");
     }
     Ok(())
@@ -44,7 +45,7 @@ fn twenty_seeds_run_twice_give_equal_traces() -> Result<(), Failure> {
 /// twice. Runs are deterministic.
 #[test]
 fn groups_keep_what_they_acknowledged() -> Result<(), Failure> {
-    for seed in 1..=if cfg!(debug_assertions) { 3 } else { 60 } {
+    for seed in seeds::sweep(1..4, 60) {
         let report = run_twice(seed, || Groups::new(seed).run())?;
         assert!(report.acknowledged > 100, "seed {seed}: {report}");
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mosaik_sim::level2::{Lifecycle, LifecycleReport, Step};
+use mosaik_testkit::size;
 
 fn run(seed: u64, round_trip_ms: u64, steps: &[Step]) -> LifecycleReport {
     let mut run = Lifecycle::new(seed);
@@ -37,9 +38,9 @@ fn the_median_failover_on_a_lan_meets_its_target() {
     }
 }
 
-/// `cargo xtask sim` runs the full hour, also at 1 ms and 20 ms.
+/// `cargo xtask long sweeps` also runs an hour at 1 ms and 20 ms.
 #[test]
 fn packet_loss_at_200_ms_causes_no_election() {
-    let minutes = if cfg!(debug_assertions) { 5 } else { 60 };
+    let minutes = size::pick(5, 60);
     run(1, 200, &[Step::PacketLoss(Duration::from_mins(minutes))]);
 }

@@ -15,6 +15,7 @@ use mosaik_sim::{
         Nat::{self, Address, Full, Port, Symmetric},
     },
 };
+use mosaik_testkit::seeds;
 
 use self::setup::{
     Part::{Checks, Counts, Idle},
@@ -23,10 +24,8 @@ use self::setup::{
 
 const SEED: HostId = HostId(0);
 
-/// The seeds of each world; `MOSAIK_SEEDS` asks for more.
 fn seeds() -> impl Iterator<Item = u64> {
-    let count = std::env::var("MOSAIK_SEEDS").map_or(1, |count| count.parse().expect("a number"));
-    (1..=count).inspect(|seed| println!("seed {seed}"))
+    seeds::sweep(1..2, 5)
 }
 
 fn behind(nat: Nat) -> Option<Gateway> {

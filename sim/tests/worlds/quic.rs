@@ -8,6 +8,7 @@ use mosaik_sim::{
     Failure, Fault,
     level2::{Paths, Scenario, World},
 };
+use mosaik_testkit::seeds;
 
 use crate::support::run_twice;
 
@@ -16,7 +17,7 @@ const ROUGH: Paths = Paths { twice_ppm: 20_000, late_ppm: 20_000, rebind_ppm: 1_
 /// STR-09, DISC-30: streams survive all faults over real QUIC, and runs are deterministic.
 #[test]
 fn the_fault_world_over_quic() -> Result<(), Failure> {
-    for seed in 1..=if cfg!(debug_assertions) { 2 } else { 30 } {
+    for seed in seeds::sweep(1..3, 30) {
         let scenario = Scenario { nodes: 3, faults: Duration::from_secs(8), ..Scenario::new(seed) };
         let report = run_twice(seed, || scenario.run_over_quic(ROUGH))?;
         assert!(report.taken > 300, "seed {seed}: {report}");

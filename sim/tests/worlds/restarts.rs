@@ -13,6 +13,7 @@ use mosaik_sim::{
     Fault, GroupSpec, HostId, Op, Options, World,
     scenario::{generator, groups::group},
 };
+use mosaik_testkit::seeds;
 
 use crate::support::seeded_by_all;
 
@@ -112,7 +113,7 @@ impl Cluster {
 #[test]
 fn a_full_restart_never_waits_for_an_election_timeout() {
     let mut slow = Vec::new();
-    for seed in 0..if cfg!(debug_assertions) { 20 } else { 200 } {
+    for seed in seeds::sweep(0..20, 200) {
         let mut cluster = Cluster::new(seed);
         let all = cluster.hosts.len();
         for (round, count) in [all, all, all / 2 + 1, all].into_iter().enumerate() {

@@ -10,6 +10,7 @@ use mosaik_sim::{
     },
     level2::Endings,
 };
+use mosaik_testkit::seeds;
 
 use crate::support::run_twice;
 
@@ -21,8 +22,8 @@ const START: Instant = Instant::ZERO;
 #[test]
 fn str_42_consumers_learn_of_every_ending() -> Result<(), Failure> {
     let (mut missed, mut unknown_gaps) = (0, 0);
-    for seed in 1..=if cfg!(debug_assertions) { 20 } else { 200 } {
-        let report = Endings::new(seed).run().inspect_err(|_| eprintln!("seed {seed}"))?;
+    for seed in seeds::sweep(1..21, 200) {
+        let report = Endings::new(seed).run()?;
         (missed, unknown_gaps) = (missed + report.missed, unknown_gaps + report.unknown_gaps);
     }
     assert!(missed > 100 && unknown_gaps > 10, "{missed} missed, {unknown_gaps} unknown gaps");

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use mosaik_proto::limits;
 use mosaik_sim::{Failure, level2::Workers};
+use mosaik_testkit::{seeds, size};
 
 /// STR-29, STR-31: one of 200 workers is killed each second. All jobs are acknowledged, and only
 /// those of killed workers and returned jobs are redelivered.
 #[test]
 fn str_31_two_hundred_workers_of_whom_one_dies_each_second() -> Result<(), Failure> {
-    let kills = if cfg!(debug_assertions) { 8 } else { 60 };
+    let kills = size::pick(8, 60);
     let run = Workers {
         workers: 200,
         faults: Duration::from_secs(kills),
@@ -31,8 +32,8 @@ fn str_31_two_hundred_workers_of_whom_one_dies_each_second() -> Result<(), Failu
 /// STR-29, STR-31, STR-32: whatever happens to links, loops and workers, all jobs are confirmed in the end.
 #[test]
 fn str_31_jobs_survive_faults() -> Result<(), Failure> {
-    for seed in 0..if cfg!(debug_assertions) { 10 } else { 200 } {
-        let report = Workers::new(seed).run().inspect_err(|_| eprintln!("seed {seed}"))?;
+    for seed in seeds::sweep(0..10, 200) {
+        let report = Workers::new(seed).run()?;
         assert!(report.jobs > 100 && report.repeated > 0, "seed {seed}: {report}");
     }
     Ok(())
@@ -42,9 +43,9 @@ fn str_31_jobs_survive_faults() -> Result<(), Failure> {
 /// jobs become dead letters.
 #[test]
 fn str_39_only_bad_jobs_become_dead_letters() -> Result<(), Failure> {
-    for seed in 0..if cfg!(debug_assertions) { 10 } else { 200 } {
+    for seed in seeds::sweep(0..10, 200) {
         let run = Workers { bad_jobs: true, ..Workers::new(seed) };
-        let report = run.run().inspect_err(|_| eprintln!("seed {seed}"))?;
+        let report = run.run()?;
         assert!(report.jobs > 100 && report.dead >= 3, "seed {seed}: {report}");
     }
     Ok(())

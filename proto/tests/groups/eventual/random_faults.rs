@@ -14,7 +14,7 @@ use super::{
 };
 
 mosaik_testkit::seeded_tests! {
-    seeds = 24;
+    seeds = 3, full = 24;
     /// EVT-01 to EVT-04, EVT-10 to EVT-13, EVT-20: after every step, a replica holds what the
     /// oracle says. In the end all are equal, have every write that any had, and fall silent.
     maps_converge_in_causal_order: maps;

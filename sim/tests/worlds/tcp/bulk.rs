@@ -8,6 +8,7 @@ use mosaik_sim::{
     Failure, Fault, HostId,
     level2::{Bottleneck, TcpFault},
 };
+use mosaik_testkit::seeds;
 
 use super::stage::{Node, Role, Role::*, Stage};
 
@@ -102,7 +103,7 @@ fn a_firewall_against_tcp_does_not_pause_the_stream() -> Result<(), Failure> {
 /// election.
 #[test]
 fn faults_of_tcp_lose_nothing() -> Result<(), Failure> {
-    for seed in 1..=if cfg!(debug_assertions) { 2 } else { 30 } {
+    for seed in seeds::sweep(1..3, 30) {
         let (mut stage, mut rng) = (Stage::new(seed, LAN_US), Rng::new([seed as u8; 32]));
         stage.add(node(&[Votes, Produces, Serves]));
         stage.add(node(&[Votes, Consumes, Calls]));
