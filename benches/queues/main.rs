@@ -109,6 +109,7 @@ fn rates(options: &Options, dir: &Path) -> Result<()> {
         }
         let place = if member == Cluster::LEADER { "" } else { "/follower" };
         let name = format!("queues/{work:?}/{callers}{place}").to_lowercase();
+        println!("# {name} rounds: ours {ours:.0?}, jetstream {theirs:.0?}");
         if theirs.is_empty() {
             result(&name, median(ours), "1/s");
         } else {
