@@ -3,6 +3,7 @@
 mod doc_examples;
 mod forbidden_code;
 mod forbidden_imports;
+mod foreign_modules;
 mod function_length;
 mod import_cycles;
 mod markdown;
@@ -84,6 +85,7 @@ pub(crate) fn tidy(tree: &Tree) -> Vec<Finding> {
     found.extend(metric_help::check(&rust));
     found.extend(markdown::check(tree));
     found.extend(unused_files::check(tree, &rust));
+    found.extend(foreign_modules::check(tree, &rust));
     found.extend(spec_coverage::check(tree, &rust));
     found.extend(optimized::check(tree));
     found
