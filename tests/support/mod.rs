@@ -10,13 +10,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-#[allow(unused_imports, reason = "as above")]
-pub(crate) use mosaik_fixtures::{hooked_store, skewed_clock};
 pub(crate) use mosaik_sim::netns::Hosts;
 #[allow(unused_imports, reason = "as above")]
-pub(crate) use mosaik_testkit::{
-    Process, RuntimeDir, TempDir, alone, alone::is_child, example, unique,
-};
+pub(crate) use mosaik_testkit::{TempDir, alone};
 
 /// Creates hosts in network namespaces. Skips the test and returns `None` if that is not possible.
 pub(crate) fn hosts(count: u8) -> Option<Hosts> {
