@@ -1,5 +1,6 @@
 //! `mosaik bench`: measures latency and throughput between two hosts, with plain TCP as a baseline.
 
+mod port_pair;
 mod results;
 mod tcp;
 mod workloads;
@@ -7,7 +8,7 @@ mod workloads;
 use std::{
     error::Error,
     io::{self, IsTerminal},
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     pin::pin,
     process::ExitCode,
     time::{Duration, Instant},
@@ -102,22 +103,11 @@ async fn serve(
     addr: SocketAddr,
     secret: &SecretOption,
 ) -> Result<(Server, SocketAddr), Box<dyn Error>> {
-    // A port that is free for TCP may be in use for UDP.
-    let mut attempts = if addr.port() == 0 { 8 } else { 1 };
-    loop {
-        let listener =
-            TcpListener::bind(addr).map_err(|error| format!("cannot listen on {addr}: {error}"))?;
-        let bound = listener.local_addr()?;
-        attempts -= 1;
-        match Server::start(bound, secret).await {
-            Ok(server) => {
-                std::thread::spawn(move || tcp::serve(&listener));
-                return Ok((server, bound));
-            }
-            Err(error) if attempts == 0 => return Err(error),
-            Err(_) => {}
-        }
-    }
+    let (listener, server) =
+        port_pair::bind(addr, async |at| Server::start(at, secret).await).await?;
+    let bound = listener.local_addr()?;
+    std::thread::spawn(move || tcp::serve(&listener));
+    Ok((server, bound))
 }
 
 async fn measure(host: &str, arguments: &Arguments) -> Outcome {
