@@ -110,7 +110,8 @@ impl Drop for Lock {
             if check_in_place(&self.dir).is_ok() {
                 let _ = fs::remove_file(self.dir.join(HOLDER));
             }
-            drop(file);
+            // Closing is not enough while a forked child shares the descriptor.
+            let _ = file.unlock();
         }
         lock(&HELD).remove(&self.dir);
     }
@@ -220,6 +221,16 @@ fn temporary_path(path: &Path) -> PathBuf {
 mod tests {
     use super::*;
 
+    /// A child process has such a copy from its fork until it executes its program.
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let dir = mosaik_testkit::TempDir::new();
+        let held = Lock::take(&dir, &Holder::me()).unwrap().unwrap();
+        let _copy = held.file.as_ref().unwrap().try_clone().unwrap();
+        drop(held);
+        assert_eq!(Busy::find(&dir, &Holder::me()).unwrap(), None);
+    }
+
     #[test]
     fn the_holder_file_is_the_lock_without_file_locks() {
         let dir = mosaik_testkit::TempDir::new();
@@ -234,17 +245,17 @@ mod tests {
         );
         #[cfg(target_os = "linux")]
         {
-            let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+            let mut child =
+                mosaik_testkit::Process::start("cat", &mut std::process::Command::new("cat"));
             let text = me.to_string();
             let mine = format!("process {}\n", me.process());
-            let theirs = format!("process {}\n", child.id());
+            let theirs = format!("process {}\n", child.pid());
             let text = text.replace(&mine, &theirs);
             let started = text.find("started").unwrap();
             fs::write(&name, &text[..started]).unwrap();
             let busy = create_holder_file(&name, &me).unwrap().unwrap();
-            assert!(busy.here && busy.holder.unwrap().process() == child.id());
-            child.kill().unwrap();
-            child.wait().unwrap();
+            assert!(busy.here && busy.holder.unwrap().process() == child.pid());
+            child.kill();
             assert_eq!(create_holder_file(&name, &me).unwrap(), None, "its process is dead");
         }
         assert_eq!(Holder::read(&name).unwrap(), Some(me));
