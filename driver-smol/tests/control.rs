@@ -1,12 +1,12 @@
 //! The control channel works without tokio.
 #![cfg(unix)]
 
-use std::{net::SocketAddr, thread, time::Duration};
+use std::net::SocketAddr;
 
 use mosaik_driver::{book::Books, groups::control::Client};
 use mosaik_driver_smol::Network;
 use mosaik_proto::groups::GroupKey;
-use mosaik_testkit::TempDir;
+use mosaik_testkit::{TempDir, blocking::eventually, timeout};
 
 #[test]
 fn a_node_with_a_data_directory_responds() {
@@ -16,11 +16,8 @@ fn a_node_with_a_data_directory_responds() {
     let builder = builder.with_addresses(SocketAddr::from(([127, 0, 0, 1], 0)));
     let node = smol::block_on(builder.build()).unwrap();
     let group = node.groups().with_key(GroupKey::from_secret("group")).join();
-    let client = (0..6_000).find_map(|_| {
-        thread::sleep(Duration::from_millis(10));
-        Client::connect(dir.path()).unwrap()
-    });
-    let call = || client.as_ref().unwrap().call(Vec::new(), Duration::from_secs(60));
+    let client = eventually(|| Client::connect(dir.path()).unwrap());
+    let call = || client.call(Vec::new(), timeout());
     assert_eq!(call().unwrap().groups[0].id, *group.id());
     smol::block_on(node.shutdown());
     assert!(call().unwrap_err().to_string().contains("has stopped"));

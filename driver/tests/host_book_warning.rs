@@ -4,12 +4,12 @@
 
 use std::{
     fs,
-    path::PathBuf,
     sync::atomic::{AtomicUsize, Ordering},
 };
 
 use mosaik_driver::book::{AddressBook, HostBook, Record};
 use mosaik_proto::PeerId;
+use mosaik_testkit::TempDir;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
 static WARNINGS: AtomicUsize = AtomicUsize::new(0);
@@ -41,8 +41,8 @@ impl Subscriber for Count {
 #[test]
 fn an_unusable_host_book_warns_once_and_recovers() {
     tracing::subscriber::set_global_default(Count).unwrap();
-    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
-    let path = path.join(format!("book-warns-{}", std::process::id()));
+    let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR"));
+    let path = dir.join("book");
     fs::write(&path, "in the way").unwrap();
     let book = HostBook::at(&path);
     let peer = PeerId::from_bytes([1; 32]);

@@ -1,12 +1,11 @@
 //! Tests sockets and tasks on the pool. There is only one test, because a process has only one
 //! pool.
 
-use std::{future::poll_fn, io::Read as _, net::UdpSocket, sync::mpsc, time::Duration};
+use std::{future::poll_fn, io::Read as _, net::UdpSocket, sync::mpsc};
 
 use mosaik_driver::quic::udp::{Readiness as _, Received};
 use mosaik_smol_pool::{executor, register};
-
-const TIMEOUT: Duration = Duration::from_secs(120);
+use mosaik_testkit::timeout;
 
 #[test]
 fn no_packet_and_no_task_is_missed_also_while_a_task_blocks() {
@@ -28,17 +27,17 @@ fn no_packet_and_no_task_is_missed_also_while_a_task_blocks() {
     let take_turns = |turns| {
         for _ in 0..turns {
             (0..2).for_each(|_| assert_eq!(near.send(&[1]).unwrap(), 1));
-            (0..2).for_each(|_| assert_eq!(told.recv_timeout(TIMEOUT), Ok("packet")));
+            (0..2).for_each(|_| assert_eq!(told.recv_timeout(timeout()), Ok("packet")));
             let tell = tell.clone();
             executor().spawn(async move { tell.send("task").unwrap() }).detach();
-            assert_eq!(told.recv_timeout(TIMEOUT), Ok("task"));
+            assert_eq!(told.recv_timeout(timeout()), Ok("task"));
         }
     };
     for _ in 0..3 {
         take_turns(1_000);
         let ((_release, released), tell) = (mpsc::channel::<()>(), tell.clone());
         executor().spawn(async move { (tell.send("blocks"), released.recv()) }).detach();
-        assert_eq!(told.recv_timeout(TIMEOUT), Ok("blocks"));
+        assert_eq!(told.recv_timeout(timeout()), Ok("blocks"));
         take_turns(100);
     }
 }

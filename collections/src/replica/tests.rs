@@ -1,7 +1,5 @@
 //! Tests that members detect diverged replicas.
 
-use std::time::Duration;
-
 use mosaik_driver::groups::{Group, GroupKey, LogReplaySync, Notice};
 use mosaik_driver_tokio::Network;
 use mosaik_proto::{
@@ -9,6 +7,7 @@ use mosaik_proto::{
     collections::{Blob, sequence, table::v2 as table},
     limits,
 };
+use mosaik_testkit::soon;
 
 use super::*;
 use crate::content::{map::Entries, vector::VecContent};
@@ -81,12 +80,6 @@ async fn detects_divergence<C: Content>(
     // Digests are compared after the next command.
     groups[0].execute(command(0)).await.expect("the command commits");
     while !matches!(notices.recv().await, Ok(Notice::Diverged { .. })) {}
-}
-
-async fn soon(what: impl Future<Output = ()>) {
-    tokio::time::timeout(Duration::from_secs(120), what)
-        .await
-        .expect("the future resolves before the timeout");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,10 +1,9 @@
 //! Tests of a store shared with an older release, which does not know type declarations.
 
-use std::time::Duration;
-
 use mosaik_driver::groups::{Group, GroupKey, LogReplaySync, SnapshotMachine};
 use mosaik_driver_tokio::Network;
 use mosaik_proto::{NetworkId, collections::table};
+use mosaik_testkit::{eventually_async, soon};
 
 use super::*;
 use crate::{
@@ -58,12 +57,6 @@ impl StateMachine for Released {
     }
 }
 
-async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(120), what)
-        .await
-        .expect("the future resolves before the timeout")
-}
-
 /// Starts an old member that has written `1 => Paid` to the map "plans", and a second node
 /// connected to it.
 async fn released() -> (Group<Released>, Part, [Network; 2]) {
@@ -104,7 +97,7 @@ async fn grp_84_a_write_before_the_store_is_loaded_finds_released_data() {
     let (_old, _, nodes) = released().await;
     let store = <Store>::new(&nodes[1], "shop");
     let plans = store.map::<u32, v2::Plan>("plans");
-    while soon(plans.insert(2, v2::Plan::Trial)).await.is_err() {}
+    eventually_async(async || plans.insert(2, v2::Plan::Trial).await.is_ok()).await;
     assert!(plans.iter().eq([(1, v2::Plan::Paid), (2, v2::Plan::Trial)]));
 }
 

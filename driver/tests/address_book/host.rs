@@ -4,32 +4,22 @@ use std::{
     collections::BTreeMap,
     env,
     fs::{self, File, Permissions},
-    io::{self, BufRead, BufReader, Write},
+    io::{self, Write},
     net::SocketAddr,
     os::unix::fs::{MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     sync::mpsc::channel,
     thread,
-    time::{Duration, Instant},
 };
 
 use mosaik_driver::book::{AddressBook, Books, HostBook, Publication, Record};
 use mosaik_proto::{NetworkId, PeerId};
-use mosaik_testkit::TempDir;
+use mosaik_testkit::{Process, TempDir, blocking::eventually, timeout};
 
 use super::{addrs, listener, net, peer, record, report_of, subscribe};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
 const CHILD: &str = "MOSAIK_TEST_BOOK_CHILD";
-
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        thread::sleep(Duration::from_millis(5));
-    }
-}
 
 /// A temporary directory for one test. The book's subdirectory is not created in advance.
 struct Dir(TempDir);
@@ -57,37 +47,16 @@ impl Dir {
     }
 }
 
-/// Another process that keeps a record published until it is killed.
-struct Other(Child);
-
-impl Other {
-    fn start(dir: &Path, n: u8) -> Self {
-        let mut child = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "host::child_process", "--nocapture"])
-            .env(CHILD, format!("{n}:{}", dir.display()))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        assert!(lines.any(|line| line.unwrap().contains("published")), "the child process exited");
-        Self(child)
-    }
-
-    /// Kills the process with SIGKILL.
-    fn kill(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
+/// Starts another process, which keeps a record published until it is killed.
+fn start_publisher(dir: &Path, n: u8) -> Process {
+    let mut command = Command::new(env::current_exe().unwrap());
+    command.args(["--exact", "host::child_process", "--nocapture"]);
+    let process = Process::start("publisher", command.env(CHILD, format!("{n}:{}", dir.display())));
+    process.wait_for_line("published");
+    process
 }
 
-impl Drop for Other {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-/// The main function of the [`Other`] process, not a test. It publishes a listed and an unlisted
+/// The main function of [`start_publisher`], not a test. It publishes a listed and an unlisted
 /// record, and leaves a temporary file behind.
 #[test]
 fn child_process() {
@@ -111,11 +80,11 @@ fn a_node_of_another_process_is_reported() {
     let dir = Dir::new();
     let book = HostBook::at(dir.book());
     let (_look, reports) = subscribe(&book);
-    let _other = Other::start(&dir.book(), 1);
-    assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(1, 1001)));
+    let _other = start_publisher(&dir.book(), 1);
+    assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(1, 1001)));
     // A later subscription finds it too.
     let (_look, reports) = subscribe(&book);
-    assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(1, 1001)));
+    assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(1, 1001)));
     assert_eq!(book.resolve(&peer(1)), addrs([1001]));
     assert_eq!(book.resolve(&peer(2)), addrs([1002]), "unlisted");
     book.flush();
@@ -125,7 +94,7 @@ fn a_node_of_another_process_is_reported() {
 #[test]
 fn records_of_a_killed_process_are_deleted_and_not_reported() {
     let dir = Dir::new();
-    let mut other = Other::start(&dir.book(), 1);
+    let mut other = start_publisher(&dir.book(), 1);
     assert_eq!(dir.files().len(), 3);
     let book = HostBook::at(dir.book());
     assert_eq!(book.resolve(&peer(1)), addrs([1001]));
@@ -133,9 +102,13 @@ fn records_of_a_killed_process_are_deleted_and_not_reported() {
     assert_eq!(dir.files().len(), 3);
     assert_eq!(book.resolve(&peer(1)), addrs([]), "a dead record is ignored before it is deleted");
 
-    let mut restarted = Other::start(&dir.book(), 5);
+    let mut restarted = start_publisher(&dir.book(), 5);
     let (look, reports) = subscribe(&book);
-    assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(5, 1005)), "no other peer is reported");
+    assert_eq!(
+        reports.recv_timeout(timeout()),
+        Ok(report_of(5, 1005)),
+        "no other peer is reported"
+    );
     assert_eq!(dir.files().len(), 3, "only the live process's file remains");
     drop(look);
     restarted.kill();
@@ -162,13 +135,13 @@ fn a_subscription_signals_the_end_of_its_initial_scan() {
     let (through, looked) = channel();
     let looked_through = move || through.send(()).unwrap();
     let _look = books.look_through(network, peer(9), found, Box::new(looked_through));
-    looked.recv_timeout(TIMEOUT).unwrap();
+    looked.recv_timeout(timeout()).unwrap();
     assert_eq!(
         reports.try_recv(),
         Ok(report_of(1, 1)),
         "existing peers are reported before the scan ends"
     );
-    assert!(looked.recv_timeout(TIMEOUT).is_err(), "the callback runs once and is dropped");
+    assert!(looked.recv_timeout(timeout()).is_err(), "the callback runs once and is dropped");
 }
 
 #[test]
@@ -182,10 +155,10 @@ fn two_books_of_one_process_do_not_clash() {
     b.flush();
     assert_eq!(dir.files().len(), 2);
     assert_eq!(a.resolve(&peer(1)), addrs([1, 2]));
-    assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(1, 1)), "a book skips its own files");
+    assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(1, 1)), "a book skips its own files");
 
     one.update(record(1, [3], Some(net())));
-    assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(1, 3)));
+    assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(1, 3)));
     drop(one);
     a.flush();
     assert_eq!(b.resolve(&peer(1)), addrs([2]));
@@ -201,7 +174,7 @@ fn a_withdrawn_node_is_reported_again_when_it_is_back() {
     let (_look, reports) = subscribe(&b);
     for _ in 0..2 {
         let node = a.publish(record(1, [1], Some(net())));
-        assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(1, 1)));
+        assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(1, 1)));
         drop(node);
         a.flush();
         // A second subscription forces a scan, and its report shows that the scan has finished.
@@ -209,7 +182,7 @@ fn a_withdrawn_node_is_reported_again_when_it_is_back() {
         a.flush();
         let (found, marked) = listener();
         let _marking = b.look(NetworkId::from("marker"), peer(9), found);
-        assert_eq!(marked.recv_timeout(TIMEOUT), Ok(report_of(2, 2)));
+        assert_eq!(marked.recv_timeout(timeout()), Ok(report_of(2, 2)));
         drop(marker);
         a.flush();
     }
@@ -258,7 +231,7 @@ fn another_network_namespace_has_another_loopback() {
     there.flush();
     too.flush();
     let (_look, reports) = subscribe(&here);
-    assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(2, 2)));
+    assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(2, 2)));
     assert_eq!(here.resolve(&peer(1)), addrs([]));
     assert_eq!(dir.files().len(), 2, "the publisher is still alive");
     // Resolving by id still returns the non-loopback addresses, which may be reachable.
@@ -301,13 +274,13 @@ fn foreign_and_malformed_files_are_skipped() {
     let before = dir.files().len();
 
     let (_look, reports) = subscribe(&book);
-    assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(2, 2)), "pipe: {pipe:?}");
+    assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(2, 2)), "pipe: {pipe:?}");
     assert_eq!(book.resolve(&peer(1)), addrs([]));
     assert_eq!(dir.files().len(), before);
 
     let _good = dir.plant(&name(1, 10), good.as_bytes());
     assert_eq!(
-        reports.recv_timeout(TIMEOUT),
+        reports.recv_timeout(timeout()),
         Ok(report_of(1, 77)),
         "the test's own record is valid"
     );
@@ -357,7 +330,7 @@ fn deleted_records_are_rewritten() {
     assert_eq!(reader.resolve(&peer(1)), addrs([1]));
     fs::remove_dir_all(dir.book()).unwrap();
     assert_eq!(reader.resolve(&peer(1)), addrs([]));
-    eventually("the file is back", || reader.resolve(&peer(1)) == addrs([1]));
+    eventually(|| reader.resolve(&peer(1)) == addrs([1]));
 }
 
 #[test]
@@ -386,7 +359,7 @@ fn hundreds_of_nodes_publish_without_waiting() {
         node.update(Record { peer: id(i), addrs: addrs([i + 1]), network: Some(net()) });
     }
     let mut seen = BTreeMap::new();
-    eventually("all listed are found", || {
+    eventually(|| {
         let news = reports.try_iter().flatten();
         seen.extend(news.map(|news| (news.id, news.addrs)));
         seen.len() == 200
@@ -411,7 +384,7 @@ fn combined_books_publish_and_resolve() {
 
     let far = HostBook::at(dir.book());
     let _far = far.publish(record(0x73, [3], Some(network)));
-    assert_eq!(reports.recv_timeout(TIMEOUT), Ok(report_of(0x73, 3)));
+    assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(0x73, 3)));
     assert_eq!(books.resolve(&peer(0x72)), addrs([2]));
     assert_eq!(books.resolve(&peer(0x73)), addrs([3]));
 }

@@ -5,8 +5,6 @@ mod backups;
 mod corruption;
 mod crashes;
 mod files;
-#[path = "../../../tests/support/hooked_store.rs"]
-mod hooked_store;
 mod log_reads;
 mod model;
 mod random_steps;

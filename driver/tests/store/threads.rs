@@ -10,6 +10,7 @@ use std::{
 };
 
 use mosaik_driver::storage::{Loaded, LogStore, Report, StoreError, StoreThread, Task, Wal};
+use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_proto::{
     limits,
     raft::{Ticket, Write},
@@ -17,7 +18,6 @@ use mosaik_proto::{
 
 use crate::{
     files::store_dir,
-    hooked_store::{Call, HookedStore},
     model::{commands, content, seat, snapshot},
 };
 

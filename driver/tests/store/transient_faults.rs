@@ -5,6 +5,7 @@ use std::sync::mpsc::Receiver;
 
 use mosaik_driver::storage::{LogStore, Report, StoreThread, Task};
 use mosaik_proto::raft::{HardState, LogIndex, Term, Ticket, Write};
+use mosaik_testkit::timeout;
 
 use crate::{
     model::{commands, content, seat, snapshot},
@@ -12,8 +13,6 @@ use crate::{
     sim_disk::{Fault, Rng, SimDisk},
     threads::start,
 };
-
-const WAIT: std::time::Duration = std::time::Duration::from_secs(120);
 
 fn entries(ticket: u64, term: u64, first: u64, count: u8, size: u16) -> Task {
     let vote = Some(seat(ticket as u8));
@@ -74,7 +73,7 @@ fn fail_at(call: u64, fault: Fault) -> bool {
         tasks.into_iter().for_each(|task| thread.submit(task).unwrap());
         while durable < all {
             match reports
-                .recv_timeout(WAIT)
+                .recv_timeout(timeout())
                 .unwrap_or_else(|_| panic!("call {call}: {other_reports:?}"))
             {
                 Report::Persisted(ticket) => {

@@ -118,40 +118,19 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        future::ready,
-        net::Ipv4Addr,
-        pin::pin,
-        task::{Context, Poll, Wake, Waker},
-        thread::{self, Thread},
-    };
+    use std::{future::ready, net::Ipv4Addr};
 
     use mainline::Testnet;
+    use mosaik_testkit::blocking::{eventually, soon};
 
     use super::*;
-
-    fn block_on<T>(future: impl Future<Output = T>) -> T {
-        struct Unpark(Thread);
-        impl Wake for Unpark {
-            fn wake(self: Arc<Self>) {
-                self.0.unpark();
-            }
-        }
-        let (waker, mut future) = (Waker::from(Arc::new(Unpark(thread::current()))), pin!(future));
-        loop {
-            match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-                Poll::Ready(output) => return output,
-                Poll::Pending => thread::park(),
-            }
-        }
-    }
 
     fn testnet() -> Testnet {
         Testnet::builder(4).bind_address(Ipv4Addr::LOCALHOST).build().expect("sockets")
     }
 
     fn session(sessions: &Sessions) -> Arc<Session> {
-        block_on(sessions.get(|open| ready(open()))).expect("a session")
+        soon(sessions.get(|open| ready(open()))).expect("a session")
     }
 
     #[test]
@@ -162,12 +141,7 @@ mod tests {
         assert!(Arc::ptr_eq(&first, &session(&b)));
         drop((first, dht.nodes.remove(0)));
         // The bootstrap node's port is released when its thread has stopped.
-        let _silent = loop {
-            match std::net::UdpSocket::bind(&dht.bootstrap[0]) {
-                Ok(socket) => break socket,
-                Err(_) => thread::yield_now(),
-            }
-        };
+        let _silent = eventually(|| std::net::UdpSocket::bind(&dht.bootstrap[0]));
         session(&b);
     }
 
@@ -175,7 +149,7 @@ mod tests {
     fn reach_23_a_record_is_replaced_after_the_clock_was_set_back() {
         let (dht, key) = (testnet(), SigningKey::from_bytes(&[7; 32]));
         let session = session(&Sessions::shared(&dht.bootstrap));
-        block_on(async {
+        soon(async {
             session.put(key.clone(), b"old", 2_000).await.expect("stored");
             session.put(key.clone(), b"new", 1_000).await.expect("stored");
             let item =
