@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use mosaik::{network::RelayMode, proto::limits::SECRET_GRACE, *};
 use mosaik_sim::level2::{Bottleneck, NetworkBuilder, Paths, World};
+use mosaik_testkit::size;
 
 use super::{
     exchanges::{CALL_TIMEOUT, Exchange, NAME, Part, Probe},
@@ -295,10 +296,13 @@ impl Run {
 #[test]
 fn tkt_20_access_lasts_only_as_long_as_its_grounds() {
     let (mut failures, mut seeds) = (Vec::new(), 1..);
-    for exchange in EXCHANGES {
-        for (loss, cause) in LOSSES {
-            for (enforcer, seed) in [Enforcer::Provider, Enforcer::User].into_iter().zip(&mut seeds)
-            {
+    for (row, exchange) in EXCHANGES.into_iter().enumerate() {
+        for (column, (loss, cause)) in LOSSES.into_iter().enumerate() {
+            let mut sides =
+                Vec::from_iter([Enforcer::Provider, Enforcer::User].into_iter().zip(&mut seeds));
+            // The small size has each exchange with each loss, and the sides alternate.
+            sides.rotate_left((row + column) % 2);
+            for (enforcer, seed) in sides.into_iter().take(size::pick(1, 2)) {
                 let cell = Cell { exchange, loss, enforcer, lapses: false };
                 if let Err(what) = Run::start(cell, seed).check(cause) {
                     failures.push(format!("{cell:?}, seed {seed}: {what}"));

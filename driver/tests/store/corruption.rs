@@ -1,6 +1,7 @@
 //! Tests that bit flips and other corruption of stored files are detected.
 
 use mosaik_driver::storage::{Damage, LogStore, StoreError};
+use mosaik_testkit::size;
 
 use crate::{
     crashes::workload,
@@ -77,7 +78,7 @@ fn a_flipped_byte_is_detected_after_a_clean_shutdown() {
     assert!(names.keys().filter(|name| name.ends_with(".wal")).count() >= 2, "{:?}", names.keys());
     assert!(names.keys().any(|name| name.ends_with(".snap")));
     let last = names.keys().rfind(|name| name.ends_with(".wal")).unwrap().clone();
-    for bit in 0..3 {
+    for bit in 0..size::pick(1, 3) {
         for (name, at) in unnoticed(&disk, &model, |at| 1 << ((at + bit * 3) % 8)) {
             assert!(name == last && in_mark(at), "byte {at} of {name}");
         }

@@ -1,6 +1,7 @@
 //! Injects a crash or an I/O error at every disk call of a workload that has every kind of step.
 
 use mosaik_driver::storage::{LogStore, StoreError, Wal};
+use mosaik_testkit::size;
 
 use crate::{
     model::{Durable, Model, Step, found},
@@ -106,7 +107,7 @@ fn after_workload() -> SimDisk {
 #[test]
 fn a_crash_at_every_call() {
     for call in 0..after_workload().calls() {
-        for seed in 0..6 {
+        for seed in 0..size::pick(1, 6) {
             let (Workload { disk, store, possible, .. }, failed) = run_workload(call, Fault::Crash);
             drop(store);
             assert!(disk.has_failed());
@@ -189,7 +190,9 @@ fn a_short_write_or_read_at_every_call() {
 #[test]
 fn a_crash_at_every_call_of_a_start() {
     let calls = after_workload().calls();
-    for (first, fault) in (0..calls).flat_map(|call| [(call, Fault::Io), (call, Fault::Crash)]) {
+    let faults = (0..calls).flat_map(|call| [(call, Fault::Io), (call, Fault::Crash)]);
+    // An odd step alternates between the two kinds of fault.
+    for (first, fault) in faults.step_by(size::pick(7, 1)) {
         let (Workload { disk, store, possible, .. }, _) = run_workload(first, fault);
         drop(store);
         disk.revive();

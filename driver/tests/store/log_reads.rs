@@ -2,6 +2,7 @@
 
 use mosaik_driver::storage::{LogReader, LogStore, StoreError, Wal};
 use mosaik_proto::raft::{LogIndex, Run, Write};
+use mosaik_testkit::size;
 use proptest::prelude::*;
 
 use crate::{
@@ -48,7 +49,7 @@ fn segments(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: size::pick(24, 64), ..ProptestConfig::default() })]
 
     /// STORE-41: reads follow truncations, compactions, resets and restarts.
     #[test]

@@ -1,6 +1,7 @@
 //! Property tests: after random steps and crashes, the store must match the model.
 
 use mosaik_driver::storage::{InMemoryLogStore, LogStore, Wal};
+use mosaik_testkit::size;
 use proptest::prelude::*;
 
 use crate::{
@@ -72,7 +73,7 @@ fn run(steps: &[Step]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: size::pick(48, 192), ..ProptestConfig::default() })]
 
     /// STORE-01: a crash leaves everything that was durable, and whole writes after it.
     #[test]
