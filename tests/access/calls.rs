@@ -8,8 +8,9 @@ use mosaik::{
     tickets::{EdDsaSigningKey, Jwt, JwtTicketBuilder, Revocation, Revocations},
     *,
 };
+use mosaik_testkit::{eventually, soon};
 
-use crate::common::{eventually, nodes, soon};
+use crate::common::nodes;
 
 /// Two connected nodes with tickets, and a validator whose revocations the test controls.
 struct Pair {

@@ -19,12 +19,13 @@ use mosaik::{
     *,
 };
 use mosaik_sim::level2::{NetworkBuilder, World};
+use mosaik_testkit::soon;
 
 use super::{
     exchanges::{Exchange, NAME, Part, Probe},
     nodes::{Loss, NEW_SECRET, Node, OLD_SECRET, Rule, Trust, key},
 };
-use crate::common::{Pass, no_auto_bootstrap, soon};
+use crate::common::{Pass, no_auto_bootstrap};
 
 const SETTLE: Duration = Duration::from_secs(10);
 

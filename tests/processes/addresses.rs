@@ -3,18 +3,19 @@
 use std::{
     collections::BTreeSet,
     fs::{self, File},
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket},
+    net::{Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket},
     pin::pin,
     process::Command,
 };
 
 use futures::FutureExt;
 use mosaik::*;
-
-use crate::{
-    common::{eventually, no_auto_bootstrap, soon},
-    support::alone::in_own_namespace,
+use mosaik_testkit::{
+    alone::{in_own_namespace, in_own_process},
+    eventually, reserved_addr, soon,
 };
+
+use crate::common::no_auto_bootstrap;
 
 const VETH: &str = "ip link set lo up && ip link add a0 type veth peer name b0 && \
                     ip link set a0 up && ip link set b0 up";
@@ -118,17 +119,20 @@ async fn a_node_without_free_file_descriptors_still_dials() {
 
 #[tokio::test]
 async fn a_port_is_free_when_its_node_has_shut_down() {
-    let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
+    // A process that another test is starting would hold a copy of the socket.
+    if !in_own_process(module_path!(), "a_port_is_free_when_its_node_has_shut_down") {
+        return;
+    }
     let id = NetworkId::random();
     let other =
         Network::builder(id).with_discovery(no_auto_bootstrap()).build().await.expect("a node");
     let build = |at: SocketAddr| {
         Network::builder(id).with_addresses([at]).with_discovery(no_auto_bootstrap())
     };
-    let mut at = loopback;
+    let at = reserved_addr();
     for _ in 0..30 {
         let node = build(at).build().await.expect("the port is free");
-        at = *node.local().addr().addrs.first().expect("it is bound");
+        assert!(node.local().addr().addrs.contains(&at));
         soon(node.discovery().sync_with(other.local().addr())).await.expect("the nodes connect");
         soon(node.shutdown()).await;
     }
@@ -136,8 +140,12 @@ async fn a_port_is_free_when_its_node_has_shut_down() {
 
 #[tokio::test]
 async fn a_node_waits_for_a_port_that_is_being_released() {
-    let held = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
-    let at = held.local_addr().expect("bound");
+    // A process that another test is starting would hold a copy of the socket.
+    if !in_own_process(module_path!(), "a_node_waits_for_a_port_that_is_being_released") {
+        return;
+    }
+    let at = reserved_addr();
+    let held = UdpSocket::bind(at).expect("a socket");
     let build = Network::builder("given-back")
         .with_addresses([at])
         .with_discovery(no_auto_bootstrap())

@@ -1,20 +1,16 @@
 //! Runs the collection examples as processes: a chat across a network partition, and a job queue
 //! whose workers are killed.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
 
-use crate::support::{Hosts, Process, RuntimeDir, example, hosts};
+use mosaik_testkit::{Process, RuntimeDir, example};
 
-/// The timeout of a step, which allows for failure detection on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{Hosts, hosts};
 
 /// Waits until a process prints this line, and returns its index.
 fn wait_for_line(process: &Process, line: &str) -> usize {
     let at = |lines: &[String]| lines.iter().position(|it| it == line);
-    process.find(line, Instant::now() + TIMEOUT, |lines| at(lines))
+    process.find(line, |lines| at(lines))
 }
 
 #[test]
@@ -41,7 +37,7 @@ fn a_chat_room_shows_its_history_and_members() {
     // Closing the input shuts the process down gracefully, so every typed line is delivered.
     bob.say("third");
     bob.close_stdin();
-    assert!(bob.exited(Instant::now() + TIMEOUT).success());
+    assert!(bob.exited().success());
     wait_for_line(&alice, "bob: third");
 }
 
@@ -56,7 +52,7 @@ fn a_chat_room_of_two_survives_any_exit_of_a_member() {
         guest.say("hello");
         wait_for_line(&alice, &format!("{signal}: hello"));
         guest.signal(signal);
-        assert_eq!(guest.exited(Instant::now() + TIMEOUT).success(), signal != "KILL");
+        assert_eq!(guest.exited().success(), signal != "KILL");
         alice.say(&format!("after {signal}"));
         wait_for_line(&alice, &format!("alice: after {signal}"));
     }
@@ -81,7 +77,7 @@ impl ChatHosts {
         // Hosts do not share this directory, as real ones do not.
         let process = Process::start(name, command.env("MOSAIK_RUNTIME_DIR", home.join("host")));
         let here = format!("@{}:", self.hosts.addr(host));
-        let address = process.find_err("its address", Instant::now() + TIMEOUT, |lines| {
+        let address = process.find_err("its address", |lines| {
             let line = lines.iter().find(|line| line.contains(&here))?;
             line.strip_prefix("--bootstrap ").map(str::to_owned)
         });
@@ -100,7 +96,7 @@ impl ChatHosts {
 
 /// Waits until a process has printed `count` chat messages, and returns them in sorted order.
 fn messages(process: &Process, count: usize) -> Vec<String> {
-    process.find("the messages", Instant::now() + TIMEOUT, |lines| {
+    process.find("the messages", |lines| {
         let mut all: Vec<_> = lines.iter().filter(|line| !line.starts_with('*')).cloned().collect();
         all.sort_unstable();
         (all.len() >= count).then_some(all)
@@ -136,9 +132,9 @@ fn a_partitioned_chat_room_converges() {
     }
 
     bob.close_stdin();
-    assert!(bob.exited(Instant::now() + TIMEOUT).success());
+    assert!(bob.exited().success());
     let last = |process: &Process, note: &str| {
-        process.find(note, Instant::now() + TIMEOUT, |lines| {
+        process.find(note, |lines| {
             let of_bob = lines.iter().rev().find(|line| line.starts_with("* bob "))?;
             (of_bob == note).then_some(())
         });
@@ -161,7 +157,7 @@ fn a_job_completes_once_although_its_worker_is_killed() {
         format!("job {job}: {:?};", format!("text {job}").chars().rev().collect::<String>())
     };
     let done = |process: &Process, count: usize| {
-        process.find("results", Instant::now() + TIMEOUT, |lines| {
+        process.find("results", |lines| {
             let results: Vec<_> =
                 lines.iter().filter(|line| line.contains(" left")).cloned().collect();
             (results.len() >= count).then_some(results)
@@ -171,7 +167,7 @@ fn a_job_completes_once_although_its_worker_is_killed() {
     // Kill a worker while each has a job in progress.
     workers[0].signal("KILL");
     let results = done(&adds, 12);
-    assert!(adds.exited(Instant::now() + TIMEOUT).success());
+    assert!(adds.exited().success());
     let jobs: BTreeSet<_> = (0..12).map(result).collect();
     let told: BTreeSet<_> =
         results.iter().map(|line| line[..=line.find(';').unwrap_or(0)].to_owned()).collect();

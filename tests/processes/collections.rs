@@ -6,18 +6,32 @@
 
 use std::time::Duration;
 
-use mosaik_sim::collections::soak::{Soak, Start};
-
-use crate::support::{RuntimeDir, example, unique};
+use mosaik_sim::collections::soak::{Soak, Soaked, Start};
+use mosaik_testkit::{RuntimeDir, example, scaled, size, timeout, unique};
 
 #[test]
 fn killed_members_do_not_lose_duplicate_or_reorder_writes() {
-    let (dir, program, name) = (RuntimeDir::new(), example("soak_collections"), unique("shared"));
-    let time = Duration::from_secs(6);
-    let soak = Soak { pauses: (1_500, 300), ..Soak::new(1, time, dir.path().to_owned()) };
+    // A busy machine fits fewer kills and writes into a run. Every run has to be correct, and a
+    // longer one follows if it has exercised too little.
+    for seconds in [size::pick(4, 6), 15, 60] {
+        let soaked = run(scaled(Duration::from_secs(seconds)));
+        println!("{soaked}");
+        if soaked.kills >= 3 && soaked.checked.values().all(|checked| checked.acknowledged > 0) {
+            return;
+        }
+    }
+    panic!("no run had three kills and an acknowledged write of every kind");
+}
+
+fn run(time: Duration) -> Soaked {
+    let dir = RuntimeDir::new();
+    let program = example("soak_collections");
+    let name = unique("shared");
+    let soak = Soak {
+        pauses: (1_500, 300),
+        settle: timeout(),
+        ..Soak::new(1, time, dir.path().to_owned())
+    };
     let soaked = soak.run(&|start: &Start| start.command(&program, &name));
-    let soaked = soaked.unwrap_or_else(|failure| panic!("{failure}"));
-    println!("{soaked}");
-    assert!(soaked.kills >= 3, "{soaked}");
-    assert!(soaked.checked.values().all(|checked| checked.acknowledged > 0), "{soaked}");
+    soaked.unwrap_or_else(|failure| panic!("{failure}"))
 }

@@ -3,36 +3,25 @@
 
 #![cfg(unix)]
 
-use std::{
-    path::Path,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{path::Path, process::Command};
 
-use crate::support::{Process, RuntimeDir, TempDir, example};
-
-/// The timeout of a step, which allows for failure detection and dial backoff on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use mosaik_testkit::{Process, RuntimeDir, TempDir, blocking::eventually, example};
 
 /// A group member that runs the counter example in a child process.
 struct Member {
     process: Process,
-    /// The number of output lines read so far.
-    read: usize,
 }
 
 impl Member {
     fn start(place: usize, dirs: &Path, runtime: &RuntimeDir) -> Self {
         let mut command = Command::new(example("counter"));
         command.arg("--data-dir").arg(dirs.join(place.to_string()));
-        Self { process: runtime.start(&format!("member {place}"), &mut command), read: 0 }
+        Self { process: runtime.start(&format!("member {place}"), &mut command) }
     }
 
     /// Reads the next response: the counter's value and the number of voters.
     fn answer(&mut self) -> (i64, usize) {
-        let (at, deadline) = (self.read, Instant::now() + TIMEOUT);
-        let line = self.process.find("an answer", deadline, |lines| lines.get(at).cloned());
-        self.read += 1;
+        let line = self.process.next_line();
         let words: Vec<_> = line.split([' ', ',']).collect();
         let ["=", value, "", "kept", "by", voters, "voters"] = words[..] else {
             panic!("no answer: {line}")
@@ -52,14 +41,10 @@ impl Member {
 
     /// Waits until all three members vote, after which one can be killed safely.
     fn wait_for_three_voters(&mut self) {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
+        eventually(|| {
             self.process.say("");
-            if self.answer().1 == 3 {
-                return;
-            }
-            assert!(Instant::now() < deadline, "not all members became voters");
-        }
+            self.answer().1 == 3
+        });
     }
 
     fn kill(self) {

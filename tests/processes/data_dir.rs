@@ -6,26 +6,19 @@
 use std::{
     fs::{self, File},
     path::Path,
-    time::Duration,
 };
 
+use futures::FutureExt as _;
 use mosaik::{groups::Blocked, network::Error, *};
+use mosaik_testkit::{Process, RuntimeDir, TempDir, eventually, soon, unique};
 
 use crate::{
     common::{
-        assert_pending,
         counter::{join, value},
-        eventually, no_auto_bootstrap, node, soon,
+        no_auto_bootstrap, node,
     },
-    support::{
-        Process, RuntimeDir, TempDir,
-        child_role::{self, answer, say},
-        unique,
-    },
+    support::child_role::{self, answer, say},
 };
-
-/// The timeout of a child process's step on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn build(id: NetworkId, dir: &Path) -> Result<Network, Error> {
     soon(Network::builder(id).with_data_dir(dir).build()).await
@@ -131,12 +124,11 @@ async fn a_lock_of_another_host_is_waited_for() {
     let Some(Blocked::InUse(why)) = &status.blocked else { panic!("{status:?}") };
     assert!(why.contains("process 4711 on host far-away"), "{why}");
     let other = start(id, &homes.path().join("other")).await;
-    assert_pending(
-        Duration::from_secs(2),
-        eventually(|| other.discovery().catalog().get(&waiting.local().id()).is_some()),
-    )
-    .await;
-    assert_pending(Duration::from_millis(10), waiting.online()).await;
+    // The dial fails only after its timeout, during which the node tries the lock again.
+    let dialled = soon(other.discovery().sync_with(waiting.local().addr())).await;
+    dialled.expect_err("the waiting node does not respond");
+    assert!(other.discovery().catalog().get(&waiting.local().id()).is_none());
+    assert!(waiting.online().now_or_never().is_none());
 
     // The waiting node starts once the lock is free.
     drop(theirs);
@@ -181,11 +173,13 @@ async fn one_key_in_two_networks_is_reached_in_each() {
 /// Clones of a `Network` share one node, which shuts down when the last is dropped.
 #[tokio::test]
 async fn dropping_the_last_clone_shuts_the_node_down() {
-    let network = soon(Network::new(String::from("clones"))).await.expect("a node");
+    let network = soon(Network::new(unique("clones"))).await.expect("a node");
     let clone = network.clone();
     let closed = network.closed();
     drop(network);
-    assert_pending(Duration::from_millis(300), clone.closed()).await;
+    let other = node(*clone.network_id(), no_auto_bootstrap()).await;
+    soon(clone.discovery().sync_with(other.local().addr())).await.expect("the node still runs");
+    assert!(clone.closed().now_or_never().is_none());
     drop(clone);
     soon(closed).await;
 }
@@ -245,17 +239,17 @@ impl Programs {
 fn a_second_process_is_refused_without_disturbing_the_first() {
     let programs = Programs::new();
     let mut first = programs.start("a");
-    let _: PeerId = answer(&first, "id", TIMEOUT);
+    let _: PeerId = answer(&first, "id");
     let second = programs.start("a");
-    let why: String = answer(&second, "refused", TIMEOUT);
+    let why: String = answer(&second, "refused");
     let process = format!("this node is already running (process {})", first.pid());
     assert!(why.starts_with(&process), "{why}");
     first.say("5");
-    let _: usize = answer(&first, "value 5", TIMEOUT);
+    let _: usize = answer(&first, "value 5");
     // A killed process does not keep the directory locked.
     first.signal("KILL");
     drop(first);
-    let _: PeerId = answer(&programs.start("a"), "id", TIMEOUT);
+    let _: PeerId = answer(&programs.start("a"), "id");
 }
 
 #[test]
@@ -265,14 +259,14 @@ fn killed_programs_resume_with_their_state() {
     let mut sum = 0;
     for _ in 0..3 {
         let mut both = ["a", "b"].map(|name| programs.start(name));
-        let now = [&both[0], &both[1]].map(|process| answer(process, "id", TIMEOUT));
+        let now = [&both[0], &both[1]].map(|process| answer(process, "id"));
         assert_eq!(*ids.get_or_insert(now), now, "the same peers");
         for at in [0, 1] {
             sum += 1;
             both[at].say("1");
-            let _: usize = answer(&both[at], &format!("value {sum}"), TIMEOUT);
+            let _: usize = answer(&both[at], &format!("value {sum}"));
             let sent = format!("{} sent {sum}", now[at]);
-            let () = answer(&both[1 - at], &sent, TIMEOUT);
+            let () = answer(&both[1 - at], &sent);
         }
         // The programs are killed at any moment, as by a power cut.
         both.iter().for_each(|process| process.signal("KILL"));

@@ -12,11 +12,11 @@ use mosaik::{
     driver::{Launch, Network, NetworkBuilder},
 };
 use mosaik_sim::{nat::Nat, netns::Internet};
+use mosaik_testkit::{Process, RuntimeDir};
 use serde::{Deserialize, Serialize};
 
-use crate::support::{Process, RuntimeDir, child_role};
+use crate::support::child_role;
 
-const TIMEOUT: Duration = Duration::from_secs(90);
 /// The port of every node, each in a namespace of its own.
 const PORT: u16 = 4400;
 /// The settings for two network secrets.
@@ -180,7 +180,7 @@ impl Lab {
             "miniupnpd",
             command.args(["-d", "-f"]).arg(file("conf")).arg("-P").arg(file("pid")),
         );
-        daemon.wait_for_log("Listening for NAT-PMP", TIMEOUT);
+        daemon.wait_for_log("Listening for NAT-PMP");
         daemon
     }
 
@@ -190,7 +190,7 @@ impl Lab {
 }
 
 fn until(node: &Process, what: &str, holds: impl Fn(&State) -> bool) -> State {
-    node.find(what, Instant::now() + TIMEOUT, |lines| {
+    node.find(what, |lines| {
         let latest = lines.iter().rev().find_map(|line| line.strip_prefix("state: "))?;
         serde_json::from_str(latest).ok().filter(&holds)
     })
@@ -210,10 +210,10 @@ fn a_port_is_mapped(rule: &str, request: &str) {
         let state = until(&node, "a peer's check", |state| state.open == Some(true));
         println!("{request}: open after {:?}", began.elapsed());
         assert_eq!(state.mapped.map(|addr| addr.ip()), Some(lab.internet.addr(host).into()));
-        daemon.wait_for_log(request, TIMEOUT);
+        daemon.wait_for_log(request);
         assert!(lab.forwards(host));
         node.say("end");
-        assert!(node.exited(Instant::now() + TIMEOUT).success() && !lab.forwards(host));
+        assert!(node.exited().success() && !lab.forwards(host));
     }
 }
 
@@ -251,7 +251,7 @@ fn port_mapping_can_be_forced_or_disabled() {
     for (host, mut node) in [(1, by_program), (2, by_variable)] {
         until(&node, "a failed check", |state| state.open == Some(false));
         node.say("end");
-        node.exited(Instant::now() + TIMEOUT);
+        node.exited();
         assert!(lab.nft(host, "list chain inet filter own").contains("packets 0 "));
     }
 }
@@ -265,9 +265,9 @@ fn an_open_network_maps_no_port_by_default() {
     let first = Process::start("host 0", lab.command(0, "").env("MOSAIK_PORT_MAPPING", "on"));
     let seed = until(&first, "a mapping", |state| state.mapped.is_some()).mapped.expect("mapped");
     let mut node = lab.start(1, &format!("seed={seed}"));
-    node.wait_for_log("with_port_mapping(true)", TIMEOUT);
+    node.wait_for_log("with_port_mapping(true)");
     node.say("end");
-    node.exited(Instant::now() + TIMEOUT);
+    node.exited();
     assert!(lab.nft(1, "list chain inet filter own").contains("packets 0 "));
 }
 
@@ -299,7 +299,7 @@ mod dht {
     /// Starts a DHT on the first host. Returns its process and the setting that points nodes to it.
     fn start_dht(lab: &Lab) -> (Process, String) {
         let process = lab.start(0, &format!("twenty {}", lab.internet.addr(0)));
-        let node: String = child_role::answer(&process, "dht", TIMEOUT);
+        let node: String = child_role::answer(&process, "dht");
         (process, format!("dht={node}"))
     }
 
@@ -351,16 +351,12 @@ mod dht {
         };
         firewall("iifname wan drop");
         let nodes = [lab.start(1, &dht), lab.start(2, &format!("{dht} seed={}", key(1).public()))];
-        nodes[0].wait_for_log("the DHT cannot be used", TIMEOUT);
+        nodes[0].wait_for_log("the DHT cannot be used");
         // In `get_peers`, "9:info" follows the sender's id, 32 bytes into the packet.
         firewall("meta l4proto udp @th,320,48 0x393a696e666f counter drop");
         // The two may meet before their next look-up, so a node that stays alone shows that the rule drops look-ups.
         let _lonely = lab.start(3, &format!("{dht} network=theirs"));
         until(&nodes[1], "the peer", |state| state.links == [key(1).public()]);
-        let limit = Instant::now() + TIMEOUT;
-        while lab.nft(0, "list ruleset").contains("packets 0 ") {
-            assert!(Instant::now() < limit, "no look-up was dropped");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        mosaik_testkit::blocking::eventually(|| !lab.nft(0, "list ruleset").contains("packets 0 "));
     }
 }

@@ -1,21 +1,16 @@
 //! Five processes with an eventual map converge after a partition, a SIGKILL and the return of an
 //! old copy of a data directory.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, fs, path::Path, time::Instant};
 
 use mosaik::{collections::eventual::Map, discovery::EndpointAddr, *};
+use mosaik_testkit::{Process, TempDir};
 
 use crate::{
     common::no_auto_bootstrap,
-    support::{Hosts, Process, TempDir, child_role, files_below, hosts},
+    support::{Hosts, child_role, files_below, hosts},
 };
 
-const TIMEOUT: Duration = Duration::from_secs(120);
 /// The hosts on the smaller side of the partition are those below this index.
 const SPLIT: u8 = 2;
 
@@ -64,13 +59,13 @@ async fn print_content(map: Map<String, u32>) {
 /// Makes a process write, and waits until that is on its disk.
 fn write(process: &mut Process, command: &str) {
     process.say(command);
-    assert!(child_role::answer::<bool>(process, command, TIMEOUT), "{command}");
+    assert!(child_role::answer::<bool>(process, command), "{command}");
 }
 
 fn wait_for(process: &Process, expected: &[(&str, &[u32])]) {
     let expected: Content =
         expected.iter().map(|(key, all)| ((*key).into(), all.to_vec())).collect();
-    process.find(&format!("{expected:?}"), Instant::now() + TIMEOUT, |lines| {
+    process.find(&format!("{expected:?}"), |lines| {
         let last = lines.iter().rev().find_map(|line| line.strip_prefix("content: "))?;
         (serde_json::from_str::<Content>(last).ok()? == expected).then_some(())
     });
@@ -81,11 +76,6 @@ fn partition(hosts: &Hosts, cut: bool) {
     for (a, b) in (0..SPLIT).flat_map(|a| (SPLIT..5).map(move |b| (a, b))) {
         turn(hosts, a, b).and_then(|()| turn(hosts, b, a)).expect("a route");
     }
-}
-
-fn kill(process: &mut Process) {
-    process.signal("KILL");
-    process.exited(Instant::now() + TIMEOUT);
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -110,12 +100,12 @@ fn five_processes_converge_after_a_partition_a_kill_and_an_old_copy() {
             &role,
             command.env("MOSAIK_RUNTIME_DIR", dir.join(format!("run{host}"))),
         );
-        seeds.push(child_role::answer(&process, "address", TIMEOUT));
+        seeds.push(child_role::answer(&process, "address"));
         process
     };
     let mut all = [0, 1, 2, 3, 4].map(&mut start);
     write(&mut all[4], "removed=1");
-    kill(&mut all[4]);
+    all[4].kill();
     copy(&dir.join("4"), &dir.join("old"));
     all[4] = start(4);
     write(&mut all[4], "later=1");
@@ -128,9 +118,9 @@ fn five_processes_converge_after_a_partition_a_kill_and_an_old_copy() {
     write(&mut all[1], "left=1");
     wait_for(&all[3], &[("both", &[2]), ("later", &[1])]);
     // One member crashes after an acknowledged write, and one returns from the old copy.
-    kill(&mut all[1]);
+    all[1].kill();
     all[1] = start(1);
-    kill(&mut all[4]);
+    all[4].kill();
     fs::remove_dir_all(dir.join("4")).expect("the directory is removed");
     copy(&dir.join("old"), &dir.join("4"));
     all[4] = start(4);

@@ -1,30 +1,24 @@
 //! Tests RPC between real processes while servers are repeatedly killed.
 
-use std::time::{Duration, Instant};
-
-use crate::support::{Process, RuntimeDir};
-
-const TIMEOUT: Duration = Duration::from_secs(100);
-
-fn wait_for_line(process: &Process, line: &str) {
-    process.find(line, Instant::now() + TIMEOUT, |lines| {
-        lines.iter().find(|it| it.contains(line)).map(drop)
-    });
-}
+use mosaik_testkit::{RuntimeDir, size};
 
 /// Every call gets the correct response while servers are being killed.
 #[test]
 fn no_call_is_lost_when_a_server_is_killed() {
     let host = RuntimeDir::new();
     let mut servers = [(); 3].map(|()| host.start_example("calculator", &["serve"]));
-    servers.iter().for_each(|server| wait_for_line(server, "serving"));
-    let asks = host.start_example("calculator", &["ask", "20000"]);
-    wait_for_line(&asks, "first answer");
+    for server in &servers {
+        server.wait_for_line("serving");
+    }
+    let calls = size::pick("10000", "20000");
+    // The time for all calls depends on the machine. A lost call ends the program after its timeout.
+    let asks = host.start_example("calculator", &["ask", calls]).long_run();
+    asks.wait_for_line("first answer");
     for round in 0..4 {
         let server = &mut servers[round % 3];
         server.signal("KILL");
         *server = host.start_example("calculator", &["serve"]);
-        wait_for_line(server, "serving");
+        server.wait_for_line("serving");
     }
-    wait_for_line(&asks, "20000 of 20000 correct");
+    asks.wait_for_line(&format!("{calls} of {calls} correct"));
 }

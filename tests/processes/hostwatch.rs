@@ -1,18 +1,15 @@
 //! The hostwatch example as real processes: on one host, on three, and in two networks.
+//!
+//! `sim/tests/worlds/latency_bounds.rs` checks the timing.
 
 #![cfg(unix)]
 
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::process::Command;
 
+use mosaik_testkit::{Process, RuntimeDir, TempDir, example, unique};
 use serde_json::Value;
 
-use crate::support::{Hosts, Process, RuntimeDir, TempDir, example, hosts, unique};
-
-/// The timeout of each step. `sim/tests/worlds/latency_bounds.rs` checks the actual timing.
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{Hosts, hosts};
 
 /// Where the processes run: on this host or in three network namespaces, with a shared file system.
 struct Deployment {
@@ -52,7 +49,7 @@ impl Deployment {
             .args(["--json", "--name", &name, "--network", network, "--data-dir"])
             .arg(self.homes.path().join(&name))
             // The process ends by itself if its test was killed.
-            .args(["--for", "120"])
+            .args(["--for", &mosaik_testkit::long_timeout().as_secs().to_string()])
             .args(more)
             .env("MOSAIK_RUNTIME_DIR", self.runtime.path())
             .env("RUST_LOG", "mosaik=debug,mosaik_driver=debug,mosaik_proto=debug");
@@ -80,7 +77,7 @@ impl Hostwatch {
     /// count.
     fn sees(&self, event: &str, of: &str, times: usize) -> usize {
         let what = format!("{event} {of}, {times} times");
-        self.process.find(&what, Instant::now() + TIMEOUT, |lines| {
+        self.process.find(&what, |lines| {
             let count = count(lines, event, of);
             (count >= times).then_some(count)
         })
@@ -88,12 +85,12 @@ impl Hostwatch {
 
     /// Returns how often this event has been printed for process `of`.
     fn count(&self, event: &str, of: &str) -> usize {
-        self.process.find("", Instant::now(), |lines| Some(count(lines, event, of)))
+        count(&self.process.lines(), event, of)
     }
 
     /// The process's own `<peer>@<addr>` with an address that begins with `addr`.
     fn address(&self, addr: &str) -> String {
-        self.process.find_err(addr, Instant::now() + TIMEOUT, |lines| {
+        self.process.find_err(addr, |lines| {
             let mut words = lines.iter().flat_map(|line| line.split(' '));
             let at = format!("@{addr}");
             words.find(|word| word.contains(&at)).map(str::to_owned)
@@ -112,7 +109,7 @@ impl Hostwatch {
     /// Stops the process with a signal, and checks that it exits gracefully.
     fn stop(mut self, signal: &str) {
         self.process.signal(signal);
-        let status = self.process.exited(Instant::now() + TIMEOUT);
+        let status = self.process.exited();
         assert_eq!(status.code(), Some(0), "{} exits with 0", self.name);
     }
 }

@@ -1,22 +1,18 @@
 //! An order pipeline on three hosts with default settings. Members, producers and workers are killed
 //! at random and all at once, and every acknowledged order has its effect exactly once.
 
-use std::{
-    collections::BTreeSet,
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use mosaik::{
     collections::{CollectionConfig, Queue, Step, Store},
     proto::rng::Rng,
     *,
 };
+use mosaik_testkit::{Process, TempDir};
 use tokio::time::sleep;
 
-use crate::support::{Hosts, Process, TempDir, child_role, hosts};
+use crate::support::{Hosts, child_role, hosts};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
 /// The port of the members, each in its own network namespace.
 const PORT: u16 = 4_000;
 /// The role and the host of each process.
@@ -137,7 +133,7 @@ impl Pipeline {
     /// Waits until the producer has printed `count` more acknowledgements, and records all.
     fn await_orders(&mut self, count: usize) {
         let mut wanted = None;
-        let orders = self.process(PRODUCER).find("orders", Instant::now() + TIMEOUT, |lines| {
+        let orders = self.process(PRODUCER).find("orders", |lines| {
             let orders = lines.iter().filter_map(|line| line.strip_prefix("acknowledged "));
             let orders = Vec::from_iter(orders.map(|it| it.parse::<u64>().expect("a number")));
             (orders.len() >= *wanted.get_or_insert(orders.len() + count)).then_some(orders)
@@ -148,7 +144,7 @@ impl Pipeline {
     /// Returns the orders and the shipments of a member.
     fn ask(&mut self, member: usize, request: &str) -> (BTreeSet<u64>, Vec<u64>) {
         self.process(member).say(request);
-        child_role::answer(self.process(member), request, TIMEOUT)
+        child_role::answer(self.process(member), request)
     }
 
     fn process(&mut self, number: usize) -> &mut Process {

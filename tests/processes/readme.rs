@@ -6,13 +6,11 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
-    time::{Duration, Instant},
 };
 
-use crate::support::{Process, RuntimeDir, TempDir, example, files_below};
+use mosaik_testkit::{Process, RuntimeDir, TempDir, example};
 
-/// The timeout of a step on a busy machine, where dials back off.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::files_below;
 
 /// A user with a working directory, and a runtime directory through which the user's programs find
 /// each other.
@@ -37,7 +35,7 @@ impl User {
 }
 
 fn finish(mut program: Process) {
-    let status = program.exited(Instant::now() + TIMEOUT);
+    let status = program.exited();
     assert!(status.success(), "{status}");
 }
 
@@ -75,12 +73,11 @@ fn every_reading_is_shown() {
         let show = user.start("show");
         for sent in 1..=3 {
             finish(user.start("measure"));
-            let deadline = Instant::now() + TIMEOUT;
             let arrived = |lines: &[String]| {
                 let lines = lines.iter().filter(|line| *line == "21.5 degrees").count();
                 (lines >= sent).then_some(lines)
             };
-            assert_eq!(show.find("a reading", deadline, arrived), sent, "each once");
+            assert_eq!(show.find("a reading", arrived), sent, "each once");
         }
         show.signal("KILL");
     }
@@ -92,7 +89,7 @@ fn the_counter_resumes_after_a_restart() {
     for sum in [5, 10, 15] {
         let count = user.start("count");
         let line = |lines: &[String]| lines.first().cloned();
-        assert_eq!(count.find("a sum", Instant::now() + TIMEOUT, line), sum.to_string());
+        assert_eq!(count.find("a sum", line), sum.to_string());
         finish(count);
     }
 }
@@ -104,7 +101,7 @@ fn every_counter_prints_a_number_with_or_without_the_others() {
         let counters: Vec<_> = dirs.iter().map(|dir| user.start_with("count", &[dir])).collect();
         for count in counters {
             let number = |lines: &[String]| lines.first()?.parse::<i64>().ok();
-            count.find("a number", Instant::now() + TIMEOUT, number);
+            count.find("a number", number);
             finish(count);
         }
     }

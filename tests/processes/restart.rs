@@ -5,12 +5,10 @@
 use std::time::Instant;
 
 use mosaik::{discovery::EndpointAddr, streams::StreamEvent, *};
+use mosaik_testkit::{soon, unique};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    common::{no_auto_bootstrap, soon},
-    support::{child_role, unique},
-};
+use crate::{common::no_auto_bootstrap, support::child_role};
 
 /// Name of the stream.
 const STREAM: &str = "restart";

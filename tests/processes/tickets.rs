@@ -1,17 +1,14 @@
 //! Runs the ticket example as processes: tickets are renewed, expire and are revoked during a
 //! stream.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::support::{Process, RuntimeDir};
-
-/// The timeout of a step on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use mosaik_testkit::{Process, RuntimeDir, scaled, size};
 
 /// Waits for a line with this prefix, at index `from` or later. Returns its index and the rest of
 /// the line.
 fn wait_for_line(process: &Process, begin: &str, from: usize) -> (usize, String) {
-    process.find(begin, Instant::now() + TIMEOUT, |lines| {
+    process.find(begin, |lines| {
         let found = |(at, line): (usize, &String)| Some((at, line.strip_prefix(begin)?.to_owned()));
         lines.iter().enumerate().skip(from).find_map(found)
     })
@@ -20,7 +17,9 @@ fn wait_for_line(process: &Process, begin: &str, from: usize) -> (usize, String)
 #[test]
 fn tickets_are_renewed_expire_and_are_revoked_during_a_stream() {
     let host = RuntimeDir::new();
-    let mut issuer = host.start_example("ticketed-stream", &["issuer", "--lifetime", "6"]);
+    // A renewal may be late by two thirds of this. `tests/access` checks the timing in virtual time.
+    let lifetime = scaled(Duration::from_secs(9)).as_secs().to_string();
+    let mut issuer = host.start_example("ticketed-stream", &["issuer", "--lifetime", &lifetime]);
     let (_, key) = wait_for_line(&issuer, "the key of this issuer is ", 0);
     let producer = host.start_example("ticketed-stream", &["producer", "--issuer", &key]);
     let consumer = host.start_example("ticketed-stream", &["consumer"]);
@@ -30,17 +29,13 @@ fn tickets_are_renewed_expire_and_are_revoked_during_a_stream() {
 
     issuer.say(&format!("grant {}", &reader[..8]));
     let (mut at, _) = wait_for_line(&consumer, "reading ", 0);
-    // Wait for twice a ticket's lifetime.
-    for _ in 0..6 {
+    // There are three renewals in a lifetime, so the first ticket has expired after these.
+    for _ in 0..size::pick(5, 6) {
         at = wait_for_line(&consumer, "a ticket", at + 1).0;
     }
     let (at, _) = wait_for_line(&consumer, "reading ", at);
-    let cuts = |lines: &[String]| Some(lines.iter().filter(|line| line.starts_with(&cut)).count());
-    assert_eq!(
-        producer.find("", Instant::now() + TIMEOUT, cuts),
-        0,
-        "renewal does not disconnect the consumer"
-    );
+    let was_cut = producer.lines().iter().any(|line| line.starts_with(&cut));
+    assert!(!was_cut, "renewal does not disconnect the consumer");
 
     issuer.say(&format!("forget {reader}"));
     let (at, _) = wait_for_line(

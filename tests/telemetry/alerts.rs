@@ -3,10 +3,9 @@
 
 use std::process::Command;
 
-use crate::{
-    support::alone::in_own_process,
-    telemetry::{dashboard::busy_network, prometheus::scrape},
-};
+use mosaik_testkit::alone::in_own_process;
+
+use crate::telemetry::{dashboard::busy_network, prometheus::scrape};
 
 const RULES: &str = include_str!("../../deploy/alerts.yml");
 

@@ -6,11 +6,10 @@ use mosaik::{
     driver::{NetworkBuilder, NetworkOn},
     *,
 };
+use mosaik_fixtures::skewed_clock::ClockOffset;
+use mosaik_testkit::{alone::in_own_process, eventually, soon};
 
-use crate::{
-    common::{eventually, log, soon},
-    support::{alone::in_own_process, skewed_clock::ClockOffset},
-};
+use crate::common::log;
 
 const HOUR: i64 = 3_600;
 

@@ -4,15 +4,14 @@
 use std::{collections::BTreeMap, env, fs, net::SocketAddr, process::Command, time::Duration};
 
 use mosaik::*;
+use mosaik_testkit::{Process, TempDir, alone::in_own_process, eventually, reserved_addr, soon};
 use serde_json::Value;
 
 use crate::{
-    common::{counter, discover_all, eventually, soon},
-    support::{Process, TempDir, alone::in_own_process},
-    telemetry::prometheus::{free_addr, scrape},
+    common::{counter, discover_all},
+    telemetry::prometheus::scrape,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The panels that must be above zero in a busy, healthy network.
 const BUSY: [&str; 11] = [
     "Peers known",
@@ -30,7 +29,7 @@ const BUSY: [&str; 11] = [
 
 /// Starts two nodes that keep sending, calling and executing. Returns the address of their metrics.
 pub(crate) async fn busy_network() -> SocketAddr {
-    let (addr, id) = (free_addr(), NetworkId::random());
+    let (addr, id) = (reserved_addr(), NetworkId::random());
     let start =
         async || Network::builder(id).with_prometheus_addr(addr).build().await.expect("starts");
     let nodes = [start().await, start().await];
@@ -127,14 +126,14 @@ fn prometheus(target: SocketAddr, dir: &TempDir) -> Option<(Process, SocketAddr)
         "scrape_configs: [{{job_name: mosaik, scrape_interval: 1s, static_configs: [{{targets: ['{target}']}}]}}]"
     );
     dir.write("config", config);
-    let (addr, mut command) = (free_addr(), Command::new("prometheus"));
+    let (addr, mut command) = (reserved_addr(), Command::new("prometheus"));
     command.args([
         "--config.file=config",
         "--storage.tsdb.path=data",
         &format!("--web.listen-address={addr}"),
     ]);
     let process = Process::start("prometheus", command.current_dir(dir.path()));
-    process.wait_for_log("Server is ready", TIMEOUT);
+    process.wait_for_log("Server is ready");
     Some((process, addr))
 }
 

@@ -12,14 +12,9 @@ use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
+use mosaik_testkit::{alone::in_own_process, eventually, soon};
 
-use crate::{
-    common::{
-        counter::{online_counters, status_where},
-        eventually, soon,
-    },
-    support::alone::in_own_process,
-};
+use crate::common::counter::{online_counters, status_where};
 
 /// A metric: the latest value of a gauge, the sum of a counter, or the number of values in a
 /// histogram.

@@ -10,19 +10,16 @@ use std::{
 };
 
 use mosaik::{collections::Map, *};
+use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_proto::limits;
+use mosaik_testkit::{TempDir, alone::in_own_process, eventually, reserved_addr, soon};
 
 use crate::{
     common::{
         counter::{Counter, member},
-        discover_all, eventually, no_auto_bootstrap, soon,
+        discover_all, no_auto_bootstrap,
     },
-    support::{
-        TempDir,
-        alone::in_own_process,
-        hooked_store::{Call, HookedStore},
-    },
-    telemetry::prometheus::{free_addr, request, scrape},
+    telemetry::prometheus::{request, scrape},
 };
 
 fn builder(network: &str, addr: SocketAddr) -> NetworkBuilder {
@@ -42,8 +39,8 @@ async fn ready_follows_the_nodes_of_its_address() {
     if !in_own_process(module_path!(), "ready_follows_the_nodes_of_its_address") {
         return;
     }
-    let a = builder("app", free_addr()).build().await.expect("starts");
-    let addr = free_addr();
+    let a = builder("app", reserved_addr()).build().await.expect("starts");
+    let addr = reserved_addr();
     let b = builder("app", addr).build().await.expect("starts");
     let open = |node: &Network| {
         let config = CollectionConfig::default().with_founders(2);
@@ -76,7 +73,7 @@ async fn gauges_follow_a_group_until_it_is_closed() {
     if !in_own_process(module_path!(), "gauges_follow_a_group_until_it_is_closed") {
         return;
     }
-    let (addr, dirs) = (free_addr(), TempDir::new());
+    let (addr, dirs) = (reserved_addr(), TempDir::new());
     let (key, mut nodes, mut groups) = (GroupKey::random(), Vec::new(), Vec::new());
     // Each member has another name, because the nodes of a process share their series.
     let names = [("a", "a"), ("b \\\"x\" \\\n\\", r#"b \\\"x\" \\\n\\"#), ("c", "c")];
@@ -114,7 +111,7 @@ async fn slow_syncs_are_counted() {
     if !in_own_process(module_path!(), "slow_syncs_are_counted") {
         return;
     }
-    let (addr, is_slow) = (free_addr(), Arc::new(AtomicBool::new(false)));
+    let (addr, is_slow) = (reserved_addr(), Arc::new(AtomicBool::new(false)));
     let delays = Arc::clone(&is_slow);
     let store = HookedStore::new(move |call| {
         if call == Call::Sync && delays.swap(false, Ordering::SeqCst) {
@@ -142,7 +139,7 @@ async fn size_gauges_follow_the_content_the_files_and_the_memory() {
     if !in_own_process(module_path!(), "size_gauges_follow_the_content_the_files_and_the_memory") {
         return;
     }
-    let (addr, dir) = (free_addr(), TempDir::new());
+    let (addr, dir) = (reserved_addr(), TempDir::new());
     let node = builder("app", addr).with_data_dir(dir.path()).build().await.expect("starts");
     let gauge = |name: &str| {
         let page = scrape(addr, "/metrics");

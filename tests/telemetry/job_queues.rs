@@ -2,19 +2,16 @@
 #![cfg(feature = "prometheus")]
 
 use mosaik::{collections::Store, *};
+use mosaik_testkit::{alone::in_own_process, eventually, reserved_addr, soon};
 
-use crate::{
-    common::{discover_all, eventually, soon},
-    support::alone::in_own_process,
-    telemetry::prometheus::{free_addr, scrape},
-};
+use crate::{common::discover_all, telemetry::prometheus::scrape};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_metrics_follow_the_jobs_of_a_consumer_group() -> anyhow::Result<()> {
     if !in_own_process(module_path!(), "the_metrics_follow_the_jobs_of_a_consumer_group") {
         return Ok(());
     }
-    let (addr, id) = (free_addr(), NetworkId::random());
+    let (addr, id) = (reserved_addr(), NetworkId::random());
     let nodes =
         [Network::builder(id).with_prometheus_addr(addr).build().await?, Network::new(id).await?];
     discover_all(&nodes).await;
@@ -55,7 +52,7 @@ async fn the_metrics_follow_the_jobs_of_a_durable_queue() -> anyhow::Result<()> 
     if !in_own_process(module_path!(), "the_metrics_follow_the_jobs_of_a_durable_queue") {
         return Ok(());
     }
-    let addr = free_addr();
+    let addr = reserved_addr();
     let node = Network::builder(NetworkId::random()).with_prometheus_addr(addr).build().await?;
     let value = |metric: &str| {
         let series = format!("mosaik_queues_{metric}{{name=\"shop\",queue=\"mails\"");

@@ -1,20 +1,13 @@
-//! The metrics endpoint. Needs the feature: `cargo test --features prometheus --test telemetry`.
+//! The metrics endpoint. Needs the feature: `cargo test --features prometheus --test all telemetry`.
 #![cfg(feature = "prometheus")]
 
 use std::{
     io::{Read as _, Write as _},
-    net::{SocketAddr, TcpListener, TcpStream},
-    time::Duration,
+    net::{SocketAddr, TcpStream},
 };
 
 use mosaik::*;
-
-use crate::support::alone::in_own_process;
-
-/// Returns a loopback address whose port was free a moment ago.
-pub(crate) fn free_addr() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a free port")
-}
+use mosaik_testkit::{alone::in_own_process, eventually, reserved_addr, soon};
 
 pub(crate) fn scrape(addr: SocketAddr, path: &str) -> String {
     let (status, body) = request(addr, "GET", path);
@@ -38,7 +31,7 @@ async fn metrics_are_served() {
     if !in_own_process(module_path!(), "metrics_are_served") {
         return;
     }
-    let (addr, network) = (free_addr(), NetworkId::random());
+    let (addr, network) = (reserved_addr(), NetworkId::random());
     let n0 = Network::builder(network).with_prometheus_addr(addr).build().await.expect("starts");
     let n1 = Network::new(network).await.expect("starts");
     let second = Network::builder("another").with_prometheus_addr(addr).build().await;
@@ -47,10 +40,10 @@ async fn metrics_are_served() {
     n1.discovery().sync_with(n0.local().addr()).await.expect("reachable");
     let producer = n0.streams().produce::<u64>();
     let mut consumer = n1.streams().consume::<u64>();
-    producer.when().subscribed().await;
+    soon(producer.when().subscribed()).await;
     for n in 0..10 {
         producer.send(n).await.expect("accepted");
-        assert_eq!(consumer.next().await, Some(n));
+        assert_eq!(soon(consumer.next()).await, Some(n));
     }
 
     let double = n0.functions().handler().with_function_id("double");
@@ -85,18 +78,15 @@ async fn metrics_are_served() {
         "mosaik_functions_handler_served",
     ];
     // Bytes are counted when the transport reports them, a moment later than items.
-    let mut missing = Vec::new();
-    for _ in 0..1_200 {
+    let body = eventually(|| {
         let body = scrape(addr, "/metrics");
-        missing = names.iter().filter(|name| !body.contains(**name)).collect();
-        if missing.is_empty() {
-            let label = format!("network=\"{}\"", primitives::Short(network));
-            assert!(body.contains(&label), "{body}");
-            return metrics_of_closed_topics_are_removed(&second, addr).await;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("missing: {missing:?}");
+        let missing: Vec<_> = names.iter().filter(|name| !body.contains(**name)).collect();
+        if missing.is_empty() { Ok(body) } else { Err(format!("missing: {missing:?}")) }
+    })
+    .await;
+    let label = format!("network=\"{}\"", primitives::Short(network));
+    assert!(body.contains(&label), "{body}");
+    metrics_of_closed_topics_are_removed(&second, addr).await;
 }
 
 /// Checks that a scrape does not grow with thousands of short-lived topics, some of them used.
@@ -110,11 +100,5 @@ async fn metrics_of_closed_topics_are_removed(node: &Network, addr: SocketAddr) 
     assert!(lines() > before + 500, "open topics have metrics");
     drop((consumers, producer));
     // The event loop forgets the topics a moment later.
-    for _ in 0..1_200 {
-        if lines() <= before {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("{before} lines before, {} now", lines());
+    eventually(|| lines() <= before).await;
 }

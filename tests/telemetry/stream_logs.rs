@@ -1,13 +1,12 @@
 //! Log lines for sends that wait and items that do not decode, each written once.
 
-use crate::{
-    common::{
-        Data1, Data2, eventually,
-        log::{lines, record_info},
-        nodes, soon,
-        streams::expect_range,
-    },
-    support::alone::in_own_process,
+use mosaik_testkit::{alone::in_own_process, eventually, soon};
+
+use crate::common::{
+    Data1, Data2,
+    log::{lines, record_info},
+    nodes,
+    streams::expect_range,
 };
 
 #[tokio::test]

@@ -7,7 +7,6 @@ use std::{
     net::{SocketAddr, TcpListener, TcpStream},
     sync::{Mutex, mpsc},
     thread,
-    time::Duration,
 };
 
 use ::tracing::{Instrument as _, info_span};
@@ -19,6 +18,7 @@ use mosaik::{
     },
     *,
 };
+use mosaik_testkit::{Process, RuntimeDir, alone::in_own_process, eventually, soon, timeout};
 use opentelemetry_sdk::{
     error::OTelSdkResult,
     trace::{SdkTracerProvider, SpanData, SpanExporter},
@@ -30,12 +30,10 @@ use tracing_subscriber::{layer::SubscriberExt as _, util::SubscriberInitExt as _
 use crate::{
     common::{
         counter::{self, machine, member},
-        discover_all, eventually, nodes, soon,
+        discover_all, nodes,
     },
-    support::{Process, RuntimeDir, alone::in_own_process, child_role},
+    support::child_role,
 };
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A span that the test's collector has received.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -126,7 +124,7 @@ impl Collector {
             if found.len() >= N {
                 return found.try_into().expect("there are exactly N spans");
             }
-            let next = self.arriving.recv_timeout(TIMEOUT);
+            let next = self.arriving.recv_timeout(timeout());
             self.spans.push(next.unwrap_or_else(|_| {
                 panic!("no {N} of {name} below {parent:?}: {:#?}", self.spans)
             }));
@@ -191,7 +189,7 @@ fn trc_04_a_command_is_traced_through_three_processes() {
         let words = format!("{} {runtime}", collector.addr);
         host.start(runtime, &mut child_role::command(module_path!(), None, &words))
     });
-    members.iter().for_each(|member| child_role::answer(member, "online", TIMEOUT));
+    members.iter().for_each(|member| child_role::answer(member, "online"));
     members.iter_mut().for_each(|member| member.say("begin"));
     let all: BTreeSet<_> = members.iter().map(Process::pid).collect();
     for order in collector.find::<3>("order", None) {

@@ -3,14 +3,16 @@
 use std::{
     env,
     net::{Ipv4Addr, UdpSocket},
-    time::{Duration, Instant},
+    time::Instant,
 };
+
+use mosaik_testkit::{Process, TempDir};
 
 use super::{
     Lab,
     node::{Node, PORT},
 };
-use crate::support::{Process, TempDir, child_role};
+use crate::support::child_role;
 
 /// A child process that answers every DNS query for IPv4 addresses with the addresses in its
 /// arguments.
@@ -45,7 +47,7 @@ fn three_hosts_bootstrap_from_one_dns_name() {
     let mut server =
         child_role::configure(internet.command(0, &program), module_path!(), &addrs.join(" "));
     let server = Process::start("dns", &mut server);
-    assert!(child_role::answer::<bool>(&server, "listens", Duration::from_secs(60)));
+    assert!(child_role::answer::<bool>(&server, "listens"));
     let dir = TempDir::new();
     dir.write("resolv.conf", format!("nameserver {}\n", addrs[0]));
     let began = Instant::now();

@@ -13,14 +13,13 @@ use mosaik::{
     driver::{Launch, NetworkBuilder},
     network::Way,
 };
+use mosaik_testkit::{Process, RuntimeDir};
 use serde::{Deserialize, Serialize};
 
-use crate::support::{Process, RuntimeDir, child_role};
+use crate::support::child_role;
 
 /// The port of all nodes; each has a host of its own.
 pub(super) const PORT: u16 = 4400;
-/// The timeout of a step on a busy machine. It covers three rounds of hole punching.
-const TIMEOUT: Duration = Duration::from_secs(100);
 
 /// The state of a node. Nodes are known by the numbers of their hosts.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -49,7 +48,7 @@ impl Node {
     }
 
     pub(super) fn until(&self, what: &str, holds: impl Fn(&State) -> bool) -> State {
-        self.process.find(what, Instant::now() + TIMEOUT, |lines| {
+        self.process.find(what, |lines| {
             serde_json::from_str(lines.last()?.strip_prefix("state: ")?).ok().filter(&holds)
         })
     }
@@ -57,9 +56,7 @@ impl Node {
     /// Waits for twelve seconds of state reports, by which time an isolated node's retries have
     /// backed off.
     pub(super) fn wait_for_backoff(&self) {
-        self.process.find("many states", Instant::now() + TIMEOUT, |lines| {
-            (lines.len() > 120).then_some(())
-        });
+        self.process.find("many states", |lines| (lines.len() > 120).then_some(()));
     }
 
     /// Waits until another second's worth of items has arrived.
