@@ -1,12 +1,6 @@
 //! Helpers that start nodes and run the CLI in a temporary directory.
 
-use std::{
-    env,
-    io::{BufRead, BufReader, Lines},
-    net::SocketAddr,
-    process::{Child, ChildStdout, Command, Stdio},
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, process::Command, time::Duration};
 
 use mosaik::{
     Network,
@@ -14,25 +8,26 @@ use mosaik::{
     driver::{self, Launch, NetworkBuilder, book::Books},
     inspect::Inspection,
 };
-use mosaik_testkit::TempDir;
+use mosaik_testkit::{
+    ChildGuard, CommandOutput, Process, TempDir, eventually_async, scaled, timeout,
+};
 use serde_json::Value;
 
-/// The timeout for anything that a test expects to happen.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+/// The commands on a data directory whose `--timeout` only ends a failure, as their variables spell them.
+const OPERATIONS: [&str; 9] = [
+    "BACKUP",
+    "COMPACT",
+    "DELETE",
+    "GROUPS",
+    "MEMBERS",
+    "REMOVE_MEMBER",
+    "RETIRE",
+    "TRANSFER",
+    "YIELD",
+];
 
 /// An isolated test host: a temporary working directory with its own registry of local nodes.
 pub(crate) struct Host(pub(crate) TempDir);
-
-/// The exit code and output of a finished CLI process.
-#[derive(Debug)]
-pub(crate) struct CommandOutput {
-    pub(crate) code: i32,
-    pub(crate) out: String,
-    pub(crate) err: String,
-}
-
-/// A running CLI process, which is killed on drop.
-pub(crate) struct Running(pub(crate) Child, Lines<BufReader<ChildStdout>>);
 
 impl Host {
     pub(crate) fn new() -> Self {
@@ -63,6 +58,7 @@ impl Host {
             .env_clear()
             .env("MOSAIK_RUNTIME_DIR", self.0.join("book"));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
+        command.envs(operation_timeouts());
         for word in words.split_whitespace() {
             match word.split_once('=').filter(|_| word.starts_with("MOSAIK_")) {
                 Some((name, value)) => command.env(name, value),
@@ -74,15 +70,7 @@ impl Host {
 
     pub(crate) async fn run(&self, words: &str) -> CommandOutput {
         let mut command = self.command(words);
-        let output = tokio::task::spawn_blocking(move || command.output()).await;
-        let output = output.expect("no panic").expect("the program runs");
-        let [out, err] =
-            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
-        CommandOutput {
-            code: output.status.code().expect("the process was not killed by a signal"),
-            out,
-            err,
-        }
+        tokio::task::spawn_blocking(move || CommandOutput::of(&mut command)).await.expect(words)
     }
 
     /// Runs the CLI repeatedly until it exits with `code` and its output contains all of `texts`.
@@ -92,20 +80,33 @@ impl Host {
         code: i32,
         texts: &[&str],
     ) -> CommandOutput {
-        let begun = Instant::now();
-        loop {
+        eventually_async(async || {
             let ran = self.run(words).await;
-            let all = format!("{}{}", ran.out, ran.err);
-            if ran.code == code && texts.iter().all(|text| all.contains(text)) {
-                println!("$ mosaik {words}\n{all}");
-                return ran;
+            let report = format!("$ mosaik {words}\n{}{}exit code {}", ran.out, ran.err, ran.code);
+            if is_expected(&ran, code, texts) {
+                println!("{report}");
+                return Ok(ran);
             }
-            assert!(
-                ran.code != 2 && begun.elapsed() < DEADLINE,
-                "`{words}` ends with {}:\n{all}",
-                ran.code
-            );
+            assert!(ran.code != 2, "{report}");
+            Err(report)
+        })
+        .await
+    }
+
+    /// Asserts that a command fails with `code` and `texts` when its `--timeout` expires. It must
+    /// never succeed, but may fail in another way if the timeout is too short for a busy machine.
+    #[cfg(unix)]
+    #[track_caller]
+    pub(crate) fn assert_times_out(&self, words: &str, code: i32, texts: &[&str]) {
+        for limit in growing_timeouts() {
+            let ran = CommandOutput::of(&mut self.command(&format!("{words} --timeout {limit}")));
+            if is_expected(&ran, code, texts) {
+                return;
+            }
+            println!("$ mosaik {words} --timeout {limit}\n{ran:?}");
+            assert_ne!(ran.code, 0);
         }
+        panic!("`{words}` does not end with {code} and {texts:?}");
     }
 
     /// Runs the CLI once, and asserts that it reports a usage error that contains `text`.
@@ -117,49 +118,52 @@ impl Host {
     /// Runs the CLI with both outputs closed, and returns its exit code.
     pub(crate) fn run_with_closed_pipes(&self, words: &str) -> Option<i32> {
         let closed = || std::io::pipe().expect("a pipe").1;
-        let status = self.command(words).stdout(closed()).stderr(closed()).status();
-        status.expect("the program runs").code()
+        let child = ChildGuard::spawn(self.command(words).stdout(closed()).stderr(closed()));
+        child.expect("the program runs").exited().code()
     }
 
-    pub(crate) fn start(&self, words: &str) -> Running {
-        let mut child =
-            self.command(words).stdout(Stdio::piped()).spawn().expect("the program runs");
-        let lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-        Running(child, lines)
+    pub(crate) fn start(&self, words: &str) -> Process {
+        Process::start(words, &mut self.command(words))
     }
 }
 
-impl CommandOutput {
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_str(&self.out).unwrap_or_else(|error| panic!("{error}: {self:?}"))
-    }
+/// Reads JSON lines until one satisfies `fits`, and returns it.
+#[track_caller]
+pub(crate) fn next_json(process: &Process, fits: impl Fn(&Value) -> bool) -> Value {
+    process.find_next("a JSON line", |line| {
+        Some(serde_json::from_str(line).expect(line)).filter(&fits)
+    })
 }
 
-impl Running {
-    pub(crate) fn line(&mut self) -> String {
-        self.1.next().expect("the process is still running").expect("text")
-    }
-
-    /// Reads JSON lines until one satisfies `fits`, and returns it.
-    pub(crate) fn until(&mut self, fits: impl Fn(&Value) -> bool) -> Value {
-        let begun = Instant::now();
-        loop {
-            let line = serde_json::from_str(&self.line()).expect("JSON");
-            if fits(&line) {
-                return line;
-            }
-            assert!(begun.elapsed() < DEADLINE, "{line}");
-        }
-    }
+/// Formats a duration as an argument of the CLI.
+pub(crate) fn duration_arg(duration: Duration) -> String {
+    format!("{}ms", duration.as_millis())
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        _ = self.0.kill();
-        _ = self.0.wait();
-    }
+/// Returns the variables with which the timeouts of commands on a data directory only detect a hang.
+pub(crate) fn operation_timeouts() -> impl Iterator<Item = (String, String)> {
+    // `recover` lets its timeout expire to confirm that there is no quorum, so it keeps its default.
+    let recover = ("RECOVER", scaled(Duration::from_secs(15)));
+    let limits = OPERATIONS.into_iter().map(|name| (name, timeout())).chain([recover]);
+    limits.map(|(name, limit)| (format!("MOSAIK_{name}_TIMEOUT"), duration_arg(limit)))
 }
 
-pub(crate) async fn soon<T>(future: impl IntoFuture<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, future).await.expect("the future resolves before the timeout")
+/// Returns doubling values for a `--timeout` that has to expire, but also limits earlier steps.
+#[cfg(unix)]
+pub(crate) fn growing_timeouts() -> impl Iterator<Item = String> {
+    let limits = (0..).map(|doublings| Duration::from_secs(1 << doublings));
+    limits.take_while(|limit| *limit < timeout() / 2).map(duration_arg)
+}
+
+/// Returns false, and reports the test as skipped, if a program is missing.
+#[cfg(unix)]
+pub(crate) fn has_programs(programs: &[&str]) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let exists = |program| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    let missing = programs.iter().find(|program| !exists(**program));
+    missing.inspect(|it| mosaik_testkit::skip(format!("`{it}` is not on PATH"))).is_none()
+}
+
+fn is_expected(ran: &CommandOutput, code: i32, texts: &[&str]) -> bool {
+    ran.code == code && texts.iter().all(|text| ran.out.contains(text) || ran.err.contains(text))
 }

@@ -84,16 +84,16 @@ fn a_rejected_ticket_exits_with_one_and_a_reason() {
     dir.write("public", run_ok(&dir, "keygen key", ""));
     dir.write("other", run_ok(&dir, "keygen other-key", ""));
     let ticket =
-        run_ok(&dir, &format!("issue --peer {PEER} --key key --expires-at 1900000000"), "");
+        run_ok(&dir, &format!("issue --peer {PEER} --key key --expires-at 4100000000"), "");
     let other = "00".repeat(32);
     for (rules, reason) in [
         ("--key other", "forged"),
-        ("--key public --at 1900000000", "expired"),
-        ("--key public --at 2030-03-17T17:46:40Z", "expired"),
+        ("--key public --at 4100000000", "expired"),
+        ("--key public --at 2099-12-03T16:53:20Z", "expired"),
         ("--key public --issuer me", "issuer"),
         ("--key public --audience me", "audience"),
         ("--key public --claim a=1", "claim"),
-        ("--key public --max-lifetime 1s --at 1800000000", "too_long"),
+        ("--key public --max-lifetime 1s --at 4000000000", "too_long"),
         (&format!("--key public --peer {other}"), "other_peer"),
     ] {
         let (code, out, _) = run(&dir, &format!("verify --json {rules}"), &ticket);
@@ -104,7 +104,7 @@ fn a_rejected_ticket_exits_with_one_and_a_reason() {
         assert_eq!((code, out.as_str()), (1, ""), "{rules}");
         assert!(err.starts_with("Refused: "), "{rules}: {err}");
     }
-    let both = run(&dir, "verify --key other --key public --at 1899999999", &ticket);
+    let both = run(&dir, "verify --key other --key public --at 4099999999", &ticket);
     assert_eq!(both.0, 0, "any of several keys may verify the ticket");
 }
 
@@ -193,13 +193,13 @@ fn tokens_of_an_identity_provider_are_verified_and_refusals_explained() {
     dir.write("rsa.pem", pyjwt["rsa_private"].as_str().unwrap());
     run_ok(&dir, "verify --key jwks --at 1800000060", pyjwt["tokens"]["RS256"].as_str().unwrap());
     let claims =
-        format!(r#"--audience {PEER} --claim realm={{"roles":["a","b"]}} --expires-at 1900000000"#);
+        format!(r#"--audience {PEER} --claim realm={{"roles":["a","b"]}} --expires-at 4100000000"#);
     let ticket = run_ok(
         &dir,
         &format!("issue --key rsa.pem --alg ps256 --kid rsa --subject pod {claims}"),
         "",
     );
-    let verify = "verify --key jwks --peer-claim aud --at 1900000010";
+    let verify = "verify --key jwks --peer-claim aud --at 4100000010";
     run_ok(&dir, &format!("{verify} --leeway 11s --claim realm.roles=b"), &ticket);
     run_ok(&dir, &format!("{verify} --leeway 11s --peer {PEER} --claim sub=pod"), &ticket);
     for (more, words) in [

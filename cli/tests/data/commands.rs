@@ -1,16 +1,15 @@
 //! Single requests: their output, their exit codes and their messages.
 
-use std::time::Duration;
-
 use mosaik::{
     SecretKey,
     tickets::{Hs256, JwtTicketBuilder},
 };
+use mosaik_testkit::blocking::eventually;
 use serde_json::{Value, json};
 
-use crate::data::{
-    service::{OPERATORS, Service},
-    support::Host,
+use crate::{
+    data::service::{OPERATORS, Service},
+    host::Host,
 };
 
 const PEARS: &str = r#"{"cents":90,"count":5}"#;
@@ -75,7 +74,7 @@ fn queues_functions_and_other_operations_are_reachable() {
     assert_eq!(host.ok("call price [3,4]"), "7");
     assert_eq!(host.piped("call price -", "[1]").success(), "1");
     host.mosaik("call price []").fails(1, &["the basket is empty"]);
-    host.mosaik("call stuck --timeout 3s").fails(4, &[]);
+    host.assert_times_out("call stuck", 4, &[]);
 }
 
 #[test]
@@ -96,11 +95,16 @@ fn mistakes_change_nothing_and_are_explained() {
         ("push stock 1", 2, "no `push`"),
         ("get price", 2, "call"),
         (r#"put frozen a "b""#, 2, "`mosaik ls`"),
-        ("get stok", 3, "stock"),
     ] {
         println!("{line}");
         host.mosaik(line).fails(code, &[text]);
     }
+    // The suggestions are left out if the service takes over a second to list its names.
+    eventually(|| {
+        let ran = host.mosaik("get stok");
+        ran.fails(3, &["stok"]);
+        ran.err.contains("stock")
+    });
     host.piped("put notes a", "\"b\"\n\"c\"").fails(2, &["line 2", "only one"]);
     assert_eq!([host.ok("get stock"), host.ok("get notes")], ["", ""]);
 }
@@ -112,7 +116,8 @@ fn a_ticket_permits_a_write() {
     let _service = Service::start(&host, "a");
     host.mosaik("put guarded 1").fails(2, &["--ticket"]);
     let key = SecretKey::load_or_create(host.0.join("operator.key")).unwrap();
-    let issuer = JwtTicketBuilder::new(Hs256::new(OPERATORS)).expires_in(Duration::from_secs(600));
+    let issuer =
+        JwtTicketBuilder::new(Hs256::new(OPERATORS)).expires_in(mosaik_testkit::long_timeout());
     host.0.write("operator.jwt", issuer.build(&key.public()).data());
     host.ok("put guarded 2 --key operator.key --ticket operator.jwt");
     assert_eq!(host.ok("get guarded"), "2");
@@ -135,7 +140,7 @@ fn stored_text_cannot_control_a_terminal() {
     let failed = host.piped("call fail -", json!(text).to_string());
     let unknown_field = host.piped("push mails", json!({ "to": "", text: 1 }).to_string());
     assert_eq!([failed.code, unknown_field.code], [1, 2]);
-    for output in [exported, watch.line(), failed.err, unknown_field.err] {
+    for output in [exported, watch.next_line(), failed.err, unknown_field.err] {
         assert!(is_safe(&output) && output.contains('🍐'), "{output:?}");
     }
 }

@@ -7,10 +7,9 @@ use std::{
     time::SystemTime,
 };
 
-use crate::data::{
-    service::Service,
-    support::{Host, eventually, exit_code, finish},
-};
+use mosaik_testkit::{CommandOutput, blocking::eventually};
+
+use crate::{data::service::Service, host::Host};
 
 #[test]
 fn parallel_runs_share_eight_private_keys() {
@@ -35,7 +34,7 @@ fn parallel_runs_share_eight_private_keys() {
         let runs = [(); 6].map(|()| scope.spawn(|| host.ok("call guests")));
         eventually(|| {
             held[0].set_modified(SystemTime::now()).unwrap();
-            runs.iter().all(thread::ScopedJoinHandle::is_finished).then_some(())
+            runs.iter().all(thread::ScopedJoinHandle::is_finished)
         });
     });
     assert_eq!(host.ok("call guests"), "1");
@@ -48,14 +47,14 @@ fn parallel_writes_with_one_key_take_turns() {
     host.ok("key generate operator.key");
     let mut first = host.spawn("push steps --key operator.key");
     first.send("1\n");
-    eventually(|| (!host.ok("get steps").is_empty()).then_some(()));
+    eventually(|| !host.ok("get steps").is_empty());
     let key = fs::File::open(host.0.join("operator.key")).unwrap();
     assert!(key.try_lock().is_err(), "the first command holds the key");
 
     let mut second = host.spawn("push steps 3 --key operator.key");
     first.send("2\n");
-    drop(first.process.stdin.take());
-    assert_eq!([exit_code(&mut first.process), exit_code(&mut second.process)], [Some(0); 2]);
+    first.close_stdin();
+    assert_eq!([first.exited().code(), second.exited().code()], [Some(0); 2]);
     assert_eq!(host.ok("get steps"), "{\"value\":1}\n{\"value\":2}\n{\"value\":3}");
 }
 
@@ -67,7 +66,7 @@ fn commands_work_when_all_shared_keys_are_taken_or_damaged() {
     host.0.write("book/guest-keys/0.key", [0; 7]);
     let watches = [(); 9].map(|()| host.follow("watch notes"));
     host.ok(r#"put notes a "1""#);
-    assert!(watches.iter().all(|watch| watch.line().contains("inserted")));
+    assert!(watches.iter().all(|watch| watch.next_line().contains("inserted")));
     assert_eq!([host.ok("call guests"), host.ok("call guests")], ["10", "10"]);
 }
 
@@ -78,7 +77,7 @@ fn keys_are_reused_without_a_usable_home() {
     let guests = |home: Option<&str>| {
         let mut command = host.cli(&format!("call guests -n shop -b {}", service.seed));
         command.env_remove("MOSAIK_RUNTIME_DIR").env("TMPDIR", host.0.path());
-        finish(command.envs(home.map(|home| ("HOME", host.0.join(home))))).success()
+        CommandOutput::of(command.envs(home.map(|home| ("HOME", host.0.join(home))))).success()
     };
     host.0.write("file", "");
     assert_eq!([guests(None), guests(Some("file")), guests(Some("missing"))], ["1", "1", "1"]);
@@ -99,8 +98,8 @@ fn the_network_is_never_guessed() {
     host.mosaik("get stock -n shop --timeout 10ms").fails(3, &["No node of the network shop"]);
     host.mosaik("get stock -n shop -n other").fails(2, &["one network"]);
     let _service = Service::start(&host, "a");
-    let mut other = host.start("node -n other -l 127.0.0.1:0 --json");
-    other.line();
+    let other = host.start("node -n other -l 127.0.0.1:0 --json");
+    other.next_line();
     let refused = eventually(|| Some(host.mosaik("ls")).filter(|it| it.code != 0));
     refused.fails(2, &["several networks", "--network"]);
     host.ok("ls -n shop");
@@ -112,12 +111,12 @@ fn one_member_is_read_without_a_quorum() {
     let host = Host::new();
     let [a, b, c] = ["a", "b", "c"].map(|name| Service::start(&host, name));
     host.ok(r#"put notes k "v""#);
-    host.ok("groups a --group shop --wait redundant --timeout 1m");
+    host.ok("groups a --group shop --wait redundant");
     let get = format!("get notes k --node {}", &a.id[..6]);
     assert_eq!(host.ok(&get), r#""v""#);
     let lost = b.id.clone();
     drop([b, c]);
-    host.mosaik(&format!("{get} --timeout 2s")).fails(3, &["stale"]);
+    host.assert_times_out(&get, 3, &["stale"]);
     assert_eq!(host.ok(&format!("{get} --stale")), r#""v""#);
     host.mosaik(&format!("get notes k --stale --node {lost} --timeout 1s")).fails(3, &[]);
     host.mosaik("get notes k --node db").fails(2, &["4 digits"]);

@@ -2,18 +2,25 @@
 
 use std::{
     fs::File,
-    io::{BufRead as _, BufReader},
+    io::{self, BufRead as _, BufReader},
 };
 
-use crate::data::{
-    service::Service,
-    support::{Host, eventually, exit_code, finish, output},
-};
+use mosaik_testkit::{ChildGuard, CommandOutput, blocking::eventually, size};
+
+use crate::{data::service::Service, host::Host};
 
 /// Returns entries of `stock` in the order of their keys.
 fn stock(count: usize) -> String {
     let entry = |n| format!("{{\"key\":\"{n:06}\",\"value\":{{\"cents\":{n},\"count\":1}}}}\n");
     (0..count).map(entry).collect()
+}
+
+/// Waits for a command whose standard output the test has redirected, closed or read in part.
+fn wait_with_output(mut child: ChildGuard) -> CommandOutput {
+    let out = child.stdout.take().map(|pipe| io::read_to_string(pipe).expect("text"));
+    let code = child.exited().code().expect("the process was not killed by a signal");
+    let err = io::read_to_string(child.stderr.take().expect("a pipe")).expect("text");
+    CommandOutput { code, out: out.unwrap_or_default(), err }
 }
 
 /// JSON-07
@@ -22,8 +29,10 @@ fn the_export_of_each_kind_imports_as_an_equal_collection() {
     let hosts = [Host::new(), Host::new()];
     let _services = hosts.each_ref().map(|host| Service::start(host, "a"));
     let [from, to] = &hosts;
-    from.redirected("put stock", stock(20_000)).success();
-    assert!(from.mosaik("get stock").out == stock(20_000));
+    // More than one batch of 4,096 values.
+    let entries = stock(size::pick(5_000, 20_000));
+    from.redirected("put stock", &entries).success();
+    assert!(from.mosaik("get stock").out == entries);
     for line in [
         "put tags red",
         "push steps -1",
@@ -83,10 +92,10 @@ fn a_pipe_is_written_as_it_arrives_and_a_bad_line_ends_it() {
     let _service = Service::start(&host, "a");
     let mut push = host.spawn("push steps");
     push.send("1\n2\n");
-    eventually(|| (host.ok("get steps").lines().count() == 2).then_some(()));
+    eventually(|| host.ok("get steps").lines().count() == 2);
     push.send("3\n\"four\"\n5\n");
-    assert_eq!(exit_code(&mut push.process), Some(2));
-    let message = push.message();
+    assert_eq!(push.exited().code(), Some(2));
+    let message = push.next_err_line();
     assert!(message.contains("line 4: invalid type"), "{message}");
     assert!(message.ends_with("Written: 2 values, through line 2. The rest was not written"));
     assert_eq!(host.ok("get steps").lines().count(), 2);
@@ -104,19 +113,20 @@ fn an_incomplete_export_fails_unless_its_reader_has_left() {
     let note = |n| format!("{{\"key\":\"{n}\",\"value\":\"{}\"}}\n", "x".repeat(100_000));
     host.piped("put notes", (0..120).map(note).collect::<String>()).success();
     if let Ok(full) = File::options().write(true).open("/dev/full") {
-        finish(host.cli("get notes").stdout(full)).fails(2, &["cannot write"]);
+        wait_with_output(ChildGuard::spawn(host.cli("get notes").stdout(full)).unwrap())
+            .fails(2, &["cannot write"]);
     }
     let start_export = || {
-        let mut export = host.cli("get notes").spawn().unwrap();
+        let mut export = ChildGuard::spawn(&mut host.cli("get notes")).unwrap();
         BufReader::new(export.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
         export
     };
     let mut head = start_export();
     drop(head.stdout.take());
-    let head = output(head.wait_with_output().unwrap());
+    let head = wait_with_output(head);
     assert_eq!((head.code, &*head.err), (0, ""));
 
     let export = start_export();
     drop(service);
-    output(export.wait_with_output().unwrap()).fails(3, &["cut short"]);
+    wait_with_output(export).fails(3, &["cut short"]);
 }

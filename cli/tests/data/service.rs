@@ -1,14 +1,6 @@
 //! A service that exposes each kind of handle, in a process of its own.
 
-use std::{
-    collections::BTreeSet,
-    env,
-    io::{self, BufRead as _, BufReader},
-    net::SocketAddr,
-    process::{Child, Command, Stdio},
-    sync::Mutex,
-    thread,
-};
+use std::{collections::BTreeSet, env, io, net::SocketAddr, process::Command, sync::Mutex};
 
 use mosaik::{
     Datum, Network,
@@ -17,9 +9,10 @@ use mosaik::{
     json::{Api, Audience},
     tickets::{Hs256, Jwt},
 };
+use mosaik_testkit::Process;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::data::support::Host;
+use crate::host::Host;
 
 /// The key of the tickets that permit writes to `guarded`.
 pub(crate) const OPERATORS: [u8; 32] = [7; 32];
@@ -37,7 +30,7 @@ struct Mail {
 
 /// A running service in the network `shop`. It is killed on drop.
 pub(crate) struct Service {
-    process: Child,
+    process: Process,
     pub(crate) id: String,
     /// The value for `--bootstrap`.
     pub(crate) seed: String,
@@ -50,32 +43,16 @@ impl Service {
         let mut command = Command::new(env::current_exe().expect("the test binary has a path"));
         command.args(["--exact", "data::service::process", "--ignored", "--nocapture"]);
         command.env("APP_DATA", host.0.join(name)).env("APP_BOOK", host.0.join("book"));
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut process = command.spawn().expect("the service starts");
-        let log = BufReader::new(process.stderr.take().expect("a pipe"));
-        let prefix = name.to_owned();
-        thread::spawn(move || {
-            for line in log.lines().map_while(Result::ok) {
-                println!("[{prefix}] {line}");
-            }
-        });
-        let mut lines = BufReader::new(process.stdout.as_mut().expect("a pipe")).lines();
-        let seed = lines.find_map(|line| Some(line.ok()?.strip_prefix("ready ")?.to_owned()));
-        let seed = seed.expect("the service becomes ready");
+        let process = Process::start(name, &mut command);
+        let seed =
+            process.find_next("its address", |line| Some(line.strip_prefix("ready ")?.to_owned()));
         let (id, _) = seed.split_once('@').expect("PEER@ADDRESS");
         Self { process, id: id.into(), seed }
     }
 
     /// Shuts the service down gracefully.
-    pub(crate) fn stop(mut self) {
-        self.process.wait().expect("the process exits when its standard input closes");
-    }
-}
-
-impl Drop for Service {
-    fn drop(&mut self) {
-        _ = self.process.kill();
-        _ = self.process.wait();
+    pub(crate) fn stop(self) {
+        self.process.finish();
     }
 }
 

@@ -6,16 +6,15 @@ use std::{
     net::Ipv4Addr,
     os::unix::fs::{PermissionsExt as _, chown},
     path::{Path, PathBuf},
-    process::{Command, ExitStatus},
-    thread,
+    process::Command,
     time::{Duration, Instant},
 };
 
 use mosaik_sim::netns::Hosts;
-use mosaik_testkit::{Process, TempDir, example};
+use mosaik_testkit::{CommandOutput, Process, TempDir, example, scaled, timeout};
 
-/// The timeout for anything that a test expects to happen.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::host::{duration_arg, has_programs, operation_timeouts};
+
 const LOCALHOST: &str = "127.0.0.1 localhost\n::1 localhost\n";
 /// The directories that each host has for itself. `tmp` is last, because it contains the others.
 const PRIVATE: [&str; 5] = ["etc", "run", "usr/local/bin", "var/lib", "tmp"];
@@ -77,7 +76,7 @@ impl Host {
         }
         command.arg("--").args(spec.prefix()).args(&spec.command);
         let process = Process::start(&spec.name, &mut command);
-        process.find("its start", Instant::now() + TIMEOUT, |lines| lines.first().map(drop));
+        process.find("its start", |lines| lines.first().map(drop));
         let pid = child_of(&process).unwrap_or_default();
         Self { process, addr: lan.addr(index), spec, pid, root }
     }
@@ -92,25 +91,30 @@ impl Host {
     pub(crate) fn command(&self, script: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.pid, "--mount", "--net", "--pid", "--uts"]);
-        // The default timeout of the CLI is too short for a busy machine.
-        command.args(self.spec.prefix()).args(["MOSAIK_TIMEOUT=60s", "sh", "-c", script]);
+        command.args(self.spec.prefix()).args(timeout_variables()).args(["sh", "-c", script]);
         command
     }
 
     /// Runs a script that has to succeed, and returns its standard output.
     pub(crate) fn run(&self, script: &str) -> String {
-        let output = self.command(script).output().expect("nsenter runs");
-        let out = String::from_utf8_lossy(&output.stdout);
-        let err = String::from_utf8_lossy(&output.stderr);
-        print!("{}$ {script}\n{err}{out}", self.spec.name);
-        assert!(output.status.success(), "{script}: {}", output.status);
-        out.trim_end().to_owned()
+        let ran = CommandOutput::of(&mut self.command(script));
+        print!("{}$ {script}\n{}{}", self.spec.name, ran.err, ran.out);
+        ran.success()
     }
 
-    /// Signals process 1, and waits until it has exited.
-    pub(crate) fn stop(&mut self, signal: &str, timeout: Duration) -> ExitStatus {
-        signal_child(&self.process, signal);
-        self.process.exited(Instant::now() + timeout)
+    /// Sends SIGTERM to process 1, which has to exit cleanly within its grace period.
+    pub(crate) fn stop(&mut self, grace: Duration) {
+        signal_child(&self.process, "TERM");
+        let signalled = Instant::now();
+        let status = self.process.exited();
+        assert!(status.success(), "{status}");
+        assert!(signalled.elapsed() < scaled(grace), "the shutdown took longer than {grace:?}");
+    }
+
+    /// Kills process 1, and waits until it has exited.
+    pub(crate) fn kill(&mut self) {
+        signal_child(&self.process, "KILL");
+        self.process.exited();
     }
 }
 
@@ -132,8 +136,18 @@ impl Spec {
     }
 }
 
+/// Returns the arguments of `env` that replace the CLI's timeouts, which are too short for a busy
+/// machine.
+pub(crate) fn timeout_variables() -> Vec<String> {
+    let all = operation_timeouts().chain([("MOSAIK_TIMEOUT".into(), duration_arg(timeout()))]);
+    all.map(|(name, value)| format!("{name}={value}")).collect()
+}
+
 /// Creates a LAN. Skips the test and returns `None` if that is not possible.
 pub(crate) fn lan(addresses: u8) -> Option<Hosts> {
+    if !has_programs(&["bash", "curl", "hostname", "nsenter", "pgrep", "setpriv", "unshare"]) {
+        return None;
+    }
     let skip = |reason| mosaik_testkit::skip(format!("no network namespaces: {reason}"));
     Hosts::new(addresses).map_err(skip).ok()
 }
@@ -151,18 +165,6 @@ pub(crate) fn set_access(path: &Path, uid: u32, gid: u32, mode: u32) {
         chown(path, Some(uid), Some(gid)).expect("the owner changes");
     }
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("the mode changes");
-}
-
-/// Repeats a check until it returns `Ok`.
-pub(crate) fn eventually<T>(what: &str, mut check: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + mosaik_testkit::scaled(TIMEOUT);
-    loop {
-        match check() {
-            Ok(value) => return value,
-            Err(last) => assert!(Instant::now() < deadline, "timed out waiting for {what}: {last}"),
-        }
-        thread::sleep(Duration::from_millis(100));
-    }
 }
 
 fn child_of(parent: &Process) -> Option<String> {

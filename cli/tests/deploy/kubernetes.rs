@@ -1,10 +1,10 @@
 //! The assumptions of `deploy/kv.yaml` about start order, names, probes and volumes.
 
-use std::time::Instant;
+use mosaik_testkit::blocking::eventually;
 
 use crate::deploy::{
     console::DEPLOYING,
-    host::{Host, TIMEOUT, eventually, has_all_users},
+    host::{Host, has_all_users},
     manifest::{container, list, text},
     stateful_set::{StatefulSet, secret},
 };
@@ -30,7 +30,7 @@ fn assert_has(pod: &Host, count: u32) {
 
 /// Waits until a pod is unready for a reason that contains `text`, and checks that it is live.
 fn assert_live_but_unready(set: &StatefulSet, pod: u32, text: &str) {
-    eventually(text, || match set.probe(pod, "readinessProbe") {
+    eventually(|| match set.probe(pod, "readinessProbe") {
         Err(reason) if reason.contains(text) => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -133,7 +133,7 @@ fn a_rotated_secret_reaches_running_pods() {
     for (step, content) in [format!("{old}\n{new}"), new].iter().enumerate() {
         set.set_secret(content);
         for pod in set.pods.values() {
-            pod.process.find_err("a reload", Instant::now() + TIMEOUT, |lines| {
+            pod.process.find_err("a reload", |lines| {
                 let mut reloads = lines.iter().filter(|line| line.contains("reloaded the network"));
                 reloads.nth(step).map(drop)
             });

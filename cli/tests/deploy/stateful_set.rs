@@ -11,12 +11,12 @@ use std::{
 
 use mosaik::SecretKey;
 use mosaik_sim::netns::Hosts;
-use mosaik_testkit::{TempDir, unique};
+use mosaik_testkit::{TempDir, blocking::eventually, timeout, unique};
 use yaml_rust2::Yaml;
 
 use crate::deploy::{
     console::{DEPLOYING, steps},
-    host::{self, Host, Spec, TIMEOUT, eventually, set_access},
+    host::{self, Host, Spec, set_access},
     manifest::{self, container, list, named, number, object, seconds, text},
 };
 
@@ -126,15 +126,14 @@ impl StatefulSet {
     pub(crate) fn delete(&mut self, pod: u32) {
         let grace = seconds(&manifest::pod()["spec"]["terminationGracePeriodSeconds"]);
         let mut host = self.pods.remove(&pod).expect("the pod exists");
-        let status = host.stop("TERM", grace);
-        assert!(status.success(), "{status}");
+        host.stop(grace);
         self.release(&host);
     }
 
     /// Kills a pod, as the loss of its node does.
     pub(crate) fn kill(&mut self, pod: u32) {
         let mut host = self.pods.remove(&pod).expect("the pod exists");
-        host.stop("KILL", TIMEOUT);
+        host.kill();
         self.release(&host);
     }
 
@@ -158,7 +157,7 @@ impl StatefulSet {
     pub(crate) fn wait_until_ready(&self, pods: &[u32]) {
         let probe = &container()["readinessProbe"];
         let pass = || pods.iter().try_for_each(|pod| self.probe(*pod, "readinessProbe"));
-        eventually("ready pods", || {
+        eventually(|| -> Result<(), String> {
             pass()?;
             for _ in 1..probe["successThreshold"].as_i64().unwrap_or(1) {
                 thread::sleep(seconds(&probe["periodSeconds"]));
@@ -176,7 +175,14 @@ impl StatefulSet {
         let port = number(&port["containerPort"]);
         let url = format!("http://{}:{port}{}", self.pods[&pod].addr, text(&request["path"]));
         let mut curl = self.lan.command(0, "curl");
-        curl.args(["--silent", "--noproxy", "*", "--max-time", "5", &url]);
+        curl.args([
+            "--silent",
+            "--noproxy",
+            "*",
+            "--max-time",
+            &timeout().as_secs().to_string(),
+            &url,
+        ]);
         let body = curl.output().expect("curl runs").stdout;
         // A misspelled path would return the metrics, with status 200.
         if body == b"OK" { Ok(()) } else { Err(String::from_utf8_lossy(&body).into_owned()) }

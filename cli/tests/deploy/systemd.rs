@@ -1,17 +1,13 @@
 //! Runs `deploy/kv.service` with the command, variables and directories that systemd would give it.
 
-use std::{
-    fs,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{fs, process::Command, time::Duration};
 
 use mosaik_sim::netns::Hosts;
-use mosaik_testkit::{TempDir, example};
+use mosaik_testkit::{TempDir, blocking::eventually, example};
 
 use crate::deploy::{
     console::{DEPLOYING, steps},
-    host::{self, Host, Spec, TIMEOUT, eventually, set_access},
+    host::{self, Host, Spec, set_access},
     stateful_set::secret,
 };
 
@@ -110,8 +106,8 @@ fn the_service_does_not_start_without_a_secret() {
     let Some(lan) = host::lan(3) else { return };
     let dir = TempDir::new();
     let mut host = start(&lan, &dir, 0, "");
-    host.process.wait_for_log(variable("MOSAIK_SECRET_FILE"), TIMEOUT);
-    assert!(!host.process.exited(Instant::now() + TIMEOUT).success());
+    host.process.wait_for_log(variable("MOSAIK_SECRET_FILE"));
+    assert!(!host.process.exited().success());
 }
 
 #[test]
@@ -122,24 +118,25 @@ fn hosts_boot_before_their_names_resolve_and_restart_in_turn() {
     let mut hosts = [0, 1, 2].map(|index| start(&lan, &dir, index, &secret));
     let ready = format!("curl -s {}/ready; true", variable("KV_METRICS"));
     for (index, host) in (0..).zip(&hosts) {
-        eventually("a wait for seeds", || {
+        eventually(|| {
             let reason = host.run(&ready);
             if reason.contains("seed") { Ok(()) } else { Err(reason) }
         });
         host.set_names(&names(&lan, index));
     }
+    let timeouts = host::timeout_variables().join(" ");
     // An operator's shell does not have the service's variables.
     let check = |host: &Host| {
         for step in steps(DEPLOYING, "Check the hosts") {
             let command = step.command.strip_prefix("sudo ").expect("root runs the commands");
-            let output = host.run(&format!("env -i PATH=$PATH MOSAIK_TIMEOUT=60s {command}"));
+            let output = host.run(&format!("env -i PATH=$PATH {timeouts} {command}"));
             assert!(step.output.is_empty() || output == step.output.join("\n"));
         }
     };
     check(&hosts[0]);
-    let timeout = Duration::from_secs(setting("TimeoutStopSec").parse().expect("seconds"));
+    let grace = Duration::from_secs(setting("TimeoutStopSec").parse().expect("seconds"));
     for (index, host) in (0..).zip(&mut hosts) {
-        assert!(host.stop("TERM", timeout).success());
+        host.stop(grace);
         *host = start(&lan, &dir, index, &secret);
         host.set_names(&names(&lan, index));
         check(host);

@@ -1,13 +1,13 @@
 //! Types the commands of `docs/guides/tutorial.md` into shells, and compares their output.
 
-use std::{collections::BTreeMap, fs, time::Instant};
+use std::{collections::BTreeMap, fs};
 
 use mosaik_sim::netns::Hosts;
 use mosaik_testkit::{Process, TempDir};
 
 use crate::deploy::{
     console::{Step, steps},
-    host::{self, Host, Spec, TIMEOUT, set_access, signal_child},
+    host::{self, Host, Spec, set_access, signal_child},
 };
 
 const TUTORIAL: &str = include_str!("../../../docs/guides/tutorial.md");
@@ -37,11 +37,10 @@ fn open_shell(host: &Host) -> Process {
 
 /// Runs a command in a shell. It has to succeed, unless the tutorial shows an error.
 fn enter(shell: &mut Process, step: &Step<'_>) {
-    let deadline = Instant::now() + TIMEOUT;
-    let before = shell.find("its output", deadline, |lines| Some(lines.len()));
+    let before = shell.lines().len();
     shell.say(step.command);
     shell.say(r"printf '\nexit code %s\n' $?");
-    let mut lines = shell.find(step.command, deadline, |lines| {
+    let mut lines = shell.find(step.command, |lines| {
         let new = &lines[before..];
         // The shell may report a killed job after this line.
         let end = new.iter().position(|line| line.starts_with("exit code "))?;
@@ -80,13 +79,13 @@ fn data_replicates_on_one_host() {
             ("1", "^C") => {
                 let mut program = first.take().expect("a program runs in the first terminal");
                 signal_child(&program, "INT");
-                assert!(program.exited(Instant::now() + TIMEOUT).success());
+                assert!(program.exited().success());
             }
             ("1", command) => {
                 let script = format!("exec {}", command.replace("cargo run --", "kv"));
                 let program = Process::start(command, &mut host.command(&script));
                 if command.starts_with("cargo") {
-                    program.wait_for_log("group is online", TIMEOUT);
+                    program.wait_for_log("group is online");
                 }
                 first = Some(program);
             }
@@ -94,7 +93,7 @@ fn data_replicates_on_one_host() {
         }
     }
     let watch = first.expect("the watch runs");
-    let line = watch.find("a change", Instant::now() + TIMEOUT, |lines| lines.first().cloned());
+    let line = watch.find("a change", |lines| lines.first().cloned());
     assert_eq!(line, block("json").trim_end());
 }
 

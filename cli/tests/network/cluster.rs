@@ -5,10 +5,10 @@ use std::{
     env, fs,
     io::{self, BufRead, BufReader, Write},
     net::{SocketAddr, TcpListener, TcpStream},
-    process::{Child, Command, Stdio},
+    process::Command,
     sync::{Arc, Mutex},
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use mosaik::{
@@ -17,8 +17,9 @@ use mosaik::{
     driver::book::Books,
     json::{Api, Audience},
 };
+use mosaik_testkit::{Process, blocking::eventually, reserved_addr, scaled, size};
 
-use crate::host::{DEADLINE, Host};
+use crate::host::Host;
 
 /// The entry point of a service process. It has no code for the commands that operate it, and shuts down when its standard input closes.
 #[test]
@@ -41,8 +42,9 @@ fn service() {
     runtime.spawn(api.with("orders", Map::clone(&map)).serve().unwrap());
     // A group without writes has only one voter, which must not hold up any procedure.
     let _unused = Map::<u64, ()>::new(&network, "unused");
-    let (listener, handle) = (TcpListener::bind("127.0.0.1:0").unwrap(), runtime.handle().clone());
-    println!("\n{}", listener.local_addr().unwrap());
+    let listener = TcpListener::bind(env::var("APP_ADDR").unwrap()).unwrap();
+    let handle = runtime.handle().clone();
+    println!("listening");
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let Some(Ok(line)) = BufReader::new(&stream).lines().next() else { continue };
@@ -63,7 +65,7 @@ fn service() {
 /// Instances of the service. Each has the data directory of its name.
 pub(crate) struct Cluster {
     pub(crate) host: Host,
-    processes: BTreeMap<String, Child>,
+    processes: BTreeMap<String, Process>,
     client: Arc<Mutex<Client>>,
 }
 
@@ -90,7 +92,7 @@ impl Cluster {
                 if server.is_some_and(|server| request(*server, &key.to_string()).is_some()) {
                     client.lock().expect("no panic").acknowledged.insert(key);
                 }
-                thread::sleep(Duration::from_millis(10));
+                thread::sleep(Duration::from_millis(size::pick(50, 10)));
             }
         });
         Self { host: Host::new(), processes: BTreeMap::new(), client }
@@ -107,16 +109,12 @@ impl Cluster {
         command.args(["--exact", "network::cluster::service", "--ignored", "--nocapture"]);
         command.env("APP_DATA", self.host.0.join(name)).env("APP_LAN", self.host.0.join(lan));
         command.env("APP_FOUNDERS", founders.to_string());
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().expect("the service starts");
-        let (log, prefix) = (BufReader::new(child.stderr.take().expect("a pipe")), name.to_owned());
-        thread::spawn(move || {
-            log.lines().map_while(Result::ok).for_each(|it| println!("[{prefix}] {it}"))
-        });
-        let mut lines = BufReader::new(child.stdout.as_mut().expect("a pipe")).lines();
-        let server = lines.find_map(|line| line.ok()?.parse().ok());
-        assert!(self.processes.insert(name.into(), child).is_none());
-        server.expect("the service listens")
+        // The client may still use the address of a stopped instance, so no other test may get it.
+        let server = reserved_addr();
+        let process = Process::start(name, command.env("APP_ADDR", server.to_string()));
+        process.wait_for_line("listening");
+        assert!(self.processes.insert(name.into(), process).is_none());
+        server
     }
 
     /// Gives the client the address of an instance. `None` makes it stop using the instance.
@@ -127,17 +125,16 @@ impl Cluster {
     }
 
     pub(crate) fn stop(&mut self, name: &str) {
-        self.processes.remove(name).expect("the process runs").wait().expect("the process exits");
+        let ran = self.processes.remove(name).expect("the process runs").finish();
+        println!("---- log of {name} ----\n{}", ran.err);
         self.serve(name, None);
     }
 
     pub(crate) fn kill(&mut self, name: &str) {
-        self.processes
-            .get_mut(name)
-            .expect("the process runs")
-            .kill()
-            .expect("the process is killed");
-        self.stop(name);
+        let mut process = self.processes.remove(name).expect("the process runs");
+        process.kill();
+        println!("---- log of {name} ----\n{}", process.log());
+        self.serve(name, None);
     }
 
     /// Kills instances and deletes their data.
@@ -173,31 +170,10 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for process in self.processes.values_mut() {
-            _ = process.kill();
-            _ = process.wait();
-        }
-    }
-}
-
 /// Inserts a key if `line` is a number, and otherwise reads all keys linearizably.
 pub(crate) fn request(server: SocketAddr, line: &str) -> Option<BTreeSet<u64>> {
     let mut stream = TcpStream::connect(server).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(3))).ok()?;
+    stream.set_read_timeout(Some(scaled(Duration::from_secs(3)))).ok()?;
     stream.write_all(format!("{line}\n").as_bytes()).ok()?;
     serde_json::from_reader(BufReader::new(stream)).ok()
-}
-
-#[track_caller]
-pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(value) = attempt() {
-            return value;
-        }
-        assert!(begun.elapsed() < DEADLINE, "timed out");
-        thread::sleep(Duration::from_millis(20));
-    }
 }

@@ -3,9 +3,10 @@
 use std::fs;
 
 use mosaik::Network;
+use mosaik_testkit::{reserved_addr, size, soon};
 
 use crate::{
-    host::{Host, soon},
+    host::{Host, next_json},
     network::diagnosis::Order,
 };
 
@@ -14,8 +15,8 @@ async fn a_seed_node_introduces_peers_and_keeps_its_id() {
     let host = Host::new();
     let words = "node MOSAIK_NETWORK=shop MOSAIK_LISTEN=127.0.0.1:0 MOSAIK_DATA_DIR=home MOSAIK_BOOTSTRAP= \
                  MOSAIK_INSPECTION=Anybody MOSAIK_NODE_JSON=1 MOSAIK_LOG=error";
-    let mut point = host.start(words);
-    let started = point.until(|line| line["event"] == "started");
+    let point = host.start(words);
+    let started = next_json(&point, |line| line["event"] == "started");
     let (_, addr) = started["bootstrap"][0].as_str().unwrap().split_once('@').unwrap();
     let till: Network = host.builder("till").with_bootstrap(addr).build().await.unwrap();
     let stock: Network = host.builder("stock").with_bootstrap(addr).build().await.unwrap();
@@ -24,13 +25,13 @@ async fn a_seed_node_introduces_peers_and_keeps_its_id() {
     assert_eq!(soon(consumer.next()).await.unwrap().0, 7);
     host.expect_output(words, 2, &["already running"]).await;
 
-    let mut top = host.start(&format!("top --json -n shop -b {addr}"));
-    top.until(|line| line["nodes"][0]["name"] == "seed" && line["nodes"][0]["state"] == "up");
+    let top = host.start(&format!("top --json -n shop -b {addr}"));
+    next_json(&top, |line| line["nodes"][0]["name"] == "seed" && line["nodes"][0]["state"] == "up");
     drop(point);
-    top.until(|line| {
+    next_json(&top, |line| {
         line["troubles"][0]["cause"] == "silent" && line["troubles"][0]["nodes"][0] == started["id"]
     });
-    assert_eq!(host.start(words).until(|_| true)["id"], started["id"]);
+    assert_eq!(next_json(&host.start(words), |_| true)["id"], started["id"]);
 }
 
 #[tokio::test]
@@ -40,13 +41,12 @@ async fn a_seed_node_serves_metrics_and_probes() {
         net::{TcpListener, TcpStream},
     };
     let (host, taken) = (Host::new(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let addr = taken.local_addr().unwrap();
-    let words = format!("node -n shop -l 127.0.0.1:0 --json --metrics {addr}");
-    let ran = host.run(&words).await;
+    let words = |addr| format!("node -n shop -l 127.0.0.1:0 --json --metrics {addr}");
+    let ran = host.run(&words(taken.local_addr().unwrap())).await;
     assert!(ran.code == 4 && ran.err.contains("a different address with --metrics"), "{ran:?}");
-    drop(taken);
-    let mut node = host.start(&words);
-    node.until(|line| line["event"] == "started");
+    let addr = reserved_addr();
+    let node = host.start(&words(addr));
+    next_json(&node, |line| line["event"] == "started");
     for (path, body) in [("/health", "\nOK"), ("/ready", "\nOK"), ("/metrics", "\nmosaik_links_")] {
         let mut stream = TcpStream::connect(addr).unwrap();
         write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
@@ -58,10 +58,11 @@ async fn a_seed_node_serves_metrics_and_probes() {
 #[tokio::test]
 async fn bench_measures_between_two_processes() {
     let host = Host::new();
-    let mut server = host.start("bench --serve 127.0.0.1:0");
-    let line = server.line();
+    let server = host.start("bench --serve 127.0.0.1:0");
+    let line = server.next_line();
     let addr = line.rsplit(' ').next().unwrap();
-    let figures = host.run(&format!("bench {addr} --for 1s --size 1000 --json")).await.json();
+    let time = size::pick("200ms", "1s");
+    let figures = host.run(&format!("bench {addr} --for {time} --size 1000 --json")).await.json();
     for figure in [
         "/round_trips/median_ms",
         "/calls_per_second",
@@ -84,7 +85,7 @@ async fn sim_draws_the_same_page_for_the_same_seed() {
     for part in [r#"<rect class="Leading""#, r#"<rect class="Work""#, r#"<circle class="Fault""#] {
         assert!(page.contains(part), "{part}");
     }
-    host.expect_output("sim -o nowhere/page.html", 2, &["nowhere/page.html"]).await;
+    host.expect_output("sim --for 5s -o nowhere/page.html", 2, &["nowhere/page.html"]).await;
 }
 
 #[test]

@@ -4,8 +4,9 @@ use mosaik::{
     Network, NetworkId,
     collections::{Map, Store},
 };
+use mosaik_testkit::soon;
 
-use crate::host::{Host, soon};
+use crate::host::Host;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_confirmed_command_deletes_and_only_what_it_names() {

@@ -9,9 +9,10 @@ use mosaik::{
     tickets::{Hs256, Jwt},
 };
 use mosaik_fixtures::skewed_clock::ClockOffset;
+use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
 
-use crate::host::{Host, soon};
+use crate::host::Host;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Order(pub(crate) u64);

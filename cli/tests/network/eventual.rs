@@ -1,8 +1,9 @@
 //! Eventual collections in `top`, `why` and the commands on a data directory.
 
 use mosaik::{Network, collections::eventual::Map};
+use mosaik_testkit::{eventually, soon};
 
-use crate::host::{Host, soon};
+use crate::host::Host;
 
 #[tokio::test]
 async fn eventual_collections_are_shown_and_backed_up() {
@@ -30,12 +31,7 @@ async fn eventual_collections_are_shown_and_backed_up() {
         host.builder("restored").with_data_dir(host.0.join("c")).build().await.expect("a node");
     let _copy = Map::<u8, u8>::reader(&restored, "carts");
     soon(restored.discovery().sync_with(till.local().addr())).await.expect("connected");
-    soon(async {
-        while carts.get(&1) != Some(2) {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    eventually(|| carts.get(&1) == Some(2)).await;
 }
 
 #[tokio::test]

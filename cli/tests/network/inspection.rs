@@ -7,17 +7,15 @@ use mosaik::{
     inspect::{GUEST, Inspection},
     tickets::{Hs256, Jwt, JwtTicketBuilder, Zone},
 };
+use mosaik_testkit::soon;
 
-use crate::{
-    host::{Host, soon},
-    network::diagnosis::Order,
-};
+use crate::{host::Host, network::diagnosis::Order};
 
 #[tokio::test]
 async fn ins_01_only_allowed_peers_get_reports() {
     let (host, issuer) = (Host::new(), || Hs256::new([7; 32]));
     let guest = SecretKey::load_or_create(host.0.join("guest.key")).unwrap().public();
-    let ticket = JwtTicketBuilder::new(issuer()).expires_in(std::time::Duration::from_secs(600));
+    let ticket = JwtTicketBuilder::new(issuer()).expires_in(mosaik_testkit::long_timeout());
     host.0.write("ticket", [&ticket.build(&guest).data()[..], b"\r\n"].concat());
     let mut nodes: Vec<Network> = Vec::new();
     for inspection in [

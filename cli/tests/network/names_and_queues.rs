@@ -1,11 +1,9 @@
 //! Job queues in `top` and `why`, and the names by which `why` finds a topic.
 
 use mosaik::collections::{Map, Store, StoreReader};
+use mosaik_testkit::soon;
 
-use crate::{
-    host::{Host, soon},
-    network::diagnosis::Order,
-};
+use crate::{host::Host, network::diagnosis::Order};
 
 #[tokio::test]
 async fn a_job_queue_is_shown_with_its_jobs_and_workers() {
@@ -25,8 +23,8 @@ async fn a_job_queue_is_shown_with_its_jobs_and_workers() {
     let counts = "consumer group packers: 1 worker, 7 waiting, 2 unacknowledged, oldest";
     let texts = [counts, "1 dead letter"];
     let (top, json, _) = tokio::join!(
-        host.run("top --once"),
-        host.run("top --once --json"),
+        host.expect_output("top --once", 0, &["QUEUES"]),
+        host.expect_output("top --once --json", 0, &["oldest_ms"]),
         host.expect_output("why packers", 0, &texts),
     );
     let mut table = top.out.lines().skip_while(|line| !line.starts_with("QUEUES"));

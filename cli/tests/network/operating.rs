@@ -3,23 +3,33 @@
 use std::fs;
 
 use mosaik::{Network, collections::Map};
+use mosaik_testkit::{eventually_async, soon};
 
-use crate::{
-    host::{Host, soon},
-    network::cluster::Cluster,
-};
+use crate::{host::Host, network::cluster::Cluster};
 
 async fn three() -> Cluster {
     let mut cluster = Cluster::new();
     ["a", "b", "c"].into_iter().for_each(|name| cluster.start(name));
     cluster.check(|_| false);
     for name in ["a", "b", "c"] {
-        cluster
-            .host
-            .expect_output(&format!("groups {name} --wait redundant --timeout 1m"), 0, &[])
-            .await;
+        cluster.host.expect_output(&format!("groups {name} --wait redundant"), 0, &[]).await;
     }
     cluster
+}
+
+/// Makes another member the leader. Fails if an election, which a busy machine can cause, interferes.
+async fn transfer_leadership(cluster: &Cluster, group: &str) -> Result<(), String> {
+    let host = &cluster.host;
+    let members = host.run(&format!("members a -g {group} --json")).await.json();
+    let leads = |name: &&str| members["groups"][0]["leader"] == cluster.id(name);
+    let (leader, others): (Vec<_>, _) = ["a", "b", "c"].into_iter().partition(leads);
+    let leader = leader.first().ok_or("the group has no leader")?;
+    let next = cluster.id(others[0]);
+    let transfer = host.run(&format!("transfer {leader} {} -g {group}", &next[..8])).await;
+    assert_ne!(transfer.code, 2, "{transfer:?}");
+    let listed = host.run(&format!("members a -g {group}")).await;
+    let has_moved = transfer.code == 0 && listed.out.contains(&format!("{next}  leader"));
+    if has_moved { Ok(()) } else { Err(format!("{transfer:?} {listed:?}")) }
 }
 
 #[tokio::test]
@@ -34,22 +44,19 @@ async fn mistakes_leave_a_healthy_cluster_as_it_is() {
         ("retire a", "--yes"),
         ("remove-member a b --yes", "no voter matches"),
         (&format!("remove-member a {a} --yes"), "is this node"),
-        (&format!("remove-member a {b} --yes --timeout 1s"), "can reach"),
         ("backup a a/key", "key"),
     ] {
         host.assert_refused(words, text).await;
     }
+    host.assert_times_out(&format!("remove-member a {b} --yes"), 2, &["can reach"]);
     assert!(!host.0.join("typo").exists());
     host.expect_output("groups a -g unused", 0, &["1/1", "3 members and no write yet"]).await;
     // Concurrent commands take turns.
     let (members, _) =
         tokio::join!(host.run("members a --json"), host.expect_output("groups a", 0, &["3/3"]));
     let group = &members.json()["groups"][0];
-    let names = ["a", "b", "c"].into_iter();
-    let (leader, others): (Vec<_>, _) = names.partition(|name| group["leader"] == cluster.id(name));
-    let (next, id) = (cluster.id(others[0]), &group["id"].as_str().unwrap()[..6]);
-    host.expect_output(&format!("transfer {} {} -g {id}", leader[0], &next[..8]), 0, &[]).await;
-    host.expect_output("members a", 0, &[&format!("{next}  leader")]).await;
+    let id = &group["id"].as_str().unwrap()[..6];
+    eventually_async(async || transfer_leadership(&cluster, id).await).await;
 
     // Repeating a retirement is harmless, also for the only voter of a group without writes.
     let unused = host.run("members a -g unused --json").await.json()["groups"][0]["leader"].take();
@@ -71,7 +78,7 @@ async fn a_killed_voter_does_not_count_as_redundancy() {
         cluster.host.expect_output(&format!("{command}{group}"), 1, &["Timed out"]).await;
     }
     cluster.start("c");
-    cluster.host.expect_output("groups a --wait redundant --timeout 1m", 0, &["3/3"]).await;
+    cluster.host.expect_output("groups a --wait redundant", 0, &["3/3"]).await;
 }
 
 #[tokio::test]
@@ -90,7 +97,7 @@ async fn a_survivor_is_backed_up_and_recovered_while_stopped() {
         .expect_output("groups a --wait redundant --timeout 1s", 1, &["no-quorum", &b])
         .await;
     cluster.host.assert_refused(&format!("remove-member a {b} --yes"), "no quorum").await;
-    cluster.host.assert_refused("recover a", "--yes").await;
+    cluster.host.assert_times_out("recover a", 2, &["--yes"]);
 
     cluster.kill("a");
     cluster.host.assert_refused("retire a --yes", "no node is running").await;

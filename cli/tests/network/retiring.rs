@@ -1,8 +1,9 @@
 //! The functions of a node that retires.
 
 use mosaik::{Network, collections::Map, functions::Handler};
+use mosaik_testkit::{eventually, eventually_async, soon};
 
-use crate::host::{Host, soon};
+use crate::host::Host;
 
 /// Serves a function that writes to the node's map, and responds with `name`.
 fn serve(node: &Network, name: u8) -> (Map<u8, u8>, Handler<u8, u8>) {
@@ -33,10 +34,8 @@ async fn calls_move_to_other_nodes_once_a_node_has_retired() {
     soon(others[0].0.admin().when().redundant()).await;
     let retire = async {
         host.expect_output("retire a --yes", 0, &["retired"]).await;
-        while soon(b.retire()).await.is_err() {}
-        while !put.handlers().iter().map(|it| it.id()).eq([c.local().id()]) {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        }
+        eventually_async(async || b.retire().await.is_ok()).await;
+        eventually(|| put.handlers().iter().map(|it| it.id()).eq([c.local().id()])).await;
     };
     let call = async {
         loop {

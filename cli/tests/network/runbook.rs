@@ -2,7 +2,12 @@
 
 use std::fs;
 
-use crate::network::cluster::{Cluster, eventually, request};
+use mosaik_testkit::{blocking::eventually, timeout};
+
+use crate::{
+    host::duration_arg,
+    network::cluster::{Cluster, request},
+};
 
 const RUNBOOK: &str = include_str!("../../../docs/operations/runbook.md");
 const CONFIRMED: &str = "MOSAIK_REMOVE_MEMBER_YES=1 MOSAIK_RETIRE_YES=1 MOSAIK_RESTORE_YES=1 \
@@ -86,8 +91,10 @@ async fn check_kept(cluster: &Cluster, host: &str, prefix: &str) {
 async fn run(cluster: &mut Cluster, section: &str) {
     let commands: Vec<_> = section.lines().filter_map(|line| line.split_once("$ ")).collect();
     assert!(!commands.is_empty());
+    let limit = duration_arg(timeout());
     for (host, command) in commands {
-        let command = command.replace("$DATA", host).replace("--timeout 5m", "--timeout 1m");
+        let command =
+            command.replace("$DATA", host).replace("--timeout 5m", &format!("--timeout {limit}"));
         println!("{host}$ {command}");
         match command.split(' ').collect::<Vec<_>>()[..] {
             ["systemctl", "start", "app"] => cluster.start(host),
@@ -101,7 +108,7 @@ async fn run(cluster: &mut Cluster, section: &str) {
                     .expect("the directory exists");
             }
             ["mosaik", ref words @ .., ">", file] => {
-                let options = "MOSAIK_RUNTIME_DIR=lan MOSAIK_TIMEOUT=1m";
+                let options = format!("MOSAIK_RUNTIME_DIR=lan MOSAIK_TIMEOUT={limit}");
                 let ran = cluster.host.run(&format!("{} {options}", words.join(" "))).await;
                 assert_eq!(ran.code, 0, "{}", ran.err);
                 cluster.host.0.write(file, ran.out);

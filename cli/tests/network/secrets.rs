@@ -3,8 +3,9 @@
 use std::{fs, process::Stdio};
 
 use mosaik::{Network, network::Secrets};
+use mosaik_testkit::{eventually, reserved_addr, soon};
 
-use crate::host::{Host, soon};
+use crate::host::{Host, next_json};
 
 const NODE: &str = "node -n shop -l 127.0.0.1:0 --json --inspection anybody";
 
@@ -29,8 +30,8 @@ async fn secrets_and_keys_are_private_and_never_overwritten() {
         }
     }
     assert_eq!(host.run("key id data").await.out, id);
-    let mut node = host.start(&format!("{NODE} --data-dir data --secret-file secret"));
-    assert_eq!(node.until(|_| true)["id"], id.trim());
+    let node = host.start(&format!("{NODE} --data-dir data --secret-file secret"));
+    assert_eq!(next_json(&node, |_| true)["id"], id.trim());
     for path in ["data", "data/key", "data/key.pub"] {
         assert_eq!(host.run(&format!("key id {path}")).await.out, id, "{path}");
     }
@@ -43,12 +44,12 @@ async fn commands_take_the_secret_from_a_file_or_the_environment() {
     let host = Host::new();
     let [secret, other] = [(); 2].map(|()| mosaik::Digest::random().to_string());
     host.0.write("secret", format!("\u{feff}{secret}\r\n"));
-    let mut seed = host.start(&format!("{NODE} MOSAIK_SECRET={secret}"));
-    let started = seed.until(|_| true);
+    let seed = host.start(&format!("{NODE} MOSAIK_SECRET={secret}"));
+    let started = next_json(&seed, |_| true);
     let addr = started["bootstrap"][0].as_str().unwrap();
     let builder = host.builder("till").with_secret(&secret).with_bootstrap(addr);
     let _till: Network = builder.build().await.unwrap();
-    seed.until(|line| line["event"] == "joined");
+    next_json(&seed, |line| line["event"] == "joined");
 
     let why = format!("why till -n shop -b {addr}");
     host.expect_output(&format!("{why} --secret-file secret MOSAIK_SECRET={other}"), 0, &[]).await;
@@ -153,7 +154,7 @@ fn an_appended_secret_gets_its_own_line() {
 async fn the_metrics_count_each_kind_of_mismatch() {
     use std::{
         io::{Write as _, read_to_string},
-        net::{TcpListener, TcpStream},
+        net::TcpStream,
     };
     let [secret, other] = [(); 2].map(|()| mosaik::Digest::random().to_string());
     let private = format!("MOSAIK_SECRET={secret}");
@@ -163,9 +164,9 @@ async fn the_metrics_count_each_kind_of_mismatch() {
         ("", Some(&other), "secret_unexpected"),
     ] {
         let host = Host::new();
-        let addr = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let mut seed = host.start(&format!("{NODE} --metrics {addr} {setting}"));
-        let started = seed.until(|_| true);
+        let addr = reserved_addr();
+        let seed = host.start(&format!("{NODE} --metrics {addr} {setting}"));
+        let started = next_json(&seed, |_| true);
         let builder =
             host.builder("till").with_bootstrap(started["bootstrap"][0].as_str().unwrap());
         let builder = dialler.into_iter().fold(builder, mosaik::NetworkBuilder::with_secret);
@@ -177,11 +178,6 @@ async fn the_metrics_count_each_kind_of_mismatch() {
                 it.starts_with("mosaik_links_refused") && it.contains(reason) && !it.ends_with(" 0")
             })
         };
-        soon(async {
-            while !is_counted() {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        })
-        .await;
+        eventually(is_counted).await;
     }
 }

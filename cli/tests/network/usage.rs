@@ -3,15 +3,15 @@
 use std::{
     fs,
     io::{self, BufRead, BufReader},
-    time::Duration,
 };
 
 use mosaik::{
     Network, SecretKey,
     tickets::{EdDsaSigningKey, Hs256, JwtTicketBuilder},
 };
+use mosaik_testkit::{ChildGuard, soon};
 
-use crate::host::{Host, soon};
+use crate::host::{Host, next_json};
 
 const NODE: &str = "node -n shop -l 127.0.0.1:0 --json";
 
@@ -49,11 +49,11 @@ async fn a_node_takes_a_pem_key_and_reloads_its_ticket() {
     let id = SecretKey::from_bytes(&[7; 32]).public();
     let [old, new] = ["old", "new"].map(|name| {
         let issuer = JwtTicketBuilder::new(Hs256::new([7; 32])).token_id(name);
-        issuer.expires_in(Duration::from_secs(600)).build(&id)
+        issuer.expires_in(mosaik_testkit::long_timeout()).build(&id)
     });
     host.0.write("ticket", old.data());
-    let mut node = host.start(&format!("{NODE} --key key.pem --ticket ticket --relay-rate 16MiB"));
-    let started = node.until(|_| true);
+    let node = host.start(&format!("{NODE} --key key.pem --ticket ticket --relay-rate 16MiB"));
+    let started = next_json(&node, |_| true);
     assert_eq!(started["id"], id.to_string());
     let seed = started["bootstrap"][0].as_str().unwrap();
     let peer: Network = host.builder("peer").with_bootstrap(seed).build().await.unwrap();
@@ -72,17 +72,16 @@ async fn a_node_takes_a_pem_key_and_reloads_its_ticket() {
 async fn a_node_reloads_the_key_that_it_requires() {
     let (host, secret) = (Host::new(), "a passphrase, which is long enough");
     host.0.write("secret", "another passphrase, which is long enough");
-    let mut node =
-        host.start(&format!("{NODE} --require-ticket secret --alg HS256 --peer-claim node"));
-    let started = node.until(|_| true);
+    let node = host.start(&format!("{NODE} --require-ticket secret --alg HS256 --peer-claim node"));
+    let started = next_json(&node, |_| true);
     let seed = started["bootstrap"][0].as_str().unwrap();
     host.0.write("secret", secret);
     let peer: Network = host.builder("peer").with_bootstrap(seed).build().await.unwrap();
     let id = peer.local().id();
     let issuer = JwtTicketBuilder::new(Hs256::secret(secret).unwrap()).subject("pod");
-    let issuer = issuer.claim("node", id.to_string()).expires_in(Duration::from_secs(600));
+    let issuer = issuer.claim("node", id.to_string()).expires_in(mosaik_testkit::long_timeout());
     peer.discovery().add_ticket(issuer.build(&id)).unwrap();
-    node.until(|event| event["event"] == "joined" && event["id"] == id.to_string());
+    next_json(&node, |event| event["event"] == "joined" && event["id"] == id.to_string());
 }
 
 /// TKT-07
@@ -94,13 +93,9 @@ async fn a_node_warns_of_a_weak_peer_claim_or_refuses_it() {
     for more in ["--strict", "MOSAIK_STRICT=on", "--issuer https://gitlab.com"] {
         host.assert_refused(&format!("{node} {more}"), "identifies the holder").await;
     }
-    let (log, input) = io::pipe().unwrap();
-    let mut child =
-        host.command(&node).stdout(std::process::Stdio::piped()).stderr(input).spawn().unwrap();
-    let started = BufReader::new(child.stdout.take().unwrap()).lines().next();
-    _ = (child.kill(), child.wait());
-    let log = io::read_to_string(log).unwrap();
-    assert!(started.is_some() && log.contains("may admit strangers"), "{log}");
+    let node = host.start(&node);
+    node.wait_for_line("started");
+    node.wait_for_log("may admit strangers");
 }
 
 #[tokio::test]
@@ -129,10 +124,9 @@ async fn a_closed_pipe_does_not_change_the_exit_code() {
     }
     let (output, input) = io::pipe().unwrap();
     let mut command = host.command(&format!("{NODE} --log trace"));
-    let mut node = command.stdout(input).stderr(io::pipe().unwrap().1).spawn().unwrap();
+    let _node = ChildGuard::spawn(command.stdout(input).stderr(io::pipe().unwrap().1)).unwrap();
     drop(command);
     let started = BufReader::new(output).lines().next();
-    _ = (node.kill(), node.wait());
     assert!(started.is_some(), "the node starts although it cannot write its log");
 }
 
@@ -181,11 +175,11 @@ async fn variables_list_issuers_audiences_and_claims() {
         assert_eq!(ran.code, code, "{setting}: {ran:?}");
     }
     let lists = "MOSAIK_AUDIENCE=a,b MOSAIK_NODE_CLAIM=x=1,z=a,b";
-    let mut node = host.start(&format!("{NODE} --require-ticket key {lists}"));
-    let started = node.until(|_| true);
+    let node = host.start(&format!("{NODE} --require-ticket key {lists}"));
+    let started = next_json(&node, |_| true);
     let peer = host.builder("peer").with_secret_key(peer_key);
     let peer: Network =
         peer.with_bootstrap(started["bootstrap"][0].as_str().unwrap()).build().await.unwrap();
     peer.discovery().add_ticket(mosaik::tickets::Jwt::ticket(&jwt)).unwrap();
-    node.until(|event| event["event"] == "joined");
+    next_json(&node, |event| event["event"] == "joined");
 }

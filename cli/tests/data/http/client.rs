@@ -4,15 +4,15 @@ use std::{
     fs,
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
     net::{SocketAddr, TcpStream},
-    process::Command,
 };
 
+use mosaik_testkit::{Process, timeout};
 use serde_json::Value;
 
-use crate::data::support::{DEADLINE, Follower, Host};
+use crate::host::Host;
 
 pub(super) struct Server {
-    pub(super) running: Follower,
+    pub(super) running: Process,
     pub(super) addr: SocketAddr,
     pub(super) token: String,
 }
@@ -47,7 +47,7 @@ impl Server {
     /// Starts a server on a free port, with the token file `http.token`.
     pub(super) fn start(host: &Host, options: &str) -> Self {
         let running = host.spawn(&format!("http -n shop -l 0 --token-file http.token {options}"));
-        let addr = address(&running.line());
+        let addr = address(&running.next_line());
         let token = fs::read(host.0.join("http.token")).expect("a token file");
         Self { running, addr, token: String::from_utf8_lossy(&token).into() }
     }
@@ -69,17 +69,12 @@ impl Server {
         assert!(response.status == 200 && response.head.contains("x-ndjson"), "{response:?}");
         connection
     }
-
-    pub(super) fn terminate(&self) {
-        let kill = format!("kill -TERM {}", self.running.process.id());
-        assert!(Command::new("sh").args(["-c", &kill]).status().expect("a shell").success());
-    }
 }
 
 impl Connection {
     pub(super) fn open(addr: SocketAddr, token: &str) -> Self {
         let socket = TcpStream::connect(addr).expect("the server listens");
-        socket.set_read_timeout(Some(DEADLINE)).expect("an open socket");
+        socket.set_read_timeout(Some(timeout())).expect("an open socket");
         socket.set_nodelay(true).expect("an open socket");
         let authorization = format!("Authorization: Bearer {token}\r\n");
         Self { socket: BufReader::new(socket), authorization, pending: Vec::new() }

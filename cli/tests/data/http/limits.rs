@@ -1,14 +1,15 @@
 //! Clients that are too large, too slow or too many.
 
-use std::{collections::BTreeSet, process::Command};
+use std::{collections::BTreeSet, process::Command, time::Duration};
 
 use mosaik::json::MAX_REQUEST_BYTES;
+use mosaik_testkit::{Process, blocking::eventually, scaled};
 use serde_json::json;
 
 use super::client::{Connection, Server, address};
-use crate::data::{
-    service::Service,
-    support::{Follower, Host, eventually},
+use crate::{
+    data::service::Service,
+    host::{Host, duration_arg},
 };
 
 /// A request that needs no service. Its status is 404.
@@ -38,7 +39,8 @@ fn a_refusal_reaches_a_client_that_sends_its_whole_body_first() {
 #[test]
 fn slow_requests_get_408_and_idle_connections_are_closed() {
     let host = Host::new();
-    let server = Server::start(&host, "--client-timeout 2s");
+    let limit = duration_arg(scaled(Duration::from_secs(2)));
+    let server = Server::start(&host, &format!("--client-timeout {limit}"));
     let mut head = server.connect();
     head.send("POST /v1/notes/put HTTP/1.1\r\nHo");
     let mut body = server.connect();
@@ -57,7 +59,7 @@ fn a_connection_over_the_limit_is_told_so() {
     let error = server.connect().request(PROBE).fails(503, "unavailable");
     assert!(error["message"].as_str().unwrap().contains("--max-connections"));
     drop(open);
-    eventually(|| (server.connect().request(PROBE).status == 404).then_some(()));
+    eventually(|| server.connect().request(PROBE).status == 404);
 }
 
 #[test]
@@ -65,13 +67,14 @@ fn a_client_that_stops_reading_loses_its_connection() {
     const REQUESTS: usize = 200;
     let host = Host::new();
     let _service = Service::start(&host, "a");
-    let server = Server::start(&host, "--max-connections 1 --client-timeout 2s");
+    let limit = duration_arg(scaled(Duration::from_secs(2)));
+    let server = Server::start(&host, &format!("--max-connections 1 --client-timeout {limit}"));
     let mut stalled = server.connect();
     stalled.post("motto/put", format!(r#"{{"value":"{}"}}"#, "x".repeat(200_000))).ok();
     for _ in 0..REQUESTS {
         stalled.send_request("POST /v1/motto/get", "");
     }
-    eventually(|| (server.connect().request(PROBE).status == 404).then_some(()));
+    eventually(|| server.connect().request(PROBE).status == 404);
     assert!(stalled.rest().matches("200 OK").count() < REQUESTS);
 }
 
@@ -105,10 +108,10 @@ fn the_server_survives_running_out_of_file_descriptors() {
     shell.args(["-c", r#"ulimit -n 64 && exec "$@""#, "sh"]);
     shell.arg(mosaik.get_program()).args(mosaik.get_args()).current_dir(host.0.path());
     shell.envs(mosaik.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    let server = Follower::start(&mut shell);
-    let addr = address(&server.line());
+    let server = Process::start("http", &mut shell);
+    let addr = address(&server.next_line());
     let mut open = Vec::from_iter((0..100).map(|_| Connection::open(addr, "0123456789abcdef")));
-    while !server.message().contains("ulimit") {}
+    server.wait_for_log("ulimit");
     let mut waiting = open.pop().unwrap();
     drop(open);
     assert_eq!(waiting.request(PROBE).status, 404);

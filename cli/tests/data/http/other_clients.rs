@@ -2,12 +2,13 @@
 
 use std::process::Command;
 
+use mosaik_testkit::{CommandOutput, Process, blocking::eventually, size};
 use serde_json::Value;
 
 use super::client::Server;
-use crate::data::{
-    service::Service,
-    support::{Follower, Host, eventually, finish},
+use crate::{
+    data::service::Service,
+    host::{Host, has_programs},
 };
 
 const GUIDE: &str = include_str!("../../../../docs/guides/http.md");
@@ -24,7 +25,7 @@ fn the_curl_session_of_the_manual_prints_what_it_shows() {
     let script = Vec::from_iter(session.lines().filter_map(|line| line.strip_prefix("$ ")));
     let mut bash = Command::new("bash");
     bash.args(["-e", "-o", "pipefail", "-c", &script.join("\n")]).current_dir(host.0.path());
-    let printed = finish(bash.env("no_proxy", "*")).success();
+    let printed = CommandOutput::of(bash.env("no_proxy", "*")).success();
     let shown = session.lines().filter(|line| !line.starts_with("$ "));
     assert_eq!(without_counters(printed.lines()), without_counters(shown));
 }
@@ -38,16 +39,18 @@ fn the_python_worker_of_the_manual_confirms_each_job() {
     let server = Server::start(&host, "");
     let program = example("python", &server);
     assert!(program.lines().count() < 30);
-    let worker =
-        Follower::start(Command::new("python3").args(["-c", &program]).current_dir(&*host.0));
+    let worker = Process::start(
+        "worker",
+        Command::new("python3").args(["-c", &program]).current_dir(&*host.0),
+    );
     let _service = Service::start(&host, "a");
     for name in ["ada", "bob", "eve"] {
         server.post("mails/push", format!(r#"{{"value":{{"to":"{name}"}}}}"#)).ok();
-        assert_eq!(worker.line(), format!("sending to {name}"));
+        assert_eq!(worker.next_line(), format!("sending to {name}"));
     }
     eventually(|| {
         let stats = server.post("mails/stats", "").ok();
-        ["ready", "delayed", "running", "dead"].iter().all(|it| stats[it] == 0).then_some(())
+        ["ready", "delayed", "running", "dead"].iter().all(|it| stats[it] == 0)
     });
 }
 
@@ -71,20 +74,14 @@ fn schemathesis_finds_no_server_error_and_no_departure_from_the_description() {
     run.args(["--exclude-path-regex", "/(watch|tail)$|^/v1/(stuck|ratios|frozen)/"]);
     // The description cannot tell which keys and values the service's types accept.
     run.args(["--checks=all", "--exclude-checks=positive_data_acceptance"]);
+    let examples = size::pick("--max-examples=1", "--max-examples=5");
     match std::env::var("SCHEMATHESIS_MAX_EXAMPLES") {
         Ok(count) => run.args(["--max-examples", &count]),
-        Err(_) => run.args(["--phases=fuzzing", "--max-examples=5", "--generation-deterministic"]),
+        Err(_) => run.args(["--phases=fuzzing", examples, "--generation-deterministic"]),
     };
-    let ran = finish(&mut run);
+    let ran = Process::start("schemathesis", &mut run).long_run().finish();
     println!("{}{}", ran.out, ran.err);
     assert_eq!(ran.code, 0);
-}
-
-/// Returns false, and reports the test as skipped, if a program is missing.
-fn has_programs(programs: &[&str]) -> bool {
-    let runs = |program| Command::new(program).arg("--version").output().is_ok();
-    let missing = programs.iter().find(|program| !runs(**program));
-    missing.inspect(|it| mosaik_testkit::skip(format!("`{it}` is not on PATH"))).is_none()
 }
 
 /// Returns the guide's code block in `language`, with the port of `server`.

@@ -1,11 +1,14 @@
 //! Routes, statuses and bad input.
 
+use std::time::Duration;
+
+use mosaik_testkit::{blocking::eventually, scaled};
 use serde_json::json;
 
 use super::client::{Connection, Server};
-use crate::data::{
-    service::Service,
-    support::{Host, eventually},
+use crate::{
+    data::service::Service,
+    host::{Host, duration_arg},
 };
 
 const APPLES: &str = r#"{"key":"apples","value":{"cents":120,"count":3}}"#;
@@ -111,7 +114,8 @@ fn json_is_read_as_editors_write_it_and_bad_input_changes_nothing() {
 #[test]
 fn a_write_without_an_answer_is_unavailable_or_unknown() {
     let host = Host::new();
-    let server = Server::start(&host, "--timeout 1s");
+    let limit = duration_arg(scaled(Duration::from_secs(1)));
+    let server = Server::start(&host, &format!("--timeout {limit}"));
     server.post("visits/add", "").fails(503, "unavailable");
     server.post("stock/watch", "").fails(503, "unavailable");
     let _service = Service::start(&host, "a");

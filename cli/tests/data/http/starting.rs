@@ -2,8 +2,10 @@
 
 use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt as _};
 
+use mosaik_testkit::Process;
+
 use super::client::{Connection, Server, address};
-use crate::data::support::{Follower, Host};
+use crate::host::Host;
 
 const TOKEN: &str = "0123456789abcdef-._~+/=";
 
@@ -57,15 +59,15 @@ fn a_token_file_is_read_as_editors_write_it() {
 fn a_missing_token_file_is_created_for_its_owner_and_kept() {
     let host = Host::new();
     let file = host.0.join(".local/state/mosaik/http.token");
-    let start = || Follower::start(host.cli("http -n shop -l 0").env("HOME", host.0.path()));
+    let start = || Process::start("http", host.cli("http -n shop -l 0").env("HOME", host.0.path()));
     let first = start();
-    assert!(address(&first.line()).ip().is_loopback());
-    assert!(first.message().ends_with(file.to_str().unwrap()));
+    assert!(address(&first.next_line()).ip().is_loopback());
+    assert!(first.next_err_line().ends_with(file.to_str().unwrap()));
     let token = fs::read_to_string(&file).unwrap();
     assert!(token.len() == 64 && token != Server::start(&host, "").token);
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     let second = start();
-    assert_eq!(Connection::open(address(&second.line()), &token).request("GET /").status, 404);
+    assert_eq!(Connection::open(address(&second.next_line()), &token).request("GET /").status, 404);
 }
 
 #[test]
@@ -77,5 +79,5 @@ fn a_busy_port_is_explained_and_a_public_one_has_a_warning() {
     host.mosaik(&format!("{start} -l {port}")).fails(2, &["cannot listen", "--listen"]);
     // The warning comes first, and the busy port keeps the server off the network.
     let public = host.spawn(&format!("{start} -l 0.0.0.0:{port}"));
-    assert!(public.message().contains("not a loopback address"));
+    assert!(public.next_err_line().contains("not a loopback address"));
 }

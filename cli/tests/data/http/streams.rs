@@ -1,11 +1,14 @@
 //! Streamed responses, and how they end.
 
+use std::time::Duration;
+
+use mosaik_testkit::{blocking::eventually, scaled};
 use serde_json::json;
 
 use super::client::{Next, Server};
-use crate::data::{
-    service::Service,
-    support::{Host, eventually, exit_code},
+use crate::{
+    data::service::Service,
+    host::{Host, duration_arg},
 };
 
 #[test]
@@ -45,10 +48,11 @@ fn a_client_that_disconnects_ends_its_read() {
     assert_eq!(tail.value(), json!({ "value": 1.5 }));
     drop(tail);
     // The tail was the only consumer.
-    let impatient = Server::start(&host, "--timeout 2s");
+    let limit = duration_arg(scaled(Duration::from_secs(2)));
+    let impatient = Server::start(&host, &format!("--timeout {limit}"));
     eventually(|| {
         let response = impatient.post("readings/pub", r#"{"value":2}"#);
-        (response.status == 503 && response.body.contains("consumer")).then_some(())
+        response.status == 503 && response.body.contains("consumer")
     });
 }
 
@@ -62,9 +66,7 @@ fn requests_and_watches_continue_after_the_service_restarts() {
     assert_eq!(watch.value()["changes"][0]["key"], "before");
     drop(service);
     let _service = Service::start(&host, "a");
-    eventually(|| {
-        (server.post("notes/put", r#"{"key":"after","value":""}"#).status == 200).then_some(())
-    });
+    eventually(|| server.post("notes/put", r#"{"key":"after","value":""}"#).status == 200);
     // The key arrives as a change, or in a reset.
     while !watch.value().to_string().contains("after") {}
 }
@@ -80,10 +82,10 @@ fn sigterm_ends_streams_and_answers_waiting_requests() {
     stuck.send("{}");
     let idle = server.connect();
     let mut watch = server.follow("notes/watch", "");
-    server.terminate();
+    server.running.signal("TERM");
     assert_eq!(watch.value()["error"]["kind"], "unavailable");
     assert_eq!(watch.next(), Next::Truncated);
     assert_eq!(idle.rest(), "");
     stuck.response().fails(504, "unknown_outcome");
-    assert_eq!(exit_code(&mut server.running.process), Some(0));
+    assert_eq!(server.running.exited().code(), Some(0));
 }
