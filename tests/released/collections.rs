@@ -5,6 +5,8 @@
 //! collections check FILE     built now: unpacks them here, checks their content and writes more
 //! ```
 
+mod timeout;
+
 use std::{
     error::Error,
     net::SocketAddr,
@@ -128,7 +130,7 @@ impl Kinds {
     async fn check(&self) -> Result {
         self.map.insert(0, "new".into()).await?;
         self.set.insert("new".into()).await?;
-        let deadline = Instant::now() + 8 * SHORT;
+        let deadline = Instant::now() + *timeout::TIMEOUT;
         while (self.map.contains_key(&4) || self.set.contains("ephemeral"))
             && Instant::now() < deadline
         {

@@ -1,14 +1,15 @@
-//! A data directory with queues, logs and locks, standalone and in a `Store`.
+//! A data directory and its backup with queues, logs and locks, standalone and in a `Store`.
 //!
 //! ```text
 //! queues write          built at the released commit: writes it into this directory
 //! queues check FILE     built now: unpacks it here, checks its content and writes more
 //! ```
 
-use std::{error::Error, net::SocketAddr, process::Command, time::Duration};
+use std::{error::Error, net::SocketAddr, path::Path, process::Command, time::Duration};
 
 use futures::future::{join_all, try_join_all};
 use mosaik::{
+    backup::{self, RestoreOptions},
     collections::{JobFailure, Lock, Log, LogError, NewJob, Queue, Store},
     discovery::Config,
     *,
@@ -18,6 +19,7 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 const LONG: Duration = Duration::from_secs(100 * 365 * 86_400);
 const LOG_BYTES: u64 = 1 << 20;
+const BACKUP: &str = "data.backup";
 
 struct Kinds {
     queue: Queue<String>,
@@ -89,9 +91,9 @@ impl Kinds {
     }
 }
 
-async fn start() -> Result<(Network, Vec<Kinds>)> {
+async fn start(dir: &str) -> Result<(Network, Vec<Kinds>)> {
     let network = Network::builder("queues")
-        .with_data_dir("data")
+        .with_data_dir(dir)
         .with_addresses([SocketAddr::from(([127, 0, 0, 1], 0))])
         .with_discovery(Config::builder().no_auto_bootstrap())
         .build()
@@ -102,19 +104,33 @@ async fn start() -> Result<(Network, Vec<Kinds>)> {
     Ok((network, all))
 }
 
+async fn check(dir: &str) -> Result {
+    let (network, all) = start(dir).await?;
+    try_join_all(all.iter().map(Kinds::check)).await?;
+    network.shutdown().await;
+    println!("{dir}: ok");
+    Ok(())
+}
+
 #[tokio::main]
 async fn main() -> Result {
     match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
         [mode] if mode == "write" => {
-            let (_network, all) = start().await?;
+            let (network, all) = start("data").await?;
             try_join_all(all.iter().map(Kinds::write)).await?;
+            let saved = network.backup(BACKUP).await?;
+            assert!(saved.unconfirmed.is_empty() && saved.skipped.is_empty());
             // Without a shutdown, which would end the workers and release the locks.
             std::process::exit(0)
         }
         [mode, archive] if mode == "check" => {
             assert!(Command::new("tar").args(["-xzf", archive]).status()?.success());
-            let (_network, all) = start().await?;
-            try_join_all(all.iter().map(Kinds::check)).await?;
+            check("data").await?;
+            // The archive of 8fa1e1e has no backup.
+            if Path::new(BACKUP).exists() {
+                backup::restore(BACKUP, "restored", &RestoreOptions::default(), |_| {})?;
+                check("restored").await?;
+            }
             println!("all are intact");
             Ok(())
         }

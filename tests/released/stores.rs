@@ -7,6 +7,8 @@
 //!
 //! Like every program here, it uses only the released API.
 
+mod timeout;
+
 use std::{error::Error, path::Path, process::Command, time::Duration};
 
 use futures::future::{join_all, try_join_all};
@@ -177,7 +179,7 @@ async fn run<M: StateMachine<Command = Add, Query = (), QueryResult = i64> + Def
         network.discovery().dial(members[0].0.local().addr()).await;
     }
     let group = &members[0].1;
-    if timeout(Duration::from_secs(30), group.when().online()).await.is_err() {
+    if timeout(*timeout::TIMEOUT, group.when().online()).await.is_err() {
         let why = group.status().blocked.as_ref().map_or_else(String::new, ToString::to_string);
         return Err(format!("{}: not online: {why}", case.name).into());
     }
@@ -232,9 +234,10 @@ async fn main() -> Result<(), Failure> {
     all.push(short);
     let failures: Vec<Failure> = all.into_iter().filter_map(Result::err).collect();
     failures.iter().for_each(|failure| println!("{failure}"));
-    if failures.is_empty() {
-        println!("all are whole");
+    if !failures.is_empty() {
+        return Err(format!("{} stores failed", failures.len()).into());
     }
+    println!("all are whole");
     if write {
         // Exit immediately, without a graceful shutdown.
         std::process::exit(0);

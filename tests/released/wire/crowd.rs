@@ -61,7 +61,7 @@ pub async fn nodes(mut port: Option<u16>) -> Result<(), Failure> {
             continue;
         };
         let counts = || nodes.iter().map(|node| node.discovery().catalog().peers_count());
-        let deadline = Instant::now() + 3 * TIMEOUT;
+        let deadline = Instant::now() + 3 * *TIMEOUT;
         while counts().any(|count| count != peers) {
             if Instant::now() > deadline {
                 return Err(

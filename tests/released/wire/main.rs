@@ -5,6 +5,10 @@
 //! wire private OLD                        does so in a network with a secret
 //! wire split OLD                          connects clusters that bootstrapped separately
 //! wire crowd OLD                          joins 24 nodes of each version
+//! wire json OLD                           uses each version's JSON service from the other
+//! wire tcp-links OLD                      connects two hosts that have no path over UDP
+//! wire tcp-bulk OLD                       sends between two hosts until the data uses TCP
+//! wire json-service|json-client|tcp-host  the processes of those three
 //! wire nodes [PORT]                       24 nodes, whose seed is the first or listens on PORT
 //! wire member NETWORK NUMBER [FOUNDERS]   one member, controlled through its standard input
 //! ```
@@ -12,24 +16,38 @@
 //! The same source is built against the released crates (OLD) and the current ones.
 
 mod crowd;
+#[cfg(feature = "json")]
+mod json;
+#[cfg(feature = "json")]
+#[path = "../json_service.rs"]
+mod json_service;
 mod member;
 mod node;
+#[cfg(feature = "queues")]
+mod queues;
 #[cfg(feature = "replicas")]
 mod replicas;
 #[cfg(feature = "services")]
 mod services;
+#[cfg(feature = "tcp")]
+mod slow_clock;
 mod split;
+#[cfg(feature = "tcp")]
+mod tcp;
+#[cfg(feature = "tcp")]
+mod tcp_host;
+#[path = "../timeout.rs"]
+mod timeout;
 
-use std::{env, error::Error, path::Path, time::Duration};
+use std::{env, error::Error, path::Path};
 
 use member::Member;
+use timeout::TIMEOUT;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
 /// Members of the cluster that is upgraded.
 const MEMBERS: u8 = 3;
-/// Timeout of one step.
-const TIMEOUT: Duration = Duration::from_secs(40);
 
 fn main() -> Result<(), Failure> {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -39,13 +57,25 @@ fn main() -> Result<(), Failure> {
         }
         ["split", old] => split::run(Path::new(old), &env::current_exe()?),
         ["crowd", old] => crowd::run(Path::new(old), &env::current_exe()?),
+        #[cfg(feature = "json")]
+        ["json", old] => json::run(Path::new(old), &env::current_exe()?),
+        #[cfg(feature = "json")]
+        ["json-service"] => json::service(),
+        #[cfg(feature = "json")]
+        ["json-client", service] => json::client(service.parse()?),
+        #[cfg(feature = "tcp")]
+        [usage @ ("tcp-links" | "tcp-bulk"), old] => {
+            tcp::run(usage, Path::new(old), &env::current_exe()?)
+        }
+        #[cfg(feature = "tcp")]
+        ["tcp-host", usage] => tcp_host::run(usage),
         ["nodes"] => crowd::nodes(None),
         ["nodes", port] => crowd::nodes(Some(port.parse()?)),
         ["member", network, number] => node::run(network, number.parse()?, None),
         ["member", network, number, founders] => {
             node::run(network, number.parse()?, Some(founders.parse()?))
         }
-        _ => Err("usage: wire upgrade|private|split|crowd OLD".into()),
+        _ => Err("usage: wire upgrade|private|split|crowd|json|tcp-links|tcp-bulk OLD".into()),
     }
 }
 
@@ -58,7 +88,8 @@ fn upgrade(network: &str, old: &Path, new: &Path) -> Result<(), Failure> {
         (1..).zip(&mut members).try_for_each(|(by, member)| member.add(by, &mut sum))?;
         let first_upgraded = usize::from(MEMBERS - upgraded);
         if cfg!(feature = "services") {
-            Member::all(&mut members[first_upgraded..], &format!("queues {upgraded}"))?;
+            let first_with_queues = if cfg!(feature = "queues") { 0 } else { first_upgraded };
+            Member::all(&mut members[first_with_queues..], &format!("queues {upgraded}"))?;
             // This round shows that the released members of the store are still online.
             Member::all(&mut members, &format!("services {upgraded}"))?;
         }

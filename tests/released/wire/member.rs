@@ -27,13 +27,18 @@ impl Member {
     }
 
     pub fn spawn(program: &Path, arguments: &[&str]) -> Result<Self, Failure> {
-        let mut child = Command::new(program)
-            .args(arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
+        Self::run(Command::new(program).args(arguments))
+    }
+
+    pub fn run(command: &mut Command) -> Result<Self, Failure> {
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let output = child.stdout.take().ok_or("no output")?;
         Ok(Self { output: BufReader::new(output).lines(), child })
+    }
+
+    #[cfg(feature = "tcp")]
+    pub fn id(&self) -> u32 {
+        self.child.id()
     }
 
     /// Sends a request to all members at once, and waits until all have succeeded.
@@ -61,7 +66,7 @@ impl Member {
         if status.success() { Ok(()) } else { Err(format!("a member failed: {status}").into()) }
     }
 
-    fn send(&mut self, request: &str) -> Result<(), Failure> {
+    pub fn send(&mut self, request: &str) -> Result<(), Failure> {
         Ok(writeln!(self.child.stdin.as_mut().ok_or("no input")?, "{request}")?)
     }
 
@@ -69,7 +74,7 @@ impl Member {
         Ok(self.output.next().ok_or("a member exited")??)
     }
 
-    fn expect(&mut self, expected: &str) -> Result<(), Failure> {
+    pub fn expect(&mut self, expected: &str) -> Result<(), Failure> {
         match self.receive()? {
             response if response == expected => Ok(()),
             response => Err(format!("expected {expected:?}, got {response:?}").into()),

@@ -10,6 +10,8 @@ use mosaik::{
 };
 use tokio::time::timeout;
 
+#[cfg(feature = "queues")]
+use crate::queues::Queues;
 #[cfg(feature = "replicas")]
 use crate::replicas::Replicas;
 #[cfg(feature = "services")]
@@ -55,8 +57,10 @@ struct Node {
     services: Option<Services>,
     #[cfg(feature = "replicas")]
     replicas: Option<Replicas>,
+    #[cfg(feature = "queues")]
+    queues: Option<Queues>,
     /// Counts the upgraded members. Released ones see its id in their peers' records.
-    #[cfg(feature = "eventual")]
+    #[cfg(feature = "current")]
     upgraded: collections::eventual::Counter,
 }
 
@@ -91,15 +95,17 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
         services: founders.is_none().then(|| Services::open(&network, number)).transpose()?,
         #[cfg(feature = "replicas")]
         replicas: founders.is_none().then(|| Replicas::open(&network, number)),
-        #[cfg(feature = "eventual")]
+        #[cfg(feature = "queues")]
+        queues: founders.is_none().then(|| Queues::open(&network, number)),
+        #[cfg(feature = "current")]
         upgraded: collections::eventual::Counter::new(&network, "upgraded"),
         network,
     };
-    #[cfg(feature = "eventual")]
+    #[cfg(feature = "current")]
     node.upgraded.add(1).await?;
     for line in std::io::stdin().lock().lines() {
         let line = line?;
-        match timeout(TIMEOUT, node.execute(&line)).await {
+        match timeout(*TIMEOUT, node.execute(&line)).await {
             Ok(response) => println!("{}", response?),
             Err(_) => println!("{line} timed out: {:?}", node.group.status()),
         }
@@ -138,15 +144,19 @@ impl Node {
             ("services", round) => {
                 self.services.as_ref().ok_or("no services")?.round(network, round.parse()?).await?;
             }
-            #[cfg(all(feature = "services", feature = "queues"))]
+            #[cfg(all(feature = "services", feature = "current", not(feature = "queues")))]
             ("queues", upgraded) => {
                 self.services.as_ref().ok_or("no services")?.queues(upgraded.parse()?).await?;
+            }
+            #[cfg(feature = "queues")]
+            ("queues", round) => {
+                self.queues.as_ref().ok_or("no queues")?.round(round.parse()?).await?;
             }
             #[cfg(feature = "replicas")]
             ("replicas", round) => {
                 self.replicas.as_ref().ok_or("no replicas")?.round(round.parse()?).await?;
             }
-            #[cfg(feature = "eventual")]
+            #[cfg(feature = "current")]
             ("upgraded", count) => loop {
                 let updated = self.upgraded.when().updated();
                 if self.upgraded.get() == count.parse::<i64>()? {

@@ -47,7 +47,7 @@ impl Services {
     }
 
     /// Checks that the store gets a queue and a log once all members are upgraded, and not before.
-    #[cfg(feature = "queues")]
+    #[cfg(all(feature = "current", not(feature = "queues")))]
     pub async fn queues(&self, upgraded: u8) -> Result<(), Failure> {
         use mosaik::{collections::OpenError, groups::OperatorError};
 

@@ -54,7 +54,7 @@ fn meet([mut winner, mut loser]: [Cluster; 2]) -> Result<(), Failure> {
     Member::all(&mut loser.members, &format!("dial {address}"))?;
     let begin = Instant::now();
     while !loser.is_stopped()? {
-        if begin.elapsed() > TIMEOUT {
+        if begin.elapsed() > *TIMEOUT {
             return Err("neither cluster stopped".into());
         }
         std::mem::swap(&mut winner, &mut loser);

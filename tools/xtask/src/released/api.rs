@@ -1,57 +1,62 @@
 //! Checks that no released public item was removed or changed incompatibly.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, path::Path};
 
 use serde_json::Value;
 
 use super::{
-    history::{put, read},
-    proto_items,
+    Checked,
+    current::{Current, feature},
+    history::{folder, read},
+    lists, proto_items,
     public_items::Docs,
-    release::RELEASES,
+    release::Release,
+    render::{list, text},
 };
-use crate::{command, compile::ALL, finding::Finding};
+use crate::finding::Finding;
 
 /// Lines of the recorded `api.txt` files that have changed without harm to any program.
 const WIDENED: &str = "tests/released/widened.txt";
-/// Today's list, to be kept at the next release.
-const TODAY: &str = "target/released/api.txt";
 
-const CRATES: [&str; 9] = [
-    "mosaik-proto",
-    "mosaik-driver",
-    "mosaik-driver-tokio",
-    "mosaik-driver-smol",
-    "mosaik-collections",
-    "mosaik-json",
-    "mosaik-tickets",
-    "mosaik-tee",
+/// The crates that the manual tells programs to depend on.
+const ROOTS: [&str; 2] = ["mosaik", "mosaik_sim"];
+/// The crates that define their items.
+const CRATES: [&str; 10] = [
+    "mosaik_proto",
+    "mosaik_driver",
+    "mosaik_driver_tokio",
+    "mosaik_driver_smol",
+    "mosaik_collections",
+    "mosaik_json",
+    "mosaik_tickets",
+    "mosaik_tee",
+    "mosaik_sim",
     "mosaik",
 ];
 
 /// Returns the guaranteed public API: the released items, with the approved compatible changes.
 pub(super) fn promised(root: &Path) -> Result<BTreeSet<String>, Finding> {
-    let lists = RELEASES.iter().map(|release| read(&release.recorded(root, "api.txt")));
-    widen(&lists.collect::<Result<String, _>>()?, &read(&root.join(WIDENED))?)
+    widen(lists::union(root, "api", Release::all())?, &read(&root.join(WIDENED))?)
 }
 
 /// Checks that today's public items include all promised ones, and that those of `proto` are listed.
-pub(super) fn api(root: &Path, promised: &BTreeSet<String>) -> Vec<Finding> {
-    let mut docs = match today(root) {
-        Ok(docs) => docs,
-        Err(findings) => return findings,
-    };
+pub(super) fn check(current: &Current) -> Checked {
+    let root = &current.root;
+    let crates = CRATES.into_iter().map(|name| Ok((name.to_owned(), document(current, name)?)));
+    let mut docs = Docs::new(crates.collect::<Result<Vec<_>, Finding>>()?);
     let proto = docs.public("mosaik_proto").short;
     let mut found = proto_items::check(root, proto.iter().filter_map(|line| item_name(line)));
     // A released item may have been hidden since, but an item that was always hidden is not promised.
-    let mut all = docs.public("mosaik").all;
+    let mut all: BTreeSet<_> = ROOTS.iter().flat_map(|name| docs.public(name).all).collect();
     docs.hide();
-    let documented = docs.public("mosaik");
-    let list: String = documented.short.iter().flat_map(|line| [line, "\n"]).collect();
-    found.extend(put(&root.join(TODAY), list.as_bytes()).err());
-    all.extend(documented.all);
-    found.extend(missing(promised, &all));
-    found
+    let mut documented = BTreeSet::new();
+    for public in ROOTS.map(|name| docs.public(name)) {
+        documented.extend(public.short);
+        all.extend(public.all);
+    }
+    lists::record(root, "api", &documented)?;
+    found.extend(missing(&promised(root)?, &all));
+    Ok(found)
 }
 
 /// Returns the path within `proto` of the item that a line declares.
@@ -59,8 +64,7 @@ fn item_name(line: &str) -> Option<&str> {
     Some(place(line).split_once("mosaik_proto::")?.1).filter(|_| !line.starts_with("impl"))
 }
 
-fn widen(released: &str, widened: &str) -> Result<BTreeSet<String>, Finding> {
-    let mut promised: BTreeSet<String> = released.lines().map(str::to_owned).collect();
+fn widen(mut promised: BTreeSet<String>, widened: &str) -> Result<BTreeSet<String>, Finding> {
     for (number, line) in widened.lines().enumerate() {
         if let Some(new) = line.strip_prefix("+ ") {
             promised.insert(new.to_owned());
@@ -107,25 +111,29 @@ fn without_lifetimes(line: &str) -> String {
     if of == ">" { item.to_owned() } else { format!("{item} in impl<{of}") }
 }
 
-/// Reads today's public items with rustdoc.
-fn today(root: &Path) -> Result<Docs, Vec<Finding>> {
-    let args = format!("doc {ALL} --no-deps --lib");
-    let rustdoc = root.join("tests/released/rustdoc").display().to_string();
-    let flags = "-Z unstable-options --output-format json --document-hidden-items";
-    let env = [("RUSTDOC", &*rustdoc), ("RUSTDOCFLAGS", flags)];
-    let built = command::cargo_with(root, &args, &env);
-    if !built.is_empty() {
-        return Err(built);
-    }
-    let read = |name: &str| -> Result<(String, Value), String> {
-        let name = name.replace('-', "_");
-        let path = command::target(root).join(format!("doc/{name}.json"));
-        let text = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok((name, serde_json::from_slice(&text).map_err(|error| error.to_string())?))
-    };
-    let docs: Result<Vec<_>, _> = CRATES.into_iter().map(read).collect();
-    let docs = docs.map_err(|error| vec![Finding::new("rustdoc's JSON", error)])?;
-    Ok(Docs::new(docs))
+/// Returns rustdoc's JSON for one of the current crates.
+fn document(current: &Current, name: &str) -> Result<Value, Finding> {
+    let is_library = |target: &Value| target["name"] == name && target["kind"][0] == "lib";
+    let artifact = current.artifacts.iter().find(|artifact| is_library(&artifact["target"]));
+    let artifact = artifact.ok_or_else(|| Finding::new(name, "is not in the workspace"))?;
+    let out = folder(&current.root, "doc");
+    let mut args = vec![
+        "-Zunstable-options".into(),
+        "--output-format=json".into(),
+        "--document-hidden-items".into(),
+        format!("--crate-name={name}"),
+        format!("--out-dir={}", out.display()),
+    ];
+    args.extend(list(&artifact["features"]).map(|name| feature(&text(name))));
+    let manifest = text(&artifact["manifest_path"]);
+    let env = [
+        // Allows JSON output on a stable compiler.
+        ("RUSTC_BOOTSTRAP", "1"),
+        ("CARGO_MANIFEST_DIR", manifest.trim_end_matches("Cargo.toml")),
+    ];
+    current.compile("rustdoc", Path::new(&text(&artifact["target"]["src_path"])), &args, &env)?;
+    let json = read(&out.join(format!("{name}.json")))?;
+    serde_json::from_str(&json).map_err(|error| Finding::new(name, error.to_string()))
 }
 
 #[cfg(test)]

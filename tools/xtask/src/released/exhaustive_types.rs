@@ -2,14 +2,31 @@
 
 use std::collections::BTreeSet;
 
+use super::{
+    Checked, api,
+    current::Current,
+    history::{folder, put},
+};
+
 const BEGIN: &str = "#![allow(clippy::all, dead_code, unused)]
+use std::fmt::Debug;
+
 use mosaik::{Datum, groups::StateMachine};
+use mosaik_sim::linearize::Model;
 
 fn main() {}
 ";
 
-/// Makes the program from the lines of [`public`](super::public).
-pub(super) fn program(promised: &BTreeSet<String>) -> String {
+/// Compiles the program against the current crates.
+pub(super) fn check(current: &Current) -> Checked {
+    let source = folder(&current.root, "exhaustive_types.rs");
+    put(&source, program(&api::promised(&current.root)?).as_bytes())?;
+    current.program(&source, "exhaustive_types", &[])?;
+    Ok(Vec::new())
+}
+
+/// Makes the program from the lines of `api.txt`.
+fn program(promised: &BTreeSet<String>) -> String {
     let types = promised.iter().filter_map(|line| function(line, promised));
     let functions = types.enumerate().map(|(number, text)| format!("\nfn f{number}{text}"));
     BEGIN.to_owned() + &functions.collect::<String>()

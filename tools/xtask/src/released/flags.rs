@@ -2,40 +2,20 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use serde_json::Value;
-
 use super::{
-    history::{put, read},
-    release::RELEASES,
+    Checked,
+    current::Current,
+    history::read,
+    lists,
     render::{list, text},
 };
-use crate::{command, compile::ALL, finding::Finding};
-
-/// The current list, to be recorded at the next release.
-const CURRENT: &str = "target/released/flags.txt";
+use crate::{command, finding::Finding};
 
 /// Reports every line of a recorded `flags.txt` that the current programs lack.
-pub(super) fn flags(root: &Path) -> Result<Vec<Finding>, Finding> {
-    let current = current(root)?;
-    let lines: String = current.iter().flat_map(|line| [line, "\n"]).collect();
-    put(&root.join(CURRENT), lines.as_bytes())?;
-    let mut found = Vec::new();
-    for release in &RELEASES {
-        let recorded = read(&release.recorded(root, "flags.txt"))?;
-        let gone = recorded.lines().filter(|line| !current.contains(*line));
-        let what = format!("was released in {} and must keep working", release.name());
-        found.extend(gone.map(|line| Finding::new(line, &what)));
-    }
-    Ok(found)
-}
-
-fn current(root: &Path) -> Result<BTreeSet<String>, Finding> {
-    let build =
-        format!("build {ALL} --bin mosaik --examples --message-format json-render-diagnostics");
-    println!("$ cargo {build}");
-    let built = command::capture(root, "cargo", &build.split(' ').collect::<Vec<_>>())?;
+pub(super) fn check(current: &Current) -> Checked {
+    let root = &current.root;
     let mut lines = BTreeSet::new();
-    for artifact in built.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+    for artifact in &current.artifacts {
         let Some(program) = artifact["executable"].as_str() else { continue };
         let [name, path] = ["name", "src_path"].map(|key| text(&artifact["target"][key]));
         let is_example = list(&artifact["target"]["kind"]).any(|kind| kind == "example");
@@ -52,7 +32,7 @@ fn current(root: &Path) -> Result<BTreeSet<String>, Finding> {
             lines.insert(name);
         }
     }
-    Ok(lines)
+    lists::check(root, "flags", &lines)
 }
 
 /// Adds the lines of a command, such as `mosaik ticket`, and of its subcommands.

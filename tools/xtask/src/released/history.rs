@@ -1,11 +1,16 @@
 //! Files from released commits.
 
-use std::{collections::BTreeSet, fs, io, path::Path};
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+};
 
+use super::release::Release;
 use crate::{command, finding::Finding};
 
 /// Checks that this clone reaches back to the released commit, and says what to do if not.
-pub(super) fn is_here(root: &Path, commit: &str) -> Result<(), Finding> {
+fn is_here(root: &Path, commit: &str) -> Result<(), Finding> {
     let object = format!("{commit}^{{commit}}");
     match command::capture(root, "git", &["cat-file", "-e", &object]) {
         Ok(_) => Ok(()),
@@ -17,19 +22,31 @@ pub(super) fn is_here(root: &Path, commit: &str) -> Result<(), Finding> {
     }
 }
 
-/// Puts the commit's files, or those at these paths, into a folder. They keep the commit's date, so
-/// that cargo does not build them again.
-pub(super) fn take(
-    root: &Path,
-    commit: &str,
-    paths: &[&str],
-    folder: &Path,
-) -> Result<(), Finding> {
-    let packed = folder.with_extension("tar").display().to_string();
-    make(folder)?;
-    let args = [&["archive", "--output", &packed, commit], paths].concat();
-    command::capture(root, "git", &args)?;
-    unpack(&packed, folder)
+/// The path of a file or folder that the checks generate.
+pub(super) fn folder(root: &Path, name: &str) -> PathBuf {
+    root.join("target/released").join(name)
+}
+
+/// Unpacks the files of a release unless that was done before, and returns their folder.
+pub(super) fn sources(root: &Path, release: &Release) -> Result<PathBuf, Finding> {
+    is_here(root, release.commit)?;
+    let sources = folder(root, release.name());
+    if !sources.exists() {
+        // An interrupted run must not leave a folder that looks complete.
+        let partial = sources.with_extension("partial");
+        let packed = sources.with_extension("tar").display().to_string();
+        make(&partial)?;
+        command::capture(root, "git", &["archive", "--output", &packed, release.commit])?;
+        command::capture(&partial, "tar", &["-xf", &packed])?;
+        fs::rename(&partial, &sources).map_err(|error| at(&sources, &error))?;
+    }
+    Ok(sources)
+}
+
+/// The paths of all files of a commit.
+pub(super) fn files(root: &Path, commit: &str) -> Result<Vec<String>, Finding> {
+    let paths = command::capture(root, "git", &["ls-tree", "-r", "--name-only", commit])?;
+    Ok(paths.lines().map(str::to_owned).collect())
 }
 
 /// The names of the commit's examples that have been changed or removed since.
@@ -37,11 +54,6 @@ pub(super) fn changed_examples(root: &Path, commit: &str) -> Result<BTreeSet<Str
     let args = ["diff", "--name-only", "--no-renames", "--diff-filter=a", commit, "--", "examples"];
     let paths = command::capture(root, "git", &args)?;
     Ok(paths.lines().filter_map(|path| path.split(['/', '.']).nth(1)).map(str::to_owned).collect())
-}
-
-/// Unpacks an archive into a folder.
-pub(super) fn unpack(packed: &str, folder: &Path) -> Result<(), Finding> {
-    command::capture(folder, "tar", &["-xf", packed]).map(drop)
 }
 
 /// Makes a folder with all its parents.

@@ -1,125 +1,99 @@
-//! The released commits; `docs/operations/upgrades.md` says what they guarantee.
+//! The recorded commits; `docs/operations/upgrades.md` says what releases guarantee.
 
-use std::path::{Path, PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 /// Directory with the test programs, and one subdirectory of recordings per release.
 pub(super) const KEPT: &str = "tests/released";
 
-/// A released commit.
+/// A commit with which the current code must work.
 pub(super) struct Release {
     pub(super) commit: &'static str,
-    /// Pages under `docs` whose code blocks are tested, besides the README.
-    pub(super) pages: &'static [&'static str],
+    /// The interfaces that are recorded as `NAME.txt`.
+    pub(super) lists: &'static [&'static str],
+    /// The programs whose data is recorded as `NAME.tar.gz`.
+    pub(super) archives: &'static [&'static str],
+    /// The features of `package.toml` that its crates support.
+    pub(super) features: &'static [&'static str],
+    /// The subcommands of `wire` in which its nodes take part.
+    pub(super) scenarios: &'static [&'static str],
     /// Examples that exit by themselves, each with a part of its output.
-    pub(super) examples: &'static [(&'static str, &'static str)],
-    /// True if the release has collections and functions, and resolves a split brain.
-    pub(super) services: bool,
-    /// True if the release has eventual collections, entry versions, backups and network secrets.
-    pub(super) replicas: bool,
-    /// True if the release has durable queues, logs and locks.
-    pub(super) queues: bool,
+    pub(super) examples: &'static [Example],
 }
 
-const EXAMPLES: [(&str, &str); 7] = [
-    ("quickstart", "21.5"),
-    ("orderbook", "10 orders, 7 trades, the same on 3 matchers"),
-    ("quickstart_smol", "21.5"),
-    ("custom_driver", "200000 of 200000 items arrived"),
-    ("simulate", "seed 20: well"),
-    ("leaderboard", "1. player 77  255 points"),
-    ("rate_limiter", "with a budget of 500 a second"),
-];
+type Example = (&'static str, &'static str);
 
-pub(super) const RELEASES: [Release; 5] = [
-    Release {
-        commit: "47ab34c98522974b52077c69c976fa4782007efc",
-        pages: &["write-your-own-driver"],
-        examples: EXAMPLES.split_at(5).0,
-        services: false,
-        replicas: false,
-        queues: false,
-    },
-    Release {
-        commit: "9124d0773d2d1ae787249a177cecbe91935f7f6e",
-        pages: &[
-            "attestation",
-            "changing-types",
-            "collections",
-            "functions",
-            "reach",
-            "running-a-node",
-            "runtimes",
-            "streams",
-            "tickets",
-            "write-your-own-driver",
-        ],
-        examples: &EXAMPLES,
-        services: true,
-        replicas: false,
-        queues: false,
-    },
-    Release {
-        commit: "0b3a626f34458663773ab0ad49b82acb253a171d",
-        pages: &[
-            "guides/attestation",
-            "guides/changing-types",
-            "guides/collections",
-            "guides/coming-from-0.4",
-            "guides/eventual-collections",
-            "guides/functions",
-            "guides/groups",
-            "guides/job-queues",
-            "guides/runtimes",
-            "guides/streams",
-            "guides/tickets",
-            "guides/traces",
-            "guides/tutorial",
-            "guides/write-your-own-driver",
-            "guides/zones",
-            "internals/simulator",
-            "operations/dht-and-gateways",
-            "operations/hosts",
-            "operations/nat-traversal",
-            "operations/network-tuning",
-            "operations/operating-groups",
-            "operations/runbook",
-            "operations/running-a-node",
-            "operations/security",
-            "reference/cli",
-        ],
-        examples: &[
-            EXAMPLES[0],
-            EXAMPLES[1],
-            EXAMPLES[2],
-            EXAMPLES[3],
-            ("simulate", "seed 20: passed"),
-            EXAMPLES[5],
-            EXAMPLES[6],
-        ],
-        services: true,
-        replicas: true,
-        queues: false,
-    },
-    Release {
-        commit: "60261c6438a9deef78bb6b43c4035488d980904e",
-        // Its other pages and its examples use the API of the release before.
-        pages: &["guides/collections", "guides/groups", "operations/sizing"],
-        examples: &[],
-        services: true,
-        replicas: true,
-        queues: false,
-    },
-    Release {
-        commit: "8fa1e1eddd29bc944f06ddb65c7e1ee7f2d70763",
-        pages: &["guides/collections", "guides/event-logs", "guides/job-queues"],
-        examples: &[],
-        services: true,
-        replicas: true,
-        queues: true,
-    },
-];
+const QUICKSTART: Example = ("quickstart", "21.5");
+const SMOL: Example = ("quickstart_smol", "21.5");
+const ORDERBOOK: Example = ("orderbook", "10 orders, 7 trades, the same on 3 matchers");
+const DRIVER: Example = ("custom_driver", "200000 of 200000 items arrived");
+const SIMULATE_R1: Example = ("simulate", "seed 20: well");
+const SIMULATE: Example = ("simulate", "seed 20: passed");
+const LEADERBOARD: Example = ("leaderboard", "1. player 77  255 points");
+const LIMITER: Example = ("rate_limiter", "with a budget of 500 a second");
+const PIPELINE: Example = ("order_pipeline", "20 orders shipped for 5000 cents");
+
+pub(super) const EARLIER: [Release; 5] = [R1, R2, R3, R4, R5];
+pub(super) const LATEST: Release = R6;
+
+const R1: Release = Release {
+    commit: "47ab34c98522974b52077c69c976fa4782007efc",
+    lists: &["api", "flags"],
+    archives: &["stores"],
+    features: &[],
+    scenarios: &["upgrade"],
+    examples: &[QUICKSTART, SMOL, ORDERBOOK, DRIVER, SIMULATE_R1],
+};
+
+const R2: Release = Release {
+    commit: "9124d0773d2d1ae787249a177cecbe91935f7f6e",
+    lists: &["api", "flags"],
+    archives: &["stores", "collections"],
+    features: &["services"],
+    scenarios: &["upgrade", "split", "crowd"],
+    examples: &[QUICKSTART, SMOL, ORDERBOOK, DRIVER, SIMULATE_R1, LEADERBOARD, LIMITER],
+};
+
+const R3: Release = Release {
+    commit: "0b3a626f34458663773ab0ad49b82acb253a171d",
+    lists: &["api", "flags"],
+    archives: &["stores", "collections", "backups"],
+    features: &["services", "replicas"],
+    scenarios: &["upgrade", "split", "crowd", "private"],
+    examples: &[QUICKSTART, SMOL, ORDERBOOK, DRIVER, SIMULATE, LEADERBOARD, LIMITER],
+};
+
+/// A development snapshot, not a release.
+const R4: Release =
+    Release { commit: "60261c6438a9deef78bb6b43c4035488d980904e", examples: &[], ..R3 };
+
+/// A development snapshot, not a release. Its nodes send the messages of R6, without TCP.
+const R5: Release = Release {
+    commit: "8fa1e1eddd29bc944f06ddb65c7e1ee7f2d70763",
+    lists: &["api", "flags"],
+    archives: &["queues"],
+    features: &[],
+    scenarios: &[],
+    examples: &[],
+};
+
+const R6: Release = Release {
+    commit: "1f696feafc0227a1dafd005bc5f1d5bdbb89631f",
+    lists: &["api", "flags", "routes"],
+    archives: &["stores", "collections", "backups", "queues", "deletions"],
+    features: &["services", "replicas", "queues", "json", "tcp"],
+    scenarios: &["upgrade", "split", "crowd", "private", "json", "tcp-links", "tcp-bulk"],
+    examples: &[QUICKSTART, SMOL, ORDERBOOK, DRIVER, SIMULATE, LEADERBOARD, LIMITER, PIPELINE],
+};
 
 impl Release {
+    /// All recorded commits, oldest first.
+    pub(super) fn all() -> impl Iterator<Item = &'static Self> {
+        EARLIER.iter().chain([&LATEST])
+    }
+
     /// The abbreviated commit id.
     pub(super) fn name(&self) -> &str {
         &self.commit[..7]
@@ -129,4 +103,9 @@ impl Release {
     pub(super) fn recorded(&self, root: &Path, file: &str) -> PathBuf {
         root.join(KEPT).join(self.name()).join(file)
     }
+}
+
+/// True if `RECORD` is set and the file is missing. A recording is never replaced.
+pub(super) fn should_record(path: &Path) -> bool {
+    env::var_os("RECORD").is_some() && !path.exists()
 }

@@ -1,0 +1,89 @@
+//! Queues, logs and locks shared by members of different versions.
+
+use mosaik::{
+    collections::{Lock, Log, Queue, Store},
+    *,
+};
+
+use crate::{Failure, MEMBERS, services::until};
+
+/// The handles of one member: a store, and a standalone collection of each kind.
+pub struct Queues {
+    number: u8,
+    store: Store,
+    queue: Queue<u8>,
+    /// The fencing token of each holder of `lock`, once at its start and once at its end.
+    log: Log<u64>,
+    lock: Lock,
+}
+
+impl Queues {
+    pub fn open(network: &Network, number: u8) -> Self {
+        Self {
+            number,
+            store: <Store>::new(network, "queues"),
+            queue: Queue::new(network, "queue"),
+            log: Log::new(network, "log"),
+            lock: Lock::new(network, "lock"),
+        }
+    }
+
+    /// Uses each collection once, and checks what all members did in all rounds.
+    pub async fn round(&self, round: usize) -> Result<(), Failure> {
+        for when in [self.store.when(), self.queue.when(), self.log.when(), self.lock.when()] {
+            when.online().await;
+        }
+        let turns = (round + 1) * usize::from(MEMBERS);
+        self.pass_job_on(turns).await?;
+        self.take_turn(turns).await
+    }
+
+    /// Pushes a job for the next member, and confirms that of the previous one in a transaction.
+    async fn pass_job_on(&self, turns: usize) -> Result<(), Failure> {
+        let Self { number, store, .. } = self;
+        let next = (number + 1) % MEMBERS;
+        let (inbox, outbox, done) = loop {
+            let opened = futures::try_join!(
+                store.queue::<u8>(UniqueId::from_u8(*number)),
+                store.queue::<u8>(UniqueId::from_u8(next)),
+                store.log::<u8>("done"),
+            );
+            match opened {
+                Ok(opened) => break opened,
+                // The version of a member that has just started is not known yet.
+                Err(_) => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
+            }
+        };
+        outbox.push(next).await?;
+        let mut worker = inbox.worker(1);
+        let job = worker.next().await.ok_or("the worker ended")?;
+        assert_eq!(*job, *number);
+        assert!(store.transact().then(&done, *job).confirming(&job).await?.matched());
+        until(|| done.len() == turns).await;
+        Ok(())
+    }
+
+    /// Runs a job while it holds the lock, and checks that no two holders overlapped.
+    async fn take_turn(&self, turns: usize) -> Result<(), Failure> {
+        let Self { number, queue, log, lock, .. } = self;
+        queue.push(*number).await?;
+        let guard = lock.lock().await?;
+        log.append(guard.token()).await?;
+        let mut worker = queue.worker(1);
+        worker.next().await.ok_or("the worker ended")?.confirm().await?;
+        drop(worker);
+        log.append(guard.token()).await?;
+        guard.unlock().await?;
+
+        let mut entries = log.read_after(None);
+        let mut previous = None;
+        for _ in 0..turns {
+            let (_, start) = entries.next().await.ok_or("the log ended")??;
+            let (_, end) = entries.next().await.ok_or("the log ended")??;
+            assert!(previous < Some(start) && start == end, "{previous:?}, {start}, {end}");
+            previous = Some(end);
+        }
+        until(|| queue.is_empty()).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,33 @@
+//! Builds and runs the examples of a released commit with the current crates.
+
+use super::{
+    Checked,
+    current::Current,
+    history::{changed_examples, folder, sources},
+    program,
+    release::Release,
+};
+use crate::finding::Finding;
+
+/// Checks the examples that have changed since. `cargo xtask examples` checks the others.
+pub(super) fn check(current: &Current, release: &Release) -> Checked {
+    let examples = sources(&current.root, release)?.join("examples");
+    let check = |name: &String| {
+        let mut source = examples.join(format!("{name}.rs"));
+        if !source.exists() {
+            source = examples.join(name).join("main.rs");
+        }
+        let example = current.program(&source, &name.replace('-', "_"), &[])?;
+        if let Some((_, expected)) = release.examples.iter().find(|(known, _)| known == name) {
+            let place = folder(&current.root, &format!("run/{name}-{}", release.name()));
+            if !program::run(&place, &example, &[])?.contains(expected) {
+                let what = format!("did not print {expected:?}");
+                return Err(Finding::new(source.display().to_string(), what));
+            }
+        }
+        Ok(())
+    };
+    let changed = changed_examples(&current.root, release.commit)?;
+    println!("{} examples have changed", changed.len());
+    Ok(changed.iter().filter_map(|name| check(name).err()).collect())
+}

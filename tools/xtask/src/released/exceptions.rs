@@ -1,0 +1,59 @@
+//! The tests of a release that are expected to fail with the current crates.
+
+use std::collections::BTreeMap;
+
+use crate::finding::Finding;
+
+pub(super) const FILE: &str = "tests/released/exceptions.txt";
+
+/// The entries that no failure has used yet, each with its line number.
+pub(super) struct Exceptions(BTreeMap<String, usize>);
+
+impl Exceptions {
+    /// Parses lines of the form `SUITE TEST: REASON`.
+    pub(super) fn parse(text: &str) -> Result<Self, Finding> {
+        let mut entries = BTreeMap::new();
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let Some((test, _reason)) = line.split_once(": ") else {
+                return Err(Finding::at(FILE, number, "needs a reason: `SUITE TEST: REASON`"));
+            };
+            entries.insert(test.to_owned(), number);
+        }
+        Ok(Self(entries))
+    }
+
+    /// Returns true if this failure is expected, and marks its entry as used.
+    pub(super) fn take(&mut self, suite: &str, test: &str) -> bool {
+        self.0.remove(&format!("{suite} {test}")).is_some()
+    }
+
+    /// Reports the entries that were not used.
+    pub(super) fn stale(self) -> impl Iterator<Item = Finding> {
+        self.0.into_iter().map(|(test, line)| {
+            Finding::at(FILE, line, format!("`{test}` did not fail; remove this entry"))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_needs_a_reason() {
+        assert!(Exceptions::parse("tests/all a::b").is_err());
+        assert!(Exceptions::parse("tests/all a::b:  ").is_err());
+    }
+
+    #[test]
+    fn an_unused_entry_is_reported() {
+        let mut exceptions = Exceptions::parse("# c\ns a::b: why\ns a::c: why").expect("valid");
+        assert!(exceptions.take("s", "a::b"));
+        assert!(!exceptions.take("t", "a::c"));
+        let expected = Finding::at(FILE, 3, "`s a::c` did not fail; remove this entry");
+        assert_eq!(Vec::from_iter(exceptions.stale()), [expected]);
+    }
+}
