@@ -36,6 +36,9 @@ struct Options {
     /// The random seed for this process's writes; without one it only reads
     #[arg(long)]
     writes: Option<u64>,
+    /// The minimum number of writers needed to bootstrap a collection
+    #[arg(long)]
+    founders: Option<usize>,
 }
 
 /// The environment in which the workload of one collection runs.
@@ -77,12 +80,14 @@ async fn main() -> anyhow::Result<()> {
         .with_writer(std::io::stderr)
         .init();
     let options = Options::parse();
-    let network = Network::builder(options.network.as_str())
+    let mut builder = Network::builder(options.network.as_str())
         .with_data_dir(options.dir)
         .with_addresses([(Ipv4Addr::LOCALHOST, 0).into()])
-        .with_discovery(discovery::Config::builder().no_auto_bootstrap())
-        .build()
-        .await?;
+        .with_discovery(discovery::Config::builder().no_auto_bootstrap());
+    if let Some(founders) = options.founders {
+        builder = builder.with_founders(founders);
+    }
+    let network = builder.build().await?;
     say(&format!("at {}\n", network.local().addr()));
     let over = Arc::new(AtomicBool::new(false));
     let (begin, begun) = channel(false);

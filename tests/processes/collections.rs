@@ -32,6 +32,11 @@ fn run(time: Duration) -> Soaked {
         settle: timeout(),
         ..Soak::new(1, time, dir.path().to_owned())
     };
-    let soaked = soak.run(&|start: &Start| start.command(&program, &name));
+    let soaked = soak.run(&|start: &Start| {
+        let mut command = start.command(&program, &name);
+        // Without founders, writers that are slow to connect bootstrap separate clusters.
+        command.args(["--founders", &soak.writers.to_string()]);
+        command
+    });
     soaked.unwrap_or_else(|failure| panic!("{failure}"))
 }
