@@ -122,6 +122,7 @@ async fn slow_syncs_are_counted() {
     let node = builder("app", addr).build().await.expect("starts");
     let group = member(&node, GroupKey::random(), Counter::default());
     let group = group.with_log_storage(store).with_name("log").join();
+    soon(group.when().online()).await;
     for _ in 0..20 {
         soon(group.execute(1)).await.expect("committed");
     }
@@ -154,6 +155,7 @@ async fn size_gauges_follow_the_content_the_files_and_the_memory() {
     };
     let raft = Map::<u8, String>::new(&node, "raft");
     let crdt = collections::eventual::Map::<u8, String>::new(&node, "crdt");
+    soon(raft.when().online()).await;
     for key in 0..20 {
         soon(raft.insert(key, "x".repeat(VALUE as usize))).await.expect("committed");
         soon(crdt.insert(key, "x".repeat(VALUE as usize))).await.expect("stored");

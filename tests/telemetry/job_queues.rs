@@ -61,6 +61,7 @@ async fn the_metrics_follow_the_jobs_of_a_durable_queue() -> anyhow::Result<()> 
     };
     let counts = || ["backlog", "unacknowledged", "workers", "dead_letters"].map(value);
     let shop = <Store>::new(&node, "shop");
+    soon(shop.when().online()).await;
     let mails = soon(shop.queue::<u8>("mails")).await?;
     soon(mails.push_many(0..5_u8)).await?;
     let mut worker = mails.worker(1);

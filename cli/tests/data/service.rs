@@ -9,7 +9,7 @@ use mosaik::{
     json::{Api, Audience},
     tickets::{Hs256, Jwt},
 };
-use mosaik_testkit::Process;
+use mosaik_testkit::{Process, eventually_async};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::host::Host;
@@ -56,8 +56,9 @@ impl Service {
     }
 }
 
-/// The entry point of a service process.
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+/// The entry point of a service process. Its second thread keeps the connections alive while the
+/// first converts a large batch.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "started by other tests"]
 async fn process() {
     let [Ok(dir), Ok(book)] = ["APP_DATA", "APP_BOOK"].map(env::var) else { return };
@@ -83,11 +84,13 @@ async fn process() {
 }
 
 async fn with_collections(api: Api, network: &Network, shop: &Store) -> Api {
-    let mails = shop.queue::<Mail>("mails").await.expect("a quorum");
-    let events = shop.log::<String>("events").await.expect("a quorum");
+    // On a busy machine, the first election can take longer than a write waits for a leader.
+    let mails = eventually_async(async || shop.queue::<Mail>("mails").await).await;
+    let events = eventually_async(async || shop.log::<String>("events").await).await;
     let ratios = shop.map::<String, f64>("ratios");
     let initial = [("a", 0.5), ("b", f64::NAN), ("c", 2.0)];
-    ratios.extend(initial.map(|(key, ratio)| (key.to_owned(), ratio))).await.expect("a quorum");
+    let entries = || initial.map(|(key, ratio)| (key.to_owned(), ratio));
+    eventually_async(async || ratios.extend(entries()).await).await;
     api.with("stock", shop.map::<String, Item>("stock"))
         .with("notes", shop.map::<String, String>("notes"))
         .with("numbers", shop.map::<i64, (u128, f64)>("numbers"))

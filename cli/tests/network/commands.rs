@@ -74,18 +74,20 @@ async fn bench_measures_between_two_processes() {
     }
 }
 
-#[tokio::test]
-async fn sim_draws_the_same_page_for_the_same_seed() {
+#[test]
+fn sim_draws_the_same_page_for_the_same_seed() {
     let host = Host::new();
-    host.expect_output("sim --seed 3 --for 8s", 0, &["passed", "mosaik-groups-3.html"]).await;
-    host.expect_output("sim MOSAIK_SIM_SEED=3 --for 8s -o again.html", 0, &[]).await;
+    let simulate = |words| host.start(words).long_run().finish();
+    let printed = simulate("sim --seed 3 --for 8s").success();
+    assert!(printed.contains("passed") && printed.contains("mosaik-groups-3.html"), "{printed}");
+    simulate("sim MOSAIK_SIM_SEED=3 --for 8s -o again.html").success();
     let [page, again] = ["mosaik-groups-3.html", "again.html"]
         .map(|it| fs::read_to_string(host.0.join(it)).unwrap());
     assert!(page == again);
     for part in [r#"<rect class="Leading""#, r#"<rect class="Work""#, r#"<circle class="Fault""#] {
         assert!(page.contains(part), "{part}");
     }
-    host.expect_output("sim --for 5s -o nowhere/page.html", 2, &["nowhere/page.html"]).await;
+    simulate("sim --for 5s -o nowhere/page.html").fails(2, &["nowhere/page.html"]);
 }
 
 #[test]

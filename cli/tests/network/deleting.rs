@@ -16,6 +16,7 @@ async fn only_a_confirmed_command_deletes_and_only_what_it_names() {
     let (job, app) = (Map::<u32, u32>::new(&node, "job"), <Store>::new(&node, "app"));
     let (rows, kept) = (app.map::<u32, u32>("rows"), app.map::<u32, u32>("kept"));
     for map in [&job, &rows, &kept] {
+        soon(map.when().online()).await;
         soon(map.insert(1, 1)).await.unwrap();
     }
     for (words, text) in [

@@ -43,6 +43,7 @@ async fn why_finds_the_collections_of_a_store_and_their_types() {
     let store = Store::new(&till, "depot");
     let (_copy, _unwritten) = (StoreReader::reader(&stock, "depot"), store.counter("sales"));
     let _others = ["a", "b", "c", "d", "shop.jobs"].map(|name| Map::<u8, i8>::new(&till, name));
+    soon(store.when().online()).await;
     soon(store.map::<u64, Order>("orders").insert(1, Order(1))).await.unwrap();
 
     let in_store = ["orders is a Map<u64,Order> in the store depot", "collections: orders, sales"];

@@ -115,6 +115,7 @@ async fn a_bad_restore_changes_nothing() {
     let (host, dir) = (Host::new(), "d".repeat(200));
     let node: Network = host.builder("").with_data_dir(host.0.join(&dir)).build().await.unwrap();
     let map = Map::<u8, u8>::new(&node, "a\x1b[2J");
+    soon(map.when().online()).await;
     soon(map.insert(1, 1)).await.unwrap();
     host.expect_output(&format!("groups {dir} --wait online"), 0, &["a\u{fffd}[2J"]).await;
     assert!(!host.expect_output(&format!("backup {dir} file"), 0, &[]).await.out.contains('\x1b'));
@@ -153,7 +154,9 @@ async fn a_restore_as_root_says_how_to_hand_the_directory_over() {
     use std::os::unix::fs::{MetadataExt as _, chown};
     let host = Host::new();
     let node: Network = host.builder("").with_data_dir(host.0.join("data")).build().await.unwrap();
-    soon(Map::<u8, u8>::new(&node, "map").insert(1, 1)).await.unwrap();
+    let map = Map::<u8, u8>::new(&node, "map");
+    soon(map.when().online()).await;
+    soon(map.insert(1, 1)).await.unwrap();
     soon(node.shutdown()).await;
     host.expect_output("backup data file", 0, &[]).await;
     if fs::metadata(host.0.join("file")).unwrap().uid() != 0 {
@@ -182,6 +185,7 @@ async fn compact_replaces_the_logs_of_all_collections() {
     let node: Network = host.builder("").with_data_dir(host.0.join("data")).build().await.unwrap();
     let raft = Map::<u8, u8>::new(&node, "raft");
     let crdt = mosaik::collections::eventual::Map::<u8, u8>::new(&node, "crdt");
+    soon(raft.when().online()).await;
     soon(raft.insert(1, 1)).await.unwrap();
     soon(crdt.insert(1, 1)).await.unwrap();
     let has_snapshot = [raft.group_id(), crdt.group_id()].map(|id| {

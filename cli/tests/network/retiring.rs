@@ -22,7 +22,8 @@ async fn calls_move_to_other_nodes_once_a_node_has_retired() {
     let a: Network = host.builder("a").with_data_dir(host.0.join("a")).build().await.unwrap();
     let client = host.node("client", &[&a]).await;
     let put = client.functions().caller::<u8, u8, ()>().with_function_id("put").build();
-    let _first = serve(&a, 1);
+    let (map, _handler) = serve(&a, 1);
+    soon(map.when().online()).await;
     assert_eq!(soon(put.call(0)).await.ok(), Some(1));
 
     // The only voter cannot retire, and resumes serving.
