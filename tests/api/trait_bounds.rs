@@ -16,7 +16,6 @@ use mosaik::{
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     *,
 };
-use mosaik_testkit::soon;
 
 use crate::common::{Data1, is_ready};
 
@@ -198,12 +197,12 @@ mod with_extension_traits {
         for result in join_all(synced).await {
             result?;
         }
-        soon(producer.when().subscribed()).await;
+        mosaik_testkit::soon(producer.when().subscribed()).await;
         producer.send("one".to_string()).await?;
         producer.feed("two".to_string()).await?;
         producer.flush().await?;
-        assert_eq!(soon(consumer.next()).await.as_deref(), Some("one"));
-        let rest: Vec<_> = soon(consumer.by_ref().take(1).collect()).await;
+        assert_eq!(mosaik_testkit::soon(consumer.next()).await.as_deref(), Some("one"));
+        let rest: Vec<_> = mosaik_testkit::soon(consumer.by_ref().take(1).collect()).await;
         assert_eq!(rest, ["two"]);
         producer.close().await?;
         assert!(producer.send("three".to_string()).await.is_err(), "this handle is closed");
@@ -234,7 +233,7 @@ mod snippet {
         });
         n1.discovery().dial(here).await;
         let mut consumer = n1.streams().consume::<SensorReading>();
-        let reading = soon(consumer.next()).await.ok_or("the end")?;
+        let reading = mosaik_testkit::soon(consumer.next()).await.ok_or("the end")?;
         assert_eq!(reading, SensorReading { temp: 21.5 });
         drop(sender.await?);
         Ok(())

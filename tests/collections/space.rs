@@ -252,7 +252,7 @@ fn every_member_gives_its_space_back() {
 #[test]
 fn a_member_that_cannot_record_its_start_stays_apart() {
     let mut nodes = Nodes::new(3);
-    let [(other, ..), _third, (mut map, node, volume)] = three(&mut nodes);
+    let [(other, _first, _), _third, (mut map, node, volume)] = three(&mut nodes);
     let seat = map.admin().status().seat;
     for _ in 0..2 {
         drop(map);
@@ -342,7 +342,7 @@ fn a_writer_without_a_disk_does_not_fill_the_voters() {
 #[test]
 fn a_voter_without_room_is_not_counted() {
     let mut nodes = Nodes::new(4);
-    let [(map, ..), _second, (_third, _node, volume)] = three(&mut nodes);
+    let [(map, _first, _), _second, (_third, _node, volume)] = three(&mut nodes);
     volume.set_free(100 * KB);
     nodes.wait(map.insert(1, value(1))).expect("committed");
     pass(&mut nodes, 3);

@@ -22,7 +22,8 @@ use mosaik::{
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     *,
 };
-use mosaik_testkit::{eventually_async, soon};
+use mosaik_testkit::eventually_async;
+pub(crate) use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
 
 /// Runs a linearizable query. Retries it while no leader answers within `query_timeout`, which a

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use mosaik::*;
-use mosaik_testkit::{eventually, reserved_addr, soon};
+use mosaik_testkit::{eventually, reserved_addr, size::pick, soon};
 
 use crate::common::{
     Data1, discover_all, no_auto_bootstrap, node, nodes, simulated_nodes::Nodes,

@@ -216,6 +216,8 @@ async fn local_entry_changes_are_visible_immediately() -> anyhow::Result<()> {
 fn the_version_changes_only_with_the_entry() {
     let mut sim = Nodes::over_quic();
     let [a, b] = sim.connected();
+    // The result of the first reachability check changes the entry.
+    sim.run_for(Duration::from_secs(10));
     let version = a.discovery().me().update_version();
     sim.run_for(Duration::from_secs(30));
     assert_eq!(a.discovery().me().update_version(), version);

@@ -23,7 +23,6 @@ use mosaik::{
     proto::limits::{BATCH_BYTES, CHANNEL_DEBT, LAG_TIMEOUT, LANE_BYTES, TAIL_BYTES, WINDOW_BYTES},
     *,
 };
-pub(crate) use mosaik_testkit::memory;
 use mosaik_testkit::{
     alone::in_own_process,
     child_role::answer,

@@ -19,7 +19,7 @@ use mosaik_testkit::{TempDir, eventually, soon};
 
 use crate::common::{
     counter::{self, Counter, member, online, status_where, store_fault, value},
-    nodes, numbered_node,
+    numbered_node,
     simulated_nodes::Nodes,
     strong_read, when_online,
 };

@@ -51,8 +51,8 @@ impl ThreeMembers {
     /// Starts the nodes again, with their former keys and directories.
     async fn restart(&mut self) {
         self.nodes = numbered_nodes(self.id, 3).await;
-        let join = |(at, node)| join_durable(node, self.key, &self.dir(at));
-        self.groups = self.nodes.iter().enumerate().map(join).collect();
+        let join = |at: usize| join_durable(&self.nodes[at], self.key, &self.dir(at));
+        self.groups = (0..3).map(join).collect();
     }
 
     async fn stop(&mut self) {
