@@ -20,7 +20,7 @@ use mosaik::{
     functions::{CallError, Requests, UploadError},
     *,
 };
-use mosaik_testkit::{eventually, soon, timeout};
+use mosaik_testkit::{eventually, size::pick, soon, timeout};
 
 use crate::common::{Pass, nodes};
 
@@ -249,6 +249,11 @@ async fn a_node_calls_its_own_handler() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_function_that_cannot_be_advertised_is_refused() {
     let [node] = nodes().await;
+    // Each function signs the whole entry, so the small size fills most of it with a ticket.
+    let padding = vec![0; pick(proto::limits::ENTRY_BYTES - 2_048, 0)];
+    node.discovery()
+        .add_ticket(tickets::Ticket::new(id!("padding"), padding.into()))
+        .expect("it fits");
     let serve = |n| {
         let handler = node.functions().handler().with_function_id(Digest::from_usize(n));
         handler.serve(|(): (), _| async { Ok::<_, ()>(()) })

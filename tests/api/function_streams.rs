@@ -15,7 +15,7 @@ use mosaik::{
     functions::{CallError, FunctionDef},
     *,
 };
-use mosaik_testkit::{eventually, soon, timeout};
+use mosaik_testkit::{eventually, size::pick, soon, timeout};
 
 use crate::common::nodes;
 
@@ -76,7 +76,7 @@ async fn response_streams_apply_backpressure() -> anyhow::Result<()> {
     assert_eq!(soon(items.next()).await.expect("endless")?.len(), SIZE);
     // Other calls proceed while the stream is paused, which also gives the handler time to fill the
     // window.
-    for n in 0..1_000 {
+    for n in 0..pick(200, 1_000) {
         assert_eq!(soon(echo.call(n)).await?, n);
     }
     let ahead = made.load(Relaxed);

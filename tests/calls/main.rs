@@ -22,7 +22,7 @@ use mosaik::{
     functions::{CallError, Caller},
     *,
 };
-use mosaik_testkit::{Process, TempDir, soon};
+use mosaik_testkit::{Process, TempDir, size::pick, soon};
 
 use crate::{
     common::{no_auto_bootstrap, node},
@@ -152,7 +152,8 @@ async fn run(calls: u64, every: Duration) {
     while let Some((job, end, took)) = results.next().await {
         assert_eq!(ends.insert(job, end), None, "each call completes once");
         times.push(took);
-        if killed.elapsed() >= every {
+        // A short run on a fast machine must kill handlers too.
+        if killed.elapsed() >= every || ends.len() as u64 > (kills + 1) * calls / 4 {
             site.replace();
             (killed, kills) = (Instant::now(), kills + 1);
         }
@@ -160,6 +161,7 @@ async fn run(calls: u64, every: Duration) {
     drop(results);
     let took = begun.elapsed();
     assert_eq!(ends.len() as u64, calls, "every call completes");
+    assert!(kills >= 3, "only {kills} handlers were killed");
     let ran = site.run_counts();
     for (job, end) in &ends {
         let runs = ran.get(job).copied().unwrap_or(0);
@@ -197,7 +199,7 @@ async fn run(calls: u64, every: Duration) {
 /// with an idempotency key runs twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn handlers_die_and_no_call_is_lost() {
-    run(20_000, Duration::from_millis(700)).await;
+    run(pick(2_000, 20_000), Duration::from_millis(700)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

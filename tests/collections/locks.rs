@@ -9,6 +9,7 @@ use mosaik::{
     *,
 };
 use mosaik_sim::{Fault, HostId};
+use mosaik_testkit::size::pick;
 
 use super::{deletion::hosts::Hosts, leases::across_a_restart};
 use crate::common::Pass;
@@ -143,7 +144,7 @@ fn lock_03_a_release_without_a_quorum_is_repeated() {
 
 #[test]
 fn lock_04_a_partitioned_holder_learns_of_the_loss_before_the_lock_moves() {
-    for (seed, offset) in [(8, 0), (9, 0), (10, 1), (11, 1)] {
+    for (seed, offset) in [(8, 0), (11, 1), (9, 0), (10, 1)].into_iter().take(pick(2, 4)) {
         let mut cluster = Cluster::new(seed);
         let holder = (cluster.leader() + offset) % 3;
         let other = (holder + 1) % 3;

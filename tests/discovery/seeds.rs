@@ -12,6 +12,7 @@ use mosaik_sim::{
     Failure, Fault, HostId,
     level2::{Host, NetworkBuilder, Paths, World},
 };
+use mosaik_testkit::size::pick;
 
 /// Hosts that each keep writing their own key to one map.
 struct Cluster {
@@ -125,7 +126,8 @@ fn disc_55_the_search_waits_for_peers_that_it_found_but_not_forever() -> Result<
 
 #[test]
 fn disc_56_nodes_wait_for_a_late_seed_and_seeds_for_their_majority() -> Result<(), Failure> {
-    for configure in [by_address::<1>, by_id::<1>, by_address::<5>, by_id::<5>] {
+    let seed_lists = [by_address::<1>, by_id::<5>, by_id::<1>, by_address::<5>];
+    for configure in seed_lists.into_iter().take(pick(2, 4)) {
         let mut cluster = Cluster::new(5, configure);
         cluster.split(3);
         assert_eq!(cluster.writers(15_000)?, [0, 1, 2]);
@@ -150,7 +152,7 @@ fn disc_56_a_refused_node_bootstraps_only_if_it_may_start_alone() -> Result<(), 
 /// no data.
 #[test]
 fn disc_57_a_seed_that_restarts_empty_rejoins() -> Result<(), Failure> {
-    for down in [0, 1_800, 3_500, 8_000, 90_000] {
+    for down in pick(vec![0, 3_500, 8_000], vec![0, 1_800, 3_500, 8_000, 90_000]) {
         let mut cluster = Cluster::new(3, |host, builder| {
             let key = host.rng(&format!("key at {:?}", host.world_now())).bytes();
             by_address::<1>(host, builder).with_secret_key(SecretKey::from(key))
@@ -173,12 +175,12 @@ fn link_19_writes_resume_soon_after_a_long_partition() -> Result<(), Failure> {
         by_id::<1>(host, builder.with_discovery(config.with_purge_after(Duration::from_secs(30))))
     };
     for (mut cluster, partitions) in [
-        (Cluster::new(5, by_address::<1>), [240_000, 21_000, 22_000]),
+        (Cluster::new(5, by_address::<1>), [pick(70_000, 240_000), 21_000, 22_000]),
         (Cluster::new(5, purging), [63_000, 24_000, 25_000]),
     ] {
         assert_eq!(cluster.writers(10_000)?.len(), 5);
         cluster.world.inject(Fault::Crash(HostId(0)));
-        for millis in partitions {
+        for millis in partitions.into_iter().take(pick(1, 3)) {
             let paths = cluster.split(3);
             cluster.writers(millis)?;
             cluster.world.inject(Fault::Mend(paths));

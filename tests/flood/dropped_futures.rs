@@ -9,18 +9,21 @@ use std::{
 
 use futures::Sink;
 use mosaik::{proto::limits, streams::Producer, *};
-use mosaik_testkit::{alone::in_own_process, memory::Memory, soon};
+use mosaik_testkit::{alone::in_own_process, memory::Memory, size::pick, soon};
 
 use crate::common::{
     Data2, is_ready, nodes,
     streams::{assert_delivers, expect_range, send_range},
 };
 
-/// Number of futures that wait at the same time.
-const CONCURRENT_FUTURES: usize = 50_000;
 const ROUNDS: usize = 4;
 /// The items in the replay buffer.
 const TAIL: u64 = 1_024;
+
+/// Returns the number of futures that wait at the same time.
+fn concurrent_futures() -> usize {
+    pick(10_000, 50_000)
+}
 
 /// Polls many futures once, drops them, and returns the bytes that are still allocated.
 ///
@@ -31,7 +34,7 @@ async fn poll_and_drop<F: Future>(prepare: impl Fn(), make: impl Fn() -> F) -> u
     for round in 0..=ROUNDS {
         tokio::task::yield_now().await;
         prepare();
-        let waiting: Vec<_> = (0..CONCURRENT_FUTURES)
+        let waiting: Vec<_> = (0..concurrent_futures())
             .map(|_| {
                 let mut future = Box::pin(make());
                 assert!(future.as_mut().poll(&mut cx).is_pending());
@@ -56,7 +59,7 @@ async fn poll_and_drop_sinks(prepare: impl Fn(), producer: &Producer<Data2>) -> 
     .await
 }
 
-/// Drops more than a million pending sends, which wait for a consumer or for buffer space.
+/// Drops sends that wait for a consumer or for buffer space: more than a million at the full size.
 #[tokio::test]
 async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
     if !in_own_process(module_path!(), "a_million_waiting_futures_leave_nothing") {
@@ -67,7 +70,7 @@ async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
     let producer =
         producer.with_tail(TAIL, limits::TAIL_BYTES).disconnect_lagging(false).build()?;
     // Other tasks of the node allocate too, but not per future.
-    let slack = 256 * 1024;
+    let slack = pick(51, 256) * 1024;
     for (what, left) in [
         ("send, offline", poll_and_drop(|| (), || producer.send(Data2(0))).await),
         ("sink, offline", poll_and_drop_sinks(|| (), &producer).await),

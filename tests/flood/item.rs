@@ -26,7 +26,7 @@ impl Datum for Item {
     fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let (number, rest) = bytes.split_first_chunk().ok_or(CodecError)?;
         let number = u64::from_le_bytes(*number);
-        let whole = bytes.len() == BYTES && rest.iter().all(|byte| *byte == number as u8);
+        let whole = bytes.len() == BYTES && rest == [number as u8; BYTES - 8];
         if whole { Ok(Self(number)) } else { Err(CodecError) }
     }
 }

@@ -13,7 +13,7 @@ use mosaik::{
     proto::{discovery::frames, limits},
     *,
 };
-use mosaik_testkit::{alone::in_own_process, eventually, soon, timeout};
+use mosaik_testkit::{alone::in_own_process, eventually, size::pick, soon, timeout};
 
 use crate::{
     common::{Data2, no_auto_bootstrap, node},
@@ -72,7 +72,7 @@ async fn connect_and_drop(count: usize, limit: Duration) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn some_fresh_keys_connect_and_drop() {
-    connect_and_drop(400, timeout()).await;
+    connect_and_drop(pick(120, 400), timeout()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,7 +146,7 @@ async fn three_hundred_of_one_address_get_in() {
     }
     // The peers share this process with the node. Without optimization, all their handshakes at once
     // could keep a connection silent for longer than the idle timeout.
-    let joins = stream::iter(PERMITS..300).map(|_| join_with_retries(&crowd));
+    let joins = stream::iter(PERMITS..pick(3 * PERMITS, 300)).map(|_| join_with_retries(&crowd));
     admitted.extend(joins.buffer_unordered(4).map(|(link, _)| link).collect::<Vec<_>>().await);
     assert_no_hello_rejected(&victim);
     drop(admitted);

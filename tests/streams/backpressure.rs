@@ -7,7 +7,7 @@ use mosaik::{
     streams::{StreamEvent, producer},
     *,
 };
-use mosaik_testkit::{eventually, soon};
+use mosaik_testkit::{eventually, size::pick, soon};
 
 use crate::common::{
     Data1, Data2, gaps, is_ready, known_entry, nodes,
@@ -19,20 +19,20 @@ use crate::common::{
 #[test]
 fn a_slow_consumer_applies_backpressure() -> anyhow::Result<()> {
     let mut sim = Nodes::over_quic();
-    const ITEMS: usize = 3_000;
     const SIZE: usize = 10_000;
+    let items = pick(1_000, 3_000);
     let [n0, n1] = sim.connected();
-    let producer = n0.streams().producer::<Vec<u8>>().disconnect_lagging(false).build()?;
-    let mut consumer = n1.streams().consume::<Vec<u8>>();
+    let producer = n0.streams().producer::<Bytes>().disconnect_lagging(false).build()?;
+    let mut consumer = n1.streams().consume::<Bytes>();
     sim.wait(producer.when().subscribed());
-    let mut sending = sim.spawn(sender(&producer, (0..ITEMS).map(|n| vec![n as u8; SIZE])));
-    // 30 MB do not fit: the windows hold 2 MiB, the replay buffer 4 MiB, the send queue 512 KiB.
+    let mut sending = sim.spawn(sender(&producer, (0..items).map(|n| vec![n as u8; SIZE].into())));
+    // 10 MB do not fit: the windows hold 2 MiB, the replay buffer 4 MiB, the send queue 512 KiB.
     let info = producer.consumers().next().expect("a consumer");
     sim.run_for(Duration::from_secs(2));
     assert!(!is_ready(&mut sending), "the sender waits");
     let ahead = info.stats().bytes();
     assert!(ahead < 8_000_000, "{ahead} bytes were sent ahead");
-    for n in 0..ITEMS {
+    for n in 0..items {
         let item = sim.wait(consumer.next()).expect("an item");
         assert!(item.len() == SIZE && item[0] == n as u8, "item {n}");
     }
@@ -85,18 +85,20 @@ fn a_stalled_consumer_is_disconnected() -> anyhow::Result<()> {
     let mut sim = Nodes::over_quic();
     let [n0, n1, n2] = sim.connected();
     let lag = Duration::from_secs(3);
-    let producer = n0.streams().producer::<Vec<u8>>().with_lag_timeout(lag).build()?;
-    let mut reader = n1.streams().consume::<Vec<u8>>();
-    let mut stuck = n2.streams().consumer::<Vec<u8>>().with_window(2, 10_000).build();
+    let producer = n0.streams().producer::<Bytes>().with_lag_timeout(lag).build()?;
+    let mut reader = n1.streams().consume::<Bytes>();
+    let mut stuck = n2.streams().consumer::<Bytes>().with_window(2, 10_000).build();
     sim.wait(producer.when().subscribed().minimum_of(2));
     let (mut seen, mut told) = (stuck.events(), producer.events());
     let victim = producer.consumers().find(|c| c.peer().id() == n2.local().id());
     let cut = victim.expect("the consumer is subscribed").disconnected();
-    let numbered = |n: u32| [&n.to_le_bytes()[..], &[0; 9_996]].concat();
-    let sending = sim.spawn(sender(&producer, (0..2_000).map(numbered)));
+    // More items than the replay buffer and the send queue hold.
+    let items: u32 = pick(600, 2_000);
+    let numbered = |n: u32| Bytes::from([&n.to_le_bytes()[..], &[0; 9_996]].concat());
+    let sending = sim.spawn(sender(&producer, (0..items).map(numbered)));
     let start = sim.now();
     let reading = async {
-        for n in 0_u32..2_000 {
+        for n in 0..items {
             let item = reader.next().await.expect("an item");
             assert_eq!(item[..4], n.to_le_bytes(), "the reader misses nothing");
         }
@@ -113,7 +115,7 @@ fn a_stalled_consumer_is_disconnected() -> anyhow::Result<()> {
     assert_eq!(first[..4], 0_u32.to_le_bytes());
     let mut last = 0;
     let mut got = 1;
-    while last < 1_999 {
+    while last < items - 1 {
         let item = sim.wait(stuck.next()).expect("an item");
         let n = u32::from_le_bytes(item[..4].try_into()?);
         assert!(n > last, "in order, and once");
@@ -121,7 +123,7 @@ fn a_stalled_consumer_is_disconnected() -> anyhow::Result<()> {
     }
     let missed = stuck.producers().next().map_or(0, |p| p.stats().missed());
     println!("got {got}, missed {missed}, last {last}");
-    assert_eq!(got + missed, 2_000, "every item arrived or is known as missed");
+    assert_eq!(got + missed, u64::from(items), "every item arrived or is known as missed");
     assert_eq!(stuck.missed(), missed);
     assert_eq!(
         stuck.try_recv(),

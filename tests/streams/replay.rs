@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use mosaik::streams::{Replay, StreamEvent};
-use mosaik_testkit::soon;
+use mosaik_testkit::{size::pick, soon};
 
 use crate::common::{
     Data2, gaps, nodes,
@@ -75,13 +75,13 @@ async fn a_restarted_producer_is_replayed_too() -> anyhow::Result<()> {
 #[test]
 fn a_replaying_consumer_applies_no_backpressure() -> anyhow::Result<()> {
     let mut sim = Nodes::over_quic();
-    const KEPT: u64 = 1_000;
+    let kept = pick(200, 1_000);
     let [n0, n1, n2] = sim.connected();
     let builder = n0.streams().producer::<Data2>().disconnect_lagging(false);
-    let producer = builder.with_tail(KEPT, 1 << 20).with_buffer_size(1_024).build()?;
+    let producer = builder.with_tail(kept, 1 << 20).with_buffer_size(pick(205, 1_024)).build()?;
     let mut live = n1.streams().consume::<Data2>();
     sim.wait(producer.when().subscribed());
-    for n in 0..KEPT {
+    for n in 0..kept {
         sim.wait(producer.send(Data2(n)))?;
         assert_eq!(sim.wait(take(&mut live, 1)), [n]);
     }
@@ -91,19 +91,19 @@ fn a_replaying_consumer_applies_no_backpressure() -> anyhow::Result<()> {
     sim.wait(producer.when().subscribed().minimum_of(2));
     // With `disconnect_lagging(false)`, any backpressure from the late consumer would block
     // forever.
-    for n in KEPT..5 * KEPT {
+    for n in kept..5 * kept {
         sim.wait(producer.send(Data2(n)))?;
         assert_eq!(sim.wait(take(&mut live, 1)), [n]);
     }
     // The late consumer gets the remaining items, and both ends know which it missed.
     let mut events = late.events().with_history();
-    let missed = sim.wait(read_gaps(&mut late, 5 * KEPT));
+    let missed = sim.wait(read_gaps(&mut late, 5 * kept));
     let missing: u64 = missed.iter().map(|(first, last)| last - first + 1).sum();
     assert!(missing > 0 && late.missed() == missing, "{missed:?}");
     assert_eq!([gaps(&mut events), gaps(&mut told)], [missed.clone(), missed]);
     // A consumer that has caught up applies backpressure like any other.
-    let sending = send_range(&producer, 5 * KEPT..7 * KEPT);
-    let drain = async { take(&mut live, 2 * KEPT).await };
+    let sending = send_range(&producer, 5 * kept..7 * kept);
+    let drain = async { take(&mut live, 2 * kept).await };
     sim.assert_pending(Duration::from_secs(2), async { tokio::join!(sending, drain) });
     Ok(())
 }

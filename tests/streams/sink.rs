@@ -1,7 +1,7 @@
 //! The contract of `Sink`, and predicates that misbehave in conditions.
 use futures::{Sink as _, SinkExt, StreamExt as _};
 use mosaik::{streams::producer, *};
-use mosaik_testkit::soon;
+use mosaik_testkit::{size::pick, soon};
 use std::{future::Future, pin::pin, task::Poll};
 
 use crate::common::{
@@ -20,7 +20,7 @@ async fn sinks_that_share_a_producer_never_see_full() {
         .map(|t| {
             let mut sink = producer.clone();
             tokio::spawn(async move {
-                for n in 0..3_000 {
+                for n in 0..pick(500, 3_000) {
                     if let Err(error) = SinkExt::send(&mut sink, Data2(t * 10_000 + n)).await {
                         return Err(format!("{error:?} at {n}"));
                     }
