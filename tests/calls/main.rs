@@ -203,7 +203,7 @@ async fn handlers_die_and_no_call_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 async fn a_million_calls() {
     run(1_000_000, Duration::from_secs(2)).await;
 }

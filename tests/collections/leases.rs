@@ -34,10 +34,7 @@ fn an_entry_expires_after_its_ttl() -> anyhow::Result<()> {
     assert_eq!((&expired.0, expired.1), (&short, 1));
     assert!(sim.now().since(begun) >= Duration::from_millis(300), "an entry never expires early");
     sim.wait(map.when().reaches(expired.2));
-    assert!(
-        map.keys().eq([long.clone(), stays.clone()]),
-        "rewriting an entry without a TTL keeps it"
-    );
+    assert!(map.keys().eq([long.clone(), stays]), "rewriting an entry without a TTL keeps it");
     assert!(sim.wait(other.touch(&long))?.matched());
     assert!(!sim.wait(other.touch(&short))?.matched());
     Ok(())

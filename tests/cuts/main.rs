@@ -266,13 +266,13 @@ fn eight_outages_lose_nothing() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 fn a_hundred_outages_lose_nothing() {
     cuts(100, 12, 2, false);
 }
 
 #[test]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 fn a_hundred_outages_with_a_second_consumer_report_every_gap() {
     cuts(100, 12, 2, true);
 }

@@ -258,13 +258,13 @@ async fn a_consumer_that_never_reads_in_a_process_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 async fn a_million_items_in_one_process() {
     in_one_process(FULL).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 async fn a_million_items_in_three_processes() {
     in_three_processes(FULL).await;
 }

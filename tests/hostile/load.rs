@@ -76,7 +76,7 @@ async fn some_fresh_keys_connect_and_drop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 async fn as_many_fresh_keys_as_possible_in_ten_seconds() {
     connect_and_drop(10_000, Duration::from_secs(10)).await;
 }
@@ -121,7 +121,7 @@ async fn a_few_links_are_filled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 async fn all_links_are_filled() {
     fill_the_links(limits::LINKS, 1_500).await;
 }
@@ -170,7 +170,7 @@ async fn join_with_retries(crowd: &Crowd) -> (quinn::Connection, usize) {
 /// LINK-16: three hundred simultaneous peers from one address exceed its default handshake limit.
 /// All are admitted, some after retrying.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 async fn three_hundred_of_one_address_get_in_at_once() {
     let victim = Victim::with(patient()).await;
     let (crowd, start) = (Crowd::new(&victim.node), Instant::now());
@@ -227,7 +227,7 @@ async fn a_thousand_subscriptions_are_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: `cargo xtask stress` runs it"]
+#[ignore = "long: `cargo xtask long` runs it"]
 async fn ten_thousand_subscriptions_are_dropped() {
     subscribe_and_drop(10_000).await;
 }

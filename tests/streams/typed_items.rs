@@ -77,6 +77,7 @@ fn sends_wait_for_the_first_consumer() {
     let mut got = [sim.wait(consumer.next()), sim.wait(consumer.next())];
     got.sort_by_key(|item| item.clone().map(|item| item.0));
     assert_eq!(got, [Some(text(2)), Some(text(3))]);
+    assert!(producer.is_online());
 }
 
 #[tokio::test]
