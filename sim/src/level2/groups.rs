@@ -44,6 +44,8 @@ const LOG: (u64, u64) = (4_096, 1_024);
 const ATTEMPTS: usize = 100;
 /// The time after the faults for all members to be online.
 const RECOVERY: Duration = Duration::from_secs(60);
+/// The clients write until more than this many commands are acknowledged.
+const ACKNOWLEDGED_MIN: usize = 100;
 /// The timeout for all programs and their tasks to stop after a shutdown request.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -109,6 +111,13 @@ impl Groups {
         world.run_faults(swarm, &mut rng, Duration::ZERO, calm)?;
         let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;
         world.await_signals(RECOVERY)?;
+        // The faults may have left no quorum for most of the run.
+        world.run_until_holds(world.now() + RECOVERY, |_| {
+            match ledger.book().acknowledged.len() {
+                count if count > ACKNOWLEDGED_MIN => Ok(()),
+                count => Err(format!("only {count} commands were acknowledged")),
+            }
+        })?;
         ledger.book().over = true;
         let last = Arc::clone(&ledger);
         let limit = world.now() + RECOVERY;

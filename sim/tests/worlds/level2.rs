@@ -52,6 +52,14 @@ fn groups_keep_what_they_acknowledged() -> Result<(), Failure> {
     Ok(())
 }
 
+/// The faults of this seed leave the group without a quorum for most of the run.
+#[test]
+fn writes_resume_after_a_long_loss_of_quorum() -> Result<(), Failure> {
+    let report = Groups::new(148_241_046).run()?;
+    assert!(report.acknowledged > 100, "{report}");
+    Ok(())
+}
+
 /// Time stands still while a task can run, and jumps to the next timer when none can.
 #[test]
 fn a_year_of_sleep_takes_no_time() -> Result<(), Failure> {
