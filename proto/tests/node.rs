@@ -21,6 +21,7 @@ use mosaik_proto::{
     wire::CloseCode,
 };
 use mosaik_testkit::net::Nodes;
+use mosaik_testkit::size;
 
 /// The nodes `b` and `x`, connected without delay.
 struct World {
@@ -151,7 +152,7 @@ fn node_03_the_same_events_give_the_same_actions() {
         world.run_for(Duration::from_secs(30));
         world.trace
     };
-    for seed in 0..5 {
+    for seed in 0..size::count(5) {
         assert_eq!(run(seed), run(seed), "seed {seed}");
     }
 }

@@ -1,13 +1,13 @@
 //! Flips bits in quotes and collateral, and checks that verification fails for every signed byte.
 //!
-//! Every byte of the synthetic pair is changed. Of the real samples, a debug build changes every
-//! seventh byte and a release build every byte.
+//! At the full size, every byte of the synthetic pair and of the real samples is changed.
 
 use std::{ops::Range, thread};
 
 use mosaik_fixtures::tdx::{Machine, Maker, NOW, Published, samples};
 use mosaik_proto::time::UnixMillis;
 use mosaik_tee::tdx::{Collateral, Policy, Quote, Verifier};
+use mosaik_testkit::size;
 use serde_json::{Map, Value};
 
 struct Pair {
@@ -20,8 +20,6 @@ struct Pair {
     /// The distance between bytes that are changed.
     step: usize,
 }
-
-const STEP: usize = if cfg!(debug_assertions) { 7 } else { 1 };
 
 impl Pair {
     fn accepts(&self, quote: &[u8], collateral: &Collateral) -> bool {
@@ -42,14 +40,14 @@ fn pairs() -> Vec<Pair> {
         collateral: collateral.expect("collateral"),
         root: Some(maker.root().to_vec()),
         time: NOW,
-        step: 1,
+        step: size::pick(13, 1),
     }];
     for (name, time, _) in samples::VALID {
         let (quote, text) = samples::read(name);
         let collateral = Collateral::parse(&text).expect("collateral");
         // Trailing padding is not part of the quote.
         let quote = Quote::parse(&quote).expect("a quote").as_bytes().to_vec();
-        pairs.push(Pair { name, quote, collateral, root: None, time, step: STEP });
+        pairs.push(Pair { name, quote, collateral, root: None, time, step: size::pick(61, 1) });
     }
     pairs
 }

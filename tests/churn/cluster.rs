@@ -20,8 +20,7 @@ use mosaik_sim::{
     Fault, HostId,
     level2::{Network, NetworkBuilder, World},
 };
-
-use crate::support::TempDir;
+use mosaik_testkit::TempDir;
 
 /// The virtual time after which a wait fails.
 const TIMEOUT: Duration = Duration::from_secs(120);

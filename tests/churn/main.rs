@@ -16,8 +16,9 @@ mod row;
 mod streams;
 mod usage;
 
+use mosaik_testkit::{alone::in_own_process, size};
+
 use self::row::Row;
-use crate::support::alone::in_own_process;
 
 /// The growth of a map on two members: `ANSWERS_BYTES` of results, and `SESSION_RANGES`.
 const RESULTS: usize = 1_000;
@@ -67,13 +68,29 @@ const ROWS: &[Row] = &[
     Row::new("clients over days", clients::over_days).warm_up(17).operations(16).history(300),
 ];
 
+/// The rows that run at the small size.
+const SAMPLE: [&str; 8] = [
+    "keys that expire",
+    "eventual keys",
+    "watchers",
+    "parts of a store",
+    "durable log entries",
+    "jobs that fail",
+    "calls with long timeouts",
+    "tickets",
+];
+
 #[test]
 fn costs_level_off() {
     if !in_own_process(module_path!(), "costs_level_off") {
         return;
     }
-    let filter = std::env::var("CHURN").unwrap_or_default();
-    let rows = ROWS.iter().filter(|row| row.name.contains(&filter));
+    assert!(SAMPLE.iter().all(|name| ROWS.iter().any(|row| row.name == *name)));
+    let filter = std::env::var("CHURN").ok();
+    let rows = ROWS.iter().filter(|row| match &filter {
+        Some(text) => row.name.contains(text),
+        None => size::pick(SAMPLE.contains(&row.name), true),
+    });
     let results = rows.map(|row| (row.name, row.run()));
     let grown: Vec<_> = results.filter(|(_, grown)| !grown.is_empty()).collect();
     assert!(grown.is_empty(), "these costs do not level off: {grown:?}");

@@ -9,12 +9,10 @@ use std::{
 use metrics::{
     Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
+use mosaik_testkit::memory::{self, Memory};
 
 use super::cluster::Cluster;
-use crate::{
-    flood::memory::{self, Memory},
-    support::files_below,
-};
+use crate::support::files_below;
 
 /// The resources in use at one moment.
 #[derive(Clone, Copy, Debug)]

@@ -11,8 +11,6 @@ use std::{
 };
 
 pub(crate) use mosaik_sim::netns::Hosts;
-#[allow(unused_imports, reason = "as above")]
-pub(crate) use mosaik_testkit::{TempDir, alone};
 
 /// Creates hosts in network namespaces. Skips the test and returns `None` if that is not possible.
 pub(crate) fn hosts(count: u8) -> Option<Hosts> {

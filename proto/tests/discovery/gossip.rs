@@ -6,6 +6,7 @@ use mosaik_proto::{
     discovery::{Abilities, Command, CommandError, Config, EndpointAddr, Event, News, frames},
     limits,
 };
+use mosaik_testkit::size;
 
 use crate::harness::{World, key, ms, network};
 
@@ -282,13 +283,14 @@ fn disc_20_a_large_catalog_is_paced() {
 /// The same events give the same actions.
 #[test]
 fn disc_60_a_run_is_a_function_of_its_seed() {
+    let nodes = size::pick(16, 40);
     let run = || {
-        let mut world = World::with(40, |n| Config {
+        let mut world = World::with(nodes, |n| Config {
             announce_interval: (n % 7 == 0).then_some(Duration::from_secs(3)),
             announce_jitter_millionths: 300_000,
             ..Config::default()
         });
-        (1..40).for_each(|n| world.dial(n, n / 3));
+        (1..nodes).for_each(|n| world.dial(n, n / 3));
         world.run_for(Duration::from_secs(5));
         world.kill(7);
         world.depart(8);

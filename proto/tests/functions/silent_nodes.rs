@@ -88,7 +88,7 @@ fn fun_15_a_slow_handler_keeps_its_call_and_an_idle_caller_sends_no_probes() {
         world.run(SECOND / 50);
     }
     world.run(10 * SECOND);
-    assert_eq!(world.probed, []);
+    assert!(world.probed.is_empty(), "{:?}", world.probed);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use mosaik_proto::{
     groups::{Blocked, GroupConfig, Notice, Outcome, Rejection},
     raft::Founders,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -21,7 +22,7 @@ fn superseded(cluster: &Cluster, at: usize) -> Option<u64> {
 
 #[test]
 fn grp_12_two_provisional_lineages_meet_both_growing() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let mut cluster = Cluster::rivals(seed, 2, |_| config());
         let mut commands = Vec::new();
         for at in [0, 0, 1] {
@@ -42,7 +43,7 @@ fn grp_12_two_provisional_lineages_meet_both_growing() {
 
 #[test]
 fn provisional_with_commands_meets_established() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let mut cluster = Cluster::apart(seed, 3, |_| config());
         cluster.join(&[0, 1]);
         cluster.until("two lineages", 10 * SECOND, |cluster| {
@@ -62,7 +63,7 @@ fn grp_65_an_uncommitted_command_yields_to_acknowledged_ones() {
     // A bootstraps with B as a learner. The command and the change to {A, B} are appended but not
     // committed. B restarts in isolation and bootstraps, so only B's cluster has acknowledged
     // commands.
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let mut cluster = Cluster::elected(seed, 2, |_| config());
         cluster.run(Duration::from_millis(50));
         let (a, b) = (cluster.leader().unwrap(), 1 - cluster.leader().unwrap());
@@ -84,7 +85,7 @@ fn grp_65_an_uncommitted_command_yields_to_acknowledged_ones() {
 
 #[test]
 fn command_in_flight_when_rivals_meet() {
-    for seed in 0..100 {
+    for seed in 0..size::count(100) {
         let mut cluster = Cluster::lonely(seed, 3);
         cluster.join(&[0, 1]);
         cluster.run(Duration::from_millis(seed % 5));
@@ -104,7 +105,7 @@ fn command_in_flight_when_rivals_meet() {
 
 #[test]
 fn chain_of_three_lineages_voter_away() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let mut cluster = Cluster::lonely(seed, 4);
         cluster.join(&[0, 1]);
         cluster.until("one follows", SECOND, |c| c.hosts[0].lineage() == c.hosts[1].lineage());
@@ -118,7 +119,7 @@ fn chain_of_three_lineages_voter_away() {
 
 #[test]
 fn founder_dies_inside_first_change() {
-    for (seed, hosts) in (0..30).flat_map(|seed| [(seed, 2), (seed, 3), (seed, 4)]) {
+    for (seed, hosts) in (0..size::count(30)).flat_map(|seed| [(seed, 2), (seed, 3), (seed, 4)]) {
         let mut cluster = Cluster::elected(seed, hosts, |_| config());
         let founder = cluster.leader().unwrap();
         cluster.execute(founder);
@@ -132,7 +133,7 @@ fn founder_dies_inside_first_change() {
 
 #[test]
 fn empty_group_founder_never_returns() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let mut cluster = Cluster::elected(seed, 3, |_| GroupConfig { durable: true, ..config() });
         let founder = cluster.leader().unwrap();
         cluster.crash(founder);

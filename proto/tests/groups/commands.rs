@@ -7,6 +7,7 @@ use mosaik_proto::{
     ids::RequestId,
     raft::LogIndex,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -39,7 +40,7 @@ fn check(cluster: &mut Cluster) {
 
 #[test]
 fn commands_of_every_member_are_applied_everywhere() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let mut cluster = Cluster::elected(seed, 3, |_| config());
         for round in 0..30 {
             (0..3).for_each(|at| {
@@ -59,7 +60,7 @@ fn commands_of_every_member_are_applied_everywhere() {
 fn a_lost_leader_costs_no_command() {
     // GRP-34: commands pending at the old leader are resubmitted to the new one, and none is
     // applied twice.
-    for seed in 0..40 {
+    for seed in 0..size::count(40) {
         let mut cluster = Cluster::elected(seed, 3, |_| config());
         cluster.until("a first word", SECOND, |cluster| cluster.is_formed());
         cluster.execute(0);
@@ -112,7 +113,7 @@ fn grp_22_a_member_that_may_not_vote_may_not_write() {
 
 #[test]
 fn grp_34_ways_that_are_cut_again_and_again_lose_nothing() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let mut cluster = Cluster::elected(seed, 3, |_| config());
         cluster.execute(0);
         cluster.until("three voters", 5 * SECOND, Cluster::is_full);
@@ -145,7 +146,7 @@ fn grp_34_ways_that_are_cut_again_and_again_lose_nothing() {
 
 #[test]
 fn grp_24_a_founder_that_leaves_at_once_leaves_its_commands() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let mut cluster = Cluster::elected(seed, 3, |_| config());
         let leader = cluster.leader().unwrap();
         let first = cluster.execute_many(leader, 10);
@@ -172,7 +173,7 @@ fn settled(seed: u64) -> (Cluster, usize) {
 
 #[test]
 fn a_leader_that_is_none_any_more_serves_no_reads() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, old) = settled(seed);
         let other = (old + 1) % 3;
         cluster.partition(&[old]);
@@ -192,7 +193,7 @@ fn a_leader_that_is_none_any_more_serves_no_reads() {
 
 #[test]
 fn reads_see_everything_that_was_acknowledged_before() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let (mut cluster, _) = settled(seed);
         cluster.machine_delay = (Duration::ZERO, Duration::from_millis(3));
         let mut reads = Vec::new();
@@ -235,7 +236,7 @@ fn reads_see_everything_that_was_acknowledged_before() {
 
 #[test]
 fn a_command_needs_no_other_to_follow() {
-    for seed in 0..40 {
+    for seed in 0..size::count(40) {
         let (mut cluster, leader) = settled(seed);
         let at = (leader + 1) % 3;
         let command = cluster.execute(at);
@@ -248,7 +249,7 @@ fn a_command_needs_no_other_to_follow() {
 
 #[test]
 fn commands_of_a_leader_that_was_cut_off_end_when_it_is_back() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, old) = settled(seed);
         cluster.partition(&[old]);
         let stuck = cluster.execute_many(old, 3);
@@ -266,7 +267,7 @@ fn commands_of_a_leader_that_was_cut_off_end_when_it_is_back() {
 /// GRP-36: a command's sender is disconnected before it learns that the command is committed.
 #[test]
 fn grp_36_a_command_that_a_leader_took_is_never_rejected() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, leader) = settled(seed);
         // The leader applies the command before any follower learns that it is committed.
         cluster.machine_delay = (Duration::ZERO, Duration::ZERO);

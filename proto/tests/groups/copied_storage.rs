@@ -1,6 +1,7 @@
 //! Tests the votes of members that know that their storage is a copy.
 
 use mosaik_proto::groups::{Blocked, Fact};
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -17,7 +18,7 @@ fn start_copy(cluster: &mut Cluster, at: usize, copy: Option<Contents>) {
 
 #[test]
 fn grp_93_a_copy_elects_no_leader_that_lacks_acknowledged_writes() {
-    for seed in 0..12 {
+    for seed in 0..size::count(12) {
         let (mut cluster, a) = led(seed, 3, |_| durable());
         let (b, c) = ((a + 1) % 3, (a + 2) % 3);
         let copy = cluster.hosts[b].disk.copy();
@@ -43,7 +44,7 @@ fn grp_93_a_copy_elects_no_leader_that_lacks_acknowledged_writes() {
 
 #[test]
 fn grp_93_voters_that_are_all_copies_elect_and_are_then_ordinary_members() {
-    for seed in 0..12 {
+    for seed in 0..size::count(12) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         cluster.crash_all(0..3);
         for at in 0..3 {

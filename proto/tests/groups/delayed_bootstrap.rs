@@ -7,6 +7,7 @@ use mosaik_proto::{
     groups::{Blocked, Fact, Input, OperatorError},
     ids::RequestId,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -21,7 +22,7 @@ fn waits(cluster: &Cluster, at: usize) -> bool {
 
 #[test]
 fn grp_55_a_lone_voter_that_lost_its_store_begins_nothing_by_itself() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = Cluster::new(seed, 1, |_| durable());
         cluster.until("it leads", 10 * SECOND, Cluster::has_leader);
         cluster.commit_within(0, SECOND);
@@ -50,7 +51,7 @@ fn grp_55_a_lone_voter_that_lost_its_store_begins_nothing_by_itself() {
 
 #[test]
 fn grp_55_members_that_all_lost_their_stores_wait_for_an_operator() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, _) = formed(seed, 3, |_| durable());
         (0..3).for_each(|at| cluster.damage(at));
         cluster.run(60 * SECOND);
@@ -70,7 +71,7 @@ fn grp_55_members_that_all_lost_their_stores_wait_for_an_operator() {
 
 #[test]
 fn grp_55_a_member_that_lost_its_store_recovers_from_its_peers() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         // The other two members keep their data, but are down.
         cluster.crash_all([0, 1]);
@@ -86,7 +87,7 @@ fn grp_55_a_member_that_lost_its_store_recovers_from_its_peers() {
 /// data.
 #[test]
 fn grp_55_a_member_that_saw_a_cluster_bootstraps_no_second() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         cluster.restart_from(2, None);
         let met = |c: &Cluster| {
@@ -111,7 +112,7 @@ fn grp_55_a_member_that_saw_a_cluster_bootstraps_no_second() {
 
 #[test]
 fn grp_56_a_member_with_a_store_founds_after_its_host_has_looked_around() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = Cluster::apart(seed, 2, |_| durable());
         (0..2).for_each(|at| cluster.learn(at, Fact::Looking(true)));
         cluster.run(60 * SECOND);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mosaik_proto::groups::{Blocked, GroupConfig, Notice, Outcome};
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -30,7 +31,7 @@ fn lost(cluster: &Cluster) -> Vec<u64> {
 
 #[test]
 fn rivals_of_equal_length_do_not_merge() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, commands) = rivals(seed, &[1, 1]);
         cluster.reunite(10 * SECOND);
         let kept = cluster.leader().unwrap();
@@ -42,7 +43,7 @@ fn rivals_of_equal_length_do_not_merge() {
 
 #[test]
 fn rivals_of_different_length_keep_no_false_prefix() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, commands) = rivals(seed, &[3, 1, 0]);
         cluster.reunite(10 * SECOND);
         assert_eq!(cluster.leader(), Some(1), "the oldest with commands");
@@ -54,7 +55,7 @@ fn rivals_of_different_length_keep_no_false_prefix() {
 
 #[test]
 fn the_minority_does_not_override_the_majority() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, mut kept) = formed(seed, 5, |_| config());
         let leader = cluster.leader().unwrap();
         let minority = [leader, (leader + 1) % 5];
@@ -74,7 +75,7 @@ fn the_minority_does_not_override_the_majority() {
 
 #[test]
 fn a_leader_that_is_cut_off_acknowledges_nothing() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, mut kept) = formed(seed, 3, |_| config());
         let leader = cluster.leader().unwrap();
         cluster.partition(&[leader]);
@@ -101,7 +102,7 @@ fn a_leader_that_is_cut_off_acknowledges_nothing() {
 
 #[test]
 fn no_quorum_shrinks_after_an_election() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, mut kept) = formed(seed, 5, |_| config());
         let first = cluster.leader().unwrap();
         let second = (first + 1) % 5;
@@ -126,7 +127,7 @@ fn no_quorum_shrinks_after_an_election() {
 
 #[test]
 fn commit_and_election_quorums_are_the_same() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = Cluster::elected(seed, 9, |_| config());
         let mut kept = vec![cluster.commit(0)];
         cluster.run(SECOND);
@@ -150,7 +151,7 @@ fn commit_and_election_quorums_are_the_same() {
 fn a_member_that_lost_its_vote_cannot_vote() {
     // B votes for C and restarts without its state; then A can reach only B. The invariants check
     // that no term has two leaders.
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let (mut cluster, kept) = formed(seed, 3, |_| config());
         let a = cluster.leader().unwrap();
         cluster.partition(&[a]);
@@ -172,7 +173,7 @@ fn a_member_that_lost_its_vote_cannot_vote() {
 
 #[test]
 fn what_is_cut_off_was_never_applied() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, mut kept) = formed(seed, 3, |_| config());
         let leader = cluster.leader().unwrap();
         cluster.partition(&[leader]);
@@ -197,7 +198,7 @@ fn what_is_cut_off_was_never_applied() {
 fn two_ways_to_one_state_give_one_snapshot() {
     // One member replays the log and another starts from a snapshot. Their snapshot digests must
     // match, or one of them would be fenced.
-    for seed in 0..5 {
+    for seed in 0..size::count(5) {
         let snapshots = || GroupConfig { snapshots: true, ..config() };
         let (mut cluster, mut kept) = formed(seed, 3, |_| snapshots());
         let away = (cluster.leader().unwrap() + 1) % 3;
@@ -215,7 +216,7 @@ fn two_ways_to_one_state_give_one_snapshot() {
 
 #[test]
 fn a_joiner_catches_up_under_steady_writes() {
-    for seed in 0..5 {
+    for seed in 0..size::count(5) {
         let mut cluster = Cluster::without(seed, 4, &[3], |_| config());
         cluster.until("a leader", SECOND, |c| (0..3).any(|at| c.hosts[at].leads()));
         let leader = cluster.leader().unwrap();
@@ -235,7 +236,7 @@ fn a_joiner_catches_up_under_steady_writes() {
 
 #[test]
 fn voters_that_reconnect_do_not_wait_for_each_other() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, mut kept) = formed(seed, 3, |_| config());
         let leader = cluster.leader().unwrap();
         let command = cluster.execute(leader);
@@ -250,7 +251,7 @@ fn voters_that_reconnect_do_not_wait_for_each_other() {
 
 #[test]
 fn links_that_come_and_go_leave_one_bond_each() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, kept) = formed(seed, 3, |_| config());
         for round in 0..40 {
             let (a, b) = [(0, 1), (1, 2), (0, 2)][round % 3];
@@ -268,7 +269,7 @@ fn links_that_come_and_go_leave_one_bond_each() {
 
 #[test]
 fn a_member_cut_off_from_only_the_leader_does_not_depose_it() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, leader) = led(seed, 3, |_| config());
         let term = cluster.hosts[leader].status().term;
         let other = (leader + 1) % 3;
@@ -284,7 +285,7 @@ fn a_member_cut_off_from_only_the_leader_does_not_depose_it() {
 
 #[test]
 fn readers_without_a_writer_are_offline() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let observer = |at: usize| GroupConfig { can_vote: at != 2, ..config() };
         let (mut cluster, kept) = formed(seed, 3, observer);
         assert!(cluster.hosts[2].status().online);
@@ -298,7 +299,7 @@ fn readers_without_a_writer_are_offline() {
 
 #[test]
 fn large_commands_that_cross_do_not_wait_for_each_other() {
-    for seed in 0..5 {
+    for seed in 0..size::count(5) {
         let (mut cluster, leader) = led(seed, 3, |_| config());
         let other = (leader + 1) % 3;
         // Send more than the channels and windows can hold, in both directions.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mosaik_proto::groups::{Blocked, GroupConfig};
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -11,7 +12,7 @@ use crate::{
 
 #[test]
 fn three_that_know_each_other_form_at_once() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let mut cluster = Cluster::new(seed, 3, |_| config());
         let took = cluster.until("one leader", SECOND, Cluster::is_formed);
         assert!(took < Duration::from_millis(100), "{took:?}");
@@ -28,7 +29,7 @@ fn grp_10_one_alone_founds_when_it_has_waited() {
 
 #[test]
 fn durable_members_form_too() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let mut cluster = Cluster::new(seed, 3, |_| GroupConfig { durable: true, ..config() });
         cluster.until("one leader", SECOND, Cluster::is_formed);
     }
@@ -38,7 +39,7 @@ fn durable_members_form_too() {
 /// could create a cluster and commit commands before they connect.
 #[test]
 fn nobody_founds_while_others_are_about_to_be_linked() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let mut cluster = Cluster::apart(seed, 3, |_| GroupConfig { durable: true, ..config() });
         cluster.introduce(0, 1);
         cluster.join(&[0, 2]);
@@ -52,7 +53,7 @@ fn nobody_founds_while_others_are_about_to_be_linked() {
 
 #[test]
 fn all_apart_become_one() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let mut cluster = Cluster::lonely(seed, 4);
         cluster.heal();
         cluster.until("one leader", SECOND, Cluster::is_formed);

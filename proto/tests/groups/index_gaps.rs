@@ -5,6 +5,7 @@ use mosaik_proto::{
     groups::{Blocked, GroupConfig, Index, Input, Notice, Outcome},
     ids::RequestId,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -107,7 +108,7 @@ fn grp_94_a_stopped_cluster_resumes_above_the_one_that_had_won() {
 
 #[test]
 fn grp_95_the_survivor_of_a_yield_continues_above_both_histories() {
-    for seed in 0..6 {
+    for seed in 0..size::count(6) {
         let (mut cluster, last) = split_brain(seed);
         meet(&mut cluster);
         yield_to(&mut cluster, 0, 1);

@@ -9,6 +9,7 @@ use mosaik_proto::{
     ids::RequestId,
     raft::Role,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -37,7 +38,8 @@ fn run(cluster: &mut Cluster, time: Duration) {
 
 #[test]
 fn grp_57_a_leader_without_commands_needs_most_of_those_it_met() {
-    for (seed, hosts) in (0..20).flat_map(|seed| [2, 3, 4].map(|hosts| (seed, hosts))) {
+    for (seed, hosts) in (0..size::count(20)).flat_map(|seed| [2, 3, 4].map(|hosts| (seed, hosts)))
+    {
         let mut cluster = Cluster::elected(seed, hosts, |_| config());
         run(&mut cluster, SECOND);
         let before = cluster.leader().unwrap();
@@ -56,7 +58,7 @@ fn grp_57_a_leader_without_commands_needs_most_of_those_it_met() {
 
 #[test]
 fn grp_57_one_of_two_leaders_that_stepped_down_leads_again() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = Cluster::elected(seed, 3, |_| config());
         let mut former = Vec::new();
         for _ in 0..2 {
@@ -66,7 +68,7 @@ fn grp_57_one_of_two_leaders_that_stepped_down_leads_again() {
         }
         cluster.crash(3 - former[0] - former[1]);
         run(&mut cluster, 5 * SECOND);
-        assert_eq!(leaders(&cluster), []);
+        assert_eq!(leaders(&cluster), [0_usize; 0]);
         cluster.join(&former);
         cluster.commit_within(former[1], 5 * SECOND);
     }
@@ -74,7 +76,7 @@ fn grp_57_one_of_two_leaders_that_stepped_down_leads_again() {
 
 #[test]
 fn grp_57_a_smaller_part_founds_nothing() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let mut cluster = Cluster::elected(seed, 5, |_| config());
         run(&mut cluster, SECOND);
         let leader = cluster.leader().unwrap();
@@ -90,7 +92,7 @@ fn grp_57_the_last_member_leads_when_the_others_are_declared_dead() {
     let leader = cluster.leader().unwrap();
     cluster.crash(1 - leader);
     run(&mut cluster, 10 * SECOND);
-    assert_eq!(leaders(&cluster), []);
+    assert_eq!(leaders(&cluster), [0_usize; 0]);
     cluster.until("it continues", 60 * SECOND, |cluster| leaders(cluster) == [leader]);
     cluster.commit_within(leader, SECOND);
 }
@@ -115,7 +117,7 @@ fn grp_57_a_member_that_left_gracefully_is_not_waited_for() {
 /// reordered.
 #[test]
 fn grp_23_a_new_writer_can_write_immediately() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let observes = |at| GroupConfig { can_vote: at != 0, ..config() };
         let (mut cluster, _) = formed(seed, 3, observes);
         cluster.set_can_vote(0, true);
@@ -128,7 +130,7 @@ fn grp_23_a_new_writer_can_write_immediately() {
 /// A durable voter remains in the membership after it leaves, unless it gives up its vote first.
 #[test]
 fn grp_24_members_with_stores_leave_for_good_down_to_one() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, _) = formed(seed, 3, |_| durable());
         for (left, gone) in [(2, 0), (1, 1)] {
             cluster.set_can_vote(gone, false);
@@ -149,7 +151,7 @@ fn grp_24_members_with_stores_leave_for_good_down_to_one() {
 /// use.
 #[test]
 fn grp_01_three_upgraded_one_by_one_keep_one_history() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, mut commands) = formed(seed, 3, |_| durable());
         let (lineage, former) = (cluster.hosts[0].lineage(), cluster.hosts[0].config.id);
         for at in 0..3 {
@@ -173,7 +175,7 @@ fn grp_01_three_upgraded_one_by_one_keep_one_history() {
 #[test]
 fn raft_21_members_of_different_timing_do_not_fight() {
     let millis = Duration::from_millis;
-    for (seed, slow) in (0..10).flat_map(|seed| (0..3).map(move |slow| (seed, slow))) {
+    for (seed, slow) in (0..size::count(10)).flat_map(|seed| (0..3).map(move |slow| (seed, slow))) {
         let timing = |at| {
             let (heartbeat, election) = if at == slow { (1_500, 2_000) } else { (100, 500) };
             ConsensusConfig {

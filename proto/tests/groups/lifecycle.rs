@@ -6,6 +6,7 @@ use mosaik_proto::{
     groups::{Fact, GroupConfig, Input, MemberOptions, Notice, OperatorError, Report},
     ids::RequestId,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -24,7 +25,7 @@ fn shut_down(cluster: &mut Cluster, at: usize) {
 
 #[test]
 fn grp_61_a_paused_leader_is_replaced_before_the_election_timeout() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, leader) = led(seed, 3, |_| durable());
         cluster.paused.insert(leader);
         cluster.commit_within((leader + 1) % 3, Duration::from_millis(600));
@@ -43,7 +44,7 @@ fn grp_61_an_explicit_election_timeout_applies_in_full() {
 
 #[test]
 fn grp_61_a_restarted_quorum_elects_at_once() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, _) = formed(seed, 3, |_| durable());
         cluster.restart_all(0..3);
         cluster.commit_within(0, Duration::from_millis(300));
@@ -52,7 +53,7 @@ fn grp_61_a_restarted_quorum_elects_at_once() {
 
 #[test]
 fn raft_19_replacing_every_member_in_turn_keeps_the_quorum() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = Cluster::without(seed, 6, &[3, 4, 5], |_| durable());
         cluster.commit(0);
         cluster.until("three voters", SECOND, Cluster::is_settled);
@@ -98,7 +99,7 @@ fn grp_24_one_of_two_voters_resigns() {
 
 #[test]
 fn grp_24_a_visitor_that_leaves_during_its_promotion_costs_no_quorum() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let mut cluster = Cluster::without(seed, 2, &[1], |_| durable());
         cluster.commit(0);
         cluster.start(1);

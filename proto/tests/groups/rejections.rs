@@ -15,6 +15,7 @@ use mosaik_proto::{
     time::Instant,
 };
 use mosaik_testkit::peers::{WALL, clock, edited, local, network};
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -95,7 +96,7 @@ fn grp_02_a_peer_with_another_secret_is_not_a_member() {
 /// GRP-22: the leader rejects commands from a member that has lost its write permission.
 #[test]
 fn grp_22_a_member_that_may_no_longer_vote_cannot_write() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, _) = formed(seed, 4, |_| config());
         let late = (cluster.leader().unwrap() + 1) % 4;
         cluster.partition(&[late]);
@@ -115,7 +116,7 @@ fn grp_22_a_member_that_may_no_longer_vote_cannot_write() {
 /// GRP-16: a partitioned non-voting replica does not take over from unreachable voters.
 #[test]
 fn grp_16_a_partitioned_replica_does_not_take_over() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = Cluster::elected(seed, 6, |_| config());
         let commands: Vec<_> = (0..6).map(|at| cluster.execute(at)).collect();
         cluster.until("all know", 5 * SECOND, |cluster| {
@@ -140,7 +141,7 @@ fn grp_16_a_partitioned_replica_does_not_take_over() {
 /// for it.
 #[test]
 fn raft_12_a_newcomer_votes_when_it_has_the_log() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let mut cluster = Cluster::apart(seed, 2, |_| config());
         cluster.until("it leads", 10 * SECOND, |cluster| cluster.hosts[0].leads());
         cluster.until("both do", 10 * SECOND, |cluster| cluster.hosts[1].leads());

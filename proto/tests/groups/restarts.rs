@@ -6,6 +6,7 @@ use mosaik_proto::{
     groups::{Blocked, GroupConfig, Input, Notice, OperatorError, StoreFault},
     ids::RequestId,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -91,7 +92,7 @@ pub(crate) fn holds_all(cluster: &Cluster, commands: &[u64]) {
 
 #[test]
 fn grp_21_pair_of_memory_members_one_restarts() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let (mut cluster, commands) = formed(seed, 2, |_| config());
         let at = (seed % 2) as usize;
         cluster.crash(at);
@@ -103,7 +104,7 @@ fn grp_21_pair_of_memory_members_one_restarts() {
 
 #[test]
 fn four_of_which_two_restart() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let (mut cluster, commands) = formed(seed, 4, |_| config());
         let gone = [(seed % 4) as usize, (seed / 4 % 3 + seed % 4 + 1) as usize % 4];
         cluster.crash_all(gone);
@@ -115,7 +116,7 @@ fn four_of_which_two_restart() {
 
 #[test]
 fn durable_members_that_all_restart_know_everything() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         cluster.restart_all(0..3);
         settles(&mut cluster, "serving again", 5 * SECOND, &commands);
@@ -143,7 +144,7 @@ pub(crate) fn formed_alone(seed: u64) -> (Cluster, Vec<u64>) {
 
 #[test]
 fn one_of_three_loses_its_store_and_is_refilled() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         let at = (seed % 3) as usize;
         let seat = cluster.hosts[at].status().seat;
@@ -159,7 +160,7 @@ fn grp_28_a_voter_with_a_new_seat_is_not_reported_as_gone() {
     // A second disk is lost while the first is being replaced. `recover` must accept the peers that
     // the status lists.
     let mut stopped = 0;
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         let leader = cluster.leader().expect("one leads");
         let (back, lost) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -189,12 +190,12 @@ fn grp_28_a_voter_with_a_new_seat_is_not_reported_as_gone() {
         assert_eq!(cluster.replies(leader), [(request, Ok(()))]);
         holds_all(&cluster, &commands);
     }
-    assert!(stopped > 20, "only {stopped} needed an operator");
+    assert!(stopped > size::count(20), "only {stopped} needed an operator");
 }
 
 #[test]
 fn grp_17_two_of_three_lose_theirs_and_the_operator_recovers() {
-    for seed in 0..50 {
+    for seed in 0..size::count(50) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         for at in [0, 1] {
             cluster.crash(at);
@@ -225,7 +226,7 @@ fn grp_17_two_of_three_lose_theirs_and_the_operator_recovers() {
 /// A new leader reports nothing as committed until the first entry of its term commits.
 #[test]
 fn grp_28_after_a_restart_of_all_nobody_is_online_before_it_has_everything() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         cluster.restart_all(0..3);
         let mut seen = [false; 3];
@@ -251,7 +252,7 @@ fn grp_28_after_a_restart_of_all_nobody_is_online_before_it_has_everything() {
 /// If the log was compacted, the recovered cluster starts from its own snapshot.
 #[test]
 fn grp_17_recovery_of_a_compacted_log() {
-    for seed in 0..20 {
+    for seed in 0..size::pick(4, 20) {
         let small = |_| GroupConfig {
             snapshots: true,
             snapshot_after: 1_500,
@@ -310,7 +311,7 @@ fn grp_17_recovery_is_refused_where_it_would_lose() {
 fn grp_16_a_replica_continues_a_lost_lineage() {
     // Five of six in-memory members vote. All five restart at once, and only the sixth keeps the
     // data.
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let mut cluster = Cluster::elected(seed, 6, |_| config());
         let commands: Vec<_> = (0..6).map(|at| cluster.execute(at)).collect();
         cluster.until("five vote, all know", 5 * SECOND, |cluster| {
@@ -328,7 +329,7 @@ fn grp_16_a_replica_continues_a_lost_lineage() {
 
 #[test]
 fn grp_18_a_rolled_back_store_is_noticed() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, mut commands) = formed(seed, 3, |_| durable());
         let copy = cluster.hosts[0].disk.copy();
         cluster.restart_all([0]);
@@ -351,7 +352,7 @@ fn grp_18_a_rolled_back_store_is_noticed() {
 
 #[test]
 fn grp_24_leaving_leaders_stop_nobody_for_long() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let durable = seed % 2 == 1;
         let (mut cluster, leader) = led(seed, 3, |_| GroupConfig { durable, ..config() });
         let other = (leader + 1) % 3;
@@ -368,7 +369,7 @@ fn grp_24_leaving_leaders_stop_nobody_for_long() {
 
 #[test]
 fn grp_22_observers_copy_and_never_lead() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let observer = |at| GroupConfig { can_vote: at > 0, ..config() };
         let (mut cluster, commands) = formed(seed, 3, observer);
         holds_all(&cluster, &commands);
@@ -389,7 +390,7 @@ fn grp_23_an_observer_becomes_a_voter_and_back() {
 
 #[test]
 fn grp_25_the_lead_is_handed_over() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let (mut cluster, leader) = led(seed, 3, |_| config());
         let to = (leader + 1) % 3;
         let request = RequestId(9);
@@ -405,7 +406,7 @@ fn grp_25_the_lead_is_handed_over() {
 
 #[test]
 fn grp_26_a_failed_machine_hands_over() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let (mut cluster, leader) = led(seed, 3, |_| config());
         let at = mosaik_proto::raft::LogIndex(3);
         cluster.input(leader, Input::MachineFailed { at, what: "a panic".into() });
@@ -419,7 +420,7 @@ fn grp_26_a_failed_machine_hands_over() {
 
 #[test]
 fn first_command_with_two_learners_one_crashes() {
-    for seed in 0..60 {
+    for seed in 0..size::count(60) {
         let (mut cluster, leader, command) = begun(seed);
         cluster.run(Duration::from_micros(200 * (seed % 20)));
         let gone = (leader + 1) % 3;
@@ -432,7 +433,7 @@ fn first_command_with_two_learners_one_crashes() {
 
 #[test]
 fn promoted_learner_cut_off_leaves_unaware() {
-    for seed in 0..60 {
+    for seed in 0..size::count(60) {
         let (mut cluster, leader, command) = begun(seed);
         cluster.run(Duration::from_micros(100 * (seed % 20)));
         let gone = (leader + 1) % 3;
@@ -445,7 +446,7 @@ fn promoted_learner_cut_off_leaves_unaware() {
 
 #[test]
 fn half_cut_off_but_alive_must_not_elect() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, _) = formed(seed, 4, |_| config());
         cluster.partition(&[0, 1]);
         cluster.run(20 * SECOND);
@@ -480,7 +481,9 @@ fn grp_29_the_store_of_another_peer_is_left_alone() {
 #[test]
 fn grp_24_members_that_leave_together_do_not_wait_for_each_other() {
     for durable in [false, true] {
-        for (seed, hosts) in (0..20).flat_map(|seed| [2, 3, 5].map(|hosts| (seed, hosts))) {
+        for (seed, hosts) in
+            (0..size::count(20)).flat_map(|seed| [2, 3, 5].map(|hosts| (seed, hosts)))
+        {
             let (mut cluster, _) = formed(seed, hosts, |_| GroupConfig { durable, ..config() });
             (0..hosts).for_each(|at| cluster.input(at, Input::Leave));
             let all = |cluster: &Cluster| cluster.hosts.iter().all(|host| host.closed);
@@ -517,7 +520,7 @@ fn grp_24_the_last_voter_in_memory_hands_over_to_a_returned_member() {
 /// The target of a leadership transfer may crash before it receives the request.
 #[test]
 fn grp_24_a_leader_that_leaves_asks_another_if_the_first_goes_too() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let (mut cluster, leader) = led(seed, 3, |_| durable());
         let (first, second) = ((leader + 1) % 3, (leader + 2) % 3);
         let (gone, stays) = if seed % 2 == 0 { (first, second) } else { (second, first) };

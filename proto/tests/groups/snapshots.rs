@@ -6,6 +6,7 @@ use mosaik_proto::{
     groups::{Blocked, GroupConfig, Input, Notice},
     ids::RequestId,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -77,7 +78,7 @@ fn catches_up(cluster: &mut Cluster) {
 
 #[test]
 fn grp_41_what_is_compacted_survives_a_restart() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = formed(seed, 3, &[], |_| durable());
         compacted(&mut cluster, 120);
         assert!(cluster.hosts.iter().all(|host| host.disk.snapshot().is_some()));
@@ -96,7 +97,9 @@ fn grp_41_what_is_compacted_survives_a_restart() {
 #[test]
 fn grp_43_a_new_member_gets_compacted_state() {
     let mut shared = 0;
-    for (seed, of) in (0..20).map(|seed| (seed, if seed % 2 == 0 { small } else { durable })) {
+    for (seed, of) in
+        (0..size::count(20)).map(|seed| (seed, if seed % 2 == 0 { small } else { durable }))
+    {
         let mut cluster = formed(seed, 4, &[3], |_| of());
         compacted(&mut cluster, 100);
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_200_000);
@@ -112,12 +115,12 @@ fn grp_43_a_new_member_gets_compacted_state() {
         cluster.execute(3);
         catches_up(&mut cluster);
     }
-    assert!(shared > 15, "only {shared} times more than one member served");
+    assert!(shared >= size::count(16), "only {shared} times more than one member served");
 }
 
 #[test]
 fn grp_40_a_fetch_ends_though_the_log_grows_meanwhile() {
-    for seed in 0..5 {
+    for seed in 0..size::count(5) {
         let mut cluster = formed(seed, 4, &[3], |_| small());
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 6_000_000);
         compacted(&mut cluster, 100);
@@ -141,7 +144,7 @@ fn grp_40_a_fetch_ends_though_the_log_grows_meanwhile() {
 
 #[test]
 fn a_source_that_dies_in_the_middle_is_replaced() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let mut cluster = formed(seed, 5, &[4], |_| small());
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_500_000);
         compacted(&mut cluster, 100);
@@ -164,7 +167,7 @@ fn a_source_that_dies_in_the_middle_is_replaced() {
 /// and catches up.
 #[test]
 fn who_fetches_still_votes() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = formed(seed, 3, &[], |_| durable());
         let leader = cluster.leader().unwrap();
         let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -184,7 +187,7 @@ fn who_fetches_still_votes() {
 
 #[test]
 fn grp_45_a_member_that_serves_wrong_bytes_is_not_believed() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = formed(seed, 4, &[3], |_| small());
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_200_000);
         compacted(&mut cluster, 100);
@@ -199,7 +202,7 @@ fn grp_45_a_member_that_serves_wrong_bytes_is_not_believed() {
 /// Members of a cluster with a short log meet a cluster whose longer log has been compacted.
 #[test]
 fn a_short_history_gives_way_to_a_compacted_one() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = Cluster::apart(seed, 5, |_| small());
         cluster.join(&[0, 1, 2]);
         cluster.join(&[3, 4]);
@@ -220,7 +223,7 @@ fn a_short_history_gives_way_to_a_compacted_one() {
 /// A retried command is not applied again if a snapshot already covers it.
 #[test]
 fn sessions_are_part_of_snapshots() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = formed(seed, 3, &[], |_| durable());
         let leader = cluster.leader().unwrap();
         let late = (leader + 1) % 3;
@@ -273,7 +276,7 @@ fn diverged(seed: u64, choose: fn(usize) -> usize) -> (Cluster, usize) {
 
 #[test]
 fn grp_48_a_follower_that_went_astray_is_fenced() {
-    for seed in 0..4 {
+    for seed in 0..size::count(4) {
         let (cluster, astray) = diverged(seed, |leader| (leader + 1) % 3);
         let told = |notice: &Notice| matches!(notice, Notice::Diverged { .. });
         assert!(cluster.hosts[astray].notices.iter().any(told));
@@ -283,7 +286,7 @@ fn grp_48_a_follower_that_went_astray_is_fenced() {
 
 #[test]
 fn grp_48_a_leader_that_went_astray_is_fenced_and_hands_over() {
-    for seed in 0..4 {
+    for seed in 0..size::count(4) {
         let (cluster, leader) = diverged(seed, |leader| leader);
         let next = cluster.leader().unwrap();
         assert!(next != leader && !is_fenced(&cluster, next));
@@ -314,7 +317,7 @@ fn grp_49_a_log_that_cannot_be_compacted_is_replayed() {
 /// GRP-47: while a snapshot is being installed, a new leader sends the log entries that it covers.
 #[test]
 fn grp_47_nothing_is_handed_over_while_a_snapshot_is_installed() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let tail = |at| if at == 1 { 1_000_000 } else { 600 };
         let member = |at| GroupConfig { log_tail: tail(at), ..small() };
         let mut cluster = formed(seed, 3, &[], member);

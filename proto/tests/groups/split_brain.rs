@@ -8,6 +8,7 @@ use mosaik_proto::{
     groups::{Blocked, GroupConfig, Input, Notice, OperatorError, Outcome, Rejection},
     ids::RequestId,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -49,7 +50,7 @@ fn decided(cluster: &mut Cluster, goes_on: usize, stops: usize) {
 
 #[test]
 fn grp_14_one_of_two_established_clusters_survives() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let (mut cluster, all) = established(seed, &[2, 40]);
         cluster.heal();
         decided(&mut cluster, 1, 0);
@@ -76,7 +77,7 @@ fn grp_14_one_of_two_established_clusters_survives() {
 
 #[test]
 fn grp_14_several_voters_go_before_a_lone_one() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let mut cluster = Cluster::apart(seed, 4, |_| durable());
         cluster.join(&[0, 1, 2]);
         cluster.until("two lead", 10 * SECOND, |cluster| {
@@ -100,7 +101,7 @@ fn grp_14_several_voters_go_before_a_lone_one() {
 
 #[test]
 fn grp_14_an_operator_can_choose_the_other_cluster() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, _) = established(seed, &[5, 2]);
         cluster.heal();
         decided(&mut cluster, 1, 0);
@@ -115,7 +116,7 @@ fn grp_14_an_operator_can_choose_the_other_cluster() {
 
 #[test]
 fn grp_14_a_halted_cluster_resumes_before_another_yields_to_it() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, all) = established(seed, &[5, 2]);
         cluster.heal();
         decided(&mut cluster, 1, 0);
@@ -131,7 +132,7 @@ fn grp_14_a_halted_cluster_resumes_before_another_yields_to_it() {
 
 #[test]
 fn grp_14_three_that_meet_in_turn() {
-    for seed in 0..30 {
+    for seed in 0..size::count(30) {
         let (mut cluster, _) = established(seed, &[5, 4, 3]);
         let order = [[0, 1, 2], [1, 2, 0], [2, 0, 1]][(seed % 3) as usize];
         cluster.join(&order[..2]);
@@ -165,7 +166,7 @@ fn grp_14_with_a_member_of_the_first_release_both_clusters_continue() {
 
 #[test]
 fn grp_14_more_voters_outweigh_age_and_writes() {
-    for seed in 0..10 {
+    for seed in 0..size::count(10) {
         let mut cluster = Cluster::apart(seed, 5, |_| durable());
         for (side, writes) in [(&[3, 4][..], 9), (&[0, 1, 2], 1)] {
             cluster.join(side);

@@ -12,6 +12,7 @@ use mosaik_proto::{
     limits,
     raft::SeatId,
 };
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -23,7 +24,7 @@ use crate::{
 /// and its replica id is then never used again. A vote cast before that is a documented limitation.
 #[test]
 fn rolled_back_seat_votes_again() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, _) = formed(seed, 3, |_| durable());
         let copy = cluster.hosts[0].disk.copy();
         cluster.restart_all([0]);
@@ -57,7 +58,7 @@ fn copy_of_running_store() {
 /// it had a predecessor.
 #[test]
 fn grp_19_a_damaged_store_is_recreated() {
-    for seed in 0..20 {
+    for seed in 0..size::pick(3, 20) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         let at = (seed % 3) as usize;
         let seat = cluster.hosts[at].status().seat;
@@ -79,7 +80,7 @@ fn grp_19_a_damaged_store_is_recreated() {
 /// and all recover without a restart.
 #[test]
 fn grp_19_a_fault_that_passes_costs_nothing() {
-    for seed in 0..20 {
+    for seed in 0..size::pick(3, 20) {
         let (mut cluster, mut commands) = formed(seed, 3, |_| durable());
         let seats = |c: &Cluster| c.hosts.iter().map(|h| h.status().seat).collect::<Vec<_>>();
         let before = seats(&cluster);
@@ -186,7 +187,7 @@ fn grp_19_a_member_that_joins_again_has_another_seat() {
 /// different replica id and cluster.
 #[test]
 fn late_append_of_dead_founder_adopted_after_its_restart() {
-    for seed in 0..60 {
+    for seed in 0..size::count(60) {
         let mut cluster = Cluster::new(seed, 3, |_| config());
         cluster.delay = (Duration::from_micros(200), Duration::from_millis(40));
         cluster.until("a leader", SECOND, Cluster::has_leader);
@@ -225,7 +226,7 @@ fn late_rank_of_ended_lineage() {
 /// A sole voter never acknowledges a command that is not durable when it crashes.
 #[test]
 fn sole_durable_voter_crashes_between_persist_and_send_of_first_change() {
-    for seed in 0..100 {
+    for seed in 0..size::count(100) {
         let mut cluster = Cluster::elected(seed, 3, |_| GroupConfig { ..durable() });
         cluster.run(Duration::from_millis(50));
         let leader = cluster.leader().unwrap();
@@ -253,7 +254,7 @@ fn sole_durable_voter_crashes_between_persist_and_send_of_first_change() {
 /// join the recovered cluster.
 #[test]
 fn grp_17_survivors_follow_the_recovered_member() {
-    for seed in 0..20 {
+    for seed in 0..size::count(20) {
         let (mut cluster, mut commands) = formed(seed, 5, |_| durable());
         // The fourth misses a command that the others commit.
         cluster.partition(&[4]);

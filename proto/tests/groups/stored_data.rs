@@ -7,6 +7,7 @@ use mosaik_proto::{
     raft::Founders,
 };
 use mosaik_testkit::peers::edited;
+use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -121,7 +122,7 @@ fn grp_91_stores_of_other_groups_delay_nothing() {
 
 #[test]
 fn grp_92_a_recovered_cluster_outranks_a_larger_one_that_began_later() {
-    for seed in 0..4 {
+    for seed in 0..size::count(4) {
         let mut cluster = Cluster::apart(seed, 4, |_| durable());
         cluster.crash_all(0..4);
         // The time of a recovery is recorded only if the clock is plausible.

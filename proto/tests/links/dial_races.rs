@@ -11,6 +11,7 @@ use mosaik_proto::{
     wire::{CloseCode, Protocol},
 };
 use mosaik_testkit::net::{Network, Queues, written};
+use mosaik_testkit::size;
 
 use crate::common::{clock, id, links::Bench};
 
@@ -175,7 +176,7 @@ impl Pair {
 /// LINK-04: in any delivery order, both ends agree on one link and no stream is lost.
 #[test]
 fn link_04_two_that_dial_each_other_agree() {
-    for seed in 0..2_000 {
+    for seed in 0..size::count(2_000) {
         let mut pair = Pair::new(seed);
         pair.want(0);
         pair.want(1);
@@ -190,7 +191,7 @@ fn link_04_two_that_dial_each_other_agree() {
 /// LINK-05: the peers reconnect, whenever a link is lost and whenever each end detects it.
 #[test]
 fn link_05_two_that_lose_each_other_find_back() {
-    for seed in 0..2_000 {
+    for seed in 0..size::count(2_000) {
         let mut pair = Pair::new(seed);
         pair.want(0);
         if seed % 2 == 0 {
@@ -214,7 +215,7 @@ fn link_05_two_that_lose_each_other_find_back() {
 /// The only link between two peers is never closed as a duplicate.
 #[test]
 fn link_04_a_single_dial_is_no_duplicate() {
-    for seed in 0..200 {
+    for seed in 0..size::count(200) {
         let mut pair = Pair::new(seed);
         pair.want((seed % 2) as usize);
         pair.tick();

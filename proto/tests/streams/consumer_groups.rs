@@ -10,6 +10,7 @@ use mosaik_proto::{
     streams::{Action, Event},
     wire::{self, CloseCode},
 };
+use mosaik_testkit::size;
 
 use super::{after, closed, data};
 use crate::common::{
@@ -138,7 +139,7 @@ impl Crew {
 /// count, until it is acknowledged. The producer closes when all items are.
 #[test]
 fn str_29_an_item_is_with_one_worker_until_it_is_confirmed() {
-    for seed in 0..300 {
+    for seed in 0..size::count(300) {
         let mut crew = Crew::new(seed);
         crew.join();
         for _ in 0..300 {
@@ -199,7 +200,7 @@ fn str_31_nonsense_of_workers_ends_their_channel() {
 /// still served.
 #[test]
 fn str_17_arbitrary_worker_frames_cause_no_panic() {
-    for seed in 0..300 {
+    for seed in 0..size::count(300) {
         let mut rng = Rng::new([9; 32]).fork(&seed.to_string());
         let mut bench = after(&["producer 1 s tail=100/100000 patient", "peer b", "accept b 1"]);
         let window = (1 + rng.below(9), 300_u64);
@@ -245,7 +246,7 @@ fn str_34_any_notices_are_survived() {
     const SHARE_TRACKED: u8 = 12;
     const NOTICE: u8 = 13;
     const UNDECODABLE: u8 = 7;
-    for seed in 0..200 {
+    for seed in 0..size::count(200) {
         let mut rng = Rng::new([9; 32]).fork(&seed.to_string());
         let mut bench = after(&["producer 1 s", "limit 1 2", "peer b"]);
         let share = wire::encode(&(StreamId::from("s"), (4_u64, 300_u64), None::<u64>, "w"));

@@ -12,6 +12,7 @@ use mosaik_proto::{
     wire::CloseCode,
 };
 use mosaik_testkit::net::{Network, Queues, written};
+use mosaik_testkit::size;
 
 use crate::common::{clock, streams::Bench};
 
@@ -261,7 +262,7 @@ fn run_to_its_end(seed: u64, producer: &str, consumer: &str) -> Pair {
 /// checks the sequence numbers.
 #[test]
 fn str_09_links_are_lost_and_items_are_not() {
-    for seed in 0..300 {
+    for seed in 0..size::count(300) {
         let pair = run(seed, "", "window=8/1000", 200);
         assert_eq!((pair.delivered(), pair.missed), (pair.offered, [0; 2]), "seed {seed}");
     }
@@ -270,7 +271,7 @@ fn str_09_links_are_lost_and_items_are_not() {
 /// STR-28: a producer that closes while links are lost delivers what it accepted.
 #[test]
 fn str_28_links_are_lost_at_the_end_and_items_are_not() {
-    for seed in 0..300 {
+    for seed in 0..size::count(300) {
         let pair = run_to_its_end(seed, "lag=600s", "window=8/1000");
         assert_eq!((pair.delivered(), pair.missed), (pair.offered, [0; 2]), "seed {seed}");
     }
@@ -281,13 +282,13 @@ fn str_28_links_are_lost_at_the_end_and_items_are_not() {
 #[test]
 fn str_09_what_is_missed_is_reported() {
     let mut missed = 0;
-    for seed in 0..300 {
+    for seed in 0..size::count(300) {
         let pair = run(seed, "tail=4/200", "window=2/100", 60);
         assert_eq!(pair.delivered() + pair.missed[0], pair.offered, "seed {seed}");
         assert_eq!(pair.missed[1], pair.missed[0], "seed {seed}");
         missed += pair.missed[0];
     }
-    assert!(missed > 100, "{missed}");
+    assert!(missed > size::count(100), "{missed}");
 }
 
 /// STR-18: a lossy producer never blocks or disconnects a consumer, and every item is either
@@ -295,7 +296,7 @@ fn str_09_what_is_missed_is_reported() {
 #[test]
 fn str_18_a_lossy_stream_accounts_for_everything() {
     let mut missed = 0;
-    for seed in 0..300 {
+    for seed in 0..size::count(300) {
         let pair = run(seed, "lossy tail=4/200 lag=1ms", "window=2/100", 60);
         assert_eq!(pair.delivered() + pair.missed[0], pair.offered, "seed {seed}");
         assert_eq!(pair.missed[1], pair.missed[0], "seed {seed}");
@@ -303,13 +304,13 @@ fn str_18_a_lossy_stream_accounts_for_everything() {
         assert!(room.0 > 0 && room.1 > 0, "seed {seed}: {room:?}");
         missed += pair.missed[0];
     }
-    assert!(missed > 100, "{missed}");
+    assert!(missed > size::count(100), "{missed}");
 }
 
 /// STR-06: items larger than the window do not stall a stream, even after small ones.
 #[test]
 fn str_06_no_size_is_stuck() {
-    for seed in 0..300 {
+    for seed in 0..size::count(300) {
         let pair = run(seed, "lag=600s", "window=8/100", 400);
         assert_eq!(pair.delivered(), pair.offered, "seed {seed}");
     }

@@ -8,6 +8,7 @@ use mosaik_sim::{
     Fault, HostId, NodeSpec, Options, World,
     scenario::{Discovery, cluster, generator, network},
 };
+use mosaik_testkit::size;
 
 use crate::support::{between, secs};
 
@@ -47,6 +48,7 @@ fn add_node(world: &mut World, seed: HostId) -> HostId {
 
 /// DISC-23, DISC-43, DISC-48, DISC-61, DISC-63, LINK-25
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn more_nodes_than_the_seed_admits_join_within_the_targets() {
     let report = measurement(limits::LINKS + 26).run().unwrap();
     let (join, _, seed) = report.joining;
@@ -113,6 +115,7 @@ fn half_the_network_crashes_and_costs_little_afterwards() {
 
 /// DISC-38: peers that crash or leave are forgotten after a day.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn traffic_and_memory_level_off_while_nodes_are_replaced() {
     let (mut world, mut rng) = (joined(1, 20), generator(1));
     let mut running: Vec<_> = world.hosts().skip(1).collect();
@@ -139,7 +142,7 @@ fn traffic_and_memory_level_off_while_nodes_are_replaced() {
 /// DISC-38, DISC-44: the seed is dead, so only redials can find the other half.
 #[test]
 fn halves_that_were_apart_for_an_hour_merge_within_a_minute() {
-    for (seed, half) in [(1, 1), (2, 2), (3, 3), (4, 10), (5, 80)] {
+    for (seed, half) in [(1, 1), (2, 2), (3, 3), (4, 10), (5, size::pick(25, 80))] {
         let mut world = joined(seed, 2 * half + 1);
         world.inject(Fault::Shutdown(HostId(0)));
         let hosts = Vec::from_iter(1..=2 * half);
@@ -192,7 +195,7 @@ fn a_node_that_reaches_only_the_seed_is_served_by_it() {
 /// DISC-19, DISC-48: nodes that join while others crash must not keep the dead in their catalogs.
 #[test]
 fn random_faults_end_in_one_catalog() {
-    for seed in 0..12 {
+    for seed in 0..size::count(12) {
         let (mut world, mut rng) = (joined(seed, 45 + 3 * seed as usize), generator(seed + 100));
         for step in 0..40 {
             let count = world.hosts().count();

@@ -16,6 +16,7 @@ use mosaik_sim::{
     nat::{Gateway, Nat},
     scenario::Discovery,
 };
+use mosaik_testkit::size;
 
 use crate::support::secs;
 
@@ -89,6 +90,7 @@ async fn program(host: Host, delay: Duration, views: Arc<Mutex<BTreeMap<HostId, 
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn two_hundred_nodes_send_about_what_the_model_predicts() {
     let (nodes, measure) = (200, secs(180));
     let model = Discovery { nodes, seed: 1, loss_ppm: 0, measure, wan: false, trace: false };
@@ -118,7 +120,7 @@ fn two_hundred_nodes_send_about_what_the_model_predicts() {
 fn packet_loss_and_short_stalls_remove_nobody() {
     let mut cluster = Cluster::joined(50, |_| None);
     cluster.world.inject(Fault::Loss(50_000));
-    for host in 0..20 {
+    for host in 0..size::pick(4, 20) {
         cluster.world.inject(Fault::Freeze(HostId(host), secs(3)));
         cluster.world.run_for(secs(30)).unwrap();
     }

@@ -5,6 +5,8 @@ mod model;
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 
 use self::model::{Model, ids};
+use mosaik_testkit::size;
+
 use super::*;
 use crate::{ids::PeerId, rng::Rng, wire};
 
@@ -123,7 +125,7 @@ fn assert_same(queue: &Queue, model: &Model) {
 #[test]
 fn random_commands_match_the_model() {
     let mut suspects = 0;
-    for seed in 0..60 {
+    for seed in 0..size::pick(8, 60) {
         let rng = &mut Rng::new([seed; 32]);
         let [mut member, mut restored] = [Member::new(), Member::new()];
         let mut model = Model::default();

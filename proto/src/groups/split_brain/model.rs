@@ -7,6 +7,8 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::cmp::Reverse;
 
+use mosaik_testkit::size;
+
 use super::{Decision, Negotiation, SplitBrainState, Weight};
 use crate::raft::Lineage;
 
@@ -191,5 +193,6 @@ fn grp_14_one_of_two_lineages_always_continues() {
 #[test]
 fn grp_14_one_of_three_lineages_always_continues() {
     let left = Left { commands: 2, leaders: 1, operators: 0 };
-    assert!(explore(&[(false, 3), (false, 4), (false, 5)], left, 30_000) > 10_000);
+    let states = size::pick(3_000, 30_000);
+    assert!(explore(&[(false, 3), (false, 4), (false, 5)], left, states) > states / 3);
 }

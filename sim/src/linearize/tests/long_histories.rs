@@ -1,5 +1,7 @@
 //! Histories as long as a soak run makes them.
 
+use mosaik_testkit::size;
+
 use super::*;
 
 /// Generates the history of concurrent clients of a correct object. Some operations time out.
@@ -55,16 +57,16 @@ fn registers(rng: &mut Rng, number: u64) -> RegisterOp {
 }
 
 #[test]
-fn a_hundred_thousand_operations_on_a_hundred_keys() {
+fn a_thousand_operations_on_each_of_many_keys() {
     let mut keys = BTreeMap::new();
-    for key in 0..100 {
+    for key in 0..size::pick(5, 100) {
         let rng = rng(&format!("key {key}"));
         let mut crowd = Workload { rng, clients: 20, operations: 1_000, unknown: 40 };
         keys.insert(key, crowd.run(&Register, registers, |_, ret| ret));
     }
     let effort = check_each(&Register, &keys, &Bounds::default()).unwrap();
-    assert_eq!(effort.answered + effort.unknown, 100_000);
-    assert!(effort.unknown > 1_000, "{effort:?}");
+    assert_eq!(effort.answered + effort.unknown, 1_000 * keys.len());
+    assert!(effort.unknown > 10 * keys.len(), "{effort:?}");
 }
 
 #[test]
