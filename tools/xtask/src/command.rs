@@ -73,9 +73,21 @@ pub(crate) fn capture_within(
     args: &[&str],
     limit: Duration,
 ) -> Result<String, Finding> {
+    capture_within_env(root, program, args, &[], limit)
+}
+
+/// Runs a program as [`capture_within`] does, with more environment variables.
+pub(crate) fn capture_within_env(
+    root: &Path,
+    program: &str,
+    args: &[&str],
+    env: &[(&str, &str)],
+    limit: Duration,
+) -> Result<String, Finding> {
     let line = line(program, args);
     println!("$ {line}");
     let mut child = command(root, program, args)
+        .envs(env.iter().copied())
         .stdout(Stdio::piped())
         .spawn()
         .map_err(|error| Finding::new(&line, format!("cannot be run: {error}")))?;

@@ -7,6 +7,7 @@ mod compile;
 mod deps;
 mod finding;
 mod graph;
+mod long;
 mod loom;
 mod mutants;
 mod optimized;
@@ -16,6 +17,7 @@ mod released;
 mod rust_source;
 mod sim;
 mod stress;
+mod summary;
 mod tidy;
 mod tree;
 
@@ -23,120 +25,95 @@ use std::{
     env,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, Instant},
 };
 
 use finding::Finding;
+use summary::Summary;
 use tree::Tree;
 
-/// The arguments that all tasks receive.
-struct Context {
-    root: PathBuf,
-    /// Time for the simulator.
-    time: Duration,
-}
+/// A task: its name, a short description, and its function of the workspace root.
+type Task = (&'static str, &'static str, fn(&Path) -> Vec<Finding>);
 
-/// A task: its name, a short description and its function.
-type Task = (&'static str, &'static str, fn(&Context) -> Vec<Finding>);
+/// The tasks that `verify` and CI run, cheapest first.
+const CHECKS: [Task; 11] = [
+    ("fmt", "check formatting", compile::fmt),
+    ("tidy", "check imports, links, spec coverage and mutant patches", tidy_up),
+    ("deps", "check the dependency rules between packages", deps::deps),
+    ("licences", "check the licences and sources of all dependencies", compile::licences),
+    ("nostd", "build the protocol cores for targets without `std`", compile::nostd),
+    ("clippy", "run clippy, denying warnings", compile::clippy),
+    ("doc", "build the docs, denying warnings", compile::doc),
+    ("test", "run all tests with all features", compile::test),
+    ("examples", "build the examples, and run those that exit", compile::examples),
+    (
+        "released",
+        "check released APIs and data, and the latest release's nodes",
+        released::released,
+    ),
+    ("sim", "run the simulation tests and fixed seeds", sim::sim),
+];
 
-/// The tasks that `verify` runs, cheapest first.
-const TASKS: [Task; 15] = [
-    ("fmt", "check formatting", |context| compile::fmt(&context.root)),
-    ("tidy", "check sizes, imports, links, spec coverage and mutant patches", |context| {
-        tidy_up(&context.root)
-    }),
-    ("deps", "check the dependency rules between packages", |context| deps::deps(&context.root)),
-    ("licences", "check the licences and sources of all dependencies", |context| {
-        compile::licences(&context.root)
-    }),
-    ("nostd", "build the protocol cores for targets without `std`", |context| {
-        compile::nostd(&context.root)
-    }),
-    ("clippy", "run clippy, denying warnings", |context| compile::clippy(&context.root)),
-    ("doc", "build the docs, denying warnings", |context| compile::doc(&context.root)),
-    ("test", "run all tests with all features", |context| compile::test(&context.root)),
-    ("examples", "build the examples, and run those that exit", |context| {
-        compile::examples(&context.root)
-    }),
-    ("released", "check compatibility with released APIs, data and nodes", |context| {
-        released::released(&context.root)
-    }),
-    ("loom", "model-check the driver's synchronization primitives", |context| {
-        loom::loom(&context.root)
-    }),
-    ("optimize", "make the optimized build for `stress`, `sim` and `mutants`", |context| {
-        stress::build(&context.root)
-    }),
-    ("stress", "run the simulations and stress tests that are too long for `test`", |context| {
-        stress::stress(&context.root)
-    }),
-    ("sim", "run the simulator (--seconds N, default 60)", |context| {
-        sim::sim(&context.root, context.time)
-    }),
-    ("mutants", "inject known bugs, and check that the tests detect each", |context| {
-        mutants::mutants(&context.root)
-    }),
+const TOOLS: [Task; 2] = [
+    ("api", "only the public items of `released`; REWRITE=1 accepts those of proto", released::api),
+    ("fix", "rewrite the sources with clippy --fix and fmt", compile::fix),
 ];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let (task, seconds) = match words[..] {
-        [task] => (task, Some(60)),
-        [task @ ("verify" | "sim"), "--seconds", seconds] => (task, seconds.parse().ok()),
-        _ => ("", None),
-    };
-    let Some(seconds) = seconds else { return usage() };
-    let context = Context { root: root(), time: Duration::from_secs(seconds) };
-    match task {
-        "verify" => perform(&TASKS, &context),
-        "fix" => perform(&[("fix", "", |context| compile::fix(&context.root))], &context),
-        "api" => perform(&[("api", "", |it| released::api(&it.root))], &context),
-        "package" => perform(&[("package", "", |it| package::package(&it.root))], &context),
-        "platforms" => perform(&[("platforms", "", |it| platforms::platforms(&it.root))], &context),
-        name => match TASKS.iter().find(|(task, ..)| *task == name) {
-            Some(task) => perform(&[*task], &context),
-            None => usage(),
-        },
-    }
-}
-
-fn usage() -> ExitCode {
-    eprintln!(
-        "cargo xtask TASK\n\n  verify    run the tasks below without changing files (--seconds N for the simulator)"
-    );
-    for (name, about, _) in TASKS {
-        eprintln!("  {name:<9} {about}");
-    }
-    eprintln!(
-        "  api       only the check of public items from `released`; REWRITE=1 accepts those of proto"
-    );
-    eprintln!("  package   check that every package builds from its archive (not part of verify)");
-    eprintln!("  platforms cargo check for macOS and Windows (not part of verify)");
-    eprintln!("  fix       rewrite the sources with clippy --fix and fmt");
-    ExitCode::from(2)
-}
-
-/// Runs all tasks, even if one fails, and prints a summary.
-fn perform(tasks: &[Task], context: &Context) -> ExitCode {
-    let mut bad = Vec::new();
-    for (name, _, task) in tasks {
-        println!("── {name}");
-        let begin = Instant::now();
-        let findings = task(context);
-        findings.iter().for_each(|finding| println!("{finding}"));
-        let count = findings.len();
-        let verdict = if count == 0 { "ok".to_owned() } else { format!("{count} findings") };
-        println!("── {name}: {verdict}, {:.1} s", begin.elapsed().as_secs_f32());
-        if count > 0 {
-            bad.push(*name);
-        }
-    }
-    if bad.is_empty() {
+    if words.iter().any(|word| ["-h", "--help", "help"].contains(word)) {
+        print!("{}", usage());
         return ExitCode::SUCCESS;
     }
-    println!("Failed tasks: {}", bad.join(", "));
-    ExitCode::FAILURE
+    dispatch(&root(), &words).unwrap_or_else(|error| {
+        eprint!("error: {error}\n\n{}", usage());
+        ExitCode::from(2)
+    })
+}
+
+fn dispatch(root: &Path, words: &[&str]) -> Result<ExitCode, String> {
+    let (name, arguments) = words.split_first().ok_or("no task was given")?;
+    let tasks = match *name {
+        "long" => return long::long(root, arguments),
+        name if long::PARTS.iter().any(|part| part.name == name) => return long::long(root, words),
+        "verify" => CHECKS.to_vec(),
+        name => CHECKS.into_iter().chain(TOOLS).filter(|task| task.0 == name).collect(),
+    };
+    if tasks.is_empty() {
+        return Err(format!("there is no task `{name}`"));
+    }
+    if !arguments.is_empty() {
+        return Err(format!("`{name}` takes no arguments"));
+    }
+    let mut summary = Summary::default();
+    for (name, _, task) in tasks {
+        summary.run(name, || task(root));
+    }
+    Ok(summary.finish())
+}
+
+fn usage() -> String {
+    let line = |name: &str, about: &str| format!("  {name:<14} {about}\n");
+    let checks = CHECKS.map(|(name, about, _)| line(name, about)).concat();
+    let tools = TOOLS.map(|(name, about, _)| line(name, about)).concat();
+    let parts = long::PARTS.map(|part| line(part.name, part.about)).concat();
+    format!(
+        "cargo xtask TASK
+
+Checks; `verify` runs all of them:
+{checks}
+Other tasks:
+{tools}
+cargo xtask long [--minutes N] [--seed N] [PART]...
+
+  --minutes N    start no step after N minutes; `fuzz` and `sweeps` use the time that is left
+  --seed N       the first seed; by default a random one, which is printed
+
+Parts; all by default. `cargo xtask PART` is short for `cargo xtask long PART`:
+{parts}
+Exit codes: 0 passed, 1 failed, 2 invalid arguments, 3 the time ended before every check had run.
+"
+    )
 }
 
 fn tidy_up(root: &Path) -> Vec<Finding> {

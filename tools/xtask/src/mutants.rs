@@ -9,7 +9,7 @@ use std::path::Path;
 use crate::{finding::Finding, optimized::Build};
 
 /// The test targets that activate mutants, including the simulator.
-pub(crate) const TARGETS: &str = "--test raft --test groups --test worlds";
+const TARGETS: &str = "--test raft --test groups --test worlds";
 /// The number of seeds after which a bug counts as undetected.
 const SEEDS: &str = "200";
 
@@ -24,8 +24,13 @@ pub(crate) fn mutants(root: &Path) -> Vec<Finding> {
         Ok(build) => build,
         Err(findings) => return findings,
     };
-    let tests = TESTS.into_iter().filter_map(|test| build.run(test, &TEST));
-    let mut findings: Vec<_> = tests.collect();
+    let mut findings = Vec::new();
+    for test in TESTS {
+        match build.capture(test, &TEST, &[("TEST_SIZE", "full")]) {
+            Ok(printed) => print!("{printed}"),
+            Err(finding) => findings.push(finding),
+        }
+    }
     findings.extend(build.run("mosaik-sim", &["mutants", "--seeds", SEEDS]));
     findings
 }

@@ -1,7 +1,7 @@
-//! The optimized build that `stress`, `sim` and `mutants` share.
+//! Builds the simulator and long tests, and runs them.
 //!
-//! It is made from a copy of the sources that contains the known bugs. Each bug is behind a switch
-//! that only `mutants` turns on, so the other two run the real code.
+//! The long run builds a copy of the sources that contains the known bugs. Each bug is behind a
+//! switch that only `mutants` turns on, so the other parts run the real code.
 
 mod copy;
 mod insert_mutants;
@@ -13,7 +13,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::{command, finding::Finding, tree::Tree};
+use crate::{command, compile::ALL, finding::Finding, tree::Tree};
 
 /// Tells our crates that they can switch bugs on.
 const COMPILER: &str = "tools/xtask/with-mutants";
@@ -21,8 +21,9 @@ const COMPILER: &str = "tools/xtask/with-mutants";
 const COPY: &str = "mutants/sources";
 /// Always the same packages, so that cargo resolves the same features and rebuilds nothing.
 const PACKAGES: &str = "--locked --profile stress -p mosaik-proto -p mosaik-sim -p mosaik-tests";
+const FORMAT: &str = "--message-format json-render-diagnostics";
 /// A run that takes longer counts as hung.
-const LIMIT: Duration = Duration::from_secs(1_200);
+const LIMIT: Duration = Duration::from_hours(1);
 
 /// A finished build.
 pub(crate) struct Build {
@@ -45,26 +46,40 @@ impl Build {
             let args: Vec<_> = args.split(' ').collect();
             command::capture_with(&sources, "cargo", &args, &env).map_err(|finding| vec![finding])
         };
-        let format = "--message-format json-render-diagnostics";
-        let messages = cargo(format!("test --no-run {PACKAGES} {targets} {format}"))?;
+        let messages = cargo(format!("test --no-run {PACKAGES} {targets} {FORMAT}"))?;
         // The soak tests start this program. `cargo test` would build it as a test instead.
         cargo(format!("build {PACKAGES} --example soak_relay"))?;
         Ok(Self { sources, messages })
     }
 
-    /// Runs a binary or test and prints its output; a finding if it fails or hangs.
-    pub(crate) fn run(&self, name: &str, args: &[&str]) -> Option<Finding> {
-        self.capture(name, args, LIMIT).map(|printed| print!("{printed}")).err()
+    /// Builds the simulator's targets in less than half the time of [`Self::new`], without the bugs.
+    ///
+    /// This reuses the dependencies that `cargo test` has built, and optimizes our crates for size,
+    /// which is the level that compiles fastest.
+    pub(crate) fn quick(root: &Path, targets: &str) -> Result<Self, Finding> {
+        let mut args = format!("build {ALL} {targets} --example soak_relay {FORMAT}");
+        for name in ["proto", "driver", "collections", "sim"] {
+            let key = format!("profile.dev.package.mosaik-{name}");
+            args += &format!(" --config {key}.opt-level='s' --config {key}.codegen-units=1");
+        }
+        println!("$ cargo {args}");
+        let messages = command::capture(root, "cargo", &args.split(' ').collect::<Vec<_>>())?;
+        Ok(Self { sources: root.to_owned(), messages })
     }
 
-    /// The output of a binary or test that succeeds within `limit`.
+    /// Runs a binary or test and prints its output; a finding if it fails or hangs.
+    pub(crate) fn run(&self, name: &str, args: &[&str]) -> Option<Finding> {
+        self.capture(name, args, &[]).map(|printed| print!("{printed}")).err()
+    }
+
+    /// The output of a binary or test that succeeds with these environment variables.
     pub(crate) fn capture(
         &self,
         name: &str,
         args: &[&str],
-        limit: Duration,
+        env: &[(&str, &str)],
     ) -> Result<String, Finding> {
-        command::capture_within(&self.sources, &self.program(name)?, args, limit)
+        command::capture_within_env(&self.sources, &self.program(name)?, args, env, LIMIT)
     }
 
     /// The path of the binary or test with this name.

@@ -1,94 +1,57 @@
-//! `cargo xtask sim`: runs as many seeds of the simulator as fit the time given.
+//! `cargo xtask sim`: the simulation tests at their small size, and fixed seeds of each scenario.
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{ops::Range, path::Path};
 
 use crate::{finding::Finding, optimized::Build};
 
-const SIMULATOR: &str = "mosaik-sim";
-/// Runs seeds of the real loop and handles.
-const DRIVERS: &str = "--level 2 --seeds 60";
-/// Runs seeds of groups under faults.
-const GROUPS: [&str; 2] = ["groups --seeds 100", "groups --first 30 --seeds 9 --copies"];
-/// Runs seeds of functions under faults, and interrupts calls after each of their messages.
-const FUNCTIONS: &str = "functions --seeds 60";
-/// Runs seeds of shared collections, each against a sequential model.
-const COLLECTIONS: &str = "collections --seeds 100";
-/// Runs seeds of an order pipeline on queues, logs and a lock.
-const ORDERS: &str = "orders --seeds 40";
-/// Runs seeds of an eventual map, and one with 100 replicas.
-const EVENTUAL: [&str; 2] = ["eventual --seeds 200", "eventual --seeds 1 --replicas 100 --for 8"];
-/// Runs seeds of a cluster's life cycle, and an hour of packet loss at three round trips.
-const LIFECYCLE: [&str; 4] = [
-    "lifecycle --seeds 48",
-    "lifecycle --seeds 1 --loss-for 60 --round-trip 1",
-    "lifecycle --seeds 1 --loss-for 60 --round-trip 20",
-    "lifecycle --seeds 1 --loss-for 60 --round-trip 200",
+/// The cargo arguments that build the simulation tests and the simulator.
+pub(crate) const TARGETS: &str = "--test worlds";
+/// The binary of the simulation tests.
+pub(crate) const TESTS: &str = "worlds";
+
+/// A scenario of the simulator, and how many of its seeds run.
+pub(crate) struct Sweep {
+    arguments: &'static str,
+    /// The seeds that CI runs.
+    fixed: Range<u64>,
+    /// The number of fresh seeds in a long run.
+    pub(crate) full: u64,
+}
+
+pub(crate) const SWEEPS: [Sweep; 13] = [
+    Sweep { arguments: "faults", fixed: 1..41, full: 1_000 },
+    Sweep { arguments: "--level 2", fixed: 1..16, full: 60 },
+    Sweep { arguments: "groups", fixed: 1..26, full: 100 },
+    Sweep { arguments: "groups --copies", fixed: 30..39, full: 12 },
+    Sweep { arguments: "functions", fixed: 1..16, full: 60 },
+    Sweep { arguments: "collections", fixed: 1..26, full: 100 },
+    Sweep { arguments: "lifecycle", fixed: 1..13, full: 48 },
+    Sweep { arguments: "orders", fixed: 11..21, full: 40 },
+    Sweep { arguments: "eventual", fixed: 1..51, full: 200 },
+    Sweep { arguments: "eventual --replicas 100 --for 8", fixed: 0..0, full: 1 },
+    Sweep { arguments: "lifecycle --loss-for 60 --round-trip 1", fixed: 0..0, full: 1 },
+    Sweep { arguments: "lifecycle --loss-for 60 --round-trip 20", fixed: 0..0, full: 1 },
+    Sweep { arguments: "lifecycle --loss-for 60 --round-trip 200", fixed: 0..0, full: 1 },
 ];
-/// Seeds of the first run, which shows how many fit the next.
-const FIRST: u64 = 20;
-/// A run that takes this many times the expected time counts as hanging.
-const TIMEOUT_FACTOR: u32 = 10;
 
-/// Runs seeds in portions of a quarter of the time that is left, so that a machine that slows down
-/// runs fewer seeds instead of raising a false alarm.
-pub(crate) fn sim(root: &Path, time: Duration) -> Vec<Finding> {
-    let build = match Build::new(root, "--test worlds") {
+impl Sweep {
+    /// Runs these seeds. The simulator prints each failure with the command that replays it.
+    pub(crate) fn run(&self, build: &Build, seeds: Range<u64>) -> Option<Finding> {
+        let count = seeds.end - seeds.start;
+        let arguments = format!("{} --first {} --seeds {count}", self.arguments, seeds.start);
+        build.run("mosaik-sim", &arguments.split(' ').collect::<Vec<_>>())
+    }
+}
+
+/// Runs the tests and the fixed seeds.
+pub(crate) fn sim(root: &Path) -> Vec<Finding> {
+    let build = match Build::quick(root, TARGETS) {
         Ok(build) => build,
-        Err(findings) => return findings,
+        Err(finding) => return vec![finding],
     };
-    let runs = [DRIVERS].into_iter().chain(GROUPS).chain([FUNCTIONS, COLLECTIONS]).chain(LIFECYCLE);
-    for args in runs.chain(EVENTUAL).chain([ORDERS]) {
-        if let Some(finding) = build.run(SIMULATOR, &args.split(' ').collect::<Vec<_>>()) {
-            return vec![finding];
-        }
+    let mut found = Vec::from_iter(build.run(TESTS, &[]));
+    for sweep in SWEEPS.iter().filter(|sweep| !sweep.fixed.is_empty()) {
+        found.extend(sweep.run(&build, sweep.fixed.clone()));
     }
-    let begin = Instant::now();
-    let (mut first, mut count) = (1, FIRST);
-    loop {
-        let start = Instant::now();
-        if let Err(finding) = seeds(&build, first, count, time * TIMEOUT_FACTOR) {
-            return vec![finding];
-        }
-        let rest = time.saturating_sub(begin.elapsed());
-        first += count;
-        match fitting(count, start.elapsed(), rest) {
-            Some(next) => count = next,
-            None => return Vec::new(),
-        }
-    }
-}
-
-/// The number of seeds that should take a quarter of `rest`, if `count` took `took`; `None` if
-/// another run is not worth it.
-fn fitting(count: u64, took: Duration, rest: Duration) -> Option<u64> {
-    let each = (took.as_micros() / u128::from(count)).max(1);
-    let next = u64::try_from(rest.as_micros() / 4 / each).ok()?;
-    (next >= FIRST).then_some(next)
-}
-
-fn seeds(build: &Build, first: u64, count: u64, limit: Duration) -> Result<(), Finding> {
-    let (first, count) = (first.to_string(), count.to_string());
-    let printed =
-        build.capture(SIMULATOR, &["faults", "--first", &first, "--seeds", &count], limit)?;
-    let last = printed.lines().rev().take(5).collect::<Vec<_>>();
-    last.iter().rev().for_each(|line| println!("{line}"));
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn as_many_seeds_as_fit() {
-        let second = Duration::from_secs(1);
-        assert_eq!(fitting(20, second, 40 * second), Some(200));
-        assert_eq!(fitting(200, 20 * second, 40 * second), Some(100));
-        assert_eq!(fitting(20, second, second), None);
-        assert_eq!(fitting(20, second, Duration::ZERO), None);
-        assert!(fitting(20, Duration::ZERO, second).is_some());
-    }
+    found
 }

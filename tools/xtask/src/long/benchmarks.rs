@@ -1,0 +1,24 @@
+//! Checks that the benchmarks work. The builds are unoptimized, so figures mean nothing.
+
+use super::Run;
+use crate::{command, compile::ALL, finding::Finding};
+
+/// The benchmarks that depend on other systems, each of which is a separate workspace.
+const WORKSPACES: [&str; 4] = ["raft_peer", "crdt_peer", "map_peer", "peers"];
+
+/// Runs one benchmark of the workspace briefly, and builds those outside of it.
+pub(super) fn check(run: &Run<'_>) -> Vec<Finding> {
+    let target = command::target(run.root).join("peers").display().to_string();
+    let env = [
+        ("CARGO_TARGET_DIR", &*target),
+        ("CARGO_INCREMENTAL", "0"),
+        ("CARGO_PROFILE_DEV_DEBUG", "false"),
+    ];
+    let idle = format!("bench {ALL} --profile dev --bench idle -- --seconds 3 --more 2");
+    let mut found = command::cargo(run.root, &idle);
+    for name in WORKSPACES.into_iter().filter(|_| run.budget.admit()) {
+        let args = format!("build --locked --benches --manifest-path benches/{name}/Cargo.toml");
+        found.extend(command::cargo_with(run.root, &args, &env));
+    }
+    found
+}

@@ -1,0 +1,61 @@
+//! Runs tests with `TEST_SIZE=full`, on fresh seeds.
+
+use std::{num::NonZero, sync::Mutex, thread, time::Instant};
+
+use super::Run;
+use crate::{command, compile::ALL, finding::Finding, optimized::Build, sim};
+
+/// Runs the test command of the README.
+pub(super) fn tests(run: &Run<'_>) -> Vec<Finding> {
+    let first_seed = run.first_seed.to_string();
+    let args = format!("test {ALL} --tests --no-fail-fast");
+    // The tests start the examples, which `--tests` does not build.
+    let mut found = command::cargo(run.root, &format!("build {ALL} --examples"));
+    if found.is_empty() && run.budget.admit() {
+        found = command::cargo_with(run.root, &args, &variables(&first_seed));
+    }
+    found
+}
+
+/// Runs the tests in `sim/tests/worlds`, each in its own process so that the budget can end the run.
+pub(super) fn simulations(run: &Run<'_>) -> Vec<Finding> {
+    let build = match Build::new(run.root, sim::TARGETS) {
+        Ok(build) => build,
+        Err(findings) => return findings,
+    };
+    let list = match build.capture(sim::TESTS, &["--list"], &[]) {
+        Ok(list) => list,
+        Err(finding) => return vec![finding],
+    };
+    let queue = Mutex::new(list.lines().filter_map(|line| line.strip_suffix(": test")));
+    let work = || {
+        let tests = std::iter::from_fn(|| queue.lock().expect("no thread panics").next());
+        let admitted = tests.filter(|_| run.budget.admit());
+        admitted.filter_map(|test| simulate(run, &build, test)).collect::<Vec<_>>()
+    };
+    let processors = thread::available_parallelism().map_or(1, NonZero::get);
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..processors).map(|_| scope.spawn(work)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("no thread panics")).collect()
+    })
+}
+
+fn simulate(run: &Run<'_>, build: &Build, test: &str) -> Option<Finding> {
+    let first_seed = run.first_seed.to_string();
+    let begin = Instant::now();
+    let result =
+        build.capture(sim::TESTS, &["--include-ignored", "--exact", test], &variables(&first_seed));
+    let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+    println!("test {test} ... {verdict}, {:.1} s", begin.elapsed().as_secs_f32());
+    let failure = result.err()?;
+    let replay = format!(
+        "TEST_SIZE=full FIRST_SEED={first_seed} cargo test --profile stress -p mosaik-sim {} \
+         -- --include-ignored {test}",
+        sim::TARGETS
+    );
+    Some(Finding::new(test, format!("{failure}\n    replay: {replay}")))
+}
+
+fn variables(first_seed: &str) -> [(&str, &str); 2] {
+    [("TEST_SIZE", "full"), ("FIRST_SEED", first_seed)]
+}
