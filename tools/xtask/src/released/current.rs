@@ -34,8 +34,9 @@ impl Current {
         println!("$ cargo {args}");
         let messages = command::capture(root, "cargo", &args.split(' ').collect::<Vec<_>>())?;
         let mut built: Vec<Value> = messages.lines().flat_map(serde_json::from_str).collect();
-        let compiled = built.iter().filter(|artifact| artifact["fresh"] == false).count();
-        println!("{compiled} targets were not up to date");
+        let compiled = built.iter().filter(|artifact| artifact["fresh"] == false);
+        let names: Vec<_> = compiled.map(|artifact| text(&artifact["target"]["name"])).collect();
+        println!("targets that were not up to date: {names:?}");
         built.retain(|artifact| artifact["profile"]["test"] == false);
 
         let mut libraries = BTreeMap::new();
@@ -59,13 +60,14 @@ impl Current {
         source: &Path,
         name: &str,
         features: &[&str],
+        env: &[(&str, &str)],
     ) -> Result<String, Finding> {
         let programs = folder(&self.root, "programs");
         make(&programs)?;
         let program = programs.join([&[name], features].concat().join("-")).display().to_string();
         let mut args = vec![format!("--crate-name={name}"), "-o".into(), program.clone()];
         args.extend(features.iter().map(|name| feature(name)));
-        self.compile("rustc", source, &args, &[])?;
+        self.compile("rustc", source, &args, env)?;
         Ok(program)
     }
 

@@ -17,7 +17,8 @@ pub(super) fn check(current: &Current) -> Checked {
     let names: BTreeSet<_> = Release::all().flat_map(|release| release.archives).collect();
     let mut found = Vec::new();
     for name in names {
-        let checker = current.program(&root.join(KEPT).join(format!("{name}.rs")), name, &[])?;
+        let checker =
+            current.program(&root.join(KEPT).join(format!("{name}.rs")), name, &[], &[])?;
         // The programs mostly wait for elections and expiries.
         thread::scope(|scope| {
             let runs: Vec<_> = Release::all()

@@ -11,13 +11,15 @@ use crate::finding::Finding;
 
 /// Checks the examples that have changed since. `cargo xtask examples` checks the others.
 pub(super) fn check(current: &Current, release: &Release) -> Checked {
-    let examples = sources(&current.root, release)?.join("examples");
+    let sources = sources(&current.root, release)?;
+    let examples = sources.join("examples");
+    let env = [("CARGO_MANIFEST_DIR", &*sources.display().to_string())];
     let check = |name: &String| {
         let mut source = examples.join(format!("{name}.rs"));
         if !source.exists() {
             source = examples.join(name).join("main.rs");
         }
-        let example = current.program(&source, &name.replace('-', "_"), &[])?;
+        let example = current.program(&source, &name.replace('-', "_"), &[], &env)?;
         if let Some((_, expected)) = release.examples.iter().find(|(known, _)| known == name) {
             let place = folder(&current.root, &format!("run/{name}-{}", release.name()));
             if !program::run(&place, &example, &[])?.contains(expected) {

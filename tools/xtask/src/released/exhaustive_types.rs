@@ -21,7 +21,7 @@ fn main() {}
 pub(super) fn check(current: &Current) -> Checked {
     let source = folder(&current.root, "exhaustive_types.rs");
     put(&source, program(&api::promised(&current.root)?).as_bytes())?;
-    current.program(&source, "exhaustive_types", &[])?;
+    current.program(&source, "exhaustive_types", &[], &[])?;
     Ok(Vec::new())
 }
 

@@ -18,7 +18,7 @@ pub(super) fn check(current: &Current, release: &Release) -> Checked {
     let old = timed("released wire", || package::build(root, release, "wire"))?;
     let source = root.join(KEPT).join("wire/main.rs");
     let features = [release.features, &["current"]].concat();
-    let new = timed("current wire", || current.program(&source, "wire", &features))?;
+    let new = timed("current wire", || current.program(&source, "wire", &features, &[]))?;
     let mut found = Vec::new();
     for scenario in release.scenarios {
         let place = folder(root, &format!("run/{scenario}-{}", release.name()));
