@@ -82,7 +82,7 @@ pub(crate) fn nostd(root: &Path) -> Vec<Finding> {
 
 /// Checks that the examples build, and that those that end print what they promise.
 pub(crate) fn examples(root: &Path) -> Vec<Finding> {
-    let mut found = cargo(root, &format!("build {ALL} --examples"));
+    let mut found = cargo(root, &format!("build --profile test {ALL} --examples"));
     if !found.is_empty() {
         return found;
     }

@@ -52,16 +52,9 @@ impl Build {
         Ok(Self { sources, messages })
     }
 
-    /// Builds the simulator's targets in less than half the time of [`Self::new`], without the bugs.
-    ///
-    /// This reuses the dependencies that `cargo test` has built, and optimizes our crates for size,
-    /// which is the level that compiles fastest.
-    pub(crate) fn quick(root: &Path, targets: &str) -> Result<Self, Finding> {
-        let mut args = format!("build {ALL} {targets} --example soak_relay {FORMAT}");
-        for name in ["proto", "driver", "collections", "sim"] {
-            let key = format!("profile.dev.package.mosaik-{name}");
-            args += &format!(" --config {key}.opt-level='s' --config {key}.codegen-units=1");
-        }
+    /// Builds targets without the bugs, on the crates that `cargo test` has built already.
+    pub(crate) fn with_test_profile(root: &Path, targets: &str) -> Result<Self, Finding> {
+        let args = format!("build --profile test {ALL} {targets} --example soak_relay {FORMAT}");
         println!("$ cargo {args}");
         let messages = command::capture(root, "cargo", &args.split(' ').collect::<Vec<_>>())?;
         Ok(Self { sources: root.to_owned(), messages })

@@ -45,7 +45,7 @@ impl Sweep {
 
 /// Runs the tests and the fixed seeds.
 pub(crate) fn sim(root: &Path) -> Vec<Finding> {
-    let build = match Build::quick(root, TARGETS) {
+    let build = match Build::with_test_profile(root, TARGETS) {
         Ok(build) => build,
         Err(finding) => return vec![finding],
     };

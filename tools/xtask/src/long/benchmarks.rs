@@ -14,7 +14,7 @@ pub(super) fn check(run: &Run<'_>) -> Vec<Finding> {
         ("CARGO_INCREMENTAL", "0"),
         ("CARGO_PROFILE_DEV_DEBUG", "false"),
     ];
-    let idle = format!("bench {ALL} --profile dev --bench idle -- --seconds 3 --more 2");
+    let idle = format!("bench {ALL} --profile test --bench idle -- --seconds 3 --more 2");
     let mut found = command::cargo(run.root, &idle);
     for name in WORKSPACES.into_iter().filter(|_| run.budget.admit()) {
         let args = format!("build --locked --benches --manifest-path benches/{name}/Cargo.toml");

@@ -10,7 +10,7 @@ pub(super) fn tests(run: &Run<'_>) -> Vec<Finding> {
     let first_seed = run.first_seed.to_string();
     let args = format!("test {ALL} --tests --no-fail-fast");
     // The tests start the examples, which `--tests` does not build.
-    let mut found = command::cargo(run.root, &format!("build {ALL} --examples"));
+    let mut found = command::cargo(run.root, &format!("build --profile test {ALL} --examples"));
     if found.is_empty() && run.budget.admit() {
         found = command::cargo_with(run.root, &args, &variables(&first_seed));
     }

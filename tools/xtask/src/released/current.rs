@@ -30,7 +30,9 @@ pub(super) struct Current {
 impl Current {
     /// Builds these targets. After `cargo test --workspace --all-features`, all are up to date.
     pub(super) fn build(root: &Path, targets: &str) -> Result<Self, Finding> {
-        let args = format!("build {ALL} {targets} --message-format json-render-diagnostics");
+        let args = format!(
+            "build --profile test {ALL} {targets} --message-format json-render-diagnostics"
+        );
         println!("$ cargo {args}");
         let messages = command::capture(root, "cargo", &args.split(' ').collect::<Vec<_>>())?;
         let mut built: Vec<Value> = messages.lines().flat_map(serde_json::from_str).collect();
