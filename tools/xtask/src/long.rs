@@ -11,7 +11,8 @@ use std::{path::Path, process::ExitCode};
 
 use self::{budget::Budget, options::Options};
 use crate::{
-    finding::Finding, loom, mutants, package, platforms, released, stress, summary::Summary,
+    compile, finding::Finding, loom, mutants, package, platforms, released, stress,
+    summary::Summary,
 };
 
 /// A part of the long run.
@@ -42,7 +43,7 @@ struct Run<'a> {
 }
 
 /// All parts, in the order in which they run. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 12] = [
+pub(crate) const PARTS: [Part; 13] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
@@ -77,6 +78,11 @@ pub(crate) const PARTS: [Part; 12] = [
         name: "release-tests",
         about: "the latest release's own tests against the current crates",
         check: Check::Whole(released::release_tests),
+    },
+    Part {
+        name: "nostd",
+        about: "build the protocol cores alone, and for targets without `std`",
+        check: Check::Whole(compile::nostd),
     },
     Part {
         name: "platforms",

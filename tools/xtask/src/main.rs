@@ -35,12 +35,11 @@ use tree::Tree;
 type Task = (&'static str, &'static str, fn(&Path) -> Vec<Finding>);
 
 /// The tasks that `verify` and CI run, cheapest first.
-const CHECKS: [Task; 11] = [
+const CHECKS: [Task; 10] = [
     ("fmt", "check formatting", compile::fmt),
     ("tidy", "check imports, links, spec coverage and mutant patches", tidy_up),
     ("deps", "check the dependency rules between packages", deps::deps),
     ("licences", "check the licences and sources of all dependencies", compile::licences),
-    ("nostd", "build the protocol cores for targets without `std`", compile::nostd),
     ("clippy", "run clippy, denying warnings", compile::clippy),
     ("doc", "build the docs, denying warnings", compile::doc),
     ("test", "run all tests with all features", compile::test),
