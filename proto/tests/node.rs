@@ -152,7 +152,7 @@ fn node_03_the_same_events_give_the_same_actions() {
         world.run_for(Duration::from_secs(30));
         world.trace
     };
-    for seed in 0..size::count(5) {
+    for seed in 0..size::count(5) as u8 {
         assert_eq!(run(seed), run(seed), "seed {seed}");
     }
 }

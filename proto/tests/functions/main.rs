@@ -181,7 +181,7 @@ fn fun_06_a_dead_handler_leaves_a_doubt_or_another_run() {
 /// response or an error. No call with an idempotency key runs twice.
 #[test]
 fn fun_06_any_seed() {
-    for seed in 0..size::count(150) {
+    for seed in 0..size::count(150) as u8 {
         let mut rng = Rng::new([seed; 32]);
         let mut world = World::new(&[QUICK, QUICK, Conduct::Echo(Duration::from_millis(70))]);
         let mut keyed = Vec::new();

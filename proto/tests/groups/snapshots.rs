@@ -115,7 +115,7 @@ fn grp_43_a_new_member_gets_compacted_state() {
         cluster.execute(3);
         catches_up(&mut cluster);
     }
-    assert!(shared >= size::count(16), "only {shared} times more than one member served");
+    assert!(shared >= size::pick(2, 16), "only {shared} times more than one member served");
 }
 
 #[test]
