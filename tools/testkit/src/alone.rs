@@ -2,15 +2,17 @@
 
 use std::{env, process::Command};
 
-use crate::{RuntimeDir, child_role, skip};
+use crate::{RuntimeDir, skip};
 
 const CHILD_MARKER: &str = "MOSAIK_TEST_INSIDE";
+/// The variable that passes its role to a child process.
+pub(crate) const ROLE: &str = "MOSAIK_TEST_ROLE";
 /// The shell's exit code if the network namespace could not be set up.
 const NAMESPACE_SETUP_FAILED: i32 = 77;
 
 /// True if a test started this process.
 pub fn is_child() -> bool {
-    [CHILD_MARKER, child_role::ROLE].iter().any(|name| env::var_os(name).is_some())
+    [CHILD_MARKER, ROLE].iter().any(|name| env::var_os(name).is_some())
 }
 
 /// Returns a test's full name in the test binary. `module` is the `module_path!()` of its file.

@@ -14,9 +14,10 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Process, alone::full_name};
-
-pub(crate) const ROLE: &str = "MOSAIK_TEST_ROLE";
+use crate::{
+    Process,
+    alone::{ROLE, full_name},
+};
 
 /// Configures a command that starts this test binary to run a role. `module` is the
 /// `module_path!()` of the file that contains the `role` test.
