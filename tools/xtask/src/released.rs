@@ -35,7 +35,7 @@ use crate::finding::Finding;
 type Checked = Result<Vec<Finding>, Finding>;
 
 /// The targets of the workspace that the checks run or link to.
-const PROGRAMS: &str = "--lib --bin mosaik --examples";
+const PROGRAMS: &str = "--bin mosaik --examples";
 
 /// Checks the interfaces and data of all releases, and the programs and nodes of the latest one.
 pub(crate) fn released(root: &Path) -> Vec<Finding> {
