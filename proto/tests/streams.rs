@@ -270,7 +270,7 @@ fn str_02_one_link_serves_all_consumers_of_a_peer() {
 #[test]
 fn str_10_waits_double_and_differ() {
     let mut first = BTreeSet::new();
-    for seed in 0..size::count(20) as u8 {
+    for seed in 0..20 {
         let mut bench = Bench::of("m", [seed; 32]);
         for command in ["consumer 1 s", "peer b streams=s", "link b 1"] {
             bench.run(command);
