@@ -41,7 +41,7 @@ pub trait Case {
     }
 }
 
-/// The cost of one operation, in each of the [`METRICS`] that was measured.
+/// The cost of one operation, in each of the `METRICS` that was measured.
 pub struct Cost([Option<f64>; 4]);
 
 /// The unit of each metric, and the suffix that marks it in the names of `RESULT` lines.
