@@ -3,6 +3,7 @@
 use std::{env, process::Command, sync::mpsc::Receiver};
 
 use mosaik_sim::netns::Hosts;
+#[allow(unused_imports, reason = "the stress tests use only some of these")]
 pub(crate) use mosaik_testkit::child_role::{answer, configure, say};
 use mosaik_testkit::{Process, child_role::role};
 use tokio::runtime::Runtime;
