@@ -1,4 +1,4 @@
-//! Checks that the benchmarks work. The builds are unoptimized, so figures mean nothing.
+//! Checks that the benchmarks work. These are not release builds, so figures mean nothing.
 
 use super::Run;
 use crate::{command, compile::ALL, finding::Finding};
