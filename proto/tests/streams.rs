@@ -30,7 +30,6 @@ use mosaik_proto::{
     streams::{Action, Condition, Event, ProducerConfig, Replay, item},
     wire::{self, CloseCode},
 };
-use mosaik_testkit::size;
 
 /// Returns a harness that has run these commands.
 fn after(commands: &[&str]) -> Bench {
