@@ -49,6 +49,7 @@ mod copy_detection;
 pub(crate) mod directory;
 pub mod disk;
 mod error;
+pub(crate) mod file_lock;
 mod hash_chain;
 mod hint_file;
 mod lock_holder;

@@ -144,7 +144,7 @@ fn grp_01_a_store_of_the_first_release_in_use_is_waited_for() {
     let group = join(&node, dir.path(), Counter::default(), |builder| builder);
     sim.assert_pending(Duration::from_secs(2), group.when().online());
     assert!(path.exists(), "a store in use is not renamed");
-    drop(lock);
+    lock.unlock().expect("the lock is held");
     sim.wait(group.when().online());
     assert_eq!(sim.wait(value(&group)), 1);
 }

@@ -11,6 +11,7 @@ use mosaik_proto::Fsync;
 
 use super::{
     disk::{Disk, DiskFile},
+    file_lock::FileLock,
     lock_holder,
 };
 
@@ -34,7 +35,7 @@ pub(crate) trait Owner: Send + Sync + fmt::Debug {
 pub(crate) struct Directory {
     path: PathBuf,
     writable: bool,
-    lock: Option<File>,
+    lock: Option<FileLock>,
     owner: Option<Box<dyn Owner>>,
 }
 
@@ -68,7 +69,8 @@ impl Disk for Directory {
         fs::create_dir_all(&self.path).map_err(at)?;
         let options =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();
-        let file = options.open(self.path.join(LOCK)).map_err(at)?;
+        let lock = FileLock(options.open(self.path.join(LOCK)).map_err(at)?);
+        let mut file = &lock.0;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(io::ErrorKind::WouldBlock.into()),
@@ -86,13 +88,13 @@ impl Disk for Directory {
         self.owner.as_ref().map_or(Ok(()), |owner| owner.claim(&self.path))?;
         // Write this process's name for other processes' error messages. Best effort: the disk may
         // be full.
-        let _ = file.set_len(0).and_then(|()| (&file).write_all(lock_holder::me().as_bytes()));
+        let _ = file.set_len(0).and_then(|()| file.write_all(lock_holder::me().as_bytes()));
         // Make the entries of newly created directories durable. Best effort: not every system can
         // sync a directory, and an ancestor may be unreadable.
         for above in self.path.ancestors().skip(1) {
             let _ = Fsync::directory(above);
         }
-        self.lock = Some(file);
+        self.lock = Some(lock);
         Ok(())
     }
 

@@ -33,6 +33,7 @@ use super::{
 use crate::storage::{
     Wal,
     directory::{LOCK, Owner},
+    file_lock::FileLock,
 };
 
 /// The directory of one group's store within a data directory.
@@ -292,7 +293,7 @@ fn has_log(path: &Path) -> bool {
 }
 
 /// Locks a store. Returns `None` if it is in use.
-pub(crate) fn lock(path: &Path) -> io::Result<Option<File>> {
+pub(crate) fn lock(path: &Path) -> io::Result<Option<FileLock>> {
     let file = File::options()
         .read(true)
         .write(true)
@@ -300,7 +301,7 @@ pub(crate) fn lock(path: &Path) -> io::Result<Option<File>> {
         .truncate(false)
         .open(path.join(LOCK))?;
     match file.try_lock() {
-        Ok(()) => Ok(Some(file)),
+        Ok(()) => Ok(Some(FileLock(file))),
         Err(TryLockError::WouldBlock) => Ok(None),
         Err(TryLockError::Error(error)) => Err(error),
     }

@@ -3,21 +3,18 @@
 //! A store that has lost some of its files would count as corrupt, so the directory is first renamed
 //! durably. After a power failure there is either the whole store, or a leftover that nothing reads.
 
-use std::{
-    fs::{self, File},
-    io,
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use mosaik_proto::Fsync;
 
 use super::store_label::store_id;
+use crate::storage::file_lock::FileLock;
 
 /// The extension of a directory that is being removed.
 const REMOVED: &str = "deleted";
 
 /// Removes a store's directory. `lock` is the store's lock.
-pub(crate) fn remove(store: &Path, lock: File) -> io::Result<()> {
+pub(crate) fn remove(store: &Path, lock: FileLock) -> io::Result<()> {
     // Systems other than Unix cannot rename a directory with open files.
     let lock = cfg!(unix).then_some(lock);
     let removed = store.with_extension(REMOVED);

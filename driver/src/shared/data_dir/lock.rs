@@ -17,7 +17,10 @@ use std::{
 };
 
 use super::lock_owner::{Holder, Liveness};
-use crate::{storage::pinned_file::PinnedFile, sync::watch::lock};
+use crate::{
+    storage::{file_lock::FileLock, pinned_file::PinnedFile},
+    sync::watch::lock,
+};
 
 pub(super) const LOCK: &str = "lock";
 pub(super) const HOLDER: &str = "holder";
@@ -41,7 +44,7 @@ pub(crate) fn check_in_place(dir: &Path) -> io::Result<()> {
 pub(super) struct Lock {
     dir: PathBuf,
     /// The open `lock` file; `None` until the lock is acquired.
-    file: Option<File>,
+    file: Option<FileLock>,
 }
 
 /// Describes the process that has locked a directory.
@@ -68,8 +71,9 @@ impl Lock {
         let mut options = OpenOptions::new();
         let file =
             options.read(true).write(true).create(true).truncate(false).open(dir.join(LOCK))?;
+        let file = FileLock(file);
         let name = dir.join(HOLDER);
-        let busy = match file.try_lock() {
+        let busy = match file.0.try_lock() {
             Ok(()) => this.check_holder_file(&name, me)?,
             Err(TryLockError::WouldBlock) => Some(Busy::classify(Holder::read(&name)?, me, true)),
             // Treat any other error as missing lock support, which file systems report in different
@@ -110,8 +114,7 @@ impl Drop for Lock {
             if check_in_place(&self.dir).is_ok() {
                 let _ = fs::remove_file(self.dir.join(HOLDER));
             }
-            // Closing is not enough while a forked child shares the descriptor.
-            let _ = file.unlock();
+            drop(file);
         }
         lock(&HELD).remove(&self.dir);
     }
@@ -122,7 +125,7 @@ impl Busy {
     pub(super) fn find(dir: &Path, me: &Holder) -> io::Result<Option<Self>> {
         let locked = match File::open(dir.join(LOCK)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            file => match file?.try_lock_shared() {
+            file => match FileLock(file?).0.try_lock_shared() {
                 Ok(()) => return Ok(None),
                 Err(error) => matches!(error, TryLockError::WouldBlock),
             },
@@ -226,7 +229,7 @@ mod tests {
     fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
         let dir = mosaik_testkit::TempDir::new();
         let held = Lock::take(&dir, &Holder::me()).unwrap().unwrap();
-        let _copy = held.file.as_ref().unwrap().try_clone().unwrap();
+        let _copy = held.file.as_ref().unwrap().0.try_clone().unwrap();
         drop(held);
         assert_eq!(Busy::find(&dir, &Holder::me()).unwrap(), None);
     }
