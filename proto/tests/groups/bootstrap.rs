@@ -6,7 +6,6 @@ use mosaik_proto::{
     groups::{Blocked, Fact, Input, MissingSeeds},
     ids::RequestId,
 };
-use mosaik_testkit::size;
 
 use crate::{
     SECOND,
@@ -41,7 +40,7 @@ fn grp_60_a_known_member_is_awaited_until_an_operator_overrides() {
 
 #[test]
 fn grp_65_a_partition_around_the_first_write_loses_nothing() {
-    for seed in 0..size::count(40) {
+    for seed in 0..40 {
         let mut cluster = Cluster::new(seed, 3, |_| durable());
         cluster.until("a leader", SECOND, Cluster::has_leader);
         let leader = cluster.leader().unwrap();

@@ -85,7 +85,7 @@ fn grp_65_an_uncommitted_command_yields_to_acknowledged_ones() {
 
 #[test]
 fn command_in_flight_when_rivals_meet() {
-    for seed in 0..size::count(100) {
+    for seed in 0..100 {
         let mut cluster = Cluster::lonely(seed, 3);
         cluster.join(&[0, 1]);
         cluster.run(Duration::from_millis(seed % 5));

@@ -420,7 +420,7 @@ fn grp_26_a_failed_machine_hands_over() {
 
 #[test]
 fn first_command_with_two_learners_one_crashes() {
-    for seed in 0..size::count(60) {
+    for seed in 0..60 {
         let (mut cluster, leader, command) = begun(seed);
         cluster.run(Duration::from_micros(200 * (seed % 20)));
         let gone = (leader + 1) % 3;
@@ -433,7 +433,7 @@ fn first_command_with_two_learners_one_crashes() {
 
 #[test]
 fn promoted_learner_cut_off_leaves_unaware() {
-    for seed in 0..size::count(60) {
+    for seed in 0..60 {
         let (mut cluster, leader, command) = begun(seed);
         cluster.run(Duration::from_micros(100 * (seed % 20)));
         let gone = (leader + 1) % 3;

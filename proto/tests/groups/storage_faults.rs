@@ -187,7 +187,7 @@ fn grp_19_a_member_that_joins_again_has_another_seat() {
 /// different replica id and cluster.
 #[test]
 fn late_append_of_dead_founder_adopted_after_its_restart() {
-    for seed in 0..size::count(60) {
+    for seed in 0..60 {
         let mut cluster = Cluster::new(seed, 3, |_| config());
         cluster.delay = (Duration::from_micros(200), Duration::from_millis(40));
         cluster.until("a leader", SECOND, Cluster::has_leader);
@@ -226,7 +226,7 @@ fn late_rank_of_ended_lineage() {
 /// A sole voter never acknowledges a command that is not durable when it crashes.
 #[test]
 fn sole_durable_voter_crashes_between_persist_and_send_of_first_change() {
-    for seed in 0..size::count(100) {
+    for seed in 0..100 {
         let mut cluster = Cluster::elected(seed, 3, |_| GroupConfig { ..durable() });
         cluster.run(Duration::from_millis(50));
         let leader = cluster.leader().unwrap();
