@@ -47,8 +47,6 @@ impl Nodes {
     pub(crate) fn over_quic() -> Self {
         let mut nodes = Self::new(1);
         nodes.0.speak_quic(Paths::default());
-        // The checkers would reject entries that a test signs itself.
-        nodes.0.stop_observing();
         nodes
     }
 

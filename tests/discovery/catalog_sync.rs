@@ -345,6 +345,8 @@ async fn signed_entries_can_be_fed() -> anyhow::Result<()> {
 #[test]
 fn entries_from_the_future_are_refused() -> anyhow::Result<()> {
     let mut sim = Nodes::over_quic();
+    // The checkers would reject the entries that this test signs itself.
+    sim.0.stop_observing();
     let a = sim.node(no_auto_bootstrap());
     let now = sim.wall().0;
     let at = |ahead: i64| {
