@@ -87,8 +87,14 @@ impl Soak {
         let dir = self.dir.clone().unwrap_or_else(|| env::temp_dir().join(&name));
         let (seed, time) = (self.seed.unwrap_or(random >> 40), self.time());
         println!("seed {seed}, {time:.0?}");
-        let launch = |start: &Start| start.command(&program, &name);
-        Ok(match Collections::new(seed, time, dir.clone()).run(&launch) {
+        let soak = Collections::new(seed, time, dir.clone());
+        let launch = |start: &Start| {
+            let mut command = start.command(&program, &name);
+            // The members have no seeds, so each could otherwise bootstrap a cluster of its own.
+            command.args(["--founders", &soak.writers.to_string()]);
+            command
+        };
+        Ok(match soak.run(&launch) {
             Ok(soaked) => {
                 println!("{soaked}");
                 let _ = std::fs::remove_dir_all(&dir);
