@@ -89,7 +89,7 @@ async fn a_survivor_is_backed_up_and_recovered_while_stopped() {
     cluster.check(|_| false);
     let b = cluster.id("b");
     cluster.lose(&["b", "c"]);
-    cluster.host.assert_refused("backup a file --timeout 1s", "--allow-stale").await;
+    cluster.host.assert_times_out("backup a file", 2, &["--allow-stale"]);
     assert!(!cluster.host.0.join("file").exists());
     cluster.host.expect_output("backup a file --allow-stale", 0, &["may have later writes"]).await;
     cluster

@@ -64,7 +64,7 @@ pub(crate) fn capture_with(
     }
 }
 
-/// The output of a program that succeeds within `limit`; it is killed if it does not end.
+/// The output of a program that succeeds within `limit` times `TIME_FACTOR`; it is killed if it does not end.
 ///
 /// `cargo run` becomes its program by `exec`, so killing it leaves nothing behind.
 pub(crate) fn capture_within(
@@ -86,6 +86,7 @@ pub(crate) fn capture_within_env(
 ) -> Result<String, Finding> {
     let line = line(program, args);
     println!("$ {line}");
+    let limit = scaled(limit);
     let mut child = command(root, program, args)
         .envs(env.iter().copied())
         .stdout(Stdio::piped())
@@ -135,6 +136,11 @@ fn command(root: &Path, program: &str, args: &[&str]) -> Command {
     command
 }
 
+fn scaled(limit: Duration) -> Duration {
+    let factor = env::var("TIME_FACTOR").ok().and_then(|text| text.trim().parse().ok());
+    limit.mul_f64(factor.unwrap_or(1.0))
+}
+
 fn line(program: &str, args: &[&str]) -> String {
     format!("{program} {}", args.join(" "))
 }
@@ -147,7 +153,8 @@ mod tests {
     fn what_hangs_is_killed() {
         let limit = Duration::from_millis(50);
         let hung = capture_within(Path::new("."), "sleep", &["60"], limit);
-        assert!(hung.is_err_and(|finding| finding.to_string().contains("did not end within 50ms")));
+        let expected = format!("did not end within {:?}", scaled(limit));
+        assert!(hung.is_err_and(|finding| finding.to_string().contains(&expected)));
     }
 
     #[test]

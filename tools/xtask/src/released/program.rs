@@ -1,6 +1,6 @@
 //! Runs a program in a folder of its own.
 
-use std::{env, fs, path::Path, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use super::history::make;
 use crate::{command, finding::Finding};
@@ -17,13 +17,7 @@ pub(super) fn run(place: &Path, program: &str, args: &[&str]) -> Result<String, 
     }
     let book = format!("MOSAIK_RUNTIME_DIR={}", book.display());
     let args = [&[&book, program], args].concat();
-    let output = command::capture_within(place, "env", &args, scaled(LIMIT))?;
+    let output = command::capture_within(place, "env", &args, LIMIT)?;
     print!("{output}");
     Ok(output)
-}
-
-/// Multiplies a timeout by `TIME_FACTOR`.
-pub(super) fn scaled(timeout: Duration) -> Duration {
-    let factor = env::var("TIME_FACTOR").ok().and_then(|text| text.trim().parse().ok());
-    timeout.mul_f64(factor.unwrap_or(1.0))
 }

@@ -12,7 +12,6 @@ use super::{
     current::{Current, feature},
     exceptions::{self, Exceptions},
     history::{folder, make, read, sources},
-    program::scaled,
     release::Release,
     render::{list, text},
     step,
@@ -117,7 +116,7 @@ impl Suite<'_> {
         let binary = self.binary();
         let log = format!("{binary}.log");
         let args = [&["-c", r#"exec "$@" >"$0""#, &log, &binary, "--quiet"], filter].concat();
-        let result = command::capture_within(&self.home(), "sh", &args, scaled(LIMIT));
+        let result = command::capture_within(&self.home(), "sh", &args, LIMIT);
         let output = read(Path::new(&log))?;
         print!("{output}");
         match result {
