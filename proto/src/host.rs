@@ -2,8 +2,8 @@
 //!
 //! These include `NetworkId::random()`, `Expiration::in_1h()` and
 //! `SecretKey::load_or_create(path)`. They are meant for applications. Cores cannot call them,
-//! because `mosaik-proto` on its own is built without this module, and CI builds it for a target
-//! without an operating system.
+//! because `mosaik-proto` on its own is built without this module, and `cargo xtask nostd` builds it
+//! for a target without an operating system.
 
 mod fsync;
 mod key_file;

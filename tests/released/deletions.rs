@@ -83,7 +83,7 @@ async fn check() -> Result {
     }
     assert_eq!(deleted.len(), 1, "only the absent member has the standalone map");
     let nodes = start(&MEMBERS).await?;
-    // Nobody opens that map, so only a stored tombstone can remove it.
+    // No node opens that map, so only a stored tombstone can remove it.
     until(|| !deleted[0].exists()).await;
     let stores = Vec::from_iter(nodes.iter().map(|node| <Store>::new(node, "store")));
     try_join_all(stores.iter().map(check_store)).await?;

@@ -16,7 +16,7 @@ pub fn example(name: &str) -> PathBuf {
         let mut build = Command::new(env!("CARGO"));
         build.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
         build.args(["build", "--quiet", "--example", name]);
-        build.args(profile.ends_with("release").then_some("--release"));
+        build.args(["--profile", if profile.ends_with("release") { "release" } else { "test" }]);
         // Build scripts that watch this package's variables would run again.
         let ours =
             |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");

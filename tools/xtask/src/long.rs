@@ -51,7 +51,7 @@ pub(crate) const PARTS: [Part; 13] = [
     },
     Part {
         name: "tests",
-        about: "the ordinary tests at full size, on fresh seeds",
+        about: "the ordinary tests at full size, with fresh seeds for random faults",
         check: Check::Steps(full_size::tests),
     },
     Part {

@@ -59,7 +59,8 @@ fn build(root: &Path, output: &Path) -> Result<PathBuf, Finding> {
     let host = command::capture(root, "rustc", &["--print", "host-tuple"])?;
     let host = host.trim();
     // With an explicit target, build scripts and macros are not instrumented.
-    let args = format!("build --release --target {host} --manifest-path {PACKAGE}/Cargo.toml");
+    let args =
+        format!("build --locked --release --target {host} --manifest-path {PACKAGE}/Cargo.toml");
     let env = [("RUSTFLAGS", RUSTFLAGS), ("CARGO_TARGET_DIR", &output.display().to_string())];
     match command::cargo_with(root, &args, &env).pop() {
         Some(finding) => Err(finding),
