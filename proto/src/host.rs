@@ -5,6 +5,7 @@
 //! because `mosaik-proto` on its own is built without this module, and `cargo xtask nostd` builds it
 //! for a target without an operating system.
 
+pub mod fs;
 mod fsync;
 mod key_file;
 pub(crate) mod names;

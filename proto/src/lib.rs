@@ -56,7 +56,8 @@ pub mod functions;
 pub mod gateway;
 pub mod groups;
 #[cfg(feature = "host")]
-mod host;
+#[doc(hidden)]
+pub mod host;
 pub mod ids;
 pub mod inspect;
 pub mod limits;
