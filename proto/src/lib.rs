@@ -55,8 +55,8 @@ mod fmt;
 pub mod functions;
 pub mod gateway;
 pub mod groups;
-#[cfg(feature = "host")]
 #[doc(hidden)]
+#[cfg(feature = "host")]
 pub mod host;
 pub mod ids;
 pub mod inspect;

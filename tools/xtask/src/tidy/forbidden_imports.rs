@@ -7,20 +7,21 @@ use crate::{
     rust_source::{line_of, words},
 };
 
-/// Names that no core may use; order, clocks, threads and sockets are the driver's.
-const NOT_IN_PROTO: [&str; 9] = [
-    "HashMap",
-    "HashSet",
+/// Names that nothing in proto may use; order and sockets are the driver's.
+const NOT_IN_PROTO: [&str; 5] = ["HashMap", "HashSet", "thread_rng", "tokio", "std::net"];
+/// Names of this machine's clocks, threads and entropy; only `host.rs` and the files below it may
+/// use them.
+const HOST_ONLY: [&str; 9] = [
     "std::time",
     "SystemTime",
     "Instant::now",
-    "thread_rng",
-    "tokio",
-    "std::net",
     "std::thread",
+    "Utc::now",
+    "Local::now",
+    "getrandom",
+    "OsRng",
+    "rand::rng",
 ];
-/// Names of this machine's clock and entropy; `host.rs` and the files below it alone may use them.
-const HOST_ONLY: [&str; 5] = ["Utc::now", "Local::now", "getrandom", "OsRng", "rand::rng"];
 const HOST: &str = "proto/src/host.rs";
 const BELOW_HOST: &str = "proto/src/host/";
 /// Names of runtimes, which no neutral crate may use.
@@ -80,7 +81,7 @@ fn gates_the_module(file: &RustFile<'_>, at: usize) -> bool {
     let gated = file.source.uncommented[at..].lines().nth(1).map(str::trim);
     matches!(
         (file.path, gated),
-        ("proto/src/lib.rs", Some("mod host;"))
+        ("proto/src/lib.rs", Some("pub mod host;"))
             | ("proto/src/ids/digest.rs", Some("crate::host::names::record(text);"))
     )
 }
@@ -99,6 +100,7 @@ fn host_functions(file: &RustFile<'_>) -> Vec<String> {
         let function = line.strip_prefix("pub fn ").and_then(|rest| rest.split_once('('));
         if let Some((name, arguments)) = function
             && !arguments.contains("self")
+            && !of.is_empty()
         {
             names.push(format!("{of}::{name}"));
         }
@@ -152,11 +154,14 @@ mod tests {
         ];
         assert_eq!(found(&[("proto/src/a.rs", text)]), expected);
         assert_eq!(found(&[("driver/src/a.rs", text), (HOST, "Utc::now();")]), [""; 0]);
+        let clock = "SystemTime::now();";
+        assert_eq!(found(&[("proto/src/a.rs", clock)]).len(), 1);
+        assert_eq!(found(&[("proto/src/host/a.rs", clock)]), [""; 0]);
     }
 
     #[test]
     fn host_functions_and_the_host_feature_stay_in_their_room() {
-        let lib = "#[cfg(feature = \"host\")]\nmod host;\n";
+        let lib = "#[cfg(feature = \"host\")]\npub mod host;\n";
         let host = "impl Digest {\n    pub fn random() -> Self {}\n    pub fn left(&self) {}\n}\n";
         let core = "#[cfg(feature = \"host\")]\nfn a() { Digest::random(); Digest::randomly(); }\n";
         let expected = [
