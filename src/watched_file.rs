@@ -33,6 +33,8 @@ const FILE_BYTES: u64 = 4 << 20;
 /// Each constructor loads the file, which blocks briefly. Spawn [`watch`](Self::watch) to follow
 /// later changes. A file that is missing, half-written or invalid changes nothing and is logged.
 ///
+/// A file can have up to 4 MiB.
+///
 /// ```no_run
 /// use mosaik::{Network, tickets::{Jwt, KeySet, WatchedFile}};
 ///
@@ -74,6 +76,10 @@ impl WatchedFile {
     ///
     /// After a renewal, the file's earlier tickets stay published until they expire, because peers
     /// may not accept the new one yet. At most four are published at a time.
+    ///
+    /// An earlier ticket is withdrawn five minutes after its expiry, which is the largest leeway.
+    /// Beyond four, the node first withdraws those that a later ticket with the same `kid`
+    /// outlasts.
     ///
     /// A ticket that has expired, is not valid yet or has another peer's id as its subject is
     /// refused while the file has a usable one. Otherwise it is published with a warning.

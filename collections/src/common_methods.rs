@@ -15,6 +15,17 @@ macro_rules! collection {
             /// [`Error::Deleted`](crate::Error::Deleted), and their watches end. Opening the name
             /// again starts an empty collection. Succeeds if the collection is already deleted.
             ///
+            /// Writes in flight fail too, and `sync` and the `try_` reads fail with
+            /// `Blocked::Deleted`. A watch that resumes from an old version gets a `Reset`. The
+            /// files of a standalone collection are removed, a store compacts its log, and later
+            /// backups omit the collection. A member that was down shows the old data until it
+            /// reaches a node that knows of the deletion.
+            ///
+            /// A handle belongs to the collection that exists when it, or its store, is first
+            /// online. A program that restarts and opens a deleted name therefore gets the new
+            /// collection and no error. In a store that is already online, await `sync` before you
+            /// open a name that another node has just deleted.
+            ///
             /// # Cancel safety
             /// If the future is dropped, the collection may or may not be deleted.
             ///

@@ -26,6 +26,15 @@
 //! [`Network::why`](mosaik_driver::Network::why) say so. One write of the key on a member that has
 //! synced replaces them all.
 //!
+//! Additions to a [`Counter`], and inserts of new keys or items, need not wait. To clear the
+//! concurrent values of an element of a [`Set`], insert it again.
+//!
+//! # Memory
+//!
+//! Besides the content, a replica holds the version vector once for each neighbor and for the
+//! members with storage that have left. It also keeps up to 8 MiB of recent writes for neighbors
+//! that fall behind.
+//!
 //! # Operations that need agreement
 //!
 //! These types do not have operations whose result depends on one order of all writes. Use the

@@ -253,6 +253,11 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// The entry never expires early. Its age is checkpointed, so a restart does not reset the TTL;
     /// time during which all writers are down does not count.
     ///
+    /// If all writers restart, expiry is late by their downtime, the time since the last
+    /// checkpoint, and at most a sixteenth of the entry's age. The checkpoint interval starts at
+    /// 0.5 s and grows with uptime to a quarter of the shortest TTL, at most 60 s. Entries that
+    /// expire together are removed in batches of about 1,000.
+    ///
     /// Resolves once the write is committed and applied on this node. Dropping the future does not
     /// cancel the write.
     ///
@@ -281,6 +286,10 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// The entry is removed once the leader has received nothing from this node for 3 s, because
     /// the node exited, closed the collection, was paused or was partitioned. It is not restored
     /// when the node returns.
+    ///
+    /// On a LAN that is 2.5 to 3.6 s after the event, or with default timing within 4.5 s if this
+    /// node was the leader. A pause of up to 2 s removes nothing. A node that restarts and opens
+    /// the map as a writer removes its earlier entries as soon as it is online.
     ///
     /// Resolves once the write is committed and applied on this node. Dropping the future does not
     /// cancel the write.

@@ -50,6 +50,24 @@ use crate::{
 /// ```
 ///
 /// Clones share a cache of verified signatures.
+///
+/// # Reasons for a rejection
+///
+/// | reason | cause |
+/// |---|---|
+/// | `malformed` | not three parts of base64 and JSON, as in a nested or compressed token; a duplicate field; a time that is negative, not a number or after the year 9999 |
+/// | `too_large` | larger than 16 KiB |
+/// | `unsupported` | a `kid` or algorithm for which the validator has no key, including `none`; `crit`, `b64`, encryption, or an embedded `jwk`. `jku`, `x5u`, `x5c`, `cty` and `zip` are ignored |
+/// | `forged` | not signed by a known key |
+/// | `other_peer` | `sub`, or the claim set by `peer_claim`, is not the id of the presenting peer |
+/// | `issuer`, `audience`, `claim` | a required value does not match, or the token has an `aud` and the validator allows none; a shared issuer, if no claim [identifies the holder](Self::peer_claim) |
+/// | `endless`, `too_long`, `too_old` | no `exp`; a lifetime above `max_lifetime`; older than `max_age` |
+/// | `early`, `expired` | before `nbf`; at or after `exp`; in both cases beyond the leeway |
+/// | `revoked` | on the revocation list |
+/// | `too_many` | the peer presented more than 64 new tickets in 8 s; it is checked again later |
+///
+/// Times can have fractions. ECDSA signatures with a high *s* are accepted, and revoking a ticket
+/// also revokes the same token with the other valid *s*.
 #[derive(Clone)]
 pub struct Jwt {
     class: TicketClass,
@@ -179,6 +197,20 @@ impl Jwt {
     /// claim, also require the subject or a [claim](Self::require_claim) that identifies the holder.
     /// Otherwise a node logs a warning, a strict node refuses the validator, and the tokens of
     /// issuers that serve the public, such as Google and GitHub Actions, are rejected.
+    ///
+    /// The claims that a requester chooses are `aud`, `nonce`, `eat_nonce`, `state`, `login_hint`,
+    /// `scope` and `scp`. Claims that anyone can have do not identify the holder, such as
+    /// `email_verified`, a branch or the name of a Kubernetes service account.
+    ///
+    /// Every node refuses a validator that allows a shared issuer, has any peer claim other than
+    /// `sub`, and requires no claim that names an account. The known shared issuers are Google,
+    /// Apple, GitHub Actions, GitLab.com, Buildkite, Codefresh, HCP Terraform, Vercel, and Entra
+    /// ID's `common`, `organizations` and personal accounts. A validator that names no issuer
+    /// applies this rule to the `iss` of each token. If the requester chooses its peer claim, that
+    /// includes all tenants of Entra ID and GitHub, because they share their keys.
+    ///
+    /// A refused validator for connections or inspection stops the node from starting. Anywhere
+    /// else, the node logs an error and the validator rejects every ticket.
     #[doc(alias("bind_peer", "bind_by"))]
     #[must_use]
     pub fn peer_claim(mut self, name: impl Into<String>) -> Self {

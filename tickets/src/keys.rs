@@ -99,6 +99,10 @@ impl VerifyingKey {
     /// `algorithm` or its JWK names one. A shared secret in hex or base64 accepts tokens that were
     /// signed with the decoded bytes or with the text itself.
     ///
+    /// Line endings and a byte-order mark make no difference. RSA keys have 2048 to 8192 bits, or
+    /// up to 4096 for signing; create them with `openssl genrsa`. A shared secret has at least 32
+    /// bytes, or 48 for HS384 and 64 for HS512.
+    ///
     /// # Errors
     /// Returns [`KeyError`] if the input is not a valid key of that algorithm.
     pub fn read(file: &[u8], algorithm: Option<&str>) -> Result<Self, KeyError> {

@@ -44,6 +44,10 @@ use crate::{
 /// | [`Error::Unknown`] | The write is visible and may reach peers, but the disk has failed to confirm it |
 /// | [`Error::NetworkDown`] | The node has shut down |
 ///
+/// While the disk fails, writes end as [`Error::Unknown`] after 5 s, or after 60 s if it hangs.
+/// They are stored when it works again. Beyond 64 MiB of them, and while the node retries to open
+/// its storage, writes fail with [`Error::Unavailable`].
+///
 /// # Cancel safety
 /// Dropping the future does not cancel the write.
 pub type WriteFuture<T> = crate::WriteFuture<T, Dot>;

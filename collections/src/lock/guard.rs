@@ -44,6 +44,9 @@ impl LockGuard {
     /// That is so if the lock was taken away or deleted, the node has shut down, or no quorum has
     /// confirmed the holder for 2.75 s. The leader waits for 3 s before it passes the lock on, so a holder
     /// that is cut off or paused normally learns of the loss first.
+    ///
+    /// A pause of up to 2 s does not lose the lock, nor does a change of leader with default
+    /// timing.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.claim.is_lost()

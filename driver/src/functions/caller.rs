@@ -44,6 +44,15 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for one function, which calls it on whichever nodes serve it. Calls can be made
 /// concurrently.
+///
+/// A caller avoids a handler whose recent rate of errors or panics is more than 25 percentage
+/// points above that of another responsive handler. It sends a trial call at most once a second and
+/// once in 20 calls, and one success readmits the handler. Panics override
+/// [`prefer`](Builder::prefer); application errors do not.
+///
+/// When all handlers are full, calls queue here, oldest first. One that is still queued at its
+/// timeout fails with [`CallError::Rejected`], and did not run. A streaming call has up to 512 KiB
+/// in flight, or more on a long path.
 pub struct Caller<Req, Res, E = ()> {
     function: FunctionId,
     pub(super) state: Arc<CallerState>,

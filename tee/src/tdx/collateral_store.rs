@@ -35,6 +35,8 @@ pub(super) struct Platform {
 /// Clones share their contents, so validators use renewed collateral immediately. The store does
 /// not fetch anything; `docs/guides/attestation.md` explains how to get collateral.
 ///
+/// A store holds collateral for up to 1,024 platform types, and up to 8 editions of each.
+///
 /// `Collaterals::from` does not fail for collateral with invalid signatures. Such collateral
 /// verifies no quote, and the first successful [`insert`](Self::insert) removes it.
 #[derive(Clone, Default)]

@@ -29,8 +29,15 @@ impl Collateral {
     /// (PCCS).
     ///
     /// Each response must include its headers, as `curl --include` saves them. The order does not
-    /// matter. CRLs can be DER or hex. `docs/guides/attestation.md` lists the URLs. The
-    /// signatures are not [verified](Self::verify).
+    /// matter. CRLs can be DER or hex. The signatures are not [verified](Self::verify).
+    /// `mosaik tdx collateral` also takes the four files. For one FMSPC, the URLs are:
+    ///
+    /// ```text
+    /// https://api.trustedservices.intel.com/tdx/certification/v4/tcb?fmspc=00806f050000
+    /// https://api.trustedservices.intel.com/tdx/certification/v4/qe/identity
+    /// https://api.trustedservices.intel.com/sgx/certification/v4/pckcrl?ca=platform&encoding=der
+    /// https://certificates.trustedservices.intel.com/IntelSGXRootCA.der
+    /// ```
     ///
     /// # Errors
     /// Returns [`CollateralError`] if a response is missing or malformed.

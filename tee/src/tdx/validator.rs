@@ -53,6 +53,10 @@ fn cache() -> Arc<Mutex<Recent<Arc<Verified>>>> {
 /// Every ticket is rejected until two things are configured: at least one required measurement,
 /// because otherwise anyone who rents a TDX machine would be admitted, and Intel's collateral,
 /// which expires after 30 days.
+///
+/// Verification takes ten signature checks and up to a millisecond, and a repeated ticket less than
+/// a microsecond. Each peer is limited to 8 verifications a second, with bursts of 64. Connected
+/// peers are checked again every second.
 #[derive(Clone)]
 #[must_use]
 pub struct Tdx {

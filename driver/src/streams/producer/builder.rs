@@ -173,6 +173,20 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// workers is therefore delivered at least three times, and does not use up the attempts of
     /// other jobs. With a limit, a job that no connected worker can decode is dead-lettered too.
     ///
+    /// | event | `deliveries()` | counts towards the limit |
+    /// |---|---|---|
+    /// | The job is dropped, or misses its deadline | +1 | yes |
+    /// | The job is recalled, or its worker is dropped, before `next()` returned it | unchanged | no |
+    /// | The worker dies during the job's first delivery, started or not | +1 | no |
+    /// | The worker dies before it starts a redelivered job | unchanged | no |
+    /// | The worker dies while it runs a redelivered job | +1 | only in isolation |
+    /// | The worker cannot decode the job | unchanged | no |
+    ///
+    /// A job that was with two workers when they died is delivered in isolation: the node gets no
+    /// other job from this producer until it is settled, for 30 s at most. Jobs of other producers
+    /// or streams in the same process are not protected by that. For an undecodable job, a worker
+    /// that takes no job is waited for up to 30 s.
+    ///
     /// The job goes to the dead-letter sink, or else to the [undelivered
     /// sink](Self::with_undelivered_sink). It is also logged and reported as a
     /// [`StreamEvent::DeadLetter`](crate::streams::StreamEvent), and [`flush`](Producer::flush)
