@@ -14,6 +14,7 @@
 //! directory, and need neither a reactor nor a dedicated thread.
 
 mod client;
+mod clock;
 mod mailbox;
 mod message;
 mod server;

@@ -3,13 +3,13 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use mosaik_proto::{Digest, ids::GroupId, limits};
+use mosaik_proto::{ids::GroupId, limits};
 
 use super::{
+    clock::{Clock, block_on},
     mailbox::{Mailbox, REQUEST, RESPONSE},
     message::{Operation, Request, Response},
 };
@@ -17,7 +17,7 @@ use super::{
 /// Time for the node to pick up a request and to respond, on top of the timeout of the operations.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// A connection to the node that runs in a data directory. All methods block.
+/// A connection to the node that runs in a data directory. All public methods block.
 #[derive(Debug)]
 pub struct Client {
     requests: PathBuf,
@@ -58,7 +58,7 @@ impl Client {
         operations: Vec<(GroupId, Operation)>,
         timeout: Duration,
     ) -> io::Result<Response> {
-        self.send(operations, Vec::new(), timeout)
+        block_on(async |clock| self.send(clock, operations, Vec::new(), timeout).await)
     }
 
     /// Checks whether each group can lose any one voter, with a new response from each that it
@@ -71,11 +71,13 @@ impl Client {
         groups: Vec<GroupId>,
         timeout: Duration,
     ) -> io::Result<Response> {
-        self.send(Vec::new(), groups, timeout)
+        block_on(async |clock| self.send(clock, Vec::new(), groups, timeout).await)
     }
 
-    fn send(
+    /// Sends one request with operations and redundancy checks, and waits for the response.
+    pub(crate) async fn send(
         &self,
+        clock: &dyn Clock,
         operations: Vec<(GroupId, Operation)>,
         checks: Vec<GroupId>,
         timeout: Duration,
@@ -84,38 +86,41 @@ impl Client {
         let requests = Mailbox::open(&self.requests, true)?;
         let busy = "another command is using this data directory";
         let unchanged = "nothing was changed";
-        self.wait(timeout, busy, unchanged, || Ok(requests.try_lock()?.then_some(())))?;
+        let lock = || Ok(requests.try_lock()?.then_some(()));
+        self.wait(clock, timeout, busy, unchanged, lock).await?;
         let reads = operations.iter().all(|(_, operation)| *operation == Operation::Sync);
         let effect = if reads { unchanged } else { "the operation may have taken effect" };
-        let id = *Digest::random().as_bytes();
+        let id = clock.entropy();
         requests.write(
             &id,
             &Request { operations, timeout, checks, retires_node: self.retires_node },
         )?;
         let response = || Ok(self.responses.read(|found| *found == id));
-        let (_, body) = self.wait(timeout, "the node does not respond", effect, response)?;
+        let (_, body) =
+            self.wait(clock, timeout, "the node does not respond", effect, response).await?;
         let response: Result<Response, String> =
             ciborium::from_reader(&body[..]).map_err(io::Error::other)?;
         response.map_err(io::Error::other)
     }
 
-    fn wait<T>(
+    async fn wait<T>(
         &self,
+        clock: &dyn Clock,
         timeout: Duration,
         late: &str,
         effect: &str,
         ready: impl Fn() -> io::Result<Option<T>>,
     ) -> io::Result<T> {
-        let deadline = Instant::now() + timeout + GRACE;
+        let deadline = clock.now() + timeout + GRACE;
         loop {
             // Checked first, because a node may respond and then exit.
             let running = self.responses.is_locked()?;
             let why = match ready()? {
                 Some(value) => return Ok(value),
                 None if !running => "the node has stopped",
-                None if Instant::now() >= deadline => late,
+                None if clock.now() >= deadline => late,
                 None => {
-                    thread::sleep(limits::CONTROL_POLL_MIN);
+                    clock.sleep(limits::CONTROL_POLL_MIN).await;
                     continue;
                 }
             };
