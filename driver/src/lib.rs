@@ -26,6 +26,7 @@
 //! | `bootstrap` | finding the first peers: address books ([`book`]), DNS seeds and the DHT |
 //! | `network` | [`Network`], its builder, and [`inspect`] |
 //! | [`backup`] | backup and restore |
+//! | `operator` | the commands of the CLI that work on a data directory |
 //! | `event_loop` | the task that drives the node; `event_loop/execute.rs` executes its actions |
 //! | `conformance` | the test suite for runtimes and transports |
 //!
@@ -48,6 +49,8 @@ pub mod groups;
 #[doc(hidden)]
 pub mod journal;
 mod network;
+#[doc(hidden)]
+pub mod operator;
 pub mod quic;
 pub mod runtime;
 mod shared;
