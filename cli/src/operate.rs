@@ -1,5 +1,5 @@
-//! Commands on a data directory. They reach a running node through its control channel, and otherwise work on
-//! the files.
+//! The arguments and the display of the commands on a data directory. Their decisions are made in the
+//! driver's `operator` module.
 
 mod backup;
 mod compact;
@@ -7,8 +7,8 @@ mod console;
 mod delete;
 mod list;
 mod membership;
+mod outcome;
 mod recovery;
-mod select;
 mod target;
 
 use clap::Subcommand;

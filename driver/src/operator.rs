@@ -1,4 +1,50 @@
 //! The commands that operate on a data directory, for the `mosaik` CLI and the simulator. Not a
 //! stable API.
+//!
+//! A command reaches a running node through `connection`, and otherwise works on the files. It
+//! takes time, entropy and confirmations from a [`Console`], and prints to it. File access blocks
+//! the task that runs the command.
 
+mod backups;
+mod compaction;
+mod connection;
+mod console;
+mod deletion;
+mod failure;
 pub mod format;
+mod listing;
+mod membership;
+mod recovery;
+mod select;
+mod session;
+mod target;
+
+pub use self::{
+    backups::{backup, check_backup, restore},
+    compaction::compact,
+    console::Console,
+    deletion::delete,
+    failure::Failure,
+    listing::{Goal, groups},
+    membership::{remove_member, retire, transfer},
+    recovery::{recover, yield_to},
+    target::Target,
+};
+
+/// Compiles only if every command can be spawned on a runtime with several threads.
+#[cfg(test)]
+fn _commands_are_send(console: &dyn Console, target: &Target) -> impl Send {
+    async move {
+        let options = crate::backup::RestoreOptions::default();
+        groups(console, target, None).await?;
+        backup(console, &target.dir, &target.dir, false, target.timeout).await?;
+        restore(console, &target.dir, &target.dir, &options).await?;
+        remove_member(console, target, "").await?;
+        retire(console, target).await?;
+        transfer(console, target, None).await?;
+        compact(console, target).await?;
+        recover(console, target).await?;
+        yield_to(console, target, None).await?;
+        delete(console, target, None).await
+    }
+}

@@ -2,23 +2,17 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use chrono::DateTime;
 use clap::Args;
-use mosaik::{
-    PeerId,
-    backup::{self, Manifest, RestoreOptions},
-    groups::control::{GroupState, Operation},
-};
+use mosaik::{PeerId, backup::RestoreOptions, driver::operator};
 
 use super::{
-    console::{self, Consent},
-    select::title,
-    target::{self, Plan, Target},
+    console::{Consent, Terminal, block_on},
+    outcome::exit_code,
+    target::Target,
 };
 use crate::{
-    format,
     input::{self, DurationArg},
-    process::{Fallible, Outcome},
+    process::Outcome,
 };
 
 #[derive(Args)]
@@ -64,48 +58,15 @@ pub(crate) struct Restore {
 
 impl Backup {
     pub(super) fn run(&self) -> Outcome {
-        let synced = if self.allow_stale { Vec::new() } else { self.barrier()? };
-        let manifest = backup::save(&self.dir, &self.file, console::progress())?;
-        for (group, line) in manifest.groups.iter().zip(contents(&manifest)) {
-            let confirmed = synced.iter().any(|synced| synced.id == group.id);
-            outln!(
-                "{line}{}",
-                if confirmed { "" } else { " (other members may have later writes)" }
-            );
-        }
-        for group in
-            synced.iter().filter(|it| !manifest.groups.iter().any(|saved| saved.id == it.id))
-        {
-            errln!("{}: not saved: it has no data in this directory", title(group));
-        }
-        outln!("Saved {} to {:?}.", format::bytes(manifest.bytes as f64), self.file);
-        Ok(ExitCode::SUCCESS)
-    }
-
-    /// Waits until a running node has every acknowledged write on disk, and returns its open groups.
-    fn barrier(&self) -> Fallible<Vec<GroupState>> {
-        const ADVICE: &str =
-            "No backup was written. Pass --allow-stale to save what this member has";
-        let target = Target { dir: self.dir.clone(), group: None, timeout: self.timeout };
-        let Some(client) = target.connect()? else {
-            target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
-            return Ok(Vec::new());
-        };
-        let response = console::waiting("the node", || client.call(Vec::new(), self.timeout.0));
-        let groups = response.map_err(|why| format!("{why}. {ADVICE}"))?.groups;
-        let plan: Plan = groups.iter().map(|group| (group.clone(), Operation::Sync)).collect();
-        for (group, result) in groups.iter().zip(target.call(&client, &plan)?) {
-            result.map_err(|why| format!("{}: {}. {ADVICE}", title(group), format::clean(&why)))?;
-        }
-        Ok(groups)
+        let terminal = Terminal::new();
+        let Self { dir, file, allow_stale, timeout } = self;
+        exit_code(block_on(operator::backup(&terminal, dir, file, *allow_stale, timeout.0)))
     }
 }
 
 impl Restore {
     pub(super) fn run(&self) -> Outcome {
-        let manifest = backup::verify(&self.file, console::progress())?;
-        let created = DateTime::from_timestamp((manifest.created.0 / 1_000).cast_signed(), 0);
-        let created = created.unwrap_or_default();
+        let terminal = self.consent.terminal();
         let mut options =
             RestoreOptions::default().with_replace(self.replace).with_reinsert(self.reinsert);
         if let Some(network) = &self.network {
@@ -114,37 +75,15 @@ impl Restore {
         if let Some(peer) = self.peer {
             options = options.with_peer(peer);
         }
-        if let Some(dir) = &self.dir {
-            backup::check_restore(&manifest, dir, &options)?;
-        }
         let Some(dir) = self.dir.as_ref().filter(|_| !self.check) else {
-            contents(&manifest).for_each(|line| outln!("{line}"));
-            outln!("The backup of {created} is intact.");
-            return Ok(ExitCode::SUCCESS);
+            return exit_code(operator::check_backup(
+                &terminal,
+                &self.file,
+                self.dir.as_deref(),
+                &options,
+            ));
         };
-        let replaced =
-            if self.replace { " The groups in that directory are moved aside." } else { "" };
-        let eventual = match (manifest.groups.iter().any(|group| group.eventual), self.reinsert) {
-            (false, _) => "",
-            (true, false) => {
-                " Members that have seen entries of eventual collections removed will remove them \
-                 again; --reinsert prevents that."
-            }
-            (true, true) => {
-                " The entries of eventual collections become new writes, which undoes their later \
-                 removal on all members."
-            }
-        };
-        let plan = format!(
-            "This creates a new cluster in {dir:?} from the backup of {created}. It will not have later \
-             writes. Stop all members of the old cluster first.{replaced}{eventual}"
-        );
-        self.consent.ask(&plan, contents(&manifest))?;
-        let restored = backup::restore(&self.file, dir, &options, console::progress())?;
-        if let Some(kept) = restored.kept {
-            outln!("The old files are in {kept:?}.");
-        }
-        outln!("Restored as {}.", restored.peer);
+        block_on(operator::restore(&terminal, &self.file, dir, &options))?;
         #[cfg(unix)]
         if let Some(command) = chown_command(dir) {
             outln!(
@@ -175,16 +114,4 @@ fn chown_command(dir: &std::path::Path) -> Option<String> {
         .find(|metadata| metadata.uid() != 0)
         .map_or_else(|| "USER:".into(), |it| format!("{}:{}", it.uid(), it.gid()));
     Some(format!("chown -R {owner} '{}'", dir.display().to_string().replace('\'', r"'\''")))
-}
-
-/// Returns one line of description for each group in a backup.
-fn contents(manifest: &Manifest) -> impl Iterator<Item = String> {
-    manifest.groups.iter().map(|group| {
-        let (name, size) = (title(&target::closed(group)), format::bytes(group.bytes as f64));
-        if group.eventual {
-            format!("{name}: {size}, eventual: merges with the other members after a restore")
-        } else {
-            format!("{name}: {size}, up to index {}", group.last.0)
-        }
-    })
 }

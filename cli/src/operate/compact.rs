@@ -1,9 +1,13 @@
 //! `mosaik compact`.
 
 use clap::Args;
-use mosaik::groups::control::{Condition, Operation};
+use mosaik::driver::operator;
 
-use super::{select::title, target::Target};
+use super::{
+    console::{Terminal, block_on},
+    outcome::exit_code,
+    target::Target,
+};
 use crate::process::Outcome;
 
 #[derive(Args)]
@@ -14,15 +18,8 @@ pub(crate) struct Compact {
 
 impl Compact {
     pub(super) fn run(&self) -> Outcome {
-        let (target, client) = (&self.target, self.target.running()?);
-        let mut plan = Vec::new();
-        for group in target.all()? {
-            if group.condition == Condition::Closed && target.group.is_none() {
-                outln!("{}: skipped (not open)", title(&group));
-            } else {
-                plan.push((group, Operation::Compact));
-            }
-        }
-        target.execute(&client, &plan, "compacted")
+        let target = self.target.resolve();
+        let terminal = Terminal::new();
+        exit_code(block_on(operator::compact(&terminal, &target)))
     }
 }

@@ -1,16 +1,17 @@
-//! Confirmations and progress, both on standard error.
+//! The terminal as the console of a command. Confirmations and progress are on standard error.
 
 use std::{
     io::{self, IsTerminal},
-    sync::mpsc::{self, RecvTimeoutError},
-    thread,
+    sync::mpsc::{self, RecvTimeoutError, Sender},
+    thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
 use clap::Args;
-use mosaik::backup::Progress;
+use futures::{FutureExt, future::BoxFuture};
+use mosaik::{backup::Progress, driver::operator::Console, proto::Digest};
 
-use crate::{format, output, process::Fallible};
+use crate::{format, output};
 
 /// The time between two lines of progress, and before the first.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -23,50 +24,109 @@ pub(super) struct Consent {
 }
 
 impl Consent {
-    /// Shows a plan, and fails unless the user confirms it.
-    pub(super) fn ask(&self, plan: &str, steps: impl IntoIterator<Item = String>) -> Fallible<()> {
-        errln!("{plan}");
-        steps.into_iter().for_each(|step| errln!("  {step}"));
-        if self.yes {
-            return Ok(());
-        }
-        if !io::stdin().is_terminal() {
-            return Err(
-                "no terminal to confirm on; nothing was changed. Pass --yes to proceed".into()
-            );
-        }
-        output::err(format_args!("Proceed? [y/N] "));
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer)?;
-        match answer.trim().to_lowercase().as_str() {
-            "y" | "yes" => Ok(()),
-            _ => Err("cancelled; nothing was changed".into()),
-        }
+    pub(super) fn terminal(&self) -> Terminal {
+        Terminal { confirmed: self.yes, ..Terminal::new() }
     }
 }
 
-/// A callback that shows how many bytes have been processed.
-pub(super) fn progress() -> impl FnMut(Progress) {
-    let mut shown = Instant::now();
-    move |Progress { phase, done, total, .. }| {
-        if shown.elapsed() >= INTERVAL {
-            shown = Instant::now();
-            errln!("{phase:?}: {} of {}", format::bytes(done as f64), format::bytes(total as f64));
-        }
+/// A console that blocks its thread, on which nothing but the command runs.
+pub(super) struct Terminal {
+    origin: Instant,
+    confirmed: bool,
+}
+
+impl Terminal {
+    pub(super) fn new() -> Self {
+        Self { origin: Instant::now(), confirmed: false }
     }
 }
 
-/// Runs `work`, and periodically prints "Waiting for `what`" until it returns.
-pub(super) fn waiting<T>(what: &str, work: impl FnOnce() -> T) -> T {
-    thread::scope(|scope| {
-        let (_working, finished) = mpsc::channel::<()>();
-        scope.spawn(move || {
-            let (begun, mut pause) = (Instant::now(), INTERVAL);
-            while finished.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+impl Console for Terminal {
+    fn now(&self) -> Duration {
+        self.origin.elapsed()
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move { thread::sleep(duration) })
+    }
+
+    fn entropy(&self) -> [u8; 32] {
+        *Digest::random().as_bytes()
+    }
+
+    fn out(&self, line: &str) {
+        outln!("{line}");
+    }
+
+    fn err(&self, line: &str) {
+        errln!("{line}");
+    }
+
+    fn confirm(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { if self.confirmed { Ok(()) } else { prompt() } })
+    }
+
+    fn waiting(&self, what: &str) -> Box<dyn Send + '_> {
+        Box::new(Waiting::start(what.to_owned()))
+    }
+
+    fn progress(&self) -> Box<dyn FnMut(Progress) + '_> {
+        let mut shown = Instant::now();
+        Box::new(move |Progress { phase, done, total, .. }| {
+            if shown.elapsed() >= INTERVAL {
+                shown = Instant::now();
+                let done = format::bytes(done as f64);
+                errln!("{phase:?}: {done} of {}", format::bytes(total as f64));
+            }
+        })
+    }
+}
+
+/// Runs a command whose console is a [`Terminal`].
+pub(super) fn block_on<T>(command: impl Future<Output = T>) -> T {
+    command.now_or_never().expect("commands wait only for their console, and a terminal blocks")
+}
+
+fn prompt() -> Result<(), String> {
+    if !io::stdin().is_terminal() {
+        return Err("no terminal to confirm on; nothing was changed. Pass --yes to proceed".into());
+    }
+    output::err(format_args!("Proceed? [y/N] "));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).map_err(|error| error.to_string())?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err("cancelled; nothing was changed".into()),
+    }
+}
+
+/// Periodically prints what the command is waiting for, until it is dropped.
+struct Waiting {
+    stop: Sender<()>,
+    printer: Option<JoinHandle<()>>,
+}
+
+impl Waiting {
+    fn start(what: String) -> Self {
+        let (stop, stopped) = mpsc::channel();
+        let printer = thread::spawn(move || {
+            let begun = Instant::now();
+            let mut pause = INTERVAL;
+            while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 errln!("Waiting for {what} ({}s)", begun.elapsed().as_secs());
                 pause = 5 * INTERVAL;
             }
         });
-        work()
-    })
+        Self { stop, printer: Some(printer) }
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        let _ = self.stop.send(());
+        // Joined, so that no notice follows the result.
+        if let Some(printer) = self.printer.take() {
+            let _ = printer.join();
+        }
+    }
 }

@@ -1,14 +1,14 @@
 //! `mosaik delete`.
 
 use clap::Args;
-use mosaik::groups::control::{Condition, Operation};
+use mosaik::driver::operator;
 
 use super::{
-    console::Consent,
-    select::{join, title},
+    console::{Consent, block_on},
+    outcome::exit_code,
     target::Target,
 };
-use crate::{format, input, process::Outcome};
+use crate::{input, process::Outcome};
 
 #[derive(Args)]
 #[command(mut_arg("group", |arg| {
@@ -26,28 +26,8 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(super) fn run(&self) -> Outcome {
-        let (target, client) = (&self.target, self.target.running()?);
-        let group = target.all()?.pop().ok_or("found no such group")?;
-        let name = title(&group);
-        let refusal = match group.condition {
-            Condition::Eventual => Some("is an eventual collection, which cannot be deleted"),
-            Condition::Closed => Some("is not open on this node; use a writer that has it open"),
-            _ => None,
-        };
-        if let Some(why) = refusal {
-            return Err(format!("{name} {why}; nothing was changed").into());
-        }
-        let members = join(group.members.iter().map(|member| format::short(member.id)));
-        let (what, done, operation) = match &self.collection {
-            Some(part) => (
-                format!("the collection {part:?} in the store {name}"),
-                format!("deleted the collection {part:?}"),
-                Operation::DeleteCollection(part.clone()),
-            ),
-            None => (format!("all of {name}"), "deleted".into(), Operation::Delete(group.lineage)),
-        };
-        let text = "This deletes data on every member. Only an earlier backup can bring it back.";
-        self.consent.ask(text, [format!("{what}; known members: {members}")])?;
-        target.execute(&client, &vec![(group, operation)], &done)
+        let target = self.target.resolve();
+        let terminal = self.consent.terminal();
+        exit_code(block_on(operator::delete(&terminal, &target, self.collection.as_deref())))
     }
 }

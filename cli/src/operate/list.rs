@@ -5,17 +5,22 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use mosaik::{
     PeerId,
-    groups::control::{Client, Condition, GroupState, MemberState, Response},
+    driver::operator::{
+        self, Failure,
+        format::{join, state, title},
+    },
+    groups::control::{Condition, GroupState, MemberState},
 };
 use serde_json::{Value, json};
 
 use super::{
-    select::{join, title},
+    console::{Terminal, block_on},
+    outcome::exit_code,
     target::Target,
 };
 use crate::{
     format,
-    process::{Fallible, Outcome},
+    process::Outcome,
     table::{self, Column},
 };
 
@@ -53,71 +58,30 @@ enum Goal {
 
 impl Groups {
     pub(super) fn run(&self) -> Outcome {
-        let (groups, late) = match self.wait {
-            None => (self.target.all()?, Vec::new()),
-            Some(Goal::Online) => {
-                let groups =
-                    self.target.wait("the groups to come online", GroupState::is_online)?;
-                let late = groups.iter().filter(|group| !group.is_online()).map(title).collect();
-                (groups, late)
+        let target = self.target.resolve();
+        let goal = self.wait.map(|goal| match goal {
+            Goal::Online => operator::Goal::Online,
+            Goal::Redundant => operator::Goal::Redundant,
+        });
+        let result = block_on(operator::groups(&Terminal::new(), &target, goal));
+        if let Ok(groups) | Err(Failure::TimedOut { groups, .. }) = &result {
+            if self.json {
+                print_json(target.peer(), groups);
+            } else {
+                let head = ["GROUP", "LEADER", "VOTERS", "COMMITTED", "LAST", "LINEAGE", "STATE"];
+                print_table(head, groups.iter().map(row));
+                groups.iter().for_each(print_problems);
             }
-            Some(Goal::Redundant) => self.wait_for_redundancy()?,
-        };
-        if self.json {
-            print_json(self.target.peer(), &groups);
-        } else {
-            let head = ["GROUP", "LEADER", "VOTERS", "COMMITTED", "LAST", "LINEAGE", "STATE"];
-            print_table(head, groups.iter().map(row));
-            groups.iter().for_each(print_problems);
         }
-        if late.is_empty() {
-            return Ok(ExitCode::SUCCESS);
-        }
-        errln!("Timed out waiting for {}.", format::list(late));
-        Ok(ExitCode::FAILURE)
+        exit_code(result)
     }
-
-    /// Returns the last state of the groups, and the titles of those that are not redundant.
-    fn wait_for_redundancy(&self) -> Fallible<(Vec<GroupState>, Vec<String>)> {
-        let check = |client: &Client| check_redundancy(&self.target, client);
-        let passed = |checked: &Vec<Checked>| checked.iter().all(|(_, result)| result.is_ok());
-        let (mut groups, mut late) = (Vec::new(), Vec::new());
-        for (mut group, result) in self.target.poll("redundancy", check, passed)? {
-            if let Err(why) = result {
-                if group.is_online() {
-                    group.condition = Condition::Online;
-                    errln!("{}: {}", title(&group), format::clean(&why));
-                }
-                late.push(title(&group));
-            }
-            groups.push(group);
-        }
-        Ok((groups, late))
-    }
-}
-
-/// A group, with the reason if it is not redundant.
-type Checked = (GroupState, Result<(), String>);
-
-fn check_redundancy(target: &Target, client: &Client) -> Fallible<Vec<Checked>> {
-    let ids: Vec<_> = target.open(client)?.iter().map(|group| group.id).collect();
-    let Response { results, groups } = client.check_redundancy(ids.clone(), target.timeout.0)?;
-    let result = |group: &GroupState| {
-        // An older node cannot check. Before the first write, its members are not voters yet.
-        let known = group.condition == Condition::Redundant
-            || group.last == 0 && group.is_online() && group.members.len() >= 3;
-        match ids.iter().position(|id| *id == group.id) {
-            Some(at) if at < results.len() => results[at].clone(),
-            Some(_) if known => Ok(()),
-            _ => Err("not redundant".into()),
-        }
-    };
-    Ok(target.select(groups)?.into_iter().map(|group| (group.clone(), result(&group))).collect())
 }
 
 impl Members {
     pub(super) fn run(&self) -> Outcome {
-        let (groups, me) = (self.target.all()?, self.target.peer());
+        let target = self.target.resolve();
+        let groups = block_on(operator::groups(&Terminal::new(), &target, None))?;
+        let me = target.peer();
         let row = |group: &GroupState, member: &MemberState| {
             let role = match member.voter {
                 true if group.leader == Some(member.id) => "leader",
@@ -159,20 +123,6 @@ fn row(group: &GroupState) -> [String; 7] {
         group.lineage.map_or_else(|| "-".into(), |lineage| format::short(lineage.0)),
         state(group).into(),
     ]
-}
-
-/// Returns the word that the STATE column shows for a group.
-pub(super) const fn state(group: &GroupState) -> &'static str {
-    match group.condition {
-        Condition::Redundant => "redundant",
-        Condition::Online => "online",
-        Condition::NoQuorum => "no-quorum",
-        Condition::Waiting => "waiting",
-        Condition::ReadOnly => "read-only",
-        Condition::Closed => "closed",
-        Condition::Eventual => "eventual",
-        Condition::Offline => "offline",
-    }
 }
 
 fn print_problems(group: &GroupState) {

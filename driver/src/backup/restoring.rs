@@ -27,8 +27,8 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct RestoreOptions {
-    replace: bool,
-    reinsert: bool,
+    pub(crate) replace: bool,
+    pub(crate) reinsert: bool,
     network: Option<NetworkId>,
     peer: Option<PeerId>,
 }

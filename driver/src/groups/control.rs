@@ -19,9 +19,9 @@ mod mailbox;
 mod message;
 mod server;
 
-pub(crate) use self::server::CompactEventual;
 pub(super) use self::server::spawn;
 pub use self::{
     client::Client,
     message::{Condition, GroupState, MemberState, Operation, Response},
 };
+pub(crate) use self::{clock::Clock, server::CompactEventual};

@@ -1,24 +1,17 @@
-//! Finds groups and peers by what the user typed, and names them in output.
+//! Finds groups and peers by what the user typed.
 
 use std::{collections::BTreeSet, fmt::Display};
 
-use mosaik::{PeerId, groups::control::GroupState};
+use mosaik_proto::PeerId;
 
-use crate::{format, process::Fallible};
+use super::{
+    failure::Fallible,
+    format::{self, join, title},
+};
+use crate::groups::control::GroupState;
 
 /// The shortest prefix of an id that is accepted, so that a host name such as `b` is not taken for one.
 const PREFIX_DIGITS: usize = 4;
-
-/// The escaped name and the short id of a group.
-pub(super) fn title(group: &GroupState) -> String {
-    format!("{}#{}", format::clean(group.name.as_deref().unwrap_or("")), format::short(group.id))
-}
-
-/// Joins the items with commas. Returns "none" if there are no items.
-pub(super) fn join(items: impl IntoIterator<Item = impl Display>) -> String {
-    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
-    if items.is_empty() { "none".into() } else { items.join(", ") }
-}
 
 /// Finds the group whose name or title is `text`, or else whose id starts with `text`.
 pub(super) fn group(groups: &[GroupState], text: &str) -> Fallible<GroupState> {

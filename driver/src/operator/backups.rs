@@ -1,0 +1,132 @@
+//! `mosaik backup` and `mosaik restore`.
+
+use std::{path::Path, time::Duration};
+
+use chrono::{DateTime, Utc};
+
+use super::{
+    console::{Console, ask},
+    failure::{Failure, Fallible},
+    format::{self, title},
+    session::{Session, plan},
+    target::{self, Target},
+};
+use crate::{
+    backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
+    groups::control::{GroupState, Operation},
+};
+
+/// Saves a running or stopped member to `file`. Unless `allow_stale` is set, a running member first
+/// has `timeout` to confirm with a quorum that it is up to date.
+pub async fn backup(
+    console: &dyn Console,
+    dir: &Path,
+    file: &Path,
+    allow_stale: bool,
+    timeout: Duration,
+) -> Result<Manifest, Failure> {
+    let target = &Target { dir: dir.to_owned(), group: None, timeout };
+    let session = Session { console, target };
+    let synced = if allow_stale { Vec::new() } else { barrier(&session).await? };
+    let manifest = backup::save(dir, file, console.progress())?;
+    for group in &manifest.groups {
+        let confirmed = synced.iter().any(|synced| synced.id == group.id);
+        let caveat = if confirmed { "" } else { " (other members may have later writes)" };
+        console.out(&format!("{}{caveat}", describe(group)));
+    }
+    for group in &synced {
+        if !manifest.groups.iter().any(|saved| saved.id == group.id) {
+            console.err(&format!("{}: not saved: it has no data in this directory", title(group)));
+        }
+    }
+    console.out(&format!("Saved {} to {file:?}.", format::bytes(manifest.bytes as f64)));
+    Ok(manifest)
+}
+
+/// Waits until a running node has every acknowledged write on disk, and returns its open groups.
+async fn barrier(session: &Session<'_>) -> Fallible<Vec<GroupState>> {
+    const ADVICE: &str = "No backup was written. Pass --allow-stale to save what this member has";
+    let Some(node) = session.connect()? else {
+        session.target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
+        return Ok(Vec::new());
+    };
+    let groups = {
+        let _waiting = session.console.waiting("the node");
+        node.groups().await.map_err(|why| format!("{why}. {ADVICE}"))?
+    };
+    let results = session.call(&node, &plan(groups.clone(), &Operation::Sync)).await?;
+    for (group, result) in groups.iter().zip(results) {
+        result.map_err(|why| format!("{}: {}. {ADVICE}", title(group), format::clean(&why)))?;
+    }
+    Ok(groups)
+}
+
+/// Verifies a backup and lists its contents. With a `dir`, also checks that it can be restored there.
+pub fn check_backup(
+    console: &dyn Console,
+    file: &Path,
+    dir: Option<&Path>,
+    options: &RestoreOptions,
+) -> Result<Manifest, Failure> {
+    let manifest = backup::verify(file, console.progress())?;
+    if let Some(dir) = dir {
+        backup::check_restore(&manifest, dir, options)?;
+    }
+    for group in &manifest.groups {
+        console.out(&describe(group));
+    }
+    console.out(&format!("The backup of {} is intact.", created(&manifest)));
+    Ok(manifest)
+}
+
+/// Restores a backup in `dir`, as the first member of a new cluster.
+pub async fn restore(
+    console: &dyn Console,
+    file: &Path,
+    dir: &Path,
+    options: &RestoreOptions,
+) -> Result<Restored, Failure> {
+    let manifest = backup::verify(file, console.progress())?;
+    backup::check_restore(&manifest, dir, options)?;
+    let created = created(&manifest);
+    let replaced =
+        if options.replace { " The groups in that directory are moved aside." } else { "" };
+    let eventual = match (manifest.groups.iter().any(|group| group.eventual), options.reinsert) {
+        (false, _) => "",
+        (true, false) => {
+            " Members that have seen entries of eventual collections removed will remove them \
+             again; --reinsert prevents that."
+        }
+        (true, true) => {
+            " The entries of eventual collections become new writes, which undoes their later \
+             removal on all members."
+        }
+    };
+    let text = format!(
+        "This creates a new cluster in {dir:?} from the backup of {created}. It will not have later \
+         writes. Stop all members of the old cluster first.{replaced}{eventual}"
+    );
+    let steps: Vec<_> = manifest.groups.iter().map(describe).collect();
+    ask(console, &text, &steps).await?;
+    let restored = backup::restore(file, dir, options, console.progress())?;
+    if let Some(kept) = &restored.kept {
+        console.out(&format!("The old files are in {kept:?}."));
+    }
+    console.out(&format!("Restored as {}.", restored.peer));
+    Ok(restored)
+}
+
+fn created(manifest: &Manifest) -> DateTime<Utc> {
+    DateTime::from_timestamp((manifest.created.0 / 1_000).cast_signed(), 0).unwrap_or_default()
+}
+
+/// Returns one line about a group in a backup.
+fn describe(group: &GroupInfo) -> String {
+    let name = title(&target::closed(group));
+    let size = format::bytes(group.bytes as f64);
+    if group.eventual {
+        format!("{name}: {size}, eventual: merges with the other members after a restore")
+    } else {
+        format!("{name}: {size}, up to index {}", group.last.0)
+    }
+}

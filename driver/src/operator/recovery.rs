@@ -1,0 +1,227 @@
+//! `mosaik recover` and `mosaik yield`, the two commands that can discard acknowledged writes.
+
+use std::time::UNIX_EPOCH;
+
+use mosaik_proto::{host::fs, raft::Lineage};
+
+use super::{
+    connection::Connection,
+    console::{Console, ask},
+    failure::{Failure, Fallible, Problems},
+    format::{join, state, title},
+    select,
+    session::{Plan, Session, plan},
+    target::Target,
+};
+use crate::{
+    backup,
+    groups::control::{Condition, GroupState, Operation},
+};
+
+const WARNING: &str = "This forces a new cluster. Writes that this member does not have are lost. If the dropped \
+                       voters are still running, it causes a split brain.";
+
+/// Forces a new cluster from a running or stopped member, after quorum was lost permanently.
+pub async fn recover(console: &dyn Console, target: &Target) -> Result<(), Failure> {
+    let session = Session { console, target };
+    match session.connect()? {
+        Some(node) => recover_online(&session, &node).await,
+        None => recover_offline(console, target).await,
+    }
+}
+
+async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallible<()> {
+    let Session { console, target } = *session;
+    let mut plan = Plan::new();
+    let mut steps = Vec::new();
+    let mut problems = Problems::default();
+    for group in settled(session, node).await? {
+        match step(&group, target.group.is_some()) {
+            Ok(step) => {
+                steps.push(format!("{}: {step}", title(&group)));
+                let operation = Operation::Recover(group.missing());
+                plan.push((group, operation));
+            }
+            Err(why) => {
+                let line = format!("{}: skipped ({}): {why}", title(&group), state(&group));
+                if group.is_online() {
+                    console.err(&line);
+                } else {
+                    problems.report(console, line);
+                }
+            }
+        }
+    }
+    if plan.is_empty() {
+        return Err("no group to recover; nothing was changed".into());
+    }
+    ask(console, WARNING, &steps).await?;
+    save_and_recheck(session, node, &plan, "recover").await?;
+    problems.and(session.execute(node, &plan, "recovered").await?).into_result()
+}
+
+/// Waits for failure detection and returns the groups, which look online briefly after a crash.
+async fn settled(session: &Session<'_>, node: &Connection<'_>) -> Fallible<Vec<GroupState>> {
+    let mut online = session.open(node).await?;
+    online.retain(GroupState::is_online);
+    let probes = plan(online, &Operation::Sync);
+    let results = session.call(node, &probes).await?;
+    let failed = probes.iter().zip(results).filter(|(_, result)| result.is_err());
+    let stale: Vec<_> = failed.map(|((group, _), _)| group.id).collect();
+    let detected = |group: &GroupState| match group.condition {
+        Condition::Online | Condition::Redundant => !stale.contains(&group.id),
+        condition => condition != Condition::Offline,
+    };
+    session.wait("failure detection", detected).await
+}
+
+/// What recovery does to a group, or why the group is skipped. `named` is true if the user chose it.
+fn step(group: &GroupState, named: bool) -> Result<String, &'static str> {
+    match group.condition {
+        Condition::NoQuorum => Ok(forced(group, &join(group.missing()))),
+        Condition::Waiting if named => Ok(format!(
+            "stop waiting for other nodes, and start from index {} without their data",
+            group.last
+        )),
+        Condition::ReadOnly if named => Ok(format!(
+            "accept writes again, and make the cluster {} read-only",
+            join(group.other_cluster)
+        )),
+        Condition::Waiting => {
+            Err("other nodes may have its data; name it with --group to start without them")
+        }
+        Condition::ReadOnly => {
+            Err("use `mosaik yield`, or name it with --group to stop the other cluster")
+        }
+        Condition::Online | Condition::Redundant => Err("it has a quorum"),
+        Condition::Eventual => Err("it needs no quorum"),
+        Condition::Offline | Condition::Closed => Err("`mosaik groups` shows the reason"),
+    }
+}
+
+async fn recover_offline(console: &dyn Console, target: &Target) -> Fallible<()> {
+    let me = target.peer();
+    target.stopped()?;
+    let mut groups = {
+        let _waiting = console.waiting("the disk");
+        target.select(target.stored()?)?
+    };
+    groups.retain(|group| group.condition != Condition::Eventual);
+    if groups.is_empty() {
+        return Err("eventual collections need no quorum; nothing was changed".into());
+    }
+    let step = |group: &GroupState| {
+        let others = group.voters().map(|voter| voter.id).filter(|id| Some(*id) != me);
+        format!("{}: {}", title(group), forced(group, &join(others)))
+    };
+    let steps: Vec<_> = groups.iter().map(step).collect();
+    let text = format!("{WARNING}\nThe node is stopped, so the other voters were not checked.");
+    ask(console, &text, &steps).await?;
+    let only = target.group.as_ref().map(|_| groups[0].id);
+    let recovered = backup::force_new_cluster(&target.dir, only, console.progress())?;
+    if let Some(kept) = recovered.kept {
+        console.out(&format!("The old files are in {kept:?}."));
+    }
+    console.out("Recovered. Start this node, then add members with empty data directories.");
+    Ok(())
+}
+
+fn forced(group: &GroupState, dropped: &str) -> String {
+    format!("continue from index {}; drop voters: {dropped}", group.last)
+}
+
+/// Resolves a split brain by discarding the writes of this member's cluster.
+///
+/// `to` is the lineage of the cluster to join, or a prefix of it, and needs a target that names a
+/// group. Without it, only read-only groups yield.
+pub async fn yield_to(
+    console: &dyn Console,
+    target: &Target,
+    to: Option<&str>,
+) -> Result<(), Failure> {
+    if to.is_some() && target.group.is_none() {
+        return Err("name the group that is to join that cluster; nothing was changed".into());
+    }
+    let session = Session { console, target };
+    let node = session.running()?;
+    let mut plan = Plan::new();
+    let mut steps = Vec::new();
+    let mut problems = Problems::default();
+    for group in session.open(&node).await? {
+        let Some(to) = lineage(&group, to)? else { continue };
+        let name = title(&group);
+        if let Some(leader) = group.leader.filter(|leader| Some(*leader) != target.peer()) {
+            problems.report(console, format!("{name}: skipped: run this on the leader ({leader})"));
+            continue;
+        }
+        let own = join(group.lineage);
+        steps.push(format!(
+            "{name}: discard cluster {own} with its writes up to index {}; join cluster {to}",
+            group.last
+        ));
+        plan.push((group, Operation::Yield(to)));
+    }
+    if plan.is_empty() {
+        return Err(
+            "this node leads no read-only group; nothing was changed. Run this on the leader \
+             of the cluster to discard, with --group and --to if it is not read-only"
+                .into(),
+        );
+    }
+    let text = "This discards acknowledged writes on every member of this cluster.";
+    ask(console, text, &steps).await?;
+    save_and_recheck(&session, &node, &plan, "yield").await?;
+    problems.and(session.execute(&node, &plan, "yielded").await?).into_result()
+}
+
+/// Returns the cluster that a group is to join, if any.
+fn lineage(group: &GroupState, to: Option<&str>) -> Fallible<Option<Lineage>> {
+    let Some(text) = to else {
+        return Ok(group.other_cluster.filter(|_| group.condition == Condition::ReadOnly));
+    };
+    // The cluster that continues does not list the other one, so a complete id is taken as it is.
+    let complete = text.len() == 2 * size_of::<Lineage>() && !text.starts_with('+');
+    match u128::from_str_radix(text, 16) {
+        Ok(id) if complete => Ok(Some(Lineage(id.to_be_bytes()))),
+        _ => select::id("lineage", group.other_cluster, text).map(Some),
+    }
+}
+
+/// Saves the state that a plan replaces, then checks that the plan still applies: the same request has
+/// another effect on a group whose condition changed while the user was deciding.
+async fn save_and_recheck(
+    session: &Session<'_>,
+    node: &Connection<'_>,
+    plan: &Plan,
+    command: &str,
+) -> Fallible<()> {
+    let Session { console, target } = *session;
+    let millis = fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let file = target.dir.join(format!("before-{command}-{millis}.backup"));
+    let saved = match backup::save(&target.dir, &file, console.progress()) {
+        Ok(manifest) => {
+            console.out(&format!("The old state is in {file:?}."));
+            manifest.groups
+        }
+        Err(backup::Error::NoGroups { .. }) => Vec::new(),
+        Err(error) => {
+            return Err(format!(
+                "nothing was changed, because the old state cannot be saved: {error}"
+            )
+            .into());
+        }
+    };
+    let now = session.open(node).await?;
+    let key =
+        |group: &GroupState| (group.id, group.lineage, group.condition == Condition::ReadOnly);
+    for (group, _) in plan {
+        let name = title(group);
+        if !now.iter().any(|other| key(other) == key(group)) {
+            return Err(format!("{name} is in a different state now; nothing was changed").into());
+        }
+        if group.last > 0 && !saved.iter().any(|saved| saved.id == group.id) {
+            console.err(&format!("{name}: not saved: it has no storage in this directory"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,131 @@
+//! The steps that commands share: find the groups, wait for their state, and run a plan.
+
+use std::time::Duration;
+
+use super::{
+    connection::Connection,
+    console::Console,
+    failure::{Fallible, Problems},
+    format::{self, title},
+    target::Target,
+};
+use crate::groups::control::{GroupState, Operation};
+
+/// The time between two checks of a state that a command waits for.
+const POLL: Duration = Duration::from_millis(100);
+
+/// The groups that a command changes, each with the operation to run on it.
+pub(super) type Plan = Vec<(GroupState, Operation)>;
+
+/// Returns the plan that runs the same operation on all groups.
+pub(super) fn plan(groups: Vec<GroupState>, operation: &Operation) -> Plan {
+    groups.into_iter().map(|group| (group, operation.clone())).collect()
+}
+
+/// One run of a command.
+pub(super) struct Session<'a> {
+    pub(super) console: &'a dyn Console,
+    pub(super) target: &'a Target,
+}
+
+impl<'a> Session<'a> {
+    /// Connects to the node. Returns `None` if nothing serves the control channel.
+    pub(super) fn connect(&self) -> Fallible<Option<Connection<'a>>> {
+        Connection::open(self.console, self.target)
+    }
+
+    /// Connects to the node, which has to be running.
+    pub(super) fn running(&self) -> Fallible<Connection<'a>> {
+        if let Some(node) = self.connect()? {
+            return Ok(node);
+        }
+        self.target.stopped()?;
+        Err(format!("no node is running in {:?}; start it and retry", self.target.dir).into())
+    }
+
+    /// The selected groups among those that the node has open.
+    pub(super) async fn open(&self, node: &Connection<'_>) -> Fallible<Vec<GroupState>> {
+        self.target.select(node.groups().await?)
+    }
+
+    /// The selected groups, whether they are open or only on disk.
+    pub(super) async fn all(&self) -> Fallible<Vec<GroupState>> {
+        let Some(node) = self.connect()? else {
+            if let Err(why) = self.target.stopped() {
+                self.console.err(&format!("Showing the state on disk: {why}."));
+            }
+            return self.target.select(self.target.stored()?);
+        };
+        let mut groups = {
+            let _waiting = self.console.waiting("the node");
+            node.groups().await?
+        };
+        groups.extend(self.target.stored_except(&groups)?);
+        self.target.select(groups)
+    }
+
+    /// Polls the open groups until all are `ready` or the timeout expires, and returns their last state.
+    pub(super) async fn wait(
+        &self,
+        what: &str,
+        ready: impl Fn(&GroupState) -> bool,
+    ) -> Fallible<Vec<GroupState>> {
+        let ask = |node| async move { self.open(&node).await };
+        self.poll(what, ask, |groups| groups.iter().all(&ready)).await
+    }
+
+    /// Asks the node until its response is `ready` or the timeout expires, and returns the last one.
+    pub(super) async fn poll<T, F: Future<Output = Fallible<T>>>(
+        &self,
+        what: &str,
+        ask: impl Fn(Connection<'a>) -> F,
+        ready: impl Fn(&T) -> bool,
+    ) -> Fallible<T> {
+        let begun = self.console.now();
+        let _waiting = self.console.waiting(what);
+        loop {
+            let late = self.console.now().saturating_sub(begun) >= self.target.timeout;
+            let response = match self.running() {
+                Ok(node) => ask(node).await,
+                Err(failure) => Err(failure),
+            };
+            if late || response.as_ref().is_ok_and(&ready) {
+                return response;
+            }
+            self.console.sleep(POLL).await;
+        }
+    }
+
+    /// Runs a plan, and returns the result for each group.
+    pub(super) async fn call(
+        &self,
+        node: &Connection<'_>,
+        plan: &Plan,
+    ) -> Fallible<Vec<Result<(), String>>> {
+        let operations =
+            plan.iter().map(|(group, operation)| (group.id, operation.clone())).collect();
+        let _waiting = self.console.waiting("the cluster");
+        Ok(node.call(operations).await?.results)
+    }
+
+    /// Runs a plan, and prints `done` or the error for each group.
+    pub(super) async fn execute(
+        &self,
+        node: &Connection<'_>,
+        plan: &Plan,
+        done: &str,
+    ) -> Fallible<Problems> {
+        let results = self.call(node, plan).await?;
+        let mut problems = Problems::default();
+        for ((group, _), result) in plan.iter().zip(results) {
+            match result {
+                Ok(()) => self.console.out(&format!("{}: {done}", title(group))),
+                Err(why) => {
+                    let line = format!("{}: failed: {}", title(group), format::clean(&why));
+                    problems.report(self.console, line);
+                }
+            }
+        }
+        Ok(problems)
+    }
+}
