@@ -7,6 +7,8 @@ pub mod tcp;
 
 use std::{
     future::Future,
+    io,
+    net::{SocketAddr, ToSocketAddrs as _},
     sync::Arc,
     task::{Context, Poll},
 };
@@ -17,6 +19,7 @@ use mosaik_proto::{
 };
 
 use self::blocking::pool;
+use crate::sync::watch::Watched;
 
 /// The services that the event loop needs from an async runtime. An implementation takes about 80
 /// lines.
@@ -51,6 +54,25 @@ pub trait Runtime: Send + Sync + 'static {
     /// not keep other work from running.
     fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
         pool::run(Box::new(work));
+    }
+
+    /// Resolves the host of a seed, which is a name or an IP address, to addresses with this port.
+    ///
+    /// The default asks the system's resolver through [`spawn_blocking`](Self::spawn_blocking). A
+    /// runtime that wraps another one should forward this call.
+    fn resolve(
+        &self,
+        host: &str,
+        port: u16,
+    ) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send {
+        let slot = Arc::new(Watched::new(None));
+        let answer = Arc::clone(&slot);
+        let name = (host.to_owned(), port);
+        self.spawn_blocking(move || {
+            let addrs = name.to_socket_addrs().map(Vec::from_iter);
+            answer.change(|answer| *answer = Some(addrs));
+        });
+        async move { slot.until(Option::take).await }
     }
 
     /// Returns whether state machines run on blocking threads or in tasks.

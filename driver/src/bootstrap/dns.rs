@@ -3,7 +3,6 @@
 
 use std::{
     future::pending,
-    net::ToSocketAddrs as _,
     pin::pin,
     sync::{Arc, Weak},
 };
@@ -46,7 +45,9 @@ pub(crate) async fn watch<R: Runtime, T: Transport>(
             finder.handle((runtime.mono(), &peers), event, &mut out);
         }
         drop(peers);
-        running.extend(out.drain().filter_map(|it| execute(it, &name, &reach.shared, &transport)));
+        for operation in out.drain() {
+            running.extend(execute(operation, &name, &reach.shared, &runtime, &transport));
+        }
         let done = pin!(async {
             match running.next().await {
                 Some(event) => event,
@@ -59,21 +60,21 @@ pub(crate) async fn watch<R: Runtime, T: Transport>(
 }
 
 /// Executes an operation, or returns a future for it if it has a result.
-fn execute<T: Transport>(
+fn execute<R: Runtime, T: Transport>(
     operation: Operation,
     name: &Name,
     shared: &Shared,
+    runtime: &Arc<R>,
     transport: &Weak<T>,
 ) -> Option<BoxFuture<'static, Event>> {
     match operation {
         Operation::Resolve => {
-            let (host, port, background) =
-                (name.host.clone(), name.port, shared.background.clone());
-            let lookup = move || {
-                let addrs = (host.as_str(), port).to_socket_addrs();
-                Event::Resolved(addrs.map(Vec::from_iter).map_err(|error| error.to_string()))
-            };
-            return Some(Box::pin(async move { background.run_and_wait(lookup).await }));
+            let runtime = Arc::clone(runtime);
+            let name = name.clone();
+            return Some(Box::pin(async move {
+                let addrs = runtime.resolve(&name.host, name.port).await;
+                Event::Resolved(addrs.map_err(|error| error.to_string()))
+            }));
         }
         Operation::Identify(addr) => {
             let (transport, is_tcp) = (transport.upgrade()?, name.is_tcp());
