@@ -91,11 +91,12 @@ mod tls;
 #[doc(hidden)]
 pub mod udp;
 
-#[cfg(feature = "conformance")]
-pub(crate) use self::direct::LinkHook;
 #[doc(hidden)]
-pub use self::direct::{PolledTransport, Sockets};
-pub(crate) use self::{bind_retry::wait_until_free, direct::PolledDriver};
+pub use self::direct::{LinkHook, PolledTransport, SimulatedHost, Sockets};
+pub(crate) use self::{
+    bind_retry::wait_until_free,
+    direct::{PolledDriver, System},
+};
 pub use self::{
     config::{
         CHANNEL_WINDOW, DIAL_STAGGER, DIAL_TIMEOUT, IDLE_MAX, INCOMING_BUFFER, INITIAL_RTT,
@@ -108,4 +109,4 @@ pub use self::{
     tls::ALPN,
 };
 #[doc(hidden)]
-pub use crate::event_loop::start_quic::start;
+pub use crate::event_loop::start_quic::{start, start_simulated};

@@ -50,10 +50,12 @@
 //! # }
 //! ```
 
+mod binding;
 mod channel;
 mod checked_streams;
 mod collections;
 mod disk;
+mod dns;
 mod endings;
 mod faults;
 mod functions;
@@ -61,11 +63,15 @@ mod groups;
 mod harness;
 mod host;
 mod item;
+mod launch_hook;
 mod lifecycle;
 mod nat;
 mod observer;
 mod orders;
 mod packets;
+mod proxy;
+mod quic_host;
+mod quic_links;
 mod ready_queue;
 mod resources;
 mod runtime;

@@ -6,8 +6,8 @@ use crate::{
     event_loop,
     network::{Network, config::Config, error::Error},
     quic::{
-        PolledTransport,
-        config::{self, Profile, Settings},
+        PolledTransport, SimulatedHost, System,
+        config::{self, Settings},
     },
     runtime::Runtime,
 };
@@ -22,17 +22,34 @@ pub fn start<R: Runtime>(
     quinn: Arc<dyn quinn::Runtime>,
     config: Config,
 ) -> Result<Network, Error> {
+    start_on(runtime, System::Real(quinn), config)
+}
+
+/// Like [`start`], on a simulated host. The node's behaviour depends only on that host and
+/// `runtime`.
+///
+/// # Errors
+/// See [`start`].
+pub fn start_simulated<R: Runtime>(
+    runtime: R,
+    host: impl SimulatedHost,
+    mut config: Config,
+) -> Result<Network, Error> {
+    config.bulk_over_tcp &= host.allows_bulk_over_tcp();
+    start_on(runtime, System::Simulated(Box::new(host)), config)
+}
+
+fn start_on<R: Runtime>(runtime: R, system: System, config: Config) -> Result<Network, Error> {
     let (key, addrs) = (config.key(), config.addrs());
     let settings = Settings {
         congestion: config.congestion_control,
         provider: config.crypto_provider.clone(),
         memory_budget: config.memory_budget(),
     };
-    if let Some(provider) = &settings.provider {
-        let profile = Profile::polled(settings.congestion, Some(provider));
-        config::client(key, profile).map_err(Error::CryptoProvider)?;
+    if settings.provider.is_some() {
+        config::client(key, system.profile(&settings)).map_err(Error::CryptoProvider)?;
     }
     let transport =
-        PolledTransport::bind_with(quinn, key, addrs, &settings).map_err(Error::Bind)?;
+        PolledTransport::bind_with(system, key, addrs, &settings).map_err(Error::Bind)?;
     event_loop::start(runtime, transport, config)
 }

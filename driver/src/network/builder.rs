@@ -30,6 +30,10 @@ use crate::{
 /// An async runtime that can start nodes. Each driver crate implements this for use with
 /// [`NetworkBuilder`]. The `Default` value is used if the program does not choose a runtime.
 pub trait Launch: Default {
+    /// False if the node's sockets are simulated, so that the real host's ports are irrelevant.
+    #[doc(hidden)]
+    const BINDS_REAL_PORTS: bool = true;
+
     /// Starts a node with this configuration.
     ///
     /// # Errors
@@ -468,6 +472,10 @@ impl<L: Launch> NetworkBuilder<L> {
     /// ```
     pub async fn build(self) -> Result<NetworkOn<L>, Error> {
         let config = self.config.finalize().await?;
+        if L::BINDS_REAL_PORTS {
+            // A node that is shutting down may still hold the requested ports.
+            crate::quic::wait_until_free(config.addrs()).await;
+        }
         self.launch.launch(config).map(NetworkOn::new_running)
     }
 }

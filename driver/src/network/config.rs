@@ -21,7 +21,7 @@ use crate::{
     discovery::ConfigBuilder,
     groups::{self, persist::stored_groups::StoredGroups},
     network::error::Error,
-    quic::{CongestionControl, wait_until_free},
+    quic::CongestionControl,
     shared::data_dir::DataDirectory,
     streams,
 };
@@ -184,8 +184,28 @@ impl Config {
         self
     }
 
-    /// Finalizes the configuration: merges seeds and tags, opens the data directory, and waits for
-    /// nodes that are shutting down to release the requested ports.
+    /// Turns off everything that would reach the real host of a simulated node: environment
+    /// variables, mDNS, port mapping, the DHT and the metrics endpoint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_real_host(mut self) -> Self {
+        self.identity.inspection.get_or_insert_with(Inspection::nobody);
+        let sources = &mut self.peer_sources;
+        sources.mdns = false;
+        sources.books = sources.books.take().map(Books::without_lan);
+        sources.port_mapping = Some(false);
+        #[cfg(feature = "dht")]
+        {
+            sources.dht = None;
+        }
+        #[cfg(feature = "prometheus")]
+        {
+            self.prometheus = None;
+        }
+        self.without_env_secret()
+    }
+
+    /// Finalizes the configuration: merges seeds and tags, and opens the data directory.
     pub(super) async fn finalize(mut self) -> Result<Self, Error> {
         let DiscoveryExtras { bootstrap, tags } = std::mem::take(&mut self.extras);
         let mut peers = Vec::new();
@@ -208,7 +228,6 @@ impl Config {
             (identity.opened_dir, identity.key) = (Some(opened_dir), key);
             self.discovery.search_at_start();
         }
-        wait_until_free(&self.addrs).await;
         Ok(self)
     }
 

@@ -18,7 +18,11 @@ use crate::sync::watch::lock;
 /// Returns up to [`limits::ADDRS_PER_PEER`] addresses at which sockets bound to `bound` are
 /// reachable. Loopback addresses take priority over the interface addresses in `host`, because only
 /// they always work on the same host.
-fn reachable(bound: &[SocketAddr], host: &[HostAddr]) -> BTreeSet<SocketAddr> {
+fn reachable(
+    bound: &[SocketAddr],
+    host: &[HostAddr],
+    has_loopback_v6: fn() -> bool,
+) -> BTreeSet<SocketAddr> {
     let (everywhere, named): (Vec<&SocketAddr>, Vec<&SocketAddr>) =
         bound.iter().partition(|addr| addr.ip().is_unspecified());
     // An IPv6 scope is a local interface index, so it is not advertised.
@@ -59,7 +63,19 @@ impl InterfaceCache {
         if let Ok(now) = interfaces::addrs() {
             *host = now;
         }
-        reachable(bound, &host)
+        reachable(bound, &host, has_loopback_v6)
+    }
+
+    /// Like [`reachable`](Self::reachable), on a simulated host whose only interface has this
+    /// address.
+    pub(super) fn reachable_through(
+        &self,
+        ip: IpAddr,
+        bound: &[SocketAddr],
+    ) -> BTreeSet<SocketAddr> {
+        let mut host = lock(&self.0);
+        *host = vec![HostAddr { ip, bridge: false }];
+        reachable(bound, &host, || false)
     }
 
     /// Sorts a peer's addresses for dialling (REACH-05). Addresses of local container bridges come
@@ -151,13 +167,17 @@ mod tests {
     fn a_scope_is_kept_for_dialling_but_not_advertised() {
         let scoped = addrs(&["[fe80::1%7]:9"]);
         assert_eq!(in_dial_order(scoped.clone(), |_| false), scoped);
-        assert_eq!(reachable(&scoped, &[]), addrs(&["[fe80::1]:9"]).into_iter().collect());
+        assert_eq!(
+            reachable(&scoped, &[], has_loopback_v6),
+            addrs(&["[fe80::1]:9"]).into_iter().collect()
+        );
     }
 
     #[test]
     fn loopback_is_always_among_our_addresses() {
         let many = (0..40).map(|n| HostAddr { ip: [10, 0, 0, n].into(), bridge: n > 5 });
-        let advertised = reachable(&addrs(&["0.0.0.0:7", "[::]:8"]), &many.collect::<Vec<_>>());
+        let advertised =
+            reachable(&addrs(&["0.0.0.0:7", "[::]:8"]), &many.collect::<Vec<_>>(), has_loopback_v6);
         assert!(
             advertised.contains(&addrs(&["10.0.0.0:7"])[0]),
             "the first interface address is kept"
@@ -167,7 +187,7 @@ mod tests {
         assert!(advertised.len() <= limits::ADDRS_PER_PEER);
         assert!(advertised.iter().all(|addr| !addr.ip().is_unspecified()));
         assert_eq!(
-            reachable(&addrs(&["127.0.0.1:7"]), &[]),
+            reachable(&addrs(&["127.0.0.1:7"]), &[], has_loopback_v6),
             addrs(&["127.0.0.1:7"]).into_iter().collect()
         );
     }

@@ -119,6 +119,8 @@ impl Default for Settings {
 pub(crate) struct Profile<'a> {
     provider: Option<&'a CryptoProvider>,
     mtu_max: u16,
+    /// The MTU between addresses of this host, or `None` to ask the OS.
+    host_mtu: Option<u16>,
     channel_window: u32,
     /// True if the transport runs a `KeepAliveTimer` for each link.
     monitors_links: bool,
@@ -130,6 +132,7 @@ impl<'a> Profile<'a> {
     pub(super) const TASKS: Self = Self {
         provider: None,
         mtu_max: LOOPBACK_MTU,
+        host_mtu: None,
         channel_window: CHANNEL_WINDOW,
         monitors_links: false,
         congestion: CongestionControl::Adaptive,
@@ -143,10 +146,15 @@ impl<'a> Profile<'a> {
         Self {
             provider,
             mtu_max: POLLED_MTU_MAX,
+            host_mtu: None,
             channel_window: 1 << 29,
             monitors_links: true,
             congestion,
         }
+    }
+
+    pub(super) const fn with_host_mtu(self, mtu: u16) -> Self {
+        Self { host_mtu: Some(mtu), ..self }
     }
 }
 
@@ -257,7 +265,7 @@ fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> 
     search.black_hole_cooldown(MTU_SEARCH_COOLDOWN);
     match path_kind {
         PathKind::Host => {
-            let mtu = host_mtu().clamp(MTU_MIN, mtu_max);
+            let mtu = profile.host_mtu.unwrap_or_else(host_mtu).clamp(MTU_MIN, mtu_max);
             // quinn's initial window assumes small packets and would not fit one of this size.
             let mut cubic = CubicConfig::default();
             cubic.initial_window(INITIAL_PACKETS * u64::from(mtu));

@@ -40,6 +40,7 @@ mod rebind;
 mod scheduler;
 mod sending;
 mod shutdown;
+mod system;
 mod tcp_links;
 mod transport;
 
@@ -62,9 +63,7 @@ use mosaik_proto::{
 use quinn::{ConnectionError, Dir, StreamId};
 use quinn_proto::{Event as QuicEvent, StreamEvent};
 
-#[cfg(feature = "conformance")]
-pub(crate) use self::fault_injection::LinkHook;
-pub use self::transport::{PolledTransport, Sockets};
+pub(crate) use self::system::System;
 use self::{
     accept::IncomingHandshakes,
     bulk::Bulk,
@@ -78,6 +77,11 @@ use self::{
     nat_traversal::Paths,
     rebind::Rebinder,
     tcp_links::{TcpLinks, TcpSetup},
+};
+pub use self::{
+    fault_injection::LinkHook,
+    system::SimulatedHost,
+    transport::{PolledTransport, Sockets},
 };
 use super::{
     close_reason::{close_code, dial_error, is_key_rejected, lost},

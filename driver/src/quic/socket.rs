@@ -110,10 +110,15 @@ impl Drop for CloseNotifier {
 impl ResilientSocket {
     pub(super) fn new(inner: Arc<dyn AsyncUdpSocket>) -> Self {
         let loopback = inner.local_addr().ok().and_then(loopback::mailbox);
+        Self { loopback, ..Self::without_loopback(inner) }
+    }
+
+    /// Wraps a simulated socket, for which the state of the real loopback interface is irrelevant.
+    pub(super) fn without_loopback(inner: Arc<dyn AsyncUdpSocket>) -> Self {
         Self {
             inner,
             recv_errors: AtomicU32::new(0),
-            loopback,
+            loopback: None,
             health: CloseNotifier(Arc::default()),
         }
     }

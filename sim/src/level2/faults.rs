@@ -2,9 +2,10 @@
 
 use std::{io::ErrorKind, task::Waker, time::Duration};
 
-use super::shared_state::{Due, State};
+use super::shared_state::{Due, Owner, State};
 use crate::{
     disk::DiskError,
+    net::HostId,
     world::{DiskFault, Fault},
 };
 
@@ -19,7 +20,11 @@ impl State {
             Fault::Mend(paths) => {
                 paths.into_iter().for_each(|(from, to)| self.net.mend(now, from, to));
             }
-            Fault::Reset(a, b) => self.net.reset_links(now, a, b),
+            Fault::Reset(a, b) => {
+                self.net.reset_links(now, a, b);
+                self.reset_quic_links(a, b);
+                self.wakes.extend(self.tcp.reset_between(a, b));
+            }
             Fault::Freeze(host, time) => {
                 let until = &mut self.hosts[host.0].frozen_until;
                 *until = (*until).max(now + time);
@@ -58,16 +63,41 @@ impl State {
         }
     }
 
-    /// Ends all faults: heals partitions, stops packet loss, repairs disks and resumes paused hosts.
-    pub(super) fn calm(&mut self) {
+    /// Breaks the QUIC links between two hosts at both ends, whatever carries their packets.
+    fn reset_quic_links(&mut self, a: HostId, b: HostId) {
+        if let Some(packets) = &self.packets
+            && let Some((a, b)) = packets.links.get(&a).zip(packets.links.get(&b))
+        {
+            self.wakes.extend([a.reset(b), b.reset(a)]);
+        }
+    }
+
+    /// Ends packet loss and dial failures, the cuts among these hosts, and their pauses and disk
+    /// faults.
+    pub(super) fn heal(&mut self, hosts: &[HostId]) {
         self.net.options.loss_ppm = 0;
         self.net.options.dial_failure_ppm = 0;
-        self.net.mend_all(self.now);
-        for host in &mut self.hosts {
+        for from in hosts {
+            for to in hosts {
+                while self.net.is_cut(*from, *to) {
+                    self.net.mend(self.now, *from, *to);
+                }
+            }
+        }
+        for host in hosts {
+            let host = &mut self.hosts[host.0];
             host.frozen_until = self.now.min(host.frozen_until);
+            host.stalled_until = self.now.min(host.stalled_until);
             host.paused_until = self.now.min(host.paused_until);
             host.device.set_error(None);
             host.device.latency = Duration::ZERO;
         }
+    }
+
+    /// Returns true if a freeze or a stall keeps the tasks of this owner from running.
+    pub(super) fn is_suspended(&self, owner: Owner) -> bool {
+        let Some(host) = owner.host().map(|host| &self.hosts[host.0]) else { return false };
+        host.frozen_until > self.now
+            || matches!(owner, Owner::Node(_)) && host.stalled_until > self.now
     }
 }

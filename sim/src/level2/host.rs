@@ -12,7 +12,7 @@ use std::{
 };
 
 use mosaik_driver::{
-    Config, Error, Launch, Network as Running, quic::PolledTransport, runtime::Timer, start,
+    Config, Error, Launch, Network as Running, quic::start_simulated, runtime::Timer, start,
 };
 use mosaik_proto::{
     NetworkId, PeerId,
@@ -25,9 +25,9 @@ use mosaik_proto::{
 use super::{
     disk::{Directory, SimDisk},
     observer::Recorder,
+    quic_host::QuicHost,
     runtime::SimRuntime,
     shared_state::{Due, Kernel, Owner, TASK_EXIT_TIMEOUT},
-    socket::SimSocket,
     timer::SimTimer,
     transport::SimTransport,
 };
@@ -44,6 +44,8 @@ pub type Network = mosaik_driver::NetworkOn<Sim>;
 pub struct Sim;
 
 impl Launch for Sim {
+    const BINDS_REAL_PORTS: bool = false;
+
     fn launch(self, config: Config) -> Result<Running, Error> {
         Host::current().launch(config)
     }
@@ -123,7 +125,7 @@ impl Host {
         })
     }
 
-    /// The address of the host.
+    /// The address of the host. Over QUIC, its port is the first that the latest node has bound.
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
         self.kernel.with(|state| state.hosts[self.id.0].addr)
@@ -139,19 +141,13 @@ impl Host {
         let (runtime, transport) = self.boot(config.key().public()).map_err(Error::Bind)?;
         let process = runtime.process;
         let config = self.wired(process, config);
-        let seed = self.kernel.with(|state| {
-            let seed = state.rng.fork(&format!("quic {} {}", process.host, process.boot)).bytes();
-            state.packets.as_ref().map(|packets| (seed, packets.ethernet))
-        });
-        let network = if let Some((seed, ethernet)) = seed {
-            let [socket, spare] = SimSocket::open(transport).map(Arc::new);
-            let over =
-                if ethernet { PolledTransport::over_ethernet } else { PolledTransport::over };
-            start(runtime, over(socket, spare, config.key(), seed).map_err(Error::Bind)?, config)?
+        let network = if self.kernel.with(|state| state.packets.is_some()) {
+            start_simulated(runtime, QuicHost::new(transport, config.key().public()), config)?
         } else {
             start(runtime, transport, config)?
         };
         self.sweep(process, &network);
+        self.call_launch_hook(&network);
         Ok(network)
     }
 
@@ -181,12 +177,13 @@ impl Host {
         let process = Process { host: self.id, boot };
         let network = start(runtime, transport, self.wired(process, config))?;
         self.sweep(process, &network);
+        self.call_launch_hook(&network);
         Ok(network)
     }
 
     fn wired(&self, process: Process, config: Config) -> Config {
         let (books, observes) = self.kernel.with(|state| (state.books.clone(), state.observes));
-        let (config, kernel) = (config.without_env_secret().or_books(books), self.kernel.clone());
+        let (config, kernel) = (config.without_real_host().or_books(books), self.kernel.clone());
         if observes { config.or_tap(Arc::new(Recorder { kernel, process })) } else { config }
     }
 

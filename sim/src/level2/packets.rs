@@ -14,8 +14,14 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{rng::Rng, time::Instant};
 
-use super::nat::NatBox;
+use super::{binding::Bindings, nat::NatBox, quic_links::NodeLinks};
 use crate::net::{HostId, Process};
+
+/// The UDP port of a node that is configured without addresses.
+pub(super) const DEFAULT_PORT: u16 = 4_433;
+
+/// The latency between two sockets of one host.
+pub(super) const LOOPBACK_LATENCY: Duration = Duration::from_micros(20);
 
 /// Packet faults in addition to the latency, jitter and loss of
 /// [`net::Options`](crate::net::Options).
@@ -56,13 +62,15 @@ pub(super) const HEADER_BYTES: u64 = 28;
 pub(super) struct Datagram {
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
+    /// The sender, if the packet never leaves that host.
+    pub(super) within: Option<HostId>,
     pub(super) data: Bytes,
 }
 
 /// The receive queue of a simulated socket.
 pub(super) struct Mailbox {
     pub(super) process: Process,
-    pub(super) arrived: VecDeque<(SocketAddr, Bytes)>,
+    pub(super) arrived: VecDeque<Datagram>,
     pub(super) reader: Option<Waker>,
 }
 
@@ -72,8 +80,10 @@ pub(super) struct Packets {
     /// True if the hosts' interfaces have no jumbo frames.
     pub(super) ethernet: bool,
     pub(super) rng: Rng,
-    /// The receive queue of each socket. The flag is true for a host's spare socket.
-    pub(super) mailboxes: BTreeMap<(HostId, bool), Mailbox>,
+    /// The receive queue of each socket.
+    pub(super) mailboxes: Bindings<Mailbox>,
+    /// The links of each host's latest node.
+    pub(super) links: BTreeMap<HostId, NodeLinks>,
     /// The hosts that were placed explicitly, each with its NAT if it has one.
     pub(super) placed: BTreeMap<HostId, Option<NatBox>>,
     /// The hosts whose firewall drops all UDP.
@@ -96,6 +106,7 @@ impl Packets {
             ethernet: false,
             rng,
             mailboxes: BTreeMap::new(),
+            links: BTreeMap::new(),
             placed: BTreeMap::new(),
             blocked: BTreeSet::new(),
             bottlenecks: BTreeMap::new(),

@@ -3,6 +3,8 @@
 use std::{
     fmt,
     future::{Future, poll_fn},
+    io,
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
@@ -16,6 +18,9 @@ use super::{
     timer::SimTimer,
 };
 use crate::net::Process;
+
+/// The longest time that a DNS lookup takes, in microseconds.
+const LOOKUP_MICROS: u64 = 5_000;
 
 /// A simulated [`Runtime`] for one node.
 #[derive(Clone)]
@@ -66,13 +71,24 @@ impl Runtime for SimRuntime {
         });
     }
 
+    async fn resolve(&self, name: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(ip) = name.parse() {
+            return Ok(vec![SocketAddr::new(ip, port)]);
+        }
+        let micros = self.kernel.with(|state| state.delays.below(LOOKUP_MICROS));
+        let mut timer = self.timer();
+        timer.arm(Some(self.now().mono + Duration::from_micros(micros)));
+        poll_fn(|cx| timer.poll_fired(cx)).await;
+        self.kernel.with(|state| state.dns.lookup(name, port))
+    }
+
     fn machines(&self) -> Machines {
         Machines::InTasks
     }
 
     fn tcp(&self) -> Option<Arc<dyn Tcp>> {
         let tcp = SimTcp { kernel: self.kernel.clone(), host: self.process.host };
-        self.kernel.with(|state| state.tcp.is_some()).then(|| Arc::new(tcp) as _)
+        Some(Arc::new(tcp))
     }
 
     fn entropy(&self) -> [u8; 32] {

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_driver::book::Books;
+use mosaik_driver::{Network, book::Books};
 use mosaik_proto::{
     PeerId,
     crypto::SecretKey,
@@ -21,7 +21,8 @@ use mosaik_proto::{
 use super::{
     Options,
     disk::{Device, Directory},
-    packets::{Datagram, Packets},
+    dns::Dns,
+    packets::{DEFAULT_PORT, Datagram, Packets},
     signals::Oracles,
     tcp::TcpNet,
     transport_state::Port,
@@ -58,6 +59,8 @@ impl Owner {
 }
 
 pub(super) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+pub(super) type LaunchHook = Arc<dyn Fn(&Network) + Send + Sync>;
 
 /// A task that was spawned and is not in the executor yet.
 pub(super) struct Spawned {
@@ -102,7 +105,12 @@ pub(super) struct HostState {
     /// True if the application starts again when it has ended.
     pub(super) again: bool,
     pub(super) frozen_until: Instant,
+    /// The time until which the tasks of the host's node do not run.
+    pub(super) stalled_until: Instant,
     pub(super) paused_until: Instant,
+    /// The polls of the tasks of all nodes that have run here.
+    pub(super) polls: u64,
+    pub(super) launch_hook: Option<LaunchHook>,
     /// The transport of the node that runs here.
     pub(super) port: Option<Port>,
     /// Tasks that wait for `leaving`.
@@ -135,8 +143,8 @@ pub(super) struct State {
     pub(super) options: Options,
     /// The packet network, if nodes use real QUIC.
     pub(super) packets: Option<Packets>,
-    /// The TCP sockets, if nodes have them.
-    pub(super) tcp: Option<TcpNet>,
+    pub(super) tcp: TcpNet,
+    pub(super) dns: Dns,
     /// Wakers to wake when the lock is free again.
     pub(super) wakes: Vec<Waker>,
 }
@@ -173,7 +181,8 @@ impl Kernel {
             books: Books::isolated(),
             options,
             packets: None,
-            tcp: None,
+            tcp: TcpNet::default(),
+            dns: Dns::default(),
             wakes: Vec::new(),
         })))
     }
@@ -201,7 +210,7 @@ impl Kernel {
             let number = state.hosts.len();
             let key = SecretKey::from(state.rng.fork(&format!("key {number}")).bytes());
             let [_, b, c, d] = (number as u32 + 1).to_be_bytes();
-            let addr = SocketAddr::from(([10, b, c, d], 4433));
+            let addr = SocketAddr::from(([10, b, c, d], DEFAULT_PORT));
             state.hosts.push(HostState {
                 name: name.to_owned(),
                 key: key.clone(),
@@ -212,7 +221,10 @@ impl Kernel {
                 leaving: false,
                 again: false,
                 frozen_until: Instant::ZERO,
+                stalled_until: Instant::ZERO,
                 paused_until: Instant::ZERO,
+                polls: 0,
+                launch_hook: None,
                 port: None,
                 wakers: Vec::new(),
                 disks: BTreeMap::new(),

@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     fmt,
-    io::{self, IoSliceMut},
+    io::{self, ErrorKind, IoSliceMut},
     net::SocketAddr,
     pin::Pin,
     sync::Arc,
@@ -17,41 +17,56 @@ use quinn::{
 };
 
 use super::{
-    packets::{Datagram, HEADER_BYTES, Mailbox, Paths},
+    binding,
+    packets::{Datagram, HEADER_BYTES, LOOPBACK_LATENCY, Mailbox, Packets, Paths},
     shared_state::{Due, Kernel, State},
     transport::SimTransport,
 };
 use crate::net::{HostId, Process};
 
-/// The port of the spare socket, from which a node checks the reachability of peers.
-const SPARE: u16 = 4_434;
-
 /// A simulated UDP socket.
 pub(super) struct SimSocket {
     kernel: Kernel,
     process: Process,
-    /// The process's registration in the network. Only the main socket holds it.
-    place: Option<SimTransport>,
+    bound: SocketAddr,
+    /// The process's registration in the network. Only its first socket holds it.
+    _place: Option<SimTransport>,
 }
 
 impl SimSocket {
-    /// Opens the main socket and the spare one.
-    pub(super) fn open(place: SimTransport) -> [Self; 2] {
-        let (kernel, process) = (place.kernel.clone(), place.process);
-        [Some(place), None].map(|place| {
-            kernel.with(|state| {
-                if let Some(packets) = &mut state.packets {
-                    let mailbox = Mailbox { process, arrived: VecDeque::new(), reader: None };
-                    packets.mailboxes.insert((process.host, place.is_none()), mailbox);
-                }
-            });
-            Self { kernel: kernel.clone(), process, place }
-        })
+    /// Binds a socket. The one that holds `place` determines the port of the host's address.
+    pub(super) fn bind(
+        kernel: &Kernel,
+        process: Process,
+        addr: SocketAddr,
+        place: Option<SimTransport>,
+    ) -> io::Result<Self> {
+        let bound = kernel.with(|state| -> io::Result<_> {
+            let bound = state.local_addr(process.host, addr)?;
+            let mailbox = Mailbox { process, arrived: VecDeque::new(), reader: None };
+            binding::bind(&mut state.packets().mailboxes, process.host, bound, mailbox)?;
+            if place.is_some() {
+                state.hosts[process.host.0].addr.set_port(bound.port());
+            }
+            Ok(bound)
+        })?;
+        Ok(Self { kernel: kernel.clone(), process, bound, _place: place })
     }
 
-    fn addr(&self, state: &State) -> SocketAddr {
-        let home = state.hosts[self.process.host.0].addr;
-        if self.place.is_some() { home } else { SocketAddr::new(home.ip(), SPARE) }
+    /// Returns the socket's queue, unless its process has ended.
+    fn mailbox<'a>(&self, state: &'a mut State) -> Option<&'a mut Mailbox> {
+        let mailbox = state.packets().mailboxes.get_mut(&(self.process.host, self.bound));
+        mailbox.filter(|mailbox| mailbox.process == self.process)
+    }
+}
+
+impl Drop for SimSocket {
+    fn drop(&mut self) {
+        let mailbox = self.kernel.with(|state| {
+            self.mailbox(state)?;
+            state.packets().mailboxes.remove(&(self.process.host, self.bound))
+        });
+        drop(mailbox);
     }
 }
 
@@ -64,7 +79,7 @@ impl AsyncUdpSocket for SimSocket {
         let Self { kernel, process, .. } = self;
         kernel.with(|state| {
             if state.port(*process).is_some() {
-                state.send_packets(process.host, self.addr(state), transmit);
+                state.send_packets(process.host, self.bound, transmit);
             }
         });
         Ok(())
@@ -76,22 +91,15 @@ impl AsyncUdpSocket for SimSocket {
         bufs: &mut [IoSliceMut<'_>],
         metas: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let Self { kernel, process, place } = self;
-        kernel.with(|state| {
-            let here = self.addr(state).ip();
-            let mailboxes = state.packets.as_mut().map(|packets| &mut packets.mailboxes);
-            let mailbox =
-                mailboxes.and_then(|mailboxes| mailboxes.get_mut(&(process.host, place.is_none())));
-            let Some(mailbox) = mailbox.filter(|mailbox| mailbox.process == *process) else {
-                return Poll::Pending;
-            };
+        self.kernel.with(|state| {
+            let Some(mailbox) = self.mailbox(state) else { return Poll::Pending };
             let count = mailbox.arrived.len().min(bufs.len());
             let arrived = mailbox.arrived.drain(..count);
-            for (((from, data), buf), meta) in arrived.zip(bufs).zip(metas) {
+            for ((Datagram { from, to, data, .. }, buf), meta) in arrived.zip(bufs).zip(metas) {
                 buf[..data.len()].copy_from_slice(&data);
                 *meta = RecvMeta::default();
                 (meta.addr, meta.len, meta.stride) = (from, data.len(), data.len());
-                meta.dst_ip = Some(here);
+                meta.dst_ip = Some(to.ip());
             }
             if count == 0 {
                 mailbox.reader = Some(cx.waker().clone());
@@ -102,7 +110,7 @@ impl AsyncUdpSocket for SimSocket {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.kernel.with(|state| self.addr(state)))
+        Ok(self.bound)
     }
 
     fn max_transmit_segments(&self) -> usize {
@@ -121,6 +129,30 @@ impl fmt::Debug for SimSocket {
 }
 
 impl State {
+    pub(super) fn packets(&mut self) -> &mut Packets {
+        self.packets.as_mut().expect("`speak_quic` must be called first")
+    }
+
+    /// Checks that a host has this local address, and replaces port 0 with an ephemeral port.
+    pub(super) fn local_addr(
+        &mut self,
+        host: HostId,
+        mut addr: SocketAddr,
+    ) -> io::Result<SocketAddr> {
+        let ip = addr.ip();
+        if !ip.is_unspecified() && !ip.is_loopback() && ip != self.hosts[host.0].addr.ip() {
+            return Err(ErrorKind::AddrNotAvailable.into());
+        }
+        if addr.port() == 0 {
+            addr.set_port(self.ephemeral_port());
+        }
+        Ok(addr)
+    }
+
+    pub(super) fn ephemeral_port(&mut self) -> u16 {
+        (32_768 + self.number() % 30_000) as u16
+    }
+
     fn host_at(&self, addr: SocketAddr) -> Option<HostId> {
         let placed = &self.packets.as_ref()?.placed;
         (0..self.hosts.len()).map(HostId).find(|host| match placed.get(host) {
@@ -129,21 +161,26 @@ impl State {
         })
     }
 
-    fn send_packets(&mut self, from: HostId, home: SocketAddr, transmit: &Transmit<'_>) {
+    fn send_packets(&mut self, from: HostId, bound: SocketAddr, transmit: &Transmit<'_>) {
         let to = transmit.destination;
+        if to.ip().is_loopback() {
+            return self.send_over_loopback(from, bound.port(), transmit);
+        }
+        let main = self.hosts[from.0].addr;
+        let home = SocketAddr::new(main.ip(), bound.port());
         // A host cannot send from an address that it no longer has.
-        let ours = transmit.src_ip.is_none_or(|ip| ip == home.ip());
+        let ours = transmit.src_ip.is_none_or(|ip| ip == home.ip())
+            && (bound.ip().is_unspecified() || bound == home);
         let Some(target) = self.host_at(to).filter(|_| ours) else { return };
         let Some(packets) = &mut self.packets else { return };
         let size = transmit.segment_size.unwrap_or(transmit.contents.len());
         for data in transmit.contents.chunks(size) {
-            self.trace.bytes(
-                &[from.0 as u64, target.0 as u64, data.len() as u64].map(u64::to_le_bytes).concat(),
-            );
+            let record = [from.0 as u64, target.0 as u64, data.len() as u64].map(u64::to_le_bytes);
+            self.trace.bytes(record.as_flattened());
             *packets.sent.entry(from).or_default() += data.len() as u64 + HEADER_BYTES;
             let source = match packets.placed.get_mut(&from) {
                 Some(Some(nat)) => nat.out(home.port(), to, self.now),
-                None if home.port() != SPARE => packets.seen(from, home, to),
+                None if home == main => packets.seen(from, home, to),
                 _ => home,
             };
             let Paths { twice_ppm, late_ppm, mtu, .. } = packets.paths;
@@ -163,27 +200,49 @@ impl State {
             let data = Bytes::copy_from_slice(data);
             let times = if packets.rng.chance(twice_ppm) { 2 } else { 1 };
             for time in 1..=times {
-                let packet = Datagram { from: source, to, data: data.clone() };
+                let packet = Datagram { from: source, to, within: None, data: data.clone() };
                 self.queue.push(self.now + queued + delay * time, Due::Datagram(packet));
             }
         }
     }
 
+    fn send_over_loopback(&mut self, host: HostId, port: u16, transmit: &Transmit<'_>) {
+        let to = transmit.destination;
+        let from = SocketAddr::new(to.ip(), port);
+        let size = transmit.segment_size.unwrap_or(transmit.contents.len());
+        for data in transmit.contents.chunks(size).map(Bytes::copy_from_slice) {
+            self.trace.bytes(&data.len().to_le_bytes());
+            let packet = Datagram { from, to, within: Some(host), data };
+            self.queue.push(self.now + LOOPBACK_LATENCY, Due::Datagram(packet));
+        }
+    }
+
     /// Queues a packet at its destination socket, unless the destination's NAT drops it.
     pub(super) fn deliver(&mut self, packet: Datagram) {
-        let Some(host) = self.host_at(packet.to) else { return };
-        let Some(packets) = &mut self.packets else { return };
-        let (home, port) = (self.hosts[host.0].addr, packet.to.port());
-        let port = match packets.placed.get_mut(&host) {
-            Some(Some(nat)) => nat.inward(port, packet.from, self.now),
-            None if port != SPARE => packets.lets_in(host, home, &packet).then_some(home.port()),
-            _ => Some(port),
-        };
-        let Some(port) = port.filter(|port| [home.port(), SPARE].contains(port)) else { return };
-        if let Some(mailbox) = packets.mailboxes.get_mut(&(host, port == SPARE)) {
-            mailbox.arrived.push_back((packet.from, packet.data));
-            self.wakes.extend(mailbox.reader.take());
+        let local = packet.within.map(|host| (host, packet.to));
+        let Some((host, to)) = local.or_else(|| self.route_inward(&packet)) else { return };
+        if let Some(mailbox) = binding::receiver(&mut self.packets().mailboxes, host, to) {
+            mailbox.arrived.push_back(Datagram { to, ..packet });
+            let reader = mailbox.reader.take();
+            self.wakes.extend(reader);
         }
+    }
+
+    /// Returns the host and the local address at which a packet arrives after the host's NAT.
+    fn route_inward(&mut self, packet: &Datagram) -> Option<(HostId, SocketAddr)> {
+        let host = self.host_at(packet.to)?;
+        let home = self.hosts[host.0].addr;
+        let packets = self.packets.as_mut()?;
+        let port = match packets.placed.get_mut(&host) {
+            Some(Some(nat)) => nat.inward(packet.to.port(), packet.from, self.now)?,
+            None => match packets.lets_in(host, home, packet) {
+                true => home.port(),
+                // The default NAT leaves the host's other sockets alone.
+                false => packet.to.port(),
+            },
+            Some(None) => packet.to.port(),
+        };
+        Some((host, SocketAddr::new(home.ip(), port)))
     }
 }
 

@@ -1,7 +1,9 @@
 //! Simulated TCP for worlds whose nodes run real QUIC.
 //!
 //! A connection is two pipes with latency and a limited buffer. A lost segment or a cut path delays
-//! a pipe by a retransmission timeout. A host behind a NAT accepts no connection.
+//! a pipe by a retransmission timeout. A cut in either direction stops both pipes, because it also
+//! drops acknowledgements. A host behind a NAT accepts no connection. When a process ends, its host
+//! closes its connections.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -12,6 +14,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::time::Instant;
 
+use super::binding::Bindings;
 use crate::net::HostId;
 
 /// A fault of the TCP connections of a world. UDP is not affected.
@@ -31,12 +34,23 @@ pub enum TcpFault {
 /// The listeners and connections of a world.
 #[derive(Default)]
 pub(super) struct TcpNet {
-    pub(super) listeners: BTreeMap<SocketAddr, Backlog>,
+    pub(super) listeners: Bindings<Backlog>,
     /// The pipe towards each open end. The ends of a connection are `2n` and `2n + 1`.
     pub(super) pipes: BTreeMap<u64, Pipe>,
+    pub(super) proxies: BTreeMap<HostId, Proxy>,
     pub(super) has_firewall: bool,
     /// The bytes that have been read from all connections.
     pub(super) delivered: u64,
+    /// The bytes that each host has written to its connections.
+    pub(super) sent: BTreeMap<HostId, u64>,
+    /// True if nodes may move the bulk data of their links to TCP.
+    pub(super) carries_bulk: bool,
+}
+
+/// The configuration of a load balancer, which survives its restarts.
+pub(super) struct Proxy {
+    pub(super) addr: SocketAddr,
+    pub(super) backends: Vec<SocketAddr>,
 }
 
 #[derive(Default)]
@@ -63,7 +77,20 @@ impl TcpNet {
             self.has_firewall = on;
             return Vec::new();
         }
-        let working = self.pipes.values_mut().filter(|pipe| pipe.is_working());
+        self.inject_where(fault, |_| true)
+    }
+
+    /// Resets the connections between two hosts, and returns the tasks to wake.
+    pub(super) fn reset_between(&mut self, a: HostId, b: HostId) -> Vec<Waker> {
+        self.inject_where(TcpFault::Reset, |path| path == (a, b) || path == (b, a))
+    }
+
+    fn inject_where(
+        &mut self,
+        fault: TcpFault,
+        is_hit: impl Fn((HostId, HostId)) -> bool,
+    ) -> Vec<Waker> {
+        let working = self.pipes.values_mut().filter(|pipe| pipe.is_working() && is_hit(pipe.path));
         let wakers = working.flat_map(|pipe| {
             pipe.fault = Some(fault);
             [pipe.reader.take(), pipe.writer.take()]

@@ -2,9 +2,9 @@
 
 use std::{
     fmt,
-    future::{pending, poll_fn},
+    future::poll_fn,
     io::{self, ErrorKind},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -16,8 +16,10 @@ use mosaik_driver::runtime::{
 };
 
 use super::{
+    binding,
+    packets::LOOPBACK_LATENCY,
     shared_state::{Kernel, State},
-    tcp::{Backlog, Pipe, TcpFault, TcpNet},
+    tcp::{Backlog, Pipe, TcpFault},
     timer::SimTimer,
 };
 use crate::net::HostId;
@@ -27,6 +29,10 @@ const BUFFER: usize = 1024 * 1024;
 /// The maximum size of a segment. It is odd, so that records and packets are split anywhere.
 const SEGMENT: usize = 30_011;
 const RETRANSMISSION: Duration = Duration::from_millis(200);
+/// The delay before the first repetition of an unanswered attempt to connect. It doubles.
+const SYN_RETRANSMISSION: Duration = Duration::from_secs(1);
+/// The attempts after which connecting fails, as on Linux.
+const SYN_ATTEMPTS: u32 = 7;
 
 /// The TCP sockets of a host.
 #[derive(Clone)]
@@ -38,9 +44,7 @@ pub(super) struct SimTcp {
 #[derive(Debug)]
 struct SimListener {
     tcp: SimTcp,
-    /// The address that was bound, and the host's address with that port.
     bound: SocketAddr,
-    addr: SocketAddr,
 }
 
 struct SimStream {
@@ -57,34 +61,46 @@ impl SimTcp {
     fn arm(&self, timer: &mut SimTimer, wait: Duration) {
         timer.arm(Some(self.kernel.read_clock(self.host).mono + wait));
     }
+
+    async fn sleep(&self, wait: Duration) {
+        let mut timer = SimTimer::new(&self.kernel, self.host);
+        self.arm(&mut timer, wait);
+        poll_fn(|cx| timer.poll_fired(cx)).await;
+    }
+
+    /// Returns true if an attempt to connect to this address would succeed now.
+    pub(super) fn can_connect(&self, addr: SocketAddr) -> bool {
+        self.kernel.with(|state| {
+            let target = state.tcp_target(self.host, addr);
+            target.is_some_and(|host| {
+                binding::receiver(&mut state.tcp.listeners, host, addr).is_some()
+            })
+        })
+    }
 }
 
 impl Tcp for SimTcp {
-    fn listen(&self, mut bound: SocketAddr) -> io::Result<Box<dyn Listener>> {
+    fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         self.kernel.with(|state| {
-            if bound.port() == 0 {
-                bound.set_port(state.ephemeral_port());
-            }
-            let addr = SocketAddr::new(state.hosts[self.host.0].addr.ip(), bound.port());
-            if state.tcp().listeners.contains_key(&addr) {
-                return Err(ErrorKind::AddrInUse.into());
-            }
-            state.tcp().listeners.insert(addr, Backlog::default());
-            Ok(Box::new(SimListener { tcp: self.clone(), bound, addr }) as _)
+            let bound = state.local_addr(self.host, addr)?;
+            binding::bind(&mut state.tcp.listeners, self.host, bound, Backlog::default())?;
+            Ok(Box::new(SimListener { tcp: self.clone(), bound }) as _)
         })
     }
 
     fn connect(&self, addr: SocketAddr) -> Connecting {
         let this = self.clone();
         Box::pin(async move {
-            let Some((trip, end)) = this.kernel.with(|state| state.connect(this.host, addr)) else {
-                return pending().await;
-            };
-            let stream = end.map(|end| this.stream(end));
-            let mut timer = SimTimer::new(&this.kernel, this.host);
-            this.arm(&mut timer, trip);
-            poll_fn(|cx| timer.poll_fired(cx)).await;
-            stream.map(|it| Box::new(it) as _).ok_or_else(|| ErrorKind::ConnectionRefused.into())
+            for attempt in 0..SYN_ATTEMPTS {
+                if let Some((trip, end)) = this.kernel.with(|state| state.connect(this.host, addr))
+                {
+                    let stream = end.map(|end| Box::new(this.stream(end)) as _);
+                    this.sleep(trip).await;
+                    return stream.ok_or_else(|| ErrorKind::ConnectionRefused.into());
+                }
+                this.sleep(SYN_RETRANSMISSION * (1 << attempt)).await;
+            }
+            Err(ErrorKind::TimedOut.into())
         })
     }
 }
@@ -99,7 +115,7 @@ impl Listener for SimListener {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<(Box<dyn Stream>, SocketAddr)>> {
         let next = self.tcp.kernel.with(|state| {
-            let backlog = state.tcp().listeners.get_mut(&self.addr)?;
+            let backlog = state.tcp.listeners.get_mut(&(self.tcp.host, self.bound))?;
             backlog.acceptor = Some(cx.waker().clone());
             backlog.waiting.pop_front()
         });
@@ -112,7 +128,8 @@ impl Listener for SimListener {
 impl Drop for SimListener {
     fn drop(&mut self) {
         self.tcp.kernel.with(|state| {
-            let backlog = state.tcp().listeners.remove(&self.addr).unwrap_or_default();
+            let backlog =
+                state.tcp.listeners.remove(&(self.tcp.host, self.bound)).unwrap_or_default();
             backlog.waiting.iter().for_each(|(end, _)| state.close(*end));
         });
     }
@@ -138,28 +155,7 @@ impl Stream for SimStream {
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.tcp.kernel.with(|state| {
-            let is_stalled = match state.tcp().pipes.get(&self.end).and_then(|pipe| pipe.fault) {
-                Some(TcpFault::Reset) => {
-                    return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
-                }
-                fault => fault == Some(TcpFault::Stall),
-            };
-            let Some(pipe) = state.tcp().pipes.get_mut(&(self.end ^ 1)) else {
-                return if is_stalled {
-                    Poll::Pending
-                } else {
-                    Err(ErrorKind::BrokenPipe.into()).into()
-                };
-            };
-            let count = bytes.len().min(SEGMENT).min(BUFFER - pipe.bytes);
-            if count == 0 {
-                pipe.writer = Some(cx.waker().clone());
-                return Poll::Pending;
-            }
-            state.send_segment(self.end ^ 1, Bytes::copy_from_slice(&bytes[..count]));
-            Poll::Ready(Ok(count))
-        })
+        self.tcp.kernel.with(|state| state.write(self.end, cx, bytes))
     }
 
     fn socket(&self) -> Option<SockRef<'_>> {
@@ -181,48 +177,88 @@ enum Read {
 }
 
 impl State {
-    fn tcp(&mut self) -> &mut TcpNet {
-        self.tcp.get_or_insert_default()
+    /// Returns the host that responds to an attempt to connect, if any does.
+    fn tcp_target(&self, from: HostId, to: SocketAddr) -> Option<HostId> {
+        if to.ip().is_loopback() {
+            return Some(from);
+        }
+        let target = HostId(self.hosts.iter().position(|host| host.addr.ip() == to.ip())?);
+        let is_hidden = self.public_ip(target).is_some();
+        let is_cut = self.net.cut_since(from, target).is_some();
+        (!is_hidden && !is_cut && !self.tcp.has_firewall).then_some(target)
     }
 
-    fn ephemeral_port(&mut self) -> u16 {
-        (32_768 + self.number() % 30_000) as u16
+    /// Returns the address of a host's NAT, if it was placed behind one.
+    fn public_ip(&self, host: HostId) -> Option<IpAddr> {
+        Some(self.packets.as_ref()?.placed.get(&host)?.as_ref()?.public)
+    }
+
+    fn tcp_latency(&mut self, (from, to): (HostId, HostId)) -> Duration {
+        if from == to { LOOPBACK_LATENCY } else { self.net.flight(from, to) }
     }
 
     /// Returns the round-trip time and the dialling end, which is `None` if nobody listens. Returns
     /// `None` if there will be no response.
     fn connect(&mut self, from: HostId, to: SocketAddr) -> Option<(Duration, Option<u64>)> {
-        let target = HostId(self.hosts.iter().position(|host| host.addr.ip() == to.ip())?);
-        let nat = |host| Some(self.packets.as_ref()?.placed.get(&host)?.as_ref()?.public);
-        let (source, is_hidden) = (nat(from), nat(target).is_some());
-        if is_hidden || self.net.is_cut(from, target) || self.tcp().has_firewall {
-            return None;
-        }
-        let own = self.hosts[from.0].addr.ip();
-        let source = (source.unwrap_or(own), self.ephemeral_port());
-        let (trip, end) = (2 * self.net.flight(from, target), 2 * self.number());
-        let Some(backlog) = self.tcp().listeners.get_mut(&to) else { return Some((trip, None)) };
-        backlog.waiting.push_back((end + 1, source.into()));
-        let acceptor = backlog.acceptor.take();
-        self.wakes.extend(acceptor);
+        let target = self.tcp_target(from, to)?;
+        let ip = match to.ip().is_loopback() {
+            true => to.ip(),
+            false => self.public_ip(from).unwrap_or(self.hosts[from.0].addr.ip()),
+        };
+        let source = SocketAddr::new(ip, self.ephemeral_port());
+        let trip = 2 * self.tcp_latency((from, target));
+        let end = 2 * self.number();
+        let Some(backlog) = binding::receiver(&mut self.tcp.listeners, target, to) else {
+            return Some((trip, None));
+        };
+        backlog.waiting.push_back((end + 1, source));
+        self.wakes.extend(backlog.acceptor.take());
         let pipes = [(end, Pipe::new((target, from))), (end + 1, Pipe::new((from, target)))];
-        self.tcp().pipes.extend(pipes);
+        self.tcp.pipes.extend(pipes);
         Some((trip, Some(end)))
     }
 
+    fn write(&mut self, end: u64, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let own = self.tcp.pipes.get(&end).filter(|pipe| pipe.fault != Some(TcpFault::Reset));
+        let own = own.ok_or(ErrorKind::ConnectionReset)?;
+        let (peer, host) = own.path;
+        let is_stalled = !own.is_working();
+        let Some(pipe) = self.tcp.pipes.get_mut(&(end ^ 1)) else {
+            if is_stalled {
+                return Poll::Pending;
+            }
+            // Across a cut, the writer cannot learn that the other end has closed.
+            let is_cut = self.net.cut_since(host, peer).is_some();
+            return Poll::Ready(if is_cut {
+                Ok(bytes.len())
+            } else {
+                Err(ErrorKind::BrokenPipe.into())
+            });
+        };
+        let count = bytes.len().min(SEGMENT).min(BUFFER - pipe.bytes);
+        if count == 0 {
+            pipe.writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        *self.tcp.sent.entry(host).or_default() += count as u64;
+        self.send_segment(end ^ 1, Bytes::copy_from_slice(&bytes[..count]));
+        Poll::Ready(Ok(count))
+    }
+
     fn send_segment(&mut self, to: u64, segment: Bytes) {
-        let Some(pipe) = self.tcp.as_mut().and_then(|tcp| tcp.pipes.get_mut(&to)) else { return };
+        let Some(path) = self.tcp.pipes.get(&to).map(|pipe| pipe.path) else { return };
         let loss_ppm = self.net.options.loss_ppm;
         let is_lost = self.packets.as_mut().is_some_and(|packets| packets.rng.chance(loss_ppm));
-        let delay = self.net.flight(pipe.path.0, pipe.path.1) + RETRANSMISSION * u32::from(is_lost);
-        self.trace.bytes(&[to, segment.len() as u64].map(u64::to_le_bytes).concat());
+        let delay = self.tcp_latency(path) + RETRANSMISSION * u32::from(is_lost);
+        self.trace.bytes([to, segment.len() as u64].map(u64::to_le_bytes).as_flattened());
+        let Some(pipe) = self.tcp.pipes.get_mut(&to) else { return };
         pipe.bytes += segment.len();
         pipe.segments.push_back((self.now + delay, segment));
         self.wakes.extend(pipe.reader.take());
     }
 
     fn read(&mut self, end: u64, cx: &Context<'_>, limit: usize) -> Poll<io::Result<Read>> {
-        let tcp = self.tcp.get_or_insert_default();
+        let tcp = &mut self.tcp;
         let pipe = tcp.pipes.get_mut(&end).filter(|pipe| pipe.fault != Some(TcpFault::Reset));
         let pipe = pipe.ok_or(ErrorKind::ConnectionReset)?;
         pipe.reader = Some(cx.waker().clone());
@@ -230,7 +266,7 @@ impl State {
         let Some((at, segment)) = pipe.segments.front_mut().filter(|_| is_working) else {
             return Poll::Pending;
         };
-        if *at <= self.now && self.net.is_cut(pipe.path.0, pipe.path.1) {
+        if *at <= self.now && self.net.cut_since(pipe.path.0, pipe.path.1).is_some() {
             *at = self.now + RETRANSMISSION;
         }
         if *at > self.now {
@@ -248,7 +284,7 @@ impl State {
     }
 
     fn close(&mut self, end: u64) {
-        let writer = self.tcp().pipes.remove(&end).and_then(|pipe| pipe.writer);
+        let writer = self.tcp.pipes.remove(&end).and_then(|pipe| pipe.writer);
         self.wakes.extend(writer);
         self.send_segment(end ^ 1, Bytes::new());
     }

@@ -1,5 +1,7 @@
 //! The level 2 executor: the seed schedules tasks, and time advances when no task is ready.
 
+mod dns;
+mod suspension;
 mod tcp;
 
 use std::{
@@ -52,8 +54,8 @@ pub struct World {
     kernel: Kernel,
     ready: Ready,
     tasks: BTreeMap<TaskId, Running>,
-    /// Ready tasks of hosts that are frozen.
-    frozen: Vec<(HostId, TaskId)>,
+    /// Ready tasks of hosts that are frozen, and of nodes that are stalled.
+    frozen: Vec<TaskId>,
     programs: BTreeMap<HostId, Program>,
     scheduler: Rng,
     next: u64,
@@ -130,9 +132,23 @@ impl World {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        let host = self.add_node(name, program);
+        self.start(host);
+        host
+    }
+
+    /// Like [`spawn_node`](Self::spawn_node), but the program first runs at [`Fault::Start`] or
+    /// [`Fault::Calm`].
+    pub(crate) fn add_node<F>(
+        &mut self,
+        name: &str,
+        program: impl Fn(Host) -> F + 'static,
+    ) -> HostId
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         let host = self.kernel.add_host(name);
         self.programs.insert(host, Box::new(move |host| Box::pin(program(host))));
-        self.start(host);
         host
     }
 
@@ -187,7 +203,7 @@ impl World {
     }
 
     /// Gives a stopped host a new key and empty directories. It keeps its address.
-    pub(super) fn reinstall(&self, id: HostId) {
+    pub(crate) fn reinstall(&self, id: HostId) {
         self.kernel.with(|state| {
             let host = &mut state.hosts[id.0];
             let mut rng = state.rng.fork(&format!("reinstall {id} {}", host.boots));
@@ -219,6 +235,8 @@ impl World {
 
     /// Kills a host's process without notifying its peers.
     fn crash(&mut self, id: HostId) {
+        // Tasks that the process has only just spawned end with it too.
+        self.adopt();
         self.kernel.with(|state| {
             let host = &mut state.hosts[id.0];
             host.alive = false;
@@ -239,6 +257,7 @@ impl World {
             let task = self.tasks.remove(&number);
             Host::enter(None, || drop(task));
         }
+        self.host(id).set_launch_hook(None);
     }
 
     // --- faults ----------------------------------------------------------------------------
@@ -295,7 +314,8 @@ impl World {
     }
 
     fn calm(&mut self) {
-        self.kernel.with(super::shared_state::State::calm);
+        let hosts: Vec<_> = self.hosts().collect();
+        self.kernel.with(|state| state.heal(&hosts));
         self.thaw();
         self.hosts().for_each(|host| self.start(host));
     }
@@ -406,16 +426,19 @@ impl World {
 
     fn poll(&mut self, id: TaskId) {
         let Some(mut running) = self.tasks.remove(&id) else { return };
-        if let Some(host) = running.owner.host()
-            && self.kernel.with(|state| state.hosts[host.0].frozen_until > state.now)
-        {
-            self.frozen.push((host, id));
+        if self.kernel.with(|state| state.is_suspended(running.owner)) {
+            self.frozen.push(id);
             self.tasks.insert(id, running);
             return;
         }
         self.polls += 1;
         self.polls_at_once += 1;
-        self.kernel.with(|state| state.trace.bytes(&id.0.to_le_bytes()));
+        self.kernel.with(|state| {
+            state.trace.bytes(&id.0.to_le_bytes());
+            if let Owner::Node(process) = running.owner {
+                state.hosts[process.host.0].polls += 1;
+            }
+        });
         running.wakeup.answer();
         let waker = running.wakeup.waker();
         let host = running.owner.host().map(|host| self.host(host));
@@ -462,25 +485,13 @@ impl World {
         self.tasks.insert(id, Running { owner, name, task, wakeup, main });
     }
 
-    fn thaw(&mut self) {
-        let (kernel, tasks) = (&self.kernel, &self.tasks);
-        self.frozen.retain(|(host, id)| {
-            let frozen = kernel.with(|state| state.hosts[host.0].frozen_until > state.now);
-            if !frozen && let Some(task) = tasks.get(id) {
-                // The task was taken from the queue and has not run, so it is woken again.
-                task.wakeup.answer();
-                task.wakeup.ring();
-            }
-            frozen
-        });
-    }
-
     /// Fails if a driver still has tasks [`TASK_EXIT_TIMEOUT`] after the end of its network.
     fn swept(&mut self, process: Process) {
         let thawed = self.kernel.with(|state| {
             // Blocking work cannot end while its disk hangs.
             let host = &state.hosts[process.host.0];
-            host.frozen_until.max(host.device.hangs.last_end(state.now)) + TASK_EXIT_TIMEOUT
+            let resumed = host.frozen_until.max(host.stalled_until);
+            resumed.max(host.device.hangs.last_end(state.now)) + TASK_EXIT_TIMEOUT
         });
         if thawed > self.now() && thawed > Instant::ZERO + TASK_EXIT_TIMEOUT {
             return self.kernel.with(|state| state.queue.push(thawed, Due::Swept(process)));
@@ -518,6 +529,12 @@ impl World {
         self.polls
     }
 
+    /// Polls so far of the tasks of a host's nodes, without those of its program.
+    #[must_use]
+    pub fn polls_of(&self, host: HostId) -> u64 {
+        self.kernel.with(|state| state.hosts[host.0].polls)
+    }
+
     /// The tasks that the driver of a host's node has now.
     #[must_use]
     pub fn tasks(&self, host: HostId) -> usize {
@@ -537,6 +554,9 @@ impl Drop for World {
         // Tasks hold handles of the kernel and may use them as they go.
         let tasks = std::mem::take(&mut self.tasks);
         Host::enter(None, || drop(tasks));
+        for host in self.hosts() {
+            self.host(host).set_launch_hook(None);
+        }
         let spawned = self.kernel.with(|state| std::mem::take(&mut state.spawned));
         drop(spawned);
     }

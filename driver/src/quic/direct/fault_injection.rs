@@ -5,7 +5,7 @@ use std::fmt;
 use mosaik_proto::{PeerId, ids::LinkId};
 
 /// A test hook that tracks a transport's links and can disconnect them.
-pub(crate) trait LinkHook: fmt::Debug + Send {
+pub trait LinkHook: fmt::Debug + Send {
     /// Registers a new link. Returns false if links to this peer are blocked.
     fn on_link_up(&mut self, link: LinkId, peer: PeerId) -> bool;
 

@@ -3,27 +3,28 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt, io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex},
 };
 
 use mosaik_proto::{PeerId, crypto::SecretKey, links::DialError, reach::Route};
-use quinn::{AsyncUdpSocket as _, ClientConfig, Runtime, ServerConfig};
+use quinn::{AsyncUdpSocket as _, ClientConfig, ServerConfig};
 
 use super::{
     dial::{Carrier, DialPurpose, DialTarget},
     dial_requests::DialRequests,
+    system::{SimulatedHost, System, unspecified},
 };
 use crate::{
     quic::{
-        addrs::{self, InterfaceCache},
-        config::{self, PerPath, Profile, Settings},
+        addrs::InterfaceCache,
+        config::{self, PerPath, Settings},
         crypto,
         direct::engine::{Engine, WorkerPool},
         handshake_limit::Handshakes,
-        mtu::{self, POLLED_MTU_MAX, PathKind},
+        mtu::POLLED_MTU_MAX,
         relay_socket,
-        socket::{self, ResilientSocket},
+        socket::ResilientSocket,
         tcp_socket::TcpSocket,
     },
     sync::watch::{Watched, lock},
@@ -35,10 +36,9 @@ const TCP_SEEDS: usize = 256;
 /// The part of the polled transport that is shared with tasks outside the event loop. It does not
 /// keep the node's sockets open.
 pub(crate) struct LocalEndpoint {
-    /// The runtime for real sockets. It is `None` in a simulation, where one socket reaches all
-    /// peers.
-    system: Option<Arc<dyn Runtime>>,
-    simulated: Option<Simulated>,
+    pub(super) system: System,
+    /// False for a simulated node without configured addresses, which has only its host's address.
+    advertises_loopback: bool,
     pub(super) dial_requests: Arc<DialRequests>,
     pub(super) handshakes: Arc<Handshakes>,
     server: PerPath<Arc<ServerConfig>>,
@@ -55,59 +55,21 @@ pub(crate) struct LocalEndpoint {
     tcp_seeds: Mutex<BTreeMap<SocketAddr, PeerId>>,
 }
 
-/// The replacements for OS facilities on a simulated host.
-struct Simulated {
-    /// The seed for all of QUIC's randomness except the TLS keys.
-    seed: [u8; 32],
-    /// The socket for reachability checks. Its IP address follows the node when the node moves.
-    spare: Arc<dyn quinn::AsyncUdpSocket>,
-    /// The kind of all paths.
-    path_kind: PathKind,
-}
-
 impl LocalEndpoint {
     /// Binds sockets as [`QuicTransport::bind`](crate::quic::QuicTransport::bind) does.
     pub(super) fn bind(
-        runtime: Arc<dyn Runtime>,
+        system: System,
         key: &SecretKey,
         addrs: &BTreeSet<SocketAddr>,
         settings: &Settings,
     ) -> io::Result<(Arc<Self>, Vec<Arc<ResilientSocket>>)> {
-        let sockets = socket::bind_all(addrs)?.into_iter();
-        let wrap = |socket| Ok(Arc::new(ResilientSocket::new(runtime.wrap_udp_socket(socket)?)));
-        let sockets = sockets.map(wrap).collect::<io::Result<Vec<_>>>()?;
-        let this = Self::at(&sockets, key, settings)?;
-        Ok((Arc::new(Self { system: Some(runtime), ..this }), sockets))
-    }
-
-    /// Creates the shared state for a node on simulated sockets.
-    #[cfg(feature = "conformance")]
-    pub(super) fn simulated(
-        socket: Arc<dyn quinn::AsyncUdpSocket>,
-        spare: Arc<dyn quinn::AsyncUdpSocket>,
-        key: &SecretKey,
-        seed: [u8; 32],
-        path_kind: PathKind,
-    ) -> io::Result<(Arc<Self>, Vec<Arc<ResilientSocket>>)> {
-        let sockets = vec![Arc::new(ResilientSocket::new(socket))];
-        let this = Self::at(&sockets, key, &Settings::default())?;
-        Ok((
-            Arc::new(Self { simulated: Some(Simulated { seed, spare, path_kind }), ..this }),
-            sockets,
-        ))
-    }
-
-    fn at(
-        sockets: &[Arc<ResilientSocket>],
-        key: &SecretKey,
-        settings: &Settings,
-    ) -> io::Result<Self> {
-        let profile = Profile::polled(settings.congestion, settings.provider.as_deref());
+        let sockets = system.bind_all(addrs)?;
+        let profile = system.profile(settings);
         let original_addrs =
             sockets.iter().map(|socket| socket.local_addr()).collect::<io::Result<Vec<_>>>()?;
-        Ok(Self {
-            system: None,
-            simulated: None,
+        let this = Self {
+            advertises_loopback: system.simulated().is_none() || !addrs.is_empty(),
+            system,
             dial_requests: Arc::new(DialRequests::open()),
             handshakes: Arc::default(),
             server: config::server(key, profile)?,
@@ -118,14 +80,15 @@ impl LocalEndpoint {
             bound: Mutex::new(original_addrs.clone()),
             original_addrs,
             tcp_seeds: Mutex::default(),
-        })
+        };
+        Ok((Arc::new(this), sockets))
     }
 
     /// Returns the address from which the OS sends to another host now, if that is known.
     pub(super) fn source_for(&self, route: Route) -> Option<IpAddr> {
         let Route::Direct { remote, .. } = route else { return None };
         let remote = remote.ip().to_canonical();
-        (self.system.is_some() && !remote.is_loopback()).then(|| mtu::source(remote))?
+        if remote.is_loopback() { None } else { self.system.source(remote) }
     }
 
     /// Returns the local IP address of a connection, or the unspecified one if it is unknown.
@@ -135,20 +98,22 @@ impl LocalEndpoint {
         let bound = self.original_addrs.iter().filter(|addr| addr.is_ipv4() == remote.is_ipv4());
         let mut named = bound.map(SocketAddr::ip).filter(|ip| !ip.is_unspecified());
         let named = named.clone().find(|ip| Some(*ip) == source).or_else(|| named.next());
-        conn.local_ip().or(named).or(source).unwrap_or_else(|| unspecified(remote))
+        conn.local_ip().or(named).or(source).unwrap_or_else(|| unspecified(remote.ip()))
     }
 
     /// Creates the QUIC engine that drives these sockets.
     pub(super) fn engine(&self, sockets: Vec<Arc<ResilientSocket>>) -> Engine {
         let mut endpoint = config::endpoint(POLLED_MTU_MAX);
-        endpoint.rng_seed(self.simulated.as_ref().map(|simulated| simulated.seed));
+        endpoint.rng_seed(self.system.simulated().map(SimulatedHost::seed));
         let mut engine = Engine::new(
             sockets,
             &Arc::new(endpoint),
             &self.server.other,
             &self.dial_requests.owner,
         );
-        if let Some(workers) = self.system.clone().and_then(WorkerPool::on) {
+        if let System::Real(runtime) = &self.system
+            && let Some(workers) = WorkerPool::on(Arc::clone(runtime))
+        {
             engine.set_workers(workers);
         }
         engine
@@ -156,13 +121,9 @@ impl LocalEndpoint {
 
     /// Returns the addresses at which peers can reach the node.
     pub(super) fn local_addrs(&self) -> BTreeSet<SocketAddr> {
-        if let Some(Simulated { spare, .. }) = &self.simulated {
-            let here = spare
-                .local_addr()
-                .map(|spare| SocketAddr::new(spare.ip(), self.original_addrs[0].port()));
-            return here.into_iter().collect();
-        }
-        self.host.reachable(&lock(&self.bound))
+        let mut addrs = self.system.reachable(&self.host, &lock(&self.bound));
+        addrs.retain(|addr| self.advertises_loopback || !addr.ip().is_loopback());
+        addrs
     }
 
     /// Returns the configuration for an incoming connection from this address.
@@ -173,7 +134,7 @@ impl LocalEndpoint {
         if relay_socket::at(ip).is_some() {
             return Arc::clone(&self.server.tunnel);
         }
-        Arc::clone(self.for_path(&self.server, ip))
+        Arc::clone(self.system.for_path(&self.server, ip))
     }
 
     // --- dials -----------------------------------------------------------------------------
@@ -194,6 +155,9 @@ impl LocalEndpoint {
         let (addrs, tcp) = (self.host.in_dial_order(addrs), self.host.in_dial_order(tcp));
         if addrs.is_empty() && tcp.is_empty() {
             return Err(DialError::NoAddress);
+        }
+        if self.system.simulated().is_some_and(SimulatedHost::fails_dial) {
+            return Err(DialError::Transport);
         }
         let udp = addrs.into_iter().filter_map(|addr| self.target(addr));
         let targets = udp.chain(tcp.into_iter().map(|addr| self.tcp_target(addr))).collect();
@@ -248,16 +212,9 @@ impl LocalEndpoint {
     }
 
     fn target(&self, addr: SocketAddr) -> Option<DialTarget> {
-        let config = self.for_path(&self.client, addr.ip()).clone();
-        if self.system.is_none() {
-            return Some(DialTarget { carrier: Carrier::Port(0), addr, config });
-        }
-        let port = addrs::select_socket(lock(&self.bound).iter().copied(), addr)?;
+        let config = self.system.for_path(&self.client, addr.ip()).clone();
+        let port = self.system.select_socket(&lock(&self.bound), addr)?;
         Some(DialTarget { carrier: Carrier::Port(port), addr, config })
-    }
-
-    fn for_path<'a, C>(&self, configs: &'a PerPath<C>, remote: IpAddr) -> &'a C {
-        self.simulated.as_ref().map_or_else(|| configs.of(remote), |it| configs.on(it.path_kind))
     }
 
     // --- sockets ---------------------------------------------------------------------------
@@ -269,12 +226,7 @@ impl LocalEndpoint {
 
     /// Binds a socket for reachability checks, in the address family of `remote`.
     pub(super) fn bind_spare(&self, remote: SocketAddr) -> Option<Arc<ResilientSocket>> {
-        let any = unspecified(remote);
-        let socket = match &self.system {
-            Some(system) => system.wrap_udp_socket(socket::bind((any, 0).into()).ok()?).ok()?,
-            None => Arc::clone(&self.simulated.as_ref()?.spare),
-        };
-        Some(Arc::new(ResilientSocket::new(socket)))
+        self.system.bind((unspecified(remote.ip()), 0).into()).ok()
     }
 
     /// Adds a socket to the engine and returns its index. It accepts connections if `listens` is
@@ -311,16 +263,10 @@ impl LocalEndpoint {
         if !original_port {
             addr.set_port(0);
         }
-        let system = self.system.as_ref().ok_or(io::ErrorKind::Unsupported)?;
-        let socket = system.wrap_udp_socket(socket::bind(addr)?)?;
+        let socket = self.system.bind(addr)?;
         lock(&self.bound)[port] = socket.local_addr()?;
-        Ok(Arc::new(ResilientSocket::new(socket)))
+        Ok(socket)
     }
-}
-
-/// Returns the unspecified address of the family of `addr`.
-fn unspecified(addr: SocketAddr) -> IpAddr {
-    if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
 
 impl fmt::Debug for LocalEndpoint {

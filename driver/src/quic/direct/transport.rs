@@ -16,9 +16,10 @@ use mosaik_proto::{
 };
 use quinn::Runtime;
 
-use super::{fault_injection::FaultInjector, local_endpoint::LocalEndpoint, tcp_links::TcpSetup};
-#[cfg(feature = "conformance")]
-use crate::quic::mtu::PathKind;
+use super::{
+    fault_injection::FaultInjector, local_endpoint::LocalEndpoint, system::System,
+    tcp_links::TcpSetup,
+};
 use crate::{
     quic::{QuicLink, config::Settings, socket::ResilientSocket},
     runtime::tcp::Tcp,
@@ -85,56 +86,21 @@ impl PolledTransport {
         key: &SecretKey,
         addrs: &BTreeSet<SocketAddr>,
     ) -> io::Result<Self> {
-        Self::bind_with(runtime, key, addrs, &Settings::default())
+        Self::bind_with(System::Real(runtime), key, addrs, &Settings::default())
     }
 
-    /// Like [`bind`](Self::bind), with the settings of a node.
+    /// Like [`bind`](Self::bind), on any system and with the settings of a node.
     pub(crate) fn bind_with(
-        runtime: Arc<dyn Runtime>,
+        system: System,
         key: &SecretKey,
         addrs: &BTreeSet<SocketAddr>,
         settings: &Settings,
     ) -> io::Result<Self> {
-        Ok(Self::at(LocalEndpoint::bind(runtime, key, addrs, settings)?))
-    }
-
-    /// Creates a transport on simulated sockets. Its behaviour depends only on packets, time and
-    /// `seed`. Reachability checks use the `spare` socket.
-    ///
-    /// # Errors
-    /// Fails if no TLS configuration can be built from the key.
-    #[cfg(feature = "conformance")]
-    pub fn over(
-        socket: Arc<dyn quinn::AsyncUdpSocket>,
-        spare: Arc<dyn quinn::AsyncUdpSocket>,
-        key: &SecretKey,
-        seed: [u8; 32],
-    ) -> io::Result<Self> {
-        Ok(Self::at(LocalEndpoint::simulated(socket, spare, key, seed, PathKind::Jumbo)?))
-    }
-
-    /// Like [`over`](Self::over), on an interface with Ethernet's MTU instead of jumbo frames.
-    ///
-    /// # Errors
-    /// Fails if no TLS configuration can be built from the key.
-    #[cfg(feature = "conformance")]
-    pub fn over_ethernet(
-        socket: Arc<dyn quinn::AsyncUdpSocket>,
-        spare: Arc<dyn quinn::AsyncUdpSocket>,
-        key: &SecretKey,
-        seed: [u8; 32],
-    ) -> io::Result<Self> {
-        Ok(Self::at(LocalEndpoint::simulated(socket, spare, key, seed, PathKind::Ethernet)?))
-    }
-
-    fn at((local, sockets): (Arc<LocalEndpoint>, Vec<Arc<ResilientSocket>>)) -> Self {
-        let sockets = Sockets {
-            local: Arc::clone(&local),
-            sockets,
-            tcp: None,
-            faults: FaultInjector::default(),
-        };
-        Self { local, sockets: Mutex::new(Some(sockets)) }
+        let (local, sockets) = LocalEndpoint::bind(system, key, addrs, settings)?;
+        let waker = Arc::clone(&local.dial_requests).into();
+        let faults = FaultInjector(local.system.simulated().map(|host| host.link_hook(waker)));
+        let sockets = Sockets { local: Arc::clone(&local), sockets, tcp: None, faults };
+        Ok(Self { local, sockets: Mutex::new(Some(sockets)) })
     }
 }
 

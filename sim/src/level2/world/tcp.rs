@@ -4,18 +4,17 @@ use super::World;
 use crate::{level2::tcp::TcpFault, net::HostId};
 
 impl World {
-    /// Gives TCP sockets to the nodes that start from now on and [use QUIC](Self::speak_quic).
+    /// Lets the nodes that start from now on and [use QUIC](Self::speak_quic) move bulk data to
+    /// TCP, as real nodes do. Their TCP listeners and seeds work without this.
     pub fn enable_tcp(&mut self) {
-        self.kernel.with(|state| {
-            state.tcp.get_or_insert_default();
-        });
+        self.kernel.with(|state| state.tcp.carries_bulk = true);
     }
 
     /// Injects a fault into TCP.
     pub fn inject_tcp(&mut self, fault: TcpFault) {
         self.kernel.with(|state| {
             state.trace.note(state.now, format_args!("TCP: {fault:?}"));
-            state.wakes.extend(state.tcp.iter_mut().flat_map(|tcp| tcp.inject(fault)));
+            state.wakes.extend(state.tcp.inject(fault));
         });
     }
 
@@ -25,7 +24,7 @@ impl World {
     /// Panics if [`speak_quic`](Self::speak_quic) has not been called.
     pub fn block_udp(&mut self, host: HostId, blocked: bool) {
         self.kernel.with(|state| {
-            let packets = state.packets.as_mut().expect("`speak_quic` must be called first");
+            let packets = state.packets();
             packets.blocked.retain(|other| *other != host);
             packets.blocked.extend(blocked.then_some(host));
         });
@@ -34,12 +33,18 @@ impl World {
     /// Returns the number of TCP listeners and ends of connections on all hosts.
     #[must_use]
     pub fn tcp_sockets(&self) -> usize {
-        self.kernel.with(|state| state.tcp.as_ref().map_or(0, |tcp| tcp.sockets()))
+        self.kernel.with(|state| state.tcp.sockets())
     }
 
     /// Returns the bytes that all TCP connections have delivered.
     #[must_use]
     pub fn tcp_bytes(&self) -> u64 {
-        self.kernel.with(|state| state.tcp.as_ref().map_or(0, |tcp| tcp.delivered))
+        self.kernel.with(|state| state.tcp.delivered)
+    }
+
+    /// Returns the bytes that a host has written to TCP connections, without TCP and IP headers.
+    #[must_use]
+    pub fn tcp_bytes_of(&self, host: HostId) -> u64 {
+        self.kernel.with(|state| state.tcp.sent.get(&host).copied().unwrap_or(0))
     }
 }
