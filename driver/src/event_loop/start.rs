@@ -181,7 +181,9 @@ pub fn start<R: Runtime, T: Transport>(
     configure_transport(&*transport, &shared);
     let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
     let seed = runtime.entropy();
-    let groups = groups::registry::Registry::new(Arc::clone(&shared), seed, config.identity.stored);
+    let stored = config.identity.stored;
+    let mut groups = groups::registry::Registry::new(Arc::clone(&shared), seed, stored);
+    groups.log_bytes = config.log_bytes;
     #[cfg(feature = "conformance")]
     let groups = groups.with_stores(config.stores);
     let groups = Arc::new(groups);

@@ -138,6 +138,9 @@ impl Registry {
             Box::new(store_dir.into_store()) as Box<dyn LogStore>
         });
         let mut config = Config::new(key);
+        if let Some((after, _)) = self.groups.log_bytes {
+            config.snapshot_after = after;
+        }
         #[cfg(feature = "conformance")]
         let log = self.groups.stores.as_ref().map_or(log, |stores| {
             config.snapshot_after = stores.log_bytes().0;

@@ -58,6 +58,7 @@ impl Groups {
     /// The key is a shared secret. Nodes that join with the same key and the same [state machine
     /// signature](StateMachine::signature) form one group.
     pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
+        let default_log_bytes = (limits::SNAPSHOT_AFTER_BYTES, limits::LOG_TAIL_BYTES);
         GroupBuilder {
             groups: self,
             key: key.into(),
@@ -72,7 +73,7 @@ impl Groups {
             require: Predicate::everybody(),
             validators: Vec::new(),
             zone: None,
-            log_bytes: (limits::SNAPSHOT_AFTER_BYTES, limits::LOG_TAIL_BYTES),
+            log_bytes: self.registry.log_bytes.unwrap_or(default_log_bytes),
         }
     }
 }

@@ -53,6 +53,8 @@ pub(crate) struct Registry {
     /// The node's functions, which the control channel stops when it retires the node.
     pub(crate) functions:
         std::sync::OnceLock<std::sync::Weak<crate::functions::registry::Registry>>,
+    /// The log size that triggers a snapshot and the size kept after one, unless the defaults apply.
+    pub(crate) log_bytes: Option<(u64, u64)>,
     #[cfg(feature = "conformance")]
     pub(crate) stores: Option<Arc<dyn crate::storage::store_factory::Stores>>,
 }
@@ -70,6 +72,7 @@ impl Registry {
             entropy: (Digest::from_bytes(seed).derive("groups"), AtomicU64::new(0)),
             last_token: AtomicU64::new(0),
             functions: std::sync::OnceLock::new(),
+            log_bytes: None,
             #[cfg(feature = "conformance")]
             stores: None,
         }

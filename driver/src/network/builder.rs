@@ -407,6 +407,14 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Makes all groups and eventual collections take a snapshot after `after` bytes of log, and
+    /// keep `tail` bytes of it. For simulations, which are too short to reach the defaults.
+    #[doc(hidden)]
+    pub const fn with_log_bytes(mut self, after: u64, tail: u64) -> Self {
+        self.config.log_bytes = Some((after, tail));
+        self
+    }
+
     /// Sets the limits on the connections and other resources that peers can use on this node; see
     /// [`Admission::set_limits`](super::admission::Admission::set_limits).
     pub fn with_link_limits(mut self, limits: LinkLimits) -> Self {

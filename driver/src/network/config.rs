@@ -45,6 +45,8 @@ pub struct Config {
     pub(crate) founders: Founders,
     pub(crate) streams: streams::Config,
     pub(crate) groups: groups::Config,
+    /// The log size that triggers a snapshot and the size kept after one, unless the defaults apply.
+    pub(crate) log_bytes: Option<(u64, u64)>,
     pub(crate) memory_budget: u64,
     pub(crate) congestion_control: CongestionControl,
     pub(crate) bulk_over_tcp: bool,
@@ -123,6 +125,7 @@ impl Config {
             founders: Founders::Anybody,
             streams: streams::Config::default(),
             groups: groups::Config::default(),
+            log_bytes: None,
             memory_budget: limits::MEMORY_BUDGET,
             congestion_control: CongestionControl::default(),
             bulk_over_tcp: true,
