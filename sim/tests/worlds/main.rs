@@ -6,6 +6,7 @@ mod collections;
 mod conformance;
 mod determinism;
 mod discovery;
+mod environment;
 mod failover;
 mod faults;
 mod full_link;
