@@ -5,13 +5,16 @@
 //! because `mosaik-proto` on its own is built without this module, and `cargo xtask nostd` builds it
 //! for a target without an operating system.
 
+mod file_types;
 pub mod fs;
 mod fsync;
 mod key_file;
 pub(crate) mod names;
+pub mod process;
 mod secret_file;
+pub mod simulation;
 
-use chrono::{Duration, Utc};
+use chrono::{DateTime, Duration, Utc};
 
 use crate::{crypto::SecretKey, groups::GroupKey, ids::Digest, tickets::Expiration};
 
@@ -22,6 +25,9 @@ impl Digest {
     /// Panics if the operating system cannot provide entropy.
     #[must_use]
     pub fn random() -> Self {
+        if let Some(system) = simulation::current() {
+            return Self::from_bytes(system.random());
+        }
         let mut bytes = [0; 32];
         getrandom::fill(&mut bytes).expect("the operating system provides entropy");
         Self::from_bytes(bytes)
@@ -54,7 +60,7 @@ impl Expiration {
     /// Returns an expiration `duration` from now. A negative duration gives one in the past.
     #[must_use]
     pub fn after(duration: Duration) -> Self {
-        Utc::now().checked_add_signed(duration).map_or(Self::Never, Self::At)
+        utc_now().checked_add_signed(duration).map_or(Self::Never, Self::At)
     }
 
     /// An expiration that passed an hour ago.
@@ -96,7 +102,7 @@ impl Expiration {
     /// Returns true if the expiration has passed by the system clock.
     #[must_use]
     pub fn is_expired(&self) -> bool {
-        matches!(self, Self::At(at) if *at <= Utc::now())
+        matches!(self, Self::At(at) if *at <= utc_now())
     }
 
     /// Returns the time left by the system clock, or `None` if it never expires or has expired.
@@ -104,7 +110,11 @@ impl Expiration {
     pub fn remaining(&self) -> Option<core::time::Duration> {
         match self {
             Self::Never => None,
-            Self::At(at) => (*at - Utc::now()).to_std().ok(),
+            Self::At(at) => (*at - utc_now()).to_std().ok(),
         }
     }
+}
+
+fn utc_now() -> DateTime<Utc> {
+    fs::now().into()
 }

@@ -4,6 +4,7 @@ extern crate std;
 
 use std::{fs::File, io, path::Path};
 
+use super::{fs, simulation};
 use crate::Fsync;
 
 impl Fsync {
@@ -31,11 +32,11 @@ impl Fsync {
     /// # Errors
     /// Returns the error of the operating system.
     pub fn directory(path: &Path) -> io::Result<()> {
-        if cfg!(not(unix)) {
+        if cfg!(not(unix)) && simulation::current().is_none() {
             return Ok(());
         }
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-        match Self::file(&File::open(path)?) {
+        match fs::File::open(path)?.sync_all() {
             Err(error) if Self::is_unsupported(&error) => Ok(()),
             synced => synced,
         }

@@ -8,11 +8,11 @@ extern crate std;
 use alloc::{format, string::String, vec::Vec};
 use std::{
     ffi::OsString,
-    fs::{self, File, OpenOptions},
     io::{self, Read as _, Write as _},
     path::{Path, PathBuf},
 };
 
+use super::fs::{self, File};
 use crate::{Fsync, crypto::SecretKey, ids::Digest};
 
 /// The maximum size of a key file in bytes.
@@ -129,13 +129,9 @@ fn create(path: &Path) -> io::Result<SecretKey> {
 }
 
 fn save(new: &Path, text: &str) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.open(new)?;
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(new)?;
     file.write_all(text.as_bytes())?;
-    match Fsync::file(&file) {
+    match file.sync_all() {
         Err(error) if Fsync::is_unsupported(&error) => Ok(()),
         synced => synced,
     }
@@ -148,7 +144,7 @@ fn name(new: &Path, path: &Path) -> io::Result<bool> {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         // Some file systems have no hard links: the file is renamed instead.
-        Err(_) if !path.try_exists()? => fs::rename(new, path).map(|()| true),
+        Err(_) if !fs::exists(path)? => fs::rename(new, path).map(|()| true),
         Err(_) => Ok(false),
     }
 }
@@ -166,7 +162,7 @@ fn temporary_path(path: &Path) -> PathBuf {
 
 /// Syncs the file's directory and its ancestors, so that the path survives a crash.
 fn sync_directories(path: &Path) -> io::Result<()> {
-    let folder = std::path::absolute(folder(path))?;
+    let folder = fs::absolute(folder(path))?;
     for above in folder.ancestors().skip(1) {
         // Directories that cannot be opened are skipped.
         let _ = Fsync::directory(above);
@@ -174,22 +170,18 @@ fn sync_directories(path: &Path) -> io::Result<()> {
     Fsync::directory(&folder)
 }
 
-#[cfg(unix)]
 fn warn_of_readers(path: &Path, file: &File) {
-    use std::os::unix::fs::PermissionsExt as _;
-    if file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o077 != 0) {
+    let mode = file.metadata().ok().and_then(|metadata| metadata.mode);
+    if mode.is_some_and(|mode| mode & 0o077 != 0) {
         let path = path.display();
         tracing::warn!(%path, "other users can read this secret key and impersonate this peer; run chmod 600 on the \
          file");
     }
 }
 
-#[cfg(not(unix))]
-const fn warn_of_readers(_: &Path, _: &File) {}
-
 #[cfg(test)]
 mod tests {
-    use std::{env, thread};
+    use std::{env, fs, thread};
 
     use alloc::string::ToString as _;
     use mosaik_testkit::TempDir;

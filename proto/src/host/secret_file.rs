@@ -4,12 +4,14 @@ extern crate std;
 
 use alloc::{format, string::String, vec::Vec};
 use std::{
-    fs::File,
     io::{self, Read as _},
     path::Path,
 };
 
-use super::key_file::text;
+use super::{
+    fs::{self, File},
+    key_file::text,
+};
 use crate::{
     limits,
     links::{SecretError, Secrets},
@@ -49,12 +51,13 @@ fn read(path: &Path) -> io::Result<Secrets> {
 /// Returns the path for a message, unless it seems to be a secret that was passed by mistake.
 fn name(path: &Path) -> String {
     let text = path.to_string_lossy();
-    let in_directory = path.ancestors().skip(1).any(|it| it.file_name().is_some() && it.exists());
+    let in_directory =
+        path.ancestors().skip(1).any(|dir| dir.file_name().is_some() && fs::is_present(dir));
     let is_secret = match text.parse::<Secrets>() {
         Err(SecretError::KeyFile(_) | SecretError::Document(_)) => true,
         parsed => parsed.is_ok() && !text.contains('.') && !in_directory || text.contains('\n'),
     };
-    if is_secret && !path.exists() {
+    if is_secret && !fs::is_present(path) {
         return "(path hidden because it looks like a secret)".into();
     }
     text.into()
