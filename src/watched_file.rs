@@ -6,13 +6,13 @@ mod targets;
 use std::{
     error::Error,
     fmt,
-    fs::File,
     io::Read as _,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use mosaik_driver::Network;
+use mosaik_proto::host::fs::File;
 use mosaik_tickets::KeySet;
 
 use self::{

@@ -48,6 +48,7 @@ mod contents;
 mod copy_detection;
 pub(crate) mod directory;
 pub mod disk;
+mod disk_file;
 mod error;
 pub(crate) mod file_lock;
 mod hash_chain;

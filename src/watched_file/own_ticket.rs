@@ -1,10 +1,11 @@
 //! Publishes the ticket in a watched file, and keeps its predecessors while they may work (TKT-08).
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mosaik_driver::discovery::Discovery;
 use mosaik_proto::{
     PeerId,
+    host::process,
     tickets::{Expiration, Ticket},
 };
 use mosaik_tickets::{Claims, Jwt, now};
@@ -26,7 +27,7 @@ pub(super) struct OwnTicket {
 struct Held {
     ticket: Ticket,
     claims: Claims,
-    loaded: Instant,
+    loaded: Duration,
     /// The remaining lifetime when the ticket was loaded.
     lifetime: Duration,
 }
@@ -113,7 +114,8 @@ impl Target for OwnTicket {
 
 impl Held {
     fn new(ticket: Ticket, claims: Claims) -> Self {
-        let mut held = Self { ticket, claims, loaded: Instant::now(), lifetime: Duration::ZERO };
+        let mut held =
+            Self { ticket, claims, loaded: process::monotonic(), lifetime: Duration::ZERO };
         held.lifetime = held.end().saturating_sub(Duration::from_millis(now().0));
         held
     }
@@ -131,6 +133,7 @@ impl Held {
 
     /// Returns true if the ticket has ended by both clocks. The wall clock alone may be wrong.
     fn is_over(&self) -> bool {
-        self.end() <= Duration::from_millis(now().0) && self.lifetime <= self.loaded.elapsed()
+        self.end() <= Duration::from_millis(now().0)
+            && self.lifetime <= process::monotonic().saturating_sub(self.loaded)
     }
 }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use chrono::{TimeDelta, Utc};
-use mosaik_proto::time::UnixMillis;
+use chrono::{DateTime, TimeDelta, Utc};
+use mosaik_proto::{host::fs, time::UnixMillis};
 
 /// Returns the current wall-clock time.
 #[must_use]
 pub fn now() -> UnixMillis {
-    UnixMillis(u64::try_from(Utc::now().timestamp_millis()).unwrap_or_default())
+    UnixMillis(
+        u64::try_from(DateTime::<Utc>::from(fs::now()).timestamp_millis()).unwrap_or_default(),
+    )
 }
 
 /// A duration: either `std::time::Duration` or `chrono::Duration`.

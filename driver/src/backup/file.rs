@@ -1,12 +1,18 @@
 //! The backup file: a preamble, then frames whose checksums cover everything before them (STORE-25).
 
 use std::{
-    fs::{self, File},
     io::{self, BufReader, BufWriter, Read, Write},
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{Digest, Fsync, PeerId, Short, ids::GroupId, limits, time::UnixMillis, wire};
+use mosaik_proto::{
+    Digest, Fsync, PeerId, Short,
+    host::fs::{self, File},
+    ids::GroupId,
+    limits,
+    time::UnixMillis,
+    wire,
+};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -41,10 +47,12 @@ impl<'a> Writer<'a> {
         }
         let temporary = path.with_added_extension(format!("{}.tmp", Short(Digest::random())));
         let mut options = File::options();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let file =
-            options.write(true).create_new(true).open(&temporary).map_err(Error::io(path))?;
+        let file = options
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&temporary)
+            .map_err(Error::io(path))?;
         let mut writer = Self { path, temporary, file: BufWriter::new(file), chain: [0; 32] };
         writer.file.write_all(&MAGIC).map_err(Error::io(path))?;
         writer.frame(&VERSION)?;
@@ -61,7 +69,7 @@ impl<'a> Writer<'a> {
         let failed = Error::io(self.path);
         self.frame(&None::<Item>)?;
         self.file.flush().map_err(failed)?;
-        Fsync::file(self.file.get_ref()).map_err(failed)?;
+        self.file.get_ref().sync_all().map_err(failed)?;
         let bytes = self.file.get_ref().metadata().map_err(failed)?.len();
         fs::rename(&self.temporary, self.path).map_err(failed)?;
         sync_name(self.path, Fsync::directory)?;

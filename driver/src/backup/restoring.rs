@@ -1,11 +1,11 @@
 //! Restore and forced recovery, which turn a data directory into a new cluster.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{NetworkId, PeerId, ids::GroupId, raft::Lineage, time::UnixMillis};
+use mosaik_proto::{NetworkId, PeerId, host::fs, ids::GroupId, raft::Lineage, time::UnixMillis};
 
 use super::{
     dir_reader::{self, Source},
@@ -141,7 +141,7 @@ pub fn check_restore(
 ) -> Result<(), Error> {
     let dir = dir.as_ref();
     check_network(manifest, options.network.as_slice())?;
-    if !dir.try_exists().map_err(Error::io(dir))? {
+    if !fs::exists(dir).map_err(Error::io(dir))? {
         return Ok(());
     }
     match holder(dir)? {

@@ -1,11 +1,8 @@
 //! Saves, verifies and lists backups without changing the data directory.
 
-use std::{
-    path::Path,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{path::Path, time::UNIX_EPOCH};
 
-use mosaik_proto::{ids::GroupId, time::UnixMillis};
+use mosaik_proto::{host::fs, ids::GroupId, time::UnixMillis};
 
 use super::{
     dir_reader::{self, Source},
@@ -84,5 +81,5 @@ pub(crate) fn describe(id: GroupId, path: &Path) -> Result<Option<GroupInfo>, Er
 }
 
 pub(super) fn now() -> UnixMillis {
-    UnixMillis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
+    UnixMillis(fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
 }

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
     io::{self, Read as _},
     path::{Path, PathBuf},
     pin::pin,
@@ -16,7 +15,14 @@ use futures_util::{
     future::{Either, select},
     stream::FuturesUnordered,
 };
-use mosaik_proto::{PeerId, discovery::EndpointAddr, limits, node::Node, time::Instant};
+use mosaik_proto::{
+    PeerId,
+    discovery::EndpointAddr,
+    host::fs::{self, File},
+    limits,
+    node::Node,
+    time::Instant,
+};
 
 use crate::{
     shared::{Lifecycle, Shared},

@@ -3,10 +3,12 @@
 //! The directory is named after the collection's id, which all versions of its types share.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
+
+use mosaik_proto::host::fs;
 
 use crate::{
     groups::{
@@ -40,7 +42,7 @@ impl Owner for StoreDir {
     /// Warns if a new collection has the name of a stored one with other type names.
     fn settle(&self) -> io::Result<()> {
         crate::shared::data_dir::check_in_place(&self.data_dir)?;
-        if self.data_dir.join(self.label.name()).exists() {
+        if fs::is_present(self.data_dir.join(self.label.name())) {
             return Ok(());
         }
         for entry in fs::read_dir(&self.data_dir)?.flatten() {

@@ -186,7 +186,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let path = path.into();
         // Resolve the path now, because the working directory may change before the store is
         // opened.
-        self.store = StorageChoice::Directory(std::path::absolute(&path).unwrap_or(path));
+        self.store =
+            StorageChoice::Directory(mosaik_proto::host::fs::absolute(&path).unwrap_or(path));
         self
     }
 

@@ -39,6 +39,10 @@ pub trait Launch: Default {
     /// # Errors
     /// Returns an [`Error`] if the node cannot start. Nothing is left running.
     fn launch(self, config: Config) -> Result<Network, Error>;
+
+    /// Runs before the node's data directory is opened, so that a simulator can provide its files.
+    #[doc(hidden)]
+    fn prepare_data_dir(&self) {}
 }
 
 /// Configures a node; [`build`](Self::build) starts it.
@@ -479,6 +483,9 @@ impl<L: Launch> NetworkBuilder<L> {
     /// # }
     /// ```
     pub async fn build(self) -> Result<NetworkOn<L>, Error> {
+        if self.config.identity.data_dir.is_some() {
+            self.launch.prepare_data_dir();
+        }
         let config = self.config.finalize().await?;
         if L::BINDS_REAL_PORTS {
             // A node that is shutting down may still hold the requested ports.

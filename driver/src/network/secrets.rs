@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::links::{SecretError, Secrets};
+use mosaik_proto::{
+    host::fs,
+    links::{SecretError, Secrets},
+};
 
 use super::{LocalNode, error::Error};
 use crate::shared::Shared;
@@ -69,7 +72,10 @@ impl SecretSources {
         self,
         shared: &Arc<Shared>,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let file = self.file.clone().filter(|file| file.is_file())?;
+        let file = self
+            .file
+            .clone()
+            .filter(|file| fs::metadata(file).is_ok_and(|found| found.is_file()))?;
         let mut last = Ok(self.stored.clone()?);
         let node = LocalNode { shared: Arc::clone(shared) };
         Some(async move {
@@ -159,13 +165,9 @@ pub(super) fn merge(
     parsed.reduce(|all, next| all?.and(next?)).unwrap_or(Err(SecretError::Empty))
 }
 
-#[cfg(unix)]
 fn warn_of_readers(file: &Path) {
-    use std::os::unix::fs::PermissionsExt as _;
-    if file.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o004 != 0) {
+    let regular = fs::metadata(file).ok().filter(fs::Metadata::is_file);
+    if regular.and_then(|metadata| metadata.mode).is_some_and(|mode| mode & 0o004 != 0) {
         tracing::warn!(?file, "all users can read the network secret; run chmod 600 on the file");
     }
 }
-
-#[cfg(not(unix))]
-const fn warn_of_readers(_: &Path) {}

@@ -5,11 +5,10 @@ use std::{
     future::{Future, poll_fn},
     pin::{Pin, pin},
     sync::Arc,
-    thread,
-    time::Instant as StdInstant,
+    time::Duration,
 };
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{host::process, time::Instant};
 
 use super::{Runtime, Timer};
 use crate::sync::watch::Watched;
@@ -39,7 +38,7 @@ impl Background {
 
     /// Creates a handle that uses the shared blocking pool, for stores that have no node.
     pub(crate) fn threads() -> Self {
-        Self(Arc::new(OnThreads(StdInstant::now())))
+        Self(Arc::new(OnThreads(process::monotonic())))
     }
 
     /// Returns the monotonic time.
@@ -77,7 +76,7 @@ impl Background {
     }
 
     /// Resolves after `time`, which must be short: the timer runs on if the future is dropped.
-    pub(crate) async fn sleep(&self, time: std::time::Duration) {
+    pub(crate) async fn sleep(&self, time: Duration) {
         let over = Arc::new(Watched::new(false));
         let alarm = Arc::clone(&over);
         self.call_at(self.now() + time, std::future::pending(), move || {
@@ -119,11 +118,11 @@ impl<R: Runtime> Backend for OnRuntime<R> {
 }
 
 /// The backend for the shared blocking pool. A delayed callback sleeps on one of its threads.
-struct OnThreads(StdInstant);
+struct OnThreads(Duration);
 
 impl Backend for OnThreads {
     fn now(&self) -> Instant {
-        Instant::ZERO + self.0.elapsed()
+        Instant::ZERO + process::monotonic().saturating_sub(self.0)
     }
 
     fn run(&self, work: Work) {
@@ -131,10 +130,6 @@ impl Backend for OnThreads {
     }
 
     fn call_at(&self, at: Instant, _: Cancel, call: Work) {
-        let wait = at.since(self.now());
-        pool::run(Box::new(move || {
-            thread::sleep(wait);
-            call();
-        }));
+        pool::run_after(at.since(self.now()), call);
     }
 }

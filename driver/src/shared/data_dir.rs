@@ -21,15 +21,21 @@ mod lock;
 mod lock_owner;
 
 use std::{
-    fs, io,
+    io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, Weak},
-    thread,
     time::Duration,
 };
 
-use mosaik_proto::{PeerId, crypto::SecretKey};
+use mosaik_proto::{
+    PeerId,
+    crypto::SecretKey,
+    host::{
+        fs,
+        process::{self, ProcessLocal},
+    },
+};
 
 pub(crate) use self::lock::check_in_place;
 use self::{
@@ -38,7 +44,7 @@ use self::{
 };
 
 use crate::{
-    runtime::blocking::pool,
+    runtime::blocking::{Background, pool},
     sync::watch::{self, Watched},
 };
 
@@ -54,7 +60,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The data directories that this process has open, to check whether one is about to be released.
-static OPEN_DIRECTORIES: Mutex<Vec<Weak<DataDirectory>>> = Mutex::new(Vec::new());
+static OPEN_DIRECTORIES: ProcessLocal<Mutex<Vec<Weak<DataDirectory>>>> = ProcessLocal::new();
+
+/// A data directory and its key.
+type Opened = (Arc<DataDirectory>, SecretKey);
 
 /// A data directory that this node has locked or is waiting to lock.
 #[derive(Debug)]
@@ -91,36 +100,40 @@ impl DataDirectory {
     ///
     /// This runs on the shared blocking pool, because the node has no runtime yet, the disk may be
     /// slow, and a previous node may need the caller's thread to finish its shutdown.
-    pub(crate) async fn open(
-        dir: PathBuf,
-        given: Option<SecretKey>,
-    ) -> Result<(Arc<Self>, SecretKey), OpenError> {
-        let answer = Arc::new(Watched::new(None));
-        let open = {
-            let (dir, answer) = (dir.clone(), Arc::clone(&answer));
-            move || {
-                let open = AssertUnwindSafe(|| Self::open_blocking(&dir, given.as_ref()));
-                let opened = catch_unwind(open).unwrap_or_else(|_| {
+    pub(crate) async fn open(dir: PathBuf, given: Option<SecretKey>) -> Result<Opened, OpenError> {
+        let background = Background::threads();
+        let mut waited = Duration::ZERO;
+        loop {
+            let dir = dir.clone();
+            let given = given.clone();
+            let attempt = move || {
+                let open = AssertUnwindSafe(|| Self::try_open(&dir, given.as_ref(), waited));
+                catch_unwind(open).unwrap_or_else(|_| {
                     let error = io::Error::other("panicked while opening the data directory");
                     Err(OpenError::Io { data_dir: dir, error })
-                });
-                answer.change(|answer| *answer = Some(opened));
+                })
+            };
+            if let Some(opened) = background.run_and_wait(attempt).await? {
+                return Ok(opened);
             }
-        };
-        pool::run(Box::new(open));
-        answer.until(Option::take).await
+            background.sleep(POLL_INTERVAL).await;
+            waited += POLL_INTERVAL;
+        }
     }
 
-    fn open_blocking(
+    /// Makes one attempt, which blocks. Returns `None` if the lock is worth waiting longer for.
+    fn try_open(
         dir: &Path,
         given: Option<&SecretKey>,
-    ) -> Result<(Arc<Self>, SecretKey), OpenError> {
+        waited: Duration,
+    ) -> Result<Option<Opened>, OpenError> {
         let failed = |error| OpenError::Io { data_dir: dir.to_owned(), error: advise(error, dir) };
         create_private_dir(dir).map_err(failed)?;
         let path = fs::canonicalize(dir).map_err(failed)?;
         let me = Holder::me();
-        let lock_state = match take(&path, &me).map_err(failed)? {
+        let lock_state = match try_take(&path, &me).map_err(failed)? {
             Ok(lock) => LockState::Held(lock),
+            Err(busy) if waited < lock_timeout(&path, &me, &busy) => return Ok(None),
             Err(Busy { holder: Some(holder), here: true, .. }) => {
                 return Err(OpenError::Running {
                     process: holder.process(),
@@ -135,7 +148,8 @@ impl DataDirectory {
         let directory =
             Arc::new(Self { incarnation, dir: path, lock_state: Watched::new(lock_state) });
         {
-            let directories = &mut *watch::lock(&OPEN_DIRECTORIES);
+            let directories = OPEN_DIRECTORIES.get();
+            let mut directories = watch::lock(&directories);
             directories.retain(|directory| directory.strong_count() > 0);
             directories.push(Arc::downgrade(&directory));
         }
@@ -143,7 +157,7 @@ impl DataDirectory {
             tracing::warn!(%why, "the node stays offline until its data directory is unlocked");
             directory.retry_in_background(me);
         }
-        Ok((directory, key))
+        Ok(Some((directory, key)))
     }
 
     /// The path of the directory.
@@ -199,28 +213,30 @@ impl DataDirectory {
     /// Retries the lock on a blocking thread until it is acquired or no longer needed.
     fn retry_in_background(self: &Arc<Self>, me: Holder) {
         let directory = Arc::downgrade(self);
-        let wait = move || {
-            loop {
-                thread::sleep(RETRY_INTERVAL);
-                let Some(directory) = directory.upgrade() else { return };
-                if directory.lock_conflict().is_none() {
-                    return;
+        pool::run_after(
+            RETRY_INTERVAL,
+            Box::new(move || {
+                if let Some(directory) = directory.upgrade()
+                    && directory.lock_conflict().is_some()
+                {
+                    directory.retry(&me);
+                    directory.retry_in_background(me);
                 }
-                let lock_state = match try_take(&directory.dir, &me) {
-                    Ok(Ok(lock)) => LockState::Held(lock),
-                    Ok(Err(busy)) => LockState::Waiting(describe_conflict(&directory.dir, &busy)),
-                    Err(error) => {
-                        LockState::Waiting(format!("{}: {error}", directory.dir.display()))
-                    }
-                };
-                let unused = directory.lock_state.change(|now| match now {
-                    LockState::Waiting(_) => std::mem::replace(now, lock_state),
-                    _ => lock_state,
-                });
-                drop(unused);
-            }
+            }),
+        );
+    }
+
+    fn retry(&self, me: &Holder) {
+        let lock_state = match try_take(&self.dir, me) {
+            Ok(Ok(lock)) => LockState::Held(lock),
+            Ok(Err(busy)) => LockState::Waiting(describe_conflict(&self.dir, &busy)),
+            Err(error) => LockState::Waiting(format!("{}: {error}", self.dir.display())),
         };
-        pool::run(Box::new(wait));
+        let unused = self.lock_state.change(|now| match now {
+            LockState::Waiting(_) => std::mem::replace(now, lock_state),
+            _ => lock_state,
+        });
+        drop(unused);
     }
 }
 
@@ -271,7 +287,7 @@ fn describe_conflict(dir: &Path, busy: &Busy) -> String {
 
 /// Adds the remedy to an error that the owner of an existing directory may have caused.
 fn advise(error: io::Error, dir: &Path) -> io::Error {
-    if !cfg!(unix) || error.kind() != io::ErrorKind::PermissionDenied || !dir.exists() {
+    if !cfg!(unix) || error.kind() != io::ErrorKind::PermissionDenied || !fs::is_present(dir) {
         return error;
     }
     let remedy = format!(
@@ -286,31 +302,28 @@ fn create_private_dir(dir: &Path) -> io::Result<()> {
     if let Some(above) = dir.parent() {
         fs::create_dir_all(above)?;
     }
-    let mut builder = fs::DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(dir)
+    fs::create_private_dir_all(dir)
 }
 
-/// Takes the lock. Waits briefly if the holder has not identified itself yet, or is a node of this
-/// process that is shutting down.
+/// Takes the lock, and blocks for up to [`lock_timeout`].
 fn take(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
     let mut waited = Duration::ZERO;
     loop {
-        let busy = match try_take(dir, me)? {
-            Err(busy) => busy,
-            lock => return Ok(lock),
-        };
-        let timeout = match &busy.holder {
-            Some(holder) if holder == me && is_shutting_down(dir) => SHUTDOWN_TIMEOUT,
-            _ if busy.is_holder_known(me) => Duration::ZERO,
-            _ => HOLDER_WRITE_TIMEOUT,
-        };
-        if waited >= timeout {
-            return Ok(Err(busy));
+        match try_take(dir, me)? {
+            Err(busy) if waited < lock_timeout(dir, me, &busy) => process::pause(POLL_INTERVAL),
+            result => return Ok(result),
         }
-        thread::sleep(POLL_INTERVAL);
         waited += POLL_INTERVAL;
+    }
+}
+
+/// Returns how long to wait for a lock: briefly if its holder has not identified itself yet, or is a
+/// node of this process that is shutting down.
+fn lock_timeout(dir: &Path, me: &Holder, busy: &Busy) -> Duration {
+    match &busy.holder {
+        Some(holder) if holder == me && is_shutting_down(dir) => SHUTDOWN_TIMEOUT,
+        _ if busy.is_holder_known(me) => Duration::ZERO,
+        _ => HOLDER_WRITE_TIMEOUT,
     }
 }
 
@@ -325,7 +338,7 @@ fn try_take(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
 
 /// Returns true if every node of this process that has the directory open is shutting down.
 fn is_shutting_down(dir: &Path) -> bool {
-    let directories = watch::lock(&OPEN_DIRECTORIES).clone();
+    let directories = watch::lock(&OPEN_DIRECTORIES.get()).clone();
     let mut directories =
         directories.iter().filter_map(Weak::upgrade).filter(|directory| directory.dir == dir);
     directories.all(|directory| directory.is_shutting_down())

@@ -4,13 +4,17 @@
 //! start creates the file again, so an old copy written over the directory is detected too.
 
 use std::{
-    fs::{self, File},
     io,
     path::Path,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use mosaik_proto::{groups::Index, limits, raft::SeatId};
+use mosaik_proto::{
+    groups::Index,
+    host::fs::{self, File},
+    limits,
+    raft::SeatId,
+};
 use serde::{Deserialize, Serialize};
 
 use super::hint_file;
@@ -64,7 +68,7 @@ fn write(dir: &Path, seat: SeatId, copied: Option<(Index, Duration)>) -> io::Res
     let file = File::create(&temporary)?;
     hint_file::write(&file, 0, seat, &Record { file: file_id(&file)?, copied })?;
     if copied.is_some() {
-        mosaik_proto::Fsync::data(&file)?;
+        file.sync_data()?;
     }
     fs::rename(temporary, dir.join(IDENTITY))
 }
@@ -72,11 +76,8 @@ fn write(dir: &Path, seat: SeatId, copied: Option<(Index, Duration)>) -> io::Res
 fn file_id(file: &File) -> io::Result<FileId> {
     let metadata = file.metadata()?;
     // Windows gives a file the birth time of the one that it replaces.
-    #[cfg(not(unix))]
-    let (inode, born) = (None, metadata.created().ok().filter(|_| !cfg!(windows)));
-    #[cfg(unix)]
-    let (inode, born) =
-        (Some(std::os::unix::fs::MetadataExt::ino(&metadata)), metadata.created().ok());
+    let born = metadata.created.filter(|_| !cfg!(windows));
+    let inode = metadata.id.map(|(_, inode)| inode);
     Ok((inode, born.and_then(|born| born.duration_since(UNIX_EPOCH).ok())))
 }
 

@@ -2,15 +2,20 @@
 
 use std::{
     fmt,
-    fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::Fsync;
+use mosaik_proto::{
+    Fsync,
+    host::{
+        fs::{self, OpenOptions, TryLockError},
+        simulation,
+    },
+};
 
 use super::{
-    disk::{Disk, DiskFile},
+    disk::{Disk, DiskFile, FreeSpace},
     file_lock::FileLock,
     lock_holder,
 };
@@ -115,14 +120,13 @@ impl Disk for Directory {
         self.owner.as_ref().is_some_and(|owner| owner.was_begun(&self.path))
     }
 
-    #[cfg(unix)]
-    fn free_space(&self) -> Option<super::disk::FreeSpace> {
+    fn free_space(&self) -> Option<FreeSpace> {
         let path = self.path.clone();
-        Some(Box::new(move || {
-            // Some file systems, such as ramfs and many that use FUSE, report no size at all.
-            let volume = rustix::fs::statvfs(&path).ok().filter(|volume| volume.f_blocks > 0)?;
-            Some(volume.f_bavail.saturating_mul(volume.f_frsize))
-        }))
+        // Handles call the function, possibly from outside of a simulation.
+        Some(match simulation::current() {
+            Some(system) => Box::new(move || system.files().free_space(&path).ok()),
+            None => Box::new(move || real_free_space(&path)),
+        })
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -159,38 +163,14 @@ impl Disk for Directory {
     }
 }
 
-impl DiskFile for File {
-    fn length(&self) -> io::Result<u64> {
-        Ok(self.metadata()?.len())
-    }
+#[cfg(unix)]
+fn real_free_space(path: &Path) -> Option<u64> {
+    // Some file systems, such as ramfs and many that use FUSE, report no size at all.
+    let volume = rustix::fs::statvfs(path).ok().filter(|volume| volume.f_blocks > 0)?;
+    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+}
 
-    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        #[cfg(unix)]
-        return std::os::unix::fs::FileExt::read_at(self, into, at);
-        #[cfg(windows)]
-        return std::os::windows::fs::FileExt::seek_read(self, into, at);
-    }
-
-    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<usize> {
-        #[cfg(unix)]
-        return std::os::unix::fs::FileExt::write_at(self, bytes, at);
-        #[cfg(windows)]
-        return std::os::windows::fs::FileExt::seek_write(self, bytes, at);
-    }
-
-    fn set_length(&self, length: u64) -> io::Result<()> {
-        self.set_len(length)
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        // `fdatasync` also syncs the file's length if that changed.
-        Fsync::data(self).map_err(|error| {
-            if !Fsync::is_unsupported(&error) {
-                return error;
-            }
-            let why =
-                "this file system does not support fsync; use a data directory on one that does";
-            io::Error::new(error.kind(), format!("{why} ({error})"))
-        })
-    }
+#[cfg(not(unix))]
+const fn real_free_space(_: &Path) -> Option<u64> {
+    None
 }

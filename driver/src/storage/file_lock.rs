@@ -1,6 +1,6 @@
 //! A guard that releases a file lock.
 
-use std::fs::File;
+use mosaik_proto::host::fs::File;
 
 /// A locked file, which is unlocked on drop.
 ///
@@ -26,7 +26,8 @@ mod tests {
         let other = open();
         let held = FileLock(open());
         held.0.try_lock().unwrap();
-        let _copy = held.0.try_clone().unwrap();
+        let File::Real(file) = &held.0 else { panic!("a real file") };
+        let _copy = file.try_clone().unwrap();
         assert!(other.try_lock().is_err());
         drop(held);
         other.try_lock().unwrap();

@@ -3,10 +3,12 @@
 //! Writes and syncs of an open file succeed when it has lost its name, but no restart would find them.
 
 use std::{
-    fs, io,
-    path::{Path, PathBuf, absolute},
+    io,
+    path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
+
+use mosaik_proto::host::fs;
 
 use super::StoreError;
 
@@ -36,7 +38,7 @@ impl PinnedFile {
     }
 
     fn by(path: &Path, identify: fn(&Path) -> io::Result<FileId>) -> io::Result<Self> {
-        let path = absolute(path)?;
+        let path = fs::absolute(path)?;
         Ok(Self { id: identify(&path)?, path, identify, checked: None })
     }
 
@@ -72,24 +74,23 @@ impl PinnedFile {
 /// system's clock could give a further change the same one.
 fn settled_state(dir: &Path) -> Option<(FileId, SystemTime)> {
     let metadata = fs::metadata(dir).ok()?;
-    let modified = metadata.modified().ok()?;
+    let modified = metadata.modified?;
     let whole_seconds = modified.duration_since(SystemTime::UNIX_EPOCH).ok()?.subsec_nanos() == 0;
     let resolution = Duration::from_millis(if whole_seconds { 2_000 } else { 50 });
-    (modified.elapsed().ok()? > resolution).then(|| (id_of(&metadata), modified))
+    (fs::now().duration_since(modified).ok()? > resolution).then_some((metadata.id, modified))
 }
 
 fn file_id(path: &Path) -> io::Result<FileId> {
-    fs::metadata(path).map(|metadata| id_of(&metadata))
+    fs::metadata(path).map(|metadata| metadata.id)
 }
 
 #[cfg(unix)]
 fn listed_id(path: &Path) -> io::Result<FileId> {
-    use std::os::unix::fs::DirEntryExt as _;
     let (dir, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::NotFound)?;
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if entry.file_name() == name {
-            return Ok(file_id(dir)?.map(|(device, _)| (device, entry.ino())));
+            return Ok(file_id(dir)?.map(|(device, _)| device).zip(entry.inode));
         }
     }
     Err(io::ErrorKind::NotFound.into())
@@ -97,14 +98,3 @@ fn listed_id(path: &Path) -> io::Result<FileId> {
 
 #[cfg(not(unix))]
 use self::file_id as listed_id;
-
-fn id_of(metadata: &fs::Metadata) -> FileId {
-    #[cfg(unix)]
-    let id = {
-        use std::os::unix::fs::MetadataExt as _;
-        Some((metadata.dev(), metadata.ino()))
-    };
-    #[cfg(not(unix))]
-    let (id, _) = (None, metadata);
-    id
-}

@@ -12,7 +12,7 @@
 use std::{io, sync::Arc};
 
 use metrics::Counter;
-use mosaik_proto::{groups::CommitPoint, limits, time::Instant};
+use mosaik_proto::{groups::CommitPoint, host::simulation, limits, time::Instant};
 
 use super::{
     LogStore,
@@ -131,7 +131,8 @@ impl Drop for StoreThread {
             return;
         }
         self.dispatcher.close(Box::new(|| {}));
-        if !queue.wait(limits::STORE_CLOSE) {
+        // A simulation has no other thread that could close the store meanwhile.
+        if simulation::current().is_none() && !queue.wait(limits::STORE_CLOSE) {
             tracing::error!("{CLOSE_TIMED_OUT}");
         }
     }

@@ -6,11 +6,11 @@ use std::{
     mem::take,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::SystemTime,
 };
 
 use mosaik_proto::{
     groups::{CommitPoint, is_snapshot_marker},
+    host::fs,
     limits,
     raft::{Position, Seat, Snapshot, Write},
 };
@@ -147,7 +147,7 @@ impl Wal {
 
     fn detect_copy(&self, loaded: &Loaded) -> Option<Copied> {
         let dir = self.path.as_ref().filter(|_| self.owned)?;
-        copy_detection::detect(dir, loaded.seat, loaded.last_command(), SystemTime::now())
+        copy_detection::detect(dir, loaded.seat, loaded.last_command(), fs::now())
     }
 
     /// STORE-35: pins the active segment.

@@ -1,12 +1,15 @@
 //! A file that holds one message: an id, a length, a checksum and a CBOR body.
 
 use std::{
-    fs::{File, TryLockError},
     io::{self, Read, Seek, Write},
     path::Path,
 };
 
-use mosaik_proto::{Digest, limits};
+use mosaik_proto::{
+    Digest,
+    host::fs::{self, File, TryLockError},
+    limits,
+};
 use serde::Serialize;
 
 /// The file with the latest request.
@@ -26,22 +29,17 @@ pub(super) struct Mailbox(File);
 impl Mailbox {
     /// Creates a mailbox that only its owner can use, or empties an existing one.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
-        let mut options = File::options();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let mut file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-        #[cfg(unix)]
+        let mut file =
+            File::options().read(true).write(true).create(true).mode(0o600).open(path)?;
         check_regular(&file, path)?;
         // A copy of the directory may have lost the mode.
-        #[cfg(unix)]
-        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+        file.set_mode(0o600)?;
         file.write_all(&[0; RESERVED_BYTES])?;
         Ok(Self(file))
     }
 
     pub(super) fn open(path: &Path, write: bool) -> io::Result<Self> {
         let file = File::options().read(true).write(write).open(path)?;
-        #[cfg(unix)]
         check_regular(&file, path)?;
         Ok(Self(file))
     }
@@ -94,11 +92,10 @@ impl Drop for Mailbox {
 }
 
 /// Refuses a symbolic link, through which a CLI that runs as root would overwrite another file.
-#[cfg(unix)]
 fn check_regular(file: &File, path: &Path) -> io::Result<()> {
-    use std::os::unix::fs::MetadataExt;
-    let (opened, named) = (file.metadata()?, path.symlink_metadata()?);
-    if named.is_file() && (opened.dev(), opened.ino()) == (named.dev(), named.ino()) {
+    let opened = file.metadata()?;
+    let named = fs::symlink_metadata(path)?;
+    if named.is_file() && opened.id == named.id {
         return Ok(());
     }
     Err(io::Error::other(format!("{path:?} is not a regular file")))

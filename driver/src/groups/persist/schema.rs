@@ -2,13 +2,18 @@
 
 use std::{
     fmt,
-    fs::{self, File},
     io::{self, Write as _},
     path::Path,
     sync::Arc,
 };
 
-use mosaik_proto::{Digest, groups::Schema, ids::UniqueId, wire};
+use mosaik_proto::{
+    Digest,
+    groups::Schema,
+    host::fs::{self, File},
+    ids::UniqueId,
+    wire,
+};
 use serde::{Deserialize, Serialize};
 
 use super::store_label::misplaced;
@@ -78,7 +83,7 @@ impl Record {
         let mut file = File::create(&temporary)?;
         file.write_all(&[Digest::hash(&record).as_bytes(), &record[..]].concat())?;
         if sync {
-            mosaik_proto::Fsync::file(&file)?;
+            file.sync_all()?;
         }
         fs::rename(temporary, store.join(FILE))
     }

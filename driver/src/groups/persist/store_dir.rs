@@ -17,13 +17,16 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use mosaik_proto::{Fsync, Short, ids::GroupId};
+use mosaik_proto::{
+    Fsync, Short,
+    host::fs::{self, File, TryLockError},
+    ids::GroupId,
+};
 
 use super::{
     legacy_id::LegacyId,
@@ -251,7 +254,7 @@ impl Owner for StoreDir {
     /// while that is in use, and with an explanation if it is unclear which store is this group's.
     fn settle(&self) -> io::Result<()> {
         crate::shared::data_dir::check_in_place(&self.data_dir)?;
-        if self.path().exists() {
+        if fs::is_present(self.path()) {
             return Ok(());
         }
         let CandidateStores { mut of_key, unlabelled } = self.others()?;

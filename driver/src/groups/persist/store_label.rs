@@ -3,7 +3,6 @@
 use std::{
     collections::HashMap,
     ffi::{OsStr, OsString},
-    fs::{self, File},
     io::{self, Write},
     path::Path,
     sync::Mutex,
@@ -12,6 +11,7 @@ use std::{
 use mosaik_proto::{
     NetworkId,
     groups::GroupKey,
+    host::fs::{self, File},
     ids::{GroupId, UniqueId},
 };
 use serde::{Deserialize, Serialize};
@@ -188,7 +188,7 @@ impl Label {
         let temporary = path.join(format!("{LABEL}.tmp"));
         let mut file = File::create(&temporary)?;
         file.write_all(text.as_bytes())?;
-        mosaik_proto::Fsync::file(&file)?;
+        file.sync_all()?;
         fs::rename(temporary, path.join(LABEL))
     }
 }

@@ -3,9 +3,9 @@
 //! A store that has lost some of its files would count as corrupt, so the directory is first renamed
 //! durably. After a power failure there is either the whole store, or a leftover that nothing reads.
 
-use std::{fs, io, path::Path};
+use std::{io, path::Path};
 
-use mosaik_proto::Fsync;
+use mosaik_proto::{Fsync, host::fs};
 
 use super::store_label::store_id;
 use crate::storage::file_lock::FileLock;
@@ -18,7 +18,7 @@ pub(crate) fn remove(store: &Path, lock: FileLock) -> io::Result<()> {
     // Systems other than Unix cannot rename a directory with open files.
     let lock = cfg!(unix).then_some(lock);
     let removed = store.with_extension(REMOVED);
-    if removed.exists() {
+    if fs::is_present(&removed) {
         fs::remove_dir_all(&removed)?;
     }
     fs::rename(store, &removed)?;

@@ -2,15 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
     panic::catch_unwind,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use mosaik_proto::{
     discovery::StoredGroup,
     groups::Tombstone,
+    host::fs,
     ids::{GroupId, UniqueId},
     limits,
 };
@@ -21,8 +20,7 @@ use super::{
     store_removal, tombstone_file,
 };
 use crate::{
-    groups::config::GroupConfig, runtime::blocking::pool, storage::directory::Directory,
-    sync::watch::Watched,
+    groups::config::GroupConfig, runtime::blocking::Background, storage::directory::Directory,
 };
 
 /// The size from which a store is assumed to have commands, so that the start need not read it.
@@ -45,13 +43,8 @@ pub(crate) struct StoredGroups {
 impl StoredGroups {
     /// Lists the stores of a data directory, on a blocking thread.
     pub(crate) async fn find(dir: PathBuf) -> Self {
-        let answer = Arc::new(Watched::new(None));
-        let slot = Arc::clone(&answer);
-        pool::run(Box::new(move || {
-            let found = catch_unwind(|| Self::scan(&dir)).unwrap_or_default();
-            slot.change(|slot| *slot = Some(found));
-        }));
-        answer.until(Option::take).await
+        let scan = move || catch_unwind(|| Self::scan(&dir)).unwrap_or_default();
+        Background::threads().run_and_wait(scan).await
     }
 
     /// Lists simulated stores.

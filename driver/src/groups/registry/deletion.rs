@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs, io,
+    io,
     path::Path,
     sync::{Arc, Mutex},
 };
@@ -11,6 +11,7 @@ use std::{
 use mosaik_proto::{
     PeerId,
     groups::{DeletionClaim, DeletionInput, Fact, Rejection, Tombstone},
+    host::fs,
     ids::{GroupId, UniqueId},
     limits,
 };

@@ -1,8 +1,9 @@
 //! Builds a node's inspection report, and serves it to peers as an RPC function.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use mosaik_proto::{
+    host::fs,
     inspect::{FUNCTION, Report, Request, Topic},
     limits,
     reach::Way,

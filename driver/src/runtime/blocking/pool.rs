@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::limits;
+use mosaik_proto::{host::simulation, limits};
 
 use super::Work;
 
@@ -45,6 +45,9 @@ struct State {
 
 /// Runs this work as soon as a thread is available.
 pub(crate) fn run(work: Work) {
+    if let Some(system) = simulation::current() {
+        return system.spawn_blocking(Duration::ZERO, work);
+    }
     let mut state = POOL.state();
     state.queue.push_back(work);
     if let Some(idle) = state.idle.pop() {
@@ -56,6 +59,17 @@ pub(crate) fn run(work: Work) {
     } else if !state.watchdog_running {
         state.watchdog_running = POOL.start("mosaik-watch", Pool::watchdog);
     }
+}
+
+/// Like [`run`], after a delay during which the work occupies its thread.
+pub(crate) fn run_after(delay: Duration, work: Work) {
+    if let Some(system) = simulation::current() {
+        return system.spawn_blocking(delay, work);
+    }
+    run(Box::new(move || {
+        thread::sleep(delay);
+        work();
+    }));
 }
 
 impl State {

@@ -4,11 +4,11 @@
 //! whoever locks the directory next can [`finish`] it. An empty directory in it removes a store.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{PeerId, crypto::SecretKey};
+use mosaik_proto::{PeerId, crypto::SecretKey, host::fs};
 
 use mosaik_proto::Fsync;
 
@@ -60,7 +60,9 @@ impl Swap {
         let peer = match (peer(&self.dir), given) {
             (Some(peer), _) => return Ok(peer),
             // Reports why the key is unusable instead of replacing it.
-            _ if self.dir.join(KEY).exists() => SecretKey::load(self.dir.join(KEY))?.public(),
+            _ if fs::is_present(self.dir.join(KEY)) => {
+                SecretKey::load(self.dir.join(KEY))?.public()
+            }
             (None, Some(given)) => given,
             (None, None) => SecretKey::load_or_create(self.stage(KEY))?.public(),
         };
@@ -85,14 +87,14 @@ impl Drop for Swap {
 /// Completes a committed swap in a locked directory. Returns where the replaced stores are.
 pub(crate) fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     let (ready, old) = (dir.join(READY), dir.join(OLD));
-    if !ready.try_exists()? {
+    if !fs::exists(&ready)? {
         return Ok(None);
     }
     Fsync::directory(dir)?;
     for entry in fs::read_dir(&ready)?.collect::<io::Result<Vec<_>>>()? {
         let current = dir.join(entry.file_name());
-        if current.try_exists()? {
-            if !old.try_exists()? {
+        if fs::exists(&current)? {
+            if !fs::exists(&old)? {
                 fs::create_dir(&old)?;
                 give_to_owner(&old, &fs::metadata(dir)?)?;
             }
@@ -103,7 +105,7 @@ pub(crate) fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
         }
     }
     let mut names = (1..u64::MAX).map(|number| dir.join(format!("replaced-{number}")));
-    let kept = names.find(|path| !path.exists()).filter(|_| old.exists());
+    let kept = names.find(|path| !fs::is_present(path)).filter(|_| fs::is_present(&old));
     if let Some(kept) = &kept {
         Fsync::directory(&old)?;
         fs::rename(old, kept)?;
@@ -116,15 +118,14 @@ pub(crate) fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
 /// Gives files that root created to the owner of the data directory, so that the node can open them.
 #[cfg(unix)]
 fn give_to_owner(path: &Path, dir: &fs::Metadata) -> io::Result<()> {
-    use std::os::unix::fs::{MetadataExt as _, lchown};
     let metadata = fs::symlink_metadata(path)?;
-    if metadata.uid() != 0 || dir.uid() == 0 {
+    let (Some((0, _)), Some((user @ 1.., group))) = (metadata.owner, dir.owner) else {
         return Ok(());
-    }
+    };
     if metadata.is_dir() {
         fs::read_dir(path)?.try_for_each(|entry| give_to_owner(&entry?.path(), dir))?;
     }
-    lchown(path, Some(dir.uid()), Some(dir.gid()))
+    fs::lchown(path, Some(user), Some(group))
 }
 
 #[cfg(not(unix))]

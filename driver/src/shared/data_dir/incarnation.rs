@@ -1,10 +1,8 @@
 //! The incarnation of a node's last start, which orders its runs even if its clock is set back.
 
-use std::{
-    fs,
-    path::Path,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{path::Path, time::UNIX_EPOCH};
+
+use mosaik_proto::host::fs;
 
 use super::lock;
 
@@ -15,7 +13,7 @@ pub(super) const FILE: &str = "incarnation";
 /// incarnation is too low (DISC-05). It is therefore not synced, and errors are ignored.
 pub(super) fn advance(dir: &Path) -> u64 {
     let path = dir.join(FILE);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let now = fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     let last = fs::read_to_string(&path).ok().and_then(|text| text.trim().parse::<u64>().ok());
     // A corrupt number must leave room for later runs.
     let next = last.filter(|last| *last < u64::MAX / 2).map_or(now, |last| now.max(last + 1));

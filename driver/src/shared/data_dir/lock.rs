@@ -7,13 +7,18 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    fs::{self, File, OpenOptions, TryLockError},
-    hash::{BuildHasher, RandomState},
     io::{self, Write as _},
     path::{Path, PathBuf},
     sync::Mutex,
-    thread,
     time::Duration,
+};
+
+use mosaik_proto::{
+    Digest,
+    host::{
+        fs::{self, File, OpenOptions, TryLockError},
+        process::{self, Process, ProcessLocal},
+    },
 };
 
 use super::lock_owner::{Holder, Liveness};
@@ -30,12 +35,12 @@ const TRIES: usize = 20;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The directories that this process has locked, each with its `lock` file once it is acquired.
-static HELD: Mutex<BTreeMap<PathBuf, Option<PinnedFile>>> = Mutex::new(BTreeMap::new());
+static HELD: ProcessLocal<Mutex<BTreeMap<PathBuf, Option<PinnedFile>>>> = ProcessLocal::new();
 
 /// STORE-35: fails if this process has locked `dir`, and the directory is no longer at that path. A
 /// store created there would lack the node's key and lock.
 pub(crate) fn check_in_place(dir: &Path) -> io::Result<()> {
-    let pinned = lock(&HELD).get(dir).cloned().flatten();
+    let pinned = lock(&HELD.get()).get(dir).cloned().flatten();
     pinned.map_or(Ok(()), |mut pinned| pinned.check().map_err(io::Error::other))
 }
 
@@ -45,6 +50,7 @@ pub(super) struct Lock {
     dir: PathBuf,
     /// The open `lock` file; `None` until the lock is acquired.
     file: Option<FileLock>,
+    process: Process,
 }
 
 /// Describes the process that has locked a directory.
@@ -61,13 +67,13 @@ pub(super) struct Busy {
 impl Lock {
     /// Tries to lock a directory. `dir` must be a canonical path.
     pub(super) fn take(dir: &Path, me: &Holder) -> io::Result<Result<Self, Busy>> {
-        match lock(&HELD).entry(dir.to_owned()) {
+        match lock(&HELD.get()).entry(dir.to_owned()) {
             Entry::Vacant(entry) => entry.insert(None),
             Entry::Occupied(_) => {
                 return Ok(Err(Busy { holder: Some(me.clone()), here: true, locked: true }));
             }
         };
-        let mut this = Self { dir: dir.to_owned(), file: None };
+        let mut this = Self { dir: dir.to_owned(), file: None, process: Process::current() };
         let mut options = OpenOptions::new();
         let file =
             options.read(true).write(true).create(true).truncate(false).open(dir.join(LOCK))?;
@@ -88,7 +94,7 @@ impl Lock {
         }
         this.file = Some(file);
         let pinned = PinnedFile::new(&dir.join(LOCK))?;
-        lock(&HELD).insert(dir.to_owned(), Some(pinned));
+        lock(&HELD.get()).insert(dir.to_owned(), Some(pinned));
         Ok(Ok(this))
     }
 
@@ -109,14 +115,16 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        if let Some(file) = self.file.take() {
-            // A directory that has replaced this one has its own holder.
-            if check_in_place(&self.dir).is_ok() {
-                let _ = fs::remove_file(self.dir.join(HOLDER));
+        self.process.enter(|| {
+            if let Some(file) = self.file.take() {
+                // A directory that has replaced this one has its own holder.
+                if check_in_place(&self.dir).is_ok() {
+                    let _ = fs::remove_file(self.dir.join(HOLDER));
+                }
+                drop(file);
             }
-            drop(file);
-        }
-        lock(&HELD).remove(&self.dir);
+            lock(&HELD.get()).remove(&self.dir);
+        });
     }
 }
 
@@ -172,7 +180,7 @@ fn create_holder_file(name: &Path, me: &Holder) -> io::Result<Option<Busy>> {
         let holder = Holder::read(name)?;
         match &holder {
             // Another process is about to write the file, or died before it could.
-            None if attempt < TRIES / 2 => thread::sleep(PAUSE),
+            None if attempt < TRIES / 2 => process::pause(PAUSE),
             None => remove_stale_holder_file(name, None)?,
             // A file that names this process is left from an earlier release of the lock that
             // failed to remove it.
@@ -195,7 +203,7 @@ fn remove_stale_holder_file(name: &Path, dead: Option<&Holder>) -> io::Result<()
         Err(error) => return Err(error),
     }
     let moved = Holder::read(&aside)?;
-    if moved.is_some() && moved.as_ref() != dead && !name.try_exists()? {
+    if moved.is_some() && moved.as_ref() != dead && !fs::exists(name)? {
         return fs::rename(&aside, name);
     }
     fs::remove_file(&aside)
@@ -216,8 +224,7 @@ pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
 
 /// Returns a unique temporary path in the same directory.
 fn temporary_path(path: &Path) -> PathBuf {
-    let random = RandomState::new().hash_one(std::process::id());
-    path.with_added_extension(format!("{random:016x}.new"))
+    path.with_added_extension(format!("{:.16}.new", Digest::random().to_string()))
 }
 
 #[cfg(test)]
@@ -229,7 +236,8 @@ mod tests {
     fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
         let dir = mosaik_testkit::TempDir::new();
         let held = Lock::take(&dir, &Holder::me()).unwrap().unwrap();
-        let _copy = held.file.as_ref().unwrap().0.try_clone().unwrap();
+        let File::Real(file) = &held.file.as_ref().unwrap().0 else { panic!("a real file") };
+        let _copy = file.try_clone().unwrap();
         drop(held);
         assert_eq!(Busy::find(&dir, &Holder::me()).unwrap(), None);
     }

@@ -13,7 +13,9 @@
 //! A file lock shows that its holder is alive but not which process it is, and some file systems
 //! have no locks. PIDs are reused, so the file also records the process's start time.
 
-use std::{fmt, fs, io, path::Path, process};
+use std::{fmt, io, path::Path};
+
+use mosaik_proto::host::{fs, process, simulation};
 
 const VERSION: &str = "mosaik 1";
 /// The maximum size of a valid `holder` file.
@@ -47,13 +49,23 @@ impl Holder {
     /// Returns the identity of this process.
     pub(super) fn me() -> Self {
         let process = process::id();
+        if let Some(system) = simulation::current() {
+            return Self {
+                host: system.host_name(),
+                machine: Some(system.host_name()),
+                kernel: Some(format!("{} {}", system.host_name(), system.reboots())),
+                pids: None,
+                process,
+                started: started(process),
+            };
+        }
         Self {
             host: sys::host(),
             machine: first_line("/etc/machine-id"),
             kernel: first_line("/proc/sys/kernel/random/boot_id"),
             pids: link("/proc/self/ns/pid"),
             process,
-            started: sys::started(process),
+            started: started(process),
         }
     }
 
@@ -109,7 +121,7 @@ impl Holder {
             if me.started.is_none() {
                 return Liveness::Unknown;
             }
-            let now = sys::started(self.process);
+            let now = started(self.process);
             let runs = now.is_some() && (self.started.is_none() || self.started == now);
             return if runs { Liveness::Alive } else { Liveness::Ended };
         }
@@ -134,18 +146,27 @@ impl fmt::Display for Holder {
     }
 }
 
+/// Returns the start time of a process; `None` if it is not running.
+fn started(process: u32) -> Option<String> {
+    match simulation::current() {
+        // A simulated host never reuses an id, so any time will do.
+        Some(system) => system.is_running(process).then(|| "0".to_owned()),
+        None => sys::started(process),
+    }
+}
+
 fn first_line(path: &str) -> Option<String> {
     let text = fs::read_to_string(path).ok()?;
     text.lines().next().map(|line| line.trim().to_owned()).filter(|line| !line.is_empty())
 }
 
 fn link(path: &str) -> Option<String> {
-    fs::read_link(path).ok()?.into_os_string().into_string().ok()
+    std::fs::read_link(path).ok()?.into_os_string().into_string().ok()
 }
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 mod sys {
-    use std::fs;
+    use super::fs;
 
     pub(super) fn host() -> String {
         super::first_line("/proc/sys/kernel/hostname").unwrap_or_else(|| "unnamed".to_owned())
@@ -210,7 +231,7 @@ mod tests {
         assert_eq!(me.liveness(&me), Liveness::Alive);
         let later = Holder { started: Some("1".into()), ..me.clone() };
         assert_eq!(later.liveness(&me), Liveness::Ended, "another process has this number now");
-        let mut child = process::Command::new("true").spawn().unwrap();
+        let mut child = std::process::Command::new("true").spawn().unwrap();
         let dead = Holder { process: child.id(), ..me.clone() };
         child.wait().unwrap();
         assert_eq!(dead.liveness(&me), Liveness::Ended);

@@ -1,0 +1,67 @@
+//! [`DiskFile`] for the files of a data directory, and for those of the standard library.
+
+use std::io;
+
+use mosaik_proto::{Fsync, host::fs::File};
+
+use super::disk::DiskFile;
+
+impl DiskFile for File {
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
+        Self::read_at(self, into, at)
+    }
+
+    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<usize> {
+        Self::write_at(self, bytes, at)
+    }
+
+    fn set_length(&self, length: u64) -> io::Result<()> {
+        self.set_len(length)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        // `fdatasync` also syncs the file's length if that changed.
+        self.sync_data().map_err(explain_sync_error)
+    }
+}
+
+/// For the [`Disk`](super::disk::Disk)s of applications.
+impl DiskFile for std::fs::File {
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
+        #[cfg(unix)]
+        return std::os::unix::fs::FileExt::read_at(self, into, at);
+        #[cfg(windows)]
+        return std::os::windows::fs::FileExt::seek_read(self, into, at);
+    }
+
+    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<usize> {
+        #[cfg(unix)]
+        return std::os::unix::fs::FileExt::write_at(self, bytes, at);
+        #[cfg(windows)]
+        return std::os::windows::fs::FileExt::seek_write(self, bytes, at);
+    }
+
+    fn set_length(&self, length: u64) -> io::Result<()> {
+        self.set_len(length)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Fsync::data(self).map_err(explain_sync_error)
+    }
+}
+
+fn explain_sync_error(error: io::Error) -> io::Error {
+    if !Fsync::is_unsupported(&error) {
+        return error;
+    }
+    let why = "this file system does not support fsync; use a data directory on one that does";
+    io::Error::new(error.kind(), format!("{why} ({error})"))
+}
