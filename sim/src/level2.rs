@@ -58,6 +58,8 @@ mod disk;
 mod dns;
 mod endings;
 mod faults;
+mod file_contents;
+mod file_system;
 mod functions;
 mod groups;
 mod harness;
@@ -69,6 +71,7 @@ mod nat;
 mod observer;
 mod orders;
 mod packets;
+mod process;
 mod proxy;
 mod quic_host;
 mod quic_links;
@@ -81,11 +84,13 @@ mod shared_state;
 mod signals;
 mod socket;
 mod stream_program;
+mod system;
 mod tcp;
 mod tcp_sockets;
 mod timer;
 mod transport;
 mod transport_state;
+mod volume;
 mod workers;
 mod world;
 
@@ -107,6 +112,7 @@ pub use self::{
     tcp::TcpFault,
     timer::SimTimer,
     transport::{SimLink, SimTransport},
+    volume::{Volume, VolumeSnapshot},
     workers::{Workers, WorkersReport},
     world::World,
 };

@@ -10,6 +10,7 @@ use std::{
 use mosaik_driver::storage::disk::{Disk, DiskFile};
 use mosaik_proto::rng::Rng;
 
+use super::file_contents::{Change, Contents};
 use crate::slowdown::Hangs;
 
 /// A directory on a host's simulated disk. Its contents survive crashes, but handles opened before
@@ -34,6 +35,10 @@ pub(super) struct Device {
 }
 
 impl Device {
+    pub(super) fn error(&self) -> Option<io::ErrorKind> {
+        *lock(&self.error)
+    }
+
     pub(super) fn set_error(&self, error: Option<io::ErrorKind>) {
         *lock(&self.error) = error;
     }
@@ -42,24 +47,11 @@ impl Device {
 /// The contents of a simulated directory.
 pub(super) struct Directory {
     names: BTreeMap<String, u64>,
-    files: BTreeMap<u64, File>,
+    files: BTreeMap<u64, Contents>,
     next: u64,
     life: u64,
     holder: Weak<()>,
     rng: Rng,
-}
-
-#[derive(Default)]
-struct File {
-    now: Vec<u8>,
-    synced: Vec<u8>,
-    /// The changes since the last sync.
-    changes: Vec<Change>,
-}
-
-enum Change {
-    Write(usize, Vec<u8>),
-    Length(usize),
 }
 
 impl SimDisk {
@@ -98,42 +90,19 @@ impl Directory {
         self.life += 1;
         self.holder = Weak::new();
         for file in self.files.values_mut() {
-            let survive = self.rng.below(file.changes.len() as u64 + 1) as usize;
-            let mut changes = std::mem::take(&mut file.changes).into_iter();
-            changes.by_ref().take(survive).for_each(|change| change.apply(&mut file.synced));
-            if let Some(Change::Write(at, mut bytes)) = changes.next() {
-                bytes.truncate(self.rng.below(bytes.len() as u64 + 1) as usize);
-                Change::Write(at, bytes).apply(&mut file.synced);
-            }
-            file.now.clone_from(&file.synced);
+            file.lose_power(&mut self.rng);
         }
     }
 
     /// Copies the directory atomically, as a volume snapshot does.
     pub(super) fn copy(&mut self) -> Self {
-        let copy = |number: &u64| {
-            let now = self.files[number].now.clone();
-            (*number, File { synced: now.clone(), now, changes: Vec::new() })
-        };
+        let copy = |number: &u64| (*number, self.files[number].copy());
         let (names, files) = (self.names.clone(), self.names.values().map(copy).collect());
         Self { names, files, next: self.next, ..Self::new(Rng::new(self.rng.bytes())) }
     }
 
-    fn of(&mut self, file: u64) -> io::Result<&mut File> {
+    fn of(&mut self, file: u64) -> io::Result<&mut Contents> {
         self.files.get_mut(&file).ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-}
-
-impl Change {
-    fn apply(&self, bytes: &mut Vec<u8>) {
-        match self {
-            Self::Write(at, new) => {
-                let end = at + new.len();
-                bytes.resize(bytes.len().max(end), 0);
-                bytes[*at..end].copy_from_slice(new);
-            }
-            Self::Length(length) => bytes.resize(*length, 0),
-        }
     }
 }
 
@@ -170,7 +139,7 @@ impl Disk for SimDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let directory = &mut *self.writable()?;
         directory.next += 1;
-        directory.files.insert(directory.next, File::default());
+        directory.files.insert(directory.next, Contents::default());
         directory.names.insert(name.to_owned(), directory.next);
         Ok(self.file(directory.next))
     }
@@ -200,25 +169,18 @@ struct Handle {
 
 impl Handle {
     fn change(&self, change: Change) -> io::Result<()> {
-        let mut directory = self.disk.writable()?;
-        let file = directory.of(self.file)?;
-        change.apply(&mut file.now);
-        file.changes.push(change);
+        self.disk.writable()?.of(self.file)?.change(change);
         Ok(())
     }
 }
 
 impl DiskFile for Handle {
     fn length(&self) -> io::Result<u64> {
-        Ok(self.disk.directory()?.of(self.file)?.now.len() as u64)
+        Ok(self.disk.directory()?.of(self.file)?.bytes().len() as u64)
     }
 
     fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        let mut directory = self.disk.directory()?;
-        let rest = directory.of(self.file)?.now.get(at as usize..).unwrap_or_default();
-        let count = into.len().min(rest.len());
-        into[..count].copy_from_slice(&rest[..count]);
-        Ok(count)
+        Ok(self.disk.directory()?.of(self.file)?.read_at(into, at))
     }
 
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<usize> {
@@ -231,9 +193,7 @@ impl DiskFile for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut directory = self.disk.writable()?;
-        let File { synced, changes, .. } = directory.of(self.file)?;
-        std::mem::take(changes).iter().for_each(|change| change.apply(synced));
+        self.disk.writable()?.of(self.file)?.sync();
         Ok(())
     }
 }

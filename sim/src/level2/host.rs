@@ -49,6 +49,11 @@ impl Launch for Sim {
     fn launch(self, config: Config) -> Result<Running, Error> {
         Host::current().launch(config)
     }
+
+    fn prepare_data_dir(&self) {
+        let host = Host::current();
+        host.kernel.read(|state| state.hosts[host.id.0].system.simulate_at_once());
+    }
 }
 
 thread_local! {

@@ -13,11 +13,11 @@ use mosaik_driver::runtime::{Machines, Runtime, Timer as _, tcp::Tcp};
 use mosaik_proto::time::Now;
 
 use super::{
-    shared_state::{Kernel, Owner},
+    shared_state::{Kernel, Owner, State},
     tcp_sockets::SimTcp,
     timer::SimTimer,
 };
-use crate::net::Process;
+use crate::net::{HostId, Process};
 
 /// The longest time that a DNS lookup takes, in microseconds.
 const LOOKUP_MICROS: u64 = 5_000;
@@ -46,21 +46,7 @@ impl Runtime for SimRuntime {
 
     /// Runs `work` as a task after a random delay, which simulates busy threads and slow disks.
     fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
-        let delay = self.kernel.with(|state| {
-            let mut delay = match state.delays.below(20) {
-                0 => Duration::from_micros(state.delays.below(60_000)),
-                1..10 => Duration::from_micros(state.delays.below(4_000)),
-                _ => Duration::ZERO,
-            };
-            // State machines run in tasks, so blocking work is disk I/O.
-            let device = &state.hosts[self.process.host.0].device;
-            if !device.latency.is_zero() {
-                delay += Duration::from_micros(
-                    state.delays.below(device.latency.as_micros() as u64 + 1),
-                );
-            }
-            device.hangs.end_of(state.now, delay).since(state.now)
-        });
+        let delay = self.kernel.with(|state| state.blocking_delay(self.process.host));
         let mut timer = self.timer();
         timer.arm(Some(self.now().mono + delay));
         self.spawn(async move {
@@ -94,6 +80,24 @@ impl Runtime for SimRuntime {
     fn entropy(&self) -> [u8; 32] {
         let Process { host, boot } = self.process;
         self.kernel.with(|state| state.rng.fork(&format!("node {host} {boot}")).bytes())
+    }
+}
+
+impl State {
+    /// Draws the time after which a piece of blocking work runs.
+    pub(super) fn blocking_delay(&mut self, host: HostId) -> Duration {
+        let mut delay = match self.delays.below(20) {
+            0 => Duration::from_micros(self.delays.below(60_000)),
+            1..10 => Duration::from_micros(self.delays.below(4_000)),
+            _ => Duration::ZERO,
+        };
+        // State machines run in tasks, so blocking work is disk I/O.
+        let device = &self.hosts[host.0].device;
+        if !device.latency.is_zero() {
+            delay +=
+                Duration::from_micros(self.delays.below(device.latency.as_micros() as u64 + 1));
+        }
+        device.hangs.end_of(self.now, delay).since(self.now)
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::Waker,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use mosaik_driver::{Network, book::Books};
@@ -24,6 +24,7 @@ use super::{
     dns::Dns,
     packets::{DEFAULT_PORT, Datagram, Packets},
     signals::Oracles,
+    system::System,
     tcp::TcpNet,
     transport_state::Port,
 };
@@ -46,13 +47,15 @@ pub(super) enum Owner {
     Host(HostId),
     /// The driver of a node.
     Node(Process),
+    /// A separate process on a host, which only a power loss ends early.
+    Command(HostId),
 }
 
 impl Owner {
     pub(super) const fn host(self) -> Option<HostId> {
         match self {
             Self::World => None,
-            Self::Host(host) => Some(host),
+            Self::Host(host) | Self::Command(host) => Some(host),
             Self::Node(process) => Some(process.host),
         }
     }
@@ -118,6 +121,7 @@ pub(super) struct HostState {
     /// Directories, by their names.
     pub(super) disks: BTreeMap<String, Arc<Mutex<Directory>>>,
     pub(super) device: Device,
+    pub(super) system: System,
 }
 
 /// The state behind the kernel's lock.
@@ -199,6 +203,11 @@ impl Kernel {
         result
     }
 
+    /// Reads the state.
+    pub(super) fn read<R>(&self, read: impl FnOnce(&State) -> R) -> R {
+        read(&self.lock())
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         // A panic of a task leaves the state whole, because tasks run without the lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -229,6 +238,7 @@ impl Kernel {
                 wakers: Vec::new(),
                 disks: BTreeMap::new(),
                 device: Device::default(),
+                system: System::new(state.rng.fork(&format!("volume {number}"))),
             });
             state.net.add_host(key.public(), addr)
         })
@@ -264,8 +274,8 @@ impl Kernel {
     /// Hands a task to the executor. A task whose owner has ended is dropped.
     pub(super) fn spawn(&self, owner: Owner, task: impl Future<Output = ()> + Send + 'static) {
         let name = std::any::type_name_of_val(&task);
-        let spawned = Spawned { owner, name, task: Box::pin(task) };
         let refused = self.with(|state| {
+            let spawned = Spawned { owner, name, task: state.bind(owner, Box::pin(task)) };
             if state.owns(owner) {
                 state.spawned.push_back(spawned);
                 None
@@ -285,16 +295,29 @@ impl Kernel {
         let state = self.lock();
         state.hosts[host.0].clock.read(state.now)
     }
+
+    pub(super) fn wall_time(&self, host: HostId) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.read_clock(host).wall.0)
+    }
 }
 
 impl State {
     /// True if tasks of this owner may start.
     fn owns(&self, owner: Owner) -> bool {
         match owner {
-            Owner::World => true,
+            Owner::World | Owner::Command(_) => true,
             Owner::Host(host) => self.hosts[host.0].alive,
             // A node with a closed transport may still spawn tasks to finish its shutdown.
             Owner::Node(process) => self.hosts[process.host.0].boots == process.boot,
+        }
+    }
+
+    /// Makes a task of a host's program or node a part of the program's process.
+    fn bind(&self, owner: Owner, task: Task) -> Task {
+        let host = owner.host().filter(|_| !matches!(owner, Owner::Command(_)));
+        match host.and_then(|host| self.hosts[host.0].system.program.as_ref()) {
+            Some(program) => program.bind(task),
+            None => task,
         }
     }
 

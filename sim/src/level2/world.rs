@@ -1,6 +1,7 @@
 //! The level 2 executor: the seed schedules tasks, and time advances when no task is ready.
 
 mod dns;
+mod processes;
 mod suspension;
 mod tcp;
 
@@ -22,8 +23,10 @@ use super::{
     host::Host,
     nat::NatBox,
     packets::{Bottleneck, Packets, Paths},
+    process::SimProcess,
     ready_queue::{Ready, TaskId, Wakeup},
     shared_state::{Due, Kernel, Owner, TASK_EXIT_TIMEOUT, Task},
+    volume::Volume,
 };
 use crate::{
     checkers::order::Counts,
@@ -204,6 +207,7 @@ impl World {
 
     /// Gives a stopped host a new key and empty directories. It keeps its address.
     pub(crate) fn reinstall(&self, id: HostId) {
+        Volume::of(&self.kernel, id).wipe();
         self.kernel.with(|state| {
             let host = &mut state.hosts[id.0];
             let mut rng = state.rng.fork(&format!("reinstall {id} {}", host.boots));
@@ -228,8 +232,9 @@ impl World {
         });
         if fresh {
             let host = self.host(id);
-            let task = Host::enter(Some(host.clone()), || program(host));
-            self.insert(Owner::Host(id), "program", task, true);
+            let process = SimProcess::start_program(&host);
+            let task = Host::enter(Some(host.clone()), || process.enter(|| program(host)));
+            self.insert(Owner::Host(id), "program", process.bind(task), true);
         }
     }
 
@@ -240,6 +245,7 @@ impl World {
         self.kernel.with(|state| {
             let host = &mut state.hosts[id.0];
             host.alive = false;
+            host.system.end_program();
             let process = Process { host: id, boot: host.boots };
             // Tasks that are left of the process can neither spawn nor send.
             host.boots += 1;
@@ -247,7 +253,8 @@ impl World {
             crate::Timeline::with(|timeline| timeline.ended(state.now, id));
             state.checkers.ended(process);
         });
-        let ended = |task: &mut Running| task.owner.host() == Some(id);
+        let ended =
+            |task: &mut Running| task.owner.host() == Some(id) && task.owner != Owner::Command(id);
         let doomed: Vec<_> = self
             .tasks
             .iter_mut()
@@ -266,7 +273,7 @@ impl World {
     pub fn inject(&mut self, fault: Fault) {
         self.kernel.with(|state| state.trace.note(state.now, format_args!("{fault:?}")));
         match fault {
-            Fault::Crash(host) => self.crash(host),
+            Fault::Crash(host) => self.cut_power(host),
             Fault::Start(host) => self.start(host),
             Fault::EarlyTimeout(host) => self.wake_all(host),
             Fault::Calm => self.calm(),
@@ -556,6 +563,8 @@ impl Drop for World {
         Host::enter(None, || drop(tasks));
         for host in self.hosts() {
             self.host(host).set_launch_hook(None);
+            // The process refers to the kernel, which would otherwise never be freed.
+            drop(self.kernel.with(|state| state.hosts[host.0].system.program.take()));
         }
         let spawned = self.kernel.with(|state| std::mem::take(&mut state.spawned));
         drop(spawned);
