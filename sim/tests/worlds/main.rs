@@ -36,4 +36,5 @@ mod streams;
 mod support;
 mod targeted_faults;
 mod tcp;
+mod volume;
 mod workers;
