@@ -9,6 +9,7 @@ mod import_cycles;
 mod markdown;
 mod metric_help;
 mod spec_coverage;
+mod system_bypasses;
 mod unused_files;
 
 use std::ops::RangeInclusive;
@@ -81,6 +82,7 @@ pub(crate) fn tidy(tree: &Tree) -> Vec<Finding> {
     found.extend(import_cycles::check(&rust));
     found.extend(forbidden_imports::check(&rust));
     found.extend(forbidden_code::check(tree, &rust));
+    found.extend(system_bypasses::check(&rust));
     found.extend(doc_examples::check(&rust));
     found.extend(metric_help::check(&rust));
     found.extend(markdown::check(tree));
