@@ -11,6 +11,9 @@ use super::{
 };
 use crate::{command, finding::Finding};
 
+/// The folders of the example targets whose flags are released.
+const RELEASED_EXAMPLES: [&str; 2] = ["examples", "tools/soak"];
+
 /// Reports every line of a recorded `flags.txt` that the current programs lack.
 pub(super) fn check(current: &Current) -> Checked {
     let root = &current.root;
@@ -19,7 +22,8 @@ pub(super) fn check(current: &Current) -> Checked {
         let Some(program) = artifact["executable"].as_str() else { continue };
         let [name, path] = ["name", "src_path"].map(|key| text(&artifact["target"][key]));
         let is_example = list(&artifact["target"]["kind"]).any(|kind| kind == "example");
-        if is_example && !Path::new(&path).starts_with(root.join("examples")) {
+        let is_in = |folder| Path::new(&path).starts_with(root.join(folder));
+        if is_example && !RELEASED_EXAMPLES.into_iter().any(is_in) {
             continue;
         }
         let source = read(Path::new(&path))?;
