@@ -25,6 +25,7 @@ mod node;
 mod operate;
 mod overview;
 mod process;
+#[cfg(feature = "sim")]
 mod sim;
 mod suggestions;
 mod table;
@@ -32,10 +33,15 @@ mod tdx;
 mod ticket;
 mod top;
 mod why;
+#[cfg(not(feature = "sim"))]
+mod without_sim;
 
 use std::{io, process::ExitCode};
 
 use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand, builder};
+
+#[cfg(not(feature = "sim"))]
+use self::without_sim as sim;
 
 /// Monitors, operates and measures networks of mosaik nodes
 #[derive(Parser)]

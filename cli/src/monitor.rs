@@ -2,14 +2,16 @@
 //! reports.
 
 mod clients;
+#[cfg(feature = "sim")]
 mod demo;
 mod poller;
 mod reports;
 mod trend;
 
+#[cfg(feature = "sim")]
+pub(crate) use self::demo::Demo;
 pub(crate) use self::{
     clients::Clients,
-    demo::Demo,
     reports::{NetworkReports, NodeRecord, State},
     trend::{MIN_PROBLEM_MS, Trend},
 };

@@ -3,6 +3,7 @@
 mod screen;
 mod section;
 #[cfg(test)]
+#[cfg(feature = "sim")]
 mod tests;
 mod view;
 
@@ -19,10 +20,12 @@ use crossterm::event::{self, Event};
 use serde::Serialize;
 
 use self::{screen::Screen, view::View};
+#[cfg(feature = "sim")]
+use crate::monitor::Demo;
 use crate::{
     connect,
     input::DurationArg,
-    monitor::{Clients, Demo, State},
+    monitor::{Clients, State},
     output,
     overview::Overview,
     process::{self, NO_ANSWER, Outcome},
@@ -52,7 +55,7 @@ pub(crate) struct Arguments {
     demo: bool,
     /// Number of nodes in the demo; those beyond 7 are copies of a simulated sensor
     #[arg(long, value_name = "COUNT", requires = "demo")]
-    #[arg(value_parser = clap::value_parser!(u16).range(i64::from(Demo::NODES)..=16_384))]
+    #[cfg_attr(feature = "sim", arg(value_parser = clap::value_parser!(u16).range(i64::from(Demo::NODES)..=16_384)))]
     nodes: Option<u16>,
     #[command(flatten)]
     options: connect::Options,
@@ -62,13 +65,25 @@ pub(crate) struct Arguments {
 enum Source {
     Clients(Box<Clients>),
     /// The demo, and the real time at which it was last advanced.
+    #[cfg(feature = "sim")]
     Demo(Box<Demo>, Instant),
 }
 
 impl Source {
+    #[cfg(feature = "sim")]
+    fn demo(nodes: Option<u16>) -> Result<Self, Box<dyn Error>> {
+        Ok(Self::Demo(Box::new(Demo::new(nodes.unwrap_or(Demo::NODES))), Instant::now()))
+    }
+
+    #[cfg(not(feature = "sim"))]
+    fn demo(_: Option<u16>) -> Result<Self, Box<dyn Error>> {
+        Err(crate::without_sim::missing("--demo"))
+    }
+
     fn now(&mut self) -> Result<Overview, Box<dyn Error>> {
         Ok(Overview::of(&match self {
             Self::Clients(clients) => clients.surveys()?,
+            #[cfg(feature = "sim")]
             Self::Demo(demo, last) => {
                 demo.advance(std::mem::replace(last, Instant::now()).elapsed())?
             }
@@ -79,6 +94,7 @@ impl Source {
     fn settled(&mut self) -> Result<Overview, Box<dyn Error>> {
         match self {
             Self::Clients(clients) => Ok(Overview::of(&clients.settled()?)),
+            #[cfg(feature = "sim")]
             Self::Demo(..) => self.now(),
         }
     }
@@ -87,7 +103,7 @@ impl Source {
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
     let runtime = process::runtime(1)?;
     let mut source = if arguments.demo {
-        Source::Demo(Box::new(Demo::new(arguments.nodes.unwrap_or(Demo::NODES))), Instant::now())
+        Source::demo(arguments.nodes)?
     } else {
         Source::Clients(Box::new(Clients::join(runtime.handle(), &arguments.options)?))
     };

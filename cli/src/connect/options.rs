@@ -106,9 +106,14 @@ impl Options {
         let networks = self.network.join(", ");
         match (&self.network[..], &self.bootstrap[..]) {
             ([], _) => {
-                "No node of this user is running on this host. For remote nodes, pass --network NAME \
-                 and --bootstrap HOST:PORT. To see a simulated network, run `mosaik top --demo`."
-                    .into()
+                let demo = match cfg!(feature = "sim") {
+                    true => " To see a simulated network, run `mosaik top --demo`.",
+                    false => "",
+                };
+                format!(
+                    "No node of this user is running on this host. For remote nodes, pass --network NAME \
+                     and --bootstrap HOST:PORT.{demo}"
+                )
             }
             (_, []) => format!(
                 "No node of the network {networks} was found on this host or the LAN. Check the name \

@@ -50,6 +50,7 @@ pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
         root,
         "clippy --locked -p mosaik --no-default-features --features smol -- -D warnings",
     ));
+    found.extend(cargo(root, "clippy --locked -p mosaik-cli --no-default-features -- -D warnings"));
     found
 }
 
