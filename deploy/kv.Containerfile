@@ -4,11 +4,11 @@
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --release -p mosaik -p mosaik-cli --example kv --bin mosaik
+RUN cargo build --locked --release -p kv -p mosaik-cli --no-default-features
 
 FROM debian:bookworm-slim
 # Administration needs the data directory, so the CLI is in the service's image.
-COPY --from=build /src/target/release/examples/kv /src/target/release/mosaik /usr/local/bin/
+COPY --from=build /src/target/release/kv /src/target/release/mosaik /usr/local/bin/
 USER 4400:4400
 EXPOSE 4400/udp 9400/tcp
 ENTRYPOINT ["kv"]

@@ -50,7 +50,11 @@ pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
         root,
         "clippy --locked -p mosaik --no-default-features --features smol -- -D warnings",
     ));
-    found.extend(cargo(root, "clippy --locked -p mosaik-cli --no-default-features -- -D warnings"));
+    // The programs of the images in `deploy/`.
+    found.extend(cargo(
+        root,
+        "clippy --locked -p kv -p mosaik-cli --no-default-features -- -D warnings",
+    ));
     found
 }
 

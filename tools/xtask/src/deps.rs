@@ -42,6 +42,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-fixtures", &["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio"]),
     ("mosaik-fuzz-harness", &["mosaik-proto", "mosaik-tee", "mosaik-tickets"]),
     ("mosaik-tests", &[]),
+    ("kv", &["mosaik"]),
     ("orderbook", &["mosaik"]),
     ("quickstart", &["mosaik"]),
     ("mosaik-benches", &[]),
@@ -108,6 +109,9 @@ const NEUTRAL: [&str; 6] = [
     "mosaik-sim",
 ];
 
+/// The packages in the images of `deploy/`, which must not contain the simulator.
+const DEPLOYED: [&str; 2] = ["kv", "mosaik-cli"];
+
 /// The smol adapter. It may use tokio's locks through quinn, but not tokio's runtime or mio.
 const SMOL: &str = "mosaik-driver-smol";
 
@@ -124,6 +128,9 @@ pub(crate) fn deps(root: &Path) -> Vec<Finding> {
     found.extend(below(root, "mosaik-proto", &["--features", "host"], &host, &[]));
     for package in graph.iter().filter(|package| NEUTRAL.contains(&&*package.name)) {
         found.extend(below(root, &package.name, &["--all-features"], &RUNTIMES, &SHELTERS));
+    }
+    for package in DEPLOYED {
+        found.extend(below(root, package, &["--no-default-features"], &["mosaik-sim"], &[]));
     }
     if graph.iter().any(|package| package.name == SMOL) {
         let features = ["--all-features"];
