@@ -169,6 +169,7 @@ impl<'a> Import<'a> {
 impl Pass {
     /// Adds to an error which values were written.
     fn with_outcome(&self, failure: Failure) -> Failure {
+        let failure = if self.is_dry_run { of_dry_run(failure) } else { failure };
         let written = match self.count {
             count if count == 0 || self.is_dry_run => None,
             count => {
@@ -176,7 +177,7 @@ impl Pass {
             }
         };
         let unknown = match (self.batch.first(), self.batch.last()) {
-            (Some(first), Some(last)) if failure.code == UNKNOWN_OUTCOME && !self.is_dry_run => {
+            (Some(first), Some(last)) if failure.code == UNKNOWN_OUTCOME => {
                 Some(format!("lines {} to {}", first.line, last.line))
             }
             _ => None,
@@ -189,12 +190,20 @@ impl Pass {
                 written.as_deref().unwrap_or("nothing")
             ),
         };
-        let code = match failure.code {
-            UNKNOWN_OUTCOME if self.is_dry_run => NO_ANSWER,
-            code => code,
-        };
-        Failure::new(code, format!("{}. {outcome}", failure.message.trim_end_matches('.')))
+        Failure::new(failure.code, format!("{}. {outcome}", failure.message.trim_end_matches('.')))
     }
+}
+
+/// Corrects an unknown outcome, which the client reports as for a write. A dry run has no effect.
+fn of_dry_run(failure: Failure) -> Failure {
+    if failure.code != UNKNOWN_OUTCOME {
+        return failure;
+    }
+    let message = failure
+        .message
+        .replace("the write may have been applied", "the input could not be checked")
+        .replace("; read before you repeat it", "");
+    Failure::new(NO_ANSWER, message)
 }
 
 impl Format {

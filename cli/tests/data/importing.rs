@@ -3,9 +3,17 @@
 use std::{
     fs::File,
     io::{self, BufRead as _, BufReader},
+    net::SocketAddr,
 };
 
+use mosaik::{
+    Network,
+    collections::eventual,
+    driver::book::Books,
+    json::{Api, Audience},
+};
 use mosaik_testkit::{ChildGuard, CommandOutput, blocking::eventually, size};
+use serde::{Deserialize, Serialize};
 
 use crate::{data::service::Service, host::Host};
 
@@ -84,6 +92,42 @@ fn a_bad_line_in_a_file_changes_nothing() {
         host.redirected("put stock", stock(5_000) + bad).fails(2, &[cause, "Nothing was written"]);
     }
     assert_eq!(host.ok("get stock"), "");
+}
+
+/// A number whose conversion panics for 13, so that the request gets no response.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "u32")]
+struct Lucky(u32);
+
+impl From<u32> for Lucky {
+    fn from(number: u32) -> Self {
+        assert_ne!(number, 13, "the test injects this failure");
+        Self(number)
+    }
+}
+
+#[test]
+fn a_lost_response_has_an_unknown_outcome_only_if_the_request_was_a_write() {
+    let host = Host::new();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _network = runtime.block_on(async {
+        let builder = Network::builder("shop")
+            .with_addresses(SocketAddr::from(([127, 0, 0, 1], 0)))
+            .with_books(Books::with_host_dir(host.0.join("book")));
+        let network = builder.build().await.unwrap();
+        let api = Api::new(&network).readers(Audience::anybody()).writers(Audience::anybody());
+        let api = api.with("draws", eventual::Vec::<Lucky>::new(&network, "draws"));
+        tokio::spawn(api.serve().unwrap());
+        network
+    });
+
+    let checked = host.redirected("push draws", "7\n13\n");
+    checked.fails(3, &["the input could not be checked", "Nothing was written"]);
+    assert!(!checked.err.contains("applied") && !checked.err.contains("repeat"), "{}", checked.err);
+    assert_eq!(host.ok("get draws"), "");
+
+    let written = host.piped("push draws", "13\n");
+    written.fails(4, &["may have been applied", "Unknown: lines 1 to 1"]);
 }
 
 #[test]
