@@ -73,6 +73,7 @@
 
 pub mod checkers;
 mod clock;
+mod cluster;
 pub mod collections;
 pub mod disk;
 mod failure;
@@ -97,6 +98,11 @@ mod world;
 
 pub use self::{
     clock::{Clock, EPOCH},
+    cluster::{
+        Action, CheckError, Cluster, ClusterBuilder, ClusterReport, Collection, Environment,
+        Excuse, Factor, KnownFailure, Node, Outcome, Plan, Read, Role, Rule, Workload, Write,
+        sweep,
+    },
     failure::{Failure, catch},
     host::{ConsumerSpec, GroupSpec, NodeSpec, Op, ProducerSpec},
     hostile::HostileSpec,

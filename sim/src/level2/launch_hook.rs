@@ -9,7 +9,6 @@ use super::{host::Host, shared_state::LaunchHook};
 impl Host {
     /// Calls `hook` with each network that the current process builds from now on. It replaces the
     /// previous hook, and is dropped when the process ends.
-    #[cfg_attr(not(test), expect(dead_code, reason = "no scenario uses it yet"))]
     pub(crate) fn on_launch(&self, hook: impl Fn(&Network) + Send + Sync + 'static) {
         self.set_launch_hook(Some(Arc::new(hook)));
     }

@@ -1,0 +1,191 @@
+//! Configures and starts a cluster.
+
+use std::{fmt, rc::Rc, time::Duration};
+
+use mosaik_proto::rng::Rng;
+
+use super::{
+    Cluster,
+    deployment::{Deployment, Flow},
+    environment::{Environment, Factor, Factors},
+    hosts::{Program, Role, plain_node},
+    idle::IdleCost,
+    incident::Incident,
+    operator::Operator,
+    plan, runbook,
+    sweep::is_traced,
+    verify,
+    workload::{Slot, State, Workload},
+};
+use crate::{
+    failure::Failure,
+    level2::{Host, NetworkBuilder, Options, Paths, World},
+};
+
+/// Configures a [`Cluster`].
+#[must_use]
+pub struct ClusterBuilder {
+    seed: u64,
+    servers: usize,
+    clients: usize,
+    environment: Environment,
+    workloads: Vec<Slot>,
+    is_strict: bool,
+    is_traced: bool,
+}
+
+impl ClusterBuilder {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            servers: 3,
+            clients: 0,
+            environment: Environment::default(),
+            workloads: Vec::new(),
+            is_strict: false,
+            is_traced: is_traced(),
+        }
+    }
+
+    /// Sets the number of [servers](Role::Server). Default: 3.
+    pub const fn with_hosts(mut self, servers: usize) -> Self {
+        self.servers = servers;
+        self
+    }
+
+    /// Sets the number of [clients](Role::Client), which run only the workloads. Default: 0.
+    pub const fn with_clients(mut self, clients: usize) -> Self {
+        self.clients = clients;
+        self
+    }
+
+    /// Sets the environment. Default: a LAN without faults.
+    pub fn with_environment(mut self, environment: Environment) -> Self {
+        self.environment = environment;
+        self
+    }
+
+    /// Adds a workload.
+    pub fn with_workload(mut self, workload: impl Workload) -> Self {
+        self.workloads.push(Slot::new(workload, State::Open));
+        self
+    }
+
+    /// Adds a workload that runs only once the operator has [added](crate::Action::Add) it.
+    pub fn with_closed_workload(mut self, workload: impl Workload) -> Self {
+        self.workloads.push(Slot::new(workload, State::Unused));
+        self
+    }
+
+    /// Makes mosaik's [known failures](crate::KnownFailure) fail the run. By default they are only
+    /// [reported](Cluster::report).
+    pub const fn with_strict_checks(mut self, is_strict: bool) -> Self {
+        self.is_strict = is_strict;
+        self
+    }
+
+    /// Prints every event and action to stderr.
+    pub const fn with_trace(mut self, is_traced: bool) -> Self {
+        self.is_traced = is_traced;
+        self
+    }
+
+    /// Starts the hosts in a random order, and waits until their groups are redundant.
+    ///
+    /// `program` is the `main` function of each server. Its builder has the data directory, address,
+    /// seeds, founders and secrets. It should shut the node down and return once
+    /// [`Host::stopping`] resolves, and is killed 30 s later otherwise. Use only the [`Host`] for
+    /// time, tasks and randomness.
+    ///
+    /// # Errors
+    /// Fails if a promise is broken meanwhile, or the cluster does not come up.
+    pub fn start<F, E>(
+        self,
+        program: impl Fn(Host, NetworkBuilder) -> F + 'static,
+    ) -> Result<Cluster, Failure>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let mut rng = seeded(self.seed, "cluster");
+        let factors = self.environment.draw(&mut rng.fork("environment"));
+        let mut deployment = self.deploy(factors, boxed(program));
+        let members = deployment.members.all().len();
+        for _ in 0..rng.below(3) {
+            let incident = Incident::draw(&mut rng, &deployment.factors, members);
+            if let Some(incident) = incident.filter(|incident| incident.may_precede_start())
+                && plan::includes(format_args!("incident {incident} of the start"))
+            {
+                deployment.schedule(incident);
+            }
+        }
+        let choices = Rng::new(rng.bytes());
+        let mut cluster = Cluster { deployment, backup: None, rng, has_ended: false };
+        cluster.proceed(|deployment, _| runbook::start(&mut Operator::new(deployment, choices)))?;
+        Ok(cluster)
+    }
+
+    /// Like [`start`](Self::start), with a program that only builds its node for the workloads.
+    ///
+    /// # Errors
+    /// See [`start`](Self::start).
+    pub fn start_nodes(self) -> Result<Cluster, Failure> {
+        self.start(plain_node)
+    }
+
+    /// Returns the idle cost of a new cluster with the settings and the open workloads of `other`.
+    pub(super) fn idle_cost_like(mut self, other: &Deployment) -> Flow<IdleCost> {
+        for (slot, theirs) in self.workloads.iter_mut().zip(&other.workloads) {
+            slot.state = theirs.state;
+        }
+        let rng = seeded(self.seed, "operator");
+        let mut twin = self.deploy(other.factors.settings(), Rc::clone(&other.program));
+        runbook::start(&mut Operator::new(&mut twin, rng))?;
+        verify::require_progress(&mut twin, None)?;
+        twin.shared.lock().is_quiet = true;
+        IdleCost::measure(&mut twin)
+    }
+
+    fn deploy(self, factors: Factors, program: Program) -> Deployment {
+        let mut options = Options { trace: self.is_traced, ..Options::default() };
+        if factors.has(Factor::Latency) {
+            options.net.latency = Duration::from_millis(5)..=Duration::from_millis(30);
+        }
+        let mut world = World::with_options(self.seed, options);
+        world.speak_quic(Paths::default());
+        world.enable_tcp();
+        let has_outsider = factors.has(Factor::Secret) || factors.has(Factor::Zone);
+        let mut deployment = Deployment::new(world, factors, self.servers, self.workloads, program);
+        deployment.is_strict = self.is_strict;
+        deployment.members.servers =
+            (0..self.servers).map(|_| deployment.add_host(Role::Server)).collect();
+        deployment.members.clients =
+            (0..self.clients).map(|_| deployment.add_host(Role::Client)).collect();
+        deployment.members.outsider = has_outsider.then(|| deployment.add_host(Role::Outsider));
+        deployment.publish_seeds();
+        deployment
+    }
+}
+
+/// Returns the generator for one part of a run.
+pub(crate) fn seeded(seed: u64, part: &str) -> Rng {
+    Rng::new(blake3::hash(&seed.to_be_bytes()).into()).fork(part)
+}
+
+pub(super) fn boxed<F, E>(program: impl Fn(Host, NetworkBuilder) -> F + 'static) -> Program
+where
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: fmt::Display,
+{
+    Rc::new(move |host, builder| {
+        let main = program(host, builder);
+        Box::pin(async move { main.await.map_err(|error| format!("{error:#}")) })
+    })
+}
+
+impl fmt::Debug for ClusterBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut builder = f.debug_struct("ClusterBuilder");
+        builder.field("seed", &self.seed).field("servers", &self.servers).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,129 @@
+//! The commands of the `mosaik` CLI, run as processes on a simulated host.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    sync::Mutex,
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use mosaik_driver::{
+    backup::{Progress, RestoreOptions},
+    groups::control::GroupState,
+    operator::{self, Console, Failure, Goal, Target},
+};
+use mosaik_proto::{rng::Rng, time::Instant};
+
+use super::{settings::DATA_DIR, shared::lock, workload::Collection};
+use crate::level2::Host;
+
+/// The `--timeout` of every command.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The groups that a command has listed, or its failure.
+pub(super) type Output = Result<Vec<GroupState>, Failure>;
+
+#[derive(Clone, Debug)]
+pub(super) enum Command {
+    Groups(Option<Goal>),
+    Transfer,
+    Compact,
+    Retire,
+    RemoveMember(String),
+    Recover,
+    Backup(PathBuf),
+    Restore(PathBuf),
+    Delete(Collection),
+}
+
+/// A terminal whose user passes `--yes`, and whose output goes to the trace.
+struct Terminal {
+    host: Host,
+    rng: Mutex<Rng>,
+}
+
+impl Command {
+    pub(super) async fn run(self, host: Host, rng: Rng) -> Output {
+        let console = &Terminal { host, rng: Mutex::new(rng) };
+        let dir = Path::new(DATA_DIR);
+        let mut target = Target { dir: dir.to_owned(), group: None, timeout: TIMEOUT };
+        match self {
+            Self::Groups(goal) => return operator::groups(console, &target, goal).await,
+            Self::Transfer => operator::transfer(console, &target, None).await?,
+            Self::Compact => operator::compact(console, &target).await?,
+            Self::Retire => operator::retire(console, &target).await?,
+            Self::RemoveMember(peer) => operator::remove_member(console, &target, &peer).await?,
+            Self::Recover => operator::recover(console, &target).await?,
+            Self::Backup(file) => {
+                operator::backup(console, dir, &file, false, TIMEOUT).await?;
+                operator::check_backup(console, &file, None, &RestoreOptions::default())?;
+            }
+            Self::Restore(file) => {
+                operator::restore(console, &file, dir, &RestoreOptions::default()).await?;
+            }
+            Self::Delete(Collection { group, part }) => {
+                target.group = Some(group);
+                operator::delete(console, &target, part.as_deref()).await?;
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("`mosaik ")?;
+        match self {
+            Self::Groups(None) => f.write_str("groups"),
+            Self::Groups(Some(Goal::Online)) => f.write_str("groups --wait online"),
+            Self::Groups(Some(Goal::Redundant)) => f.write_str("groups --wait redundant"),
+            Self::Transfer => f.write_str("transfer"),
+            Self::Compact => f.write_str("compact"),
+            Self::Retire => f.write_str("retire"),
+            Self::RemoveMember(_) => f.write_str("remove-member"),
+            Self::Recover => f.write_str("recover"),
+            Self::Backup(_) => f.write_str("backup"),
+            Self::Restore(_) => f.write_str("restore"),
+            Self::Delete(Collection { group, part: None }) => write!(f, "delete {group:?}"),
+            Self::Delete(Collection { group, part: Some(part) }) => {
+                write!(f, "delete {group:?} --collection {part}")
+            }
+        }?;
+        f.write_str("`")
+    }
+}
+
+impl Console for Terminal {
+    fn now(&self) -> Duration {
+        self.host.now().mono.since(Instant::ZERO)
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(self.host.sleep(duration))
+    }
+
+    fn entropy(&self) -> [u8; 32] {
+        lock(&self.rng).bytes()
+    }
+
+    fn out(&self, line: &str) {
+        self.host.note(format_args!("mosaik: {line}"));
+    }
+
+    fn err(&self, line: &str) {
+        self.out(line);
+    }
+
+    fn confirm(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn waiting(&self, _: &str) -> Box<dyn Send + '_> {
+        Box::new(())
+    }
+
+    fn progress(&self) -> Box<dyn FnMut(Progress) + '_> {
+        Box::new(drop)
+    }
+}

@@ -1,0 +1,235 @@
+//! Everything that happens by itself as time passes: restarts, incidents, and the ledger's verdicts.
+
+use std::{collections::BTreeSet, fmt::Write, rc::Rc, time::Duration};
+
+use mosaik_proto::time::Instant;
+
+use super::{
+    builder::boxed,
+    environment::{Factor, Factors},
+    faults::{Faults, Site},
+    hosts::{Hosts, Program, Role, plain_node},
+    incident::Incident,
+    journal::{Event, Journal},
+    known_failures::{Effect, Evidence, KnownFailure},
+    ledger::{History, Ledger, Moment, Rule, Violation},
+    members::Members,
+    settings::Settings,
+    shared::Shared,
+    workload::{Slot, State},
+};
+use crate::{failure::Failure, level2::World, net::HostId};
+
+/// The interval at which the supervisor and the faults act.
+const TICK: Duration = Duration::from_millis(50);
+
+pub(super) type Flow<T = ()> = Result<T, Stop>;
+
+/// The reason why a run does not continue.
+#[derive(Debug)]
+pub(super) enum Stop {
+    Failed(Failure),
+    /// A known failure has left nothing to check.
+    Known,
+}
+
+pub(super) struct Deployment {
+    pub(super) world: World,
+    pub(super) shared: Shared,
+    pub(super) hosts: Hosts,
+    pub(super) members: Members,
+    pub(super) faults: Faults,
+    pub(super) factors: Factors,
+    pub(super) workloads: Vec<Slot>,
+    /// The program of the servers.
+    pub(super) program: Program,
+    pub(super) journal: Journal,
+    /// The names of the known failures that have occurred.
+    pub(super) known: BTreeSet<&'static str>,
+    pub(super) is_strict: bool,
+}
+
+impl Deployment {
+    pub(super) fn new(
+        world: World,
+        factors: Factors,
+        servers: usize,
+        workloads: Vec<Slot>,
+        program: Program,
+    ) -> Self {
+        let mut ledger = Ledger::default();
+        ledger.histories.resize_with(workloads.len(), History::default);
+        let shared = Shared::new(ledger, Settings::new(&factors, servers));
+        Self {
+            world,
+            hosts: Hosts::new(shared.clone()),
+            members: Members::default(),
+            faults: Faults::new(shared.clone()),
+            shared,
+            factors,
+            workloads,
+            program,
+            journal: Journal::default(),
+            known: BTreeSet::new(),
+            is_strict: false,
+        }
+    }
+
+    /// Adds a host whose process is not started yet.
+    pub(super) fn add_host(&mut self, role: Role) -> HostId {
+        let program = match role {
+            Role::Server => Rc::clone(&self.program),
+            Role::Client | Role::Outsider => boxed(plain_node),
+        };
+        let host = self.hosts.add(&mut self.world, role, program);
+        // From now on the host has a simulated file system and wall clock.
+        self.world.volume(host);
+        self.world.block_udp(host, self.factors.has(Factor::BlockedUdp));
+        host
+    }
+
+    pub(super) fn publish_seeds(&mut self) {
+        let mut settings = self.shared.lock().settings.clone();
+        self.members.publish(&mut self.world, &self.factors, &mut settings);
+        self.shared.lock().settings = settings;
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.world.now()
+    }
+
+    pub(super) fn moment(&self) -> Moment {
+        let now = self.now();
+        self.shared.lock().ledger.moment(now)
+    }
+
+    pub(super) fn record(&mut self, event: Event) {
+        self.journal.push(self.world.now(), event);
+    }
+
+    pub(super) fn schedule(&mut self, incident: Incident) {
+        self.faults.schedule(self.world.now(), incident);
+    }
+
+    /// Changes what processes open at their start. A workload that is no longer open stops at once.
+    pub(super) fn set_state(&mut self, workload: usize, state: State) {
+        let slot = &mut self.workloads[workload];
+        if slot.state == State::Abandoned || slot.state == state {
+            return;
+        }
+        slot.state = state;
+        self.record(Event::State(workload, state));
+        if state != State::Open {
+            self.hosts.close(workload);
+        }
+    }
+
+    /// Starts a workload in a running process, unless it was abandoned.
+    pub(super) fn open(&self, host: HostId, workload: usize) {
+        let slot = &self.workloads[workload];
+        if slot.state != State::Abandoned {
+            self.hosts.open(&self.world, host, workload, slot);
+        }
+    }
+
+    /// Returns the numbers of the workloads that are in one of these states.
+    pub(super) fn workloads_in(&self, states: &[State]) -> Vec<usize> {
+        let numbers = 0..self.workloads.len();
+        numbers.filter(|number| states.contains(&self.workloads[*number].state)).collect()
+    }
+
+    /// Lends out the faults, with what they act on.
+    pub(super) fn faults(&mut self) -> (&mut Faults, Site<'_>) {
+        let site = Site { world: &mut self.world, hosts: &mut self.hosts, members: &self.members };
+        (&mut self.faults, site)
+    }
+
+    pub(super) fn run_for(&mut self, time: Duration) -> Flow {
+        self.run_until(self.now() + time, |_| false).map(drop)
+    }
+
+    /// Runs until `holds` returns true, and returns false if `limit` comes first.
+    pub(super) fn run_until(
+        &mut self,
+        limit: Instant,
+        mut holds: impl FnMut(&Self) -> bool,
+    ) -> Flow<bool> {
+        while !holds(self) {
+            if self.now() >= limit {
+                return Ok(false);
+            }
+            self.tick(limit.min(self.now() + TICK))?;
+        }
+        Ok(true)
+    }
+
+    /// Fails the run, unless the violation is a known failure.
+    pub(super) fn raise(&mut self, violation: Violation) -> Flow {
+        let slot = violation.workload.map(|number| &self.workloads[number]);
+        if slot.is_some_and(|slot| slot.state == State::Abandoned) {
+            return Ok(());
+        }
+        let mut text = format!("{:?}", violation.rule);
+        if let Some(slot) = slot {
+            let _ = write!(text, " of {slot}");
+        }
+        if let Some(host) = violation.host {
+            let _ = write!(text, " on {host}");
+        }
+        let _ = write!(text, ": {} (at {:?})", violation.what, violation.at);
+        let known = KnownFailure::find(&Evidence { violation: &violation, deployment: self });
+        let Some(known) = known.filter(|_| !self.is_strict) else {
+            if let Some(known) = known {
+                let _ = write!(text, "\nThis is a known failure of mosaik: {known}");
+            }
+            return Err(Stop::Failed(match violation.rule {
+                Rule::Progress => Failure::Liveness(text),
+                _ => Failure::Safety(text),
+            }));
+        };
+        if self.known.insert(known.name()) || known.effect != Effect::None {
+            self.record(Event::Note(format!("known failure {}: {text}", known.name())));
+        }
+        match (known.effect, violation.workload) {
+            (Effect::None, _) => {}
+            (Effect::Workload, Some(number)) => self.set_state(number, State::Abandoned),
+            (Effect::Workload | Effect::Run, _) => return Err(Stop::Known),
+        }
+        Ok(())
+    }
+
+    /// Adds the environment, the workloads and the journal to a failure's message.
+    pub(super) fn explain(&self, mut failure: Failure) -> Failure {
+        let (Failure::Crash(text)
+        | Failure::Safety(text)
+        | Failure::Liveness(text)
+        | Failure::Lost { what: text, .. }) = &mut failure;
+        let settings: Vec<_> = self.factors.settings().iter().collect();
+        let _ = write!(text, "\nsettings: {settings:?}");
+        for (number, slot) in self.workloads.iter().enumerate() {
+            let _ = write!(text, "\nworkload {number}: {slot}");
+        }
+        let _ = write!(text, "\njournal:{}", self.journal);
+        failure
+    }
+
+    fn tick(&mut self, until: Instant) -> Flow {
+        let (faults, mut site) = self.faults();
+        for (kind, host) in faults.advance(&mut site) {
+            self.record(Event::Incident(kind, host));
+        }
+        self.hosts.supervise(&mut self.world, &self.workloads);
+        self.world.run_until(until)?;
+        let violations = std::mem::take(&mut self.shared.lock().ledger.violations);
+        for violation in violations {
+            self.raise(violation)?;
+        }
+        Ok(())
+    }
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}

@@ -1,0 +1,192 @@
+//! Where a cluster runs, how it is configured, and what goes wrong there.
+
+use std::collections::BTreeSet;
+
+use mosaik_proto::rng::Rng;
+
+use super::plan;
+
+/// A set of [`Factor`]s. The default is a LAN without faults, with the settings of the runbook.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Environment {
+    fixed: BTreeSet<Factor>,
+    /// The factors of which each seed draws a subset.
+    drawn: BTreeSet<Factor>,
+}
+
+/// A property of an [`Environment`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Factor {
+    /// Round trips take 10 to 60 ms instead of 1 ms.
+    Latency,
+    /// Up to 20 % of the packets are lost for a while, and connections are reset.
+    PacketLoss,
+    /// A host is cut off from all others, from the servers or from one host, also in one direction.
+    Partitions,
+    /// Processes are killed, and their supervisor restarts them.
+    Kills,
+    /// One host or all hosts lose power, and with it the data that was not synced.
+    PowerLoss,
+    /// Processes are suspended.
+    Freezes,
+    /// A program starves its node, while its own tasks keep running.
+    Stalls,
+    /// Wall clocks jump by up to 10 s.
+    ClockJumps,
+    /// Writes to a disk fail for a while.
+    DiskErrors,
+    /// Another program fills a volume for a while.
+    FullVolumes,
+    /// The volumes of all servers have little room left. The operator enlarges them only when a
+    /// procedure does not finish.
+    SmallVolumes,
+    /// Firewalls drop all UDP, and the nodes listen on TCP.
+    BlockedUdp,
+    /// The only seed is a DNS name that resolves to all servers.
+    SeedByName,
+    /// The only seed is one of the servers.
+    OneSeed,
+    /// The only seed is a TCP load balancer in front of the servers.
+    Balancer,
+    /// The nodes have no founders. Seeds that draw this have no fault that separates hosts, because
+    /// the guarantees would not hold.
+    NoFounders,
+    /// The network has a secret, which an outsider lacks.
+    Secret,
+    /// There is a zone, and an outsider without a ticket. Members get short-lived tickets from an
+    /// issuer that is slow, and at times unreachable.
+    Zone,
+}
+
+impl Environment {
+    /// Returns an environment in which each seed draws a subset of all factors.
+    #[must_use]
+    pub fn swarm() -> Self {
+        Self { fixed: BTreeSet::new(), drawn: Factor::ALL.iter().copied().collect() }
+    }
+
+    /// Adds a factor to every seed.
+    #[must_use]
+    pub fn with(mut self, factor: Factor) -> Self {
+        self.fixed.insert(factor);
+        self
+    }
+
+    /// Removes a factor from every seed.
+    #[must_use]
+    pub fn without(mut self, factor: Factor) -> Self {
+        self.fixed.remove(&factor);
+        self.drawn.remove(&factor);
+        self
+    }
+
+    /// Draws the factors of one seed.
+    pub(super) fn draw(&self, rng: &mut Rng) -> Factors {
+        let mut all = self.fixed.clone();
+        let mut candidates: Vec<_> = Factor::ALL.to_vec();
+        rng.shuffle(&mut candidates);
+        for factor in candidates {
+            let fits = all.iter().all(|other| factor.goes_with(*other));
+            if rng.chance(factor.ppm()) && fits && self.drawn.contains(&factor) {
+                all.insert(factor);
+            }
+        }
+        let mut kept = all.clone();
+        kept.retain(|factor| {
+            self.fixed.contains(factor)
+                || !factor.is_setting()
+                || plan::includes(format_args!("environment {factor:?}"))
+        });
+        Factors { drawn: all, kept }
+    }
+}
+
+impl Factor {
+    /// All factors.
+    pub const ALL: &[Self] = &[
+        Self::Latency,
+        Self::PacketLoss,
+        Self::Partitions,
+        Self::Kills,
+        Self::PowerLoss,
+        Self::Freezes,
+        Self::Stalls,
+        Self::ClockJumps,
+        Self::DiskErrors,
+        Self::FullVolumes,
+        Self::SmallVolumes,
+        Self::BlockedUdp,
+        Self::SeedByName,
+        Self::OneSeed,
+        Self::Balancer,
+        Self::NoFounders,
+        Self::Secret,
+        Self::Zone,
+    ];
+
+    /// Returns true if the factor configures the hosts. The others only cause incidents.
+    pub(crate) const fn is_setting(self) -> bool {
+        self.selects_seeds()
+            || matches!(
+                self,
+                Self::Latency | Self::BlockedUdp | Self::NoFounders | Self::Secret | Self::Zone
+            )
+    }
+
+    /// The share of the seeds that draw this factor, per million.
+    const fn ppm(self) -> u32 {
+        match self {
+            Self::Balancer => 100_000,
+            Self::SmallVolumes | Self::BlockedUdp | Self::SeedByName | Self::OneSeed => 250_000,
+            _ => 400_000,
+        }
+    }
+
+    fn goes_with(self, other: Self) -> bool {
+        let excludes = |a: Self, b: Self| {
+            (a.selects_seeds() && b.selects_seeds()) || (a == Self::NoFounders && b.separates())
+        };
+        !excludes(self, other) && !excludes(other, self)
+    }
+
+    const fn selects_seeds(self) -> bool {
+        matches!(self, Self::SeedByName | Self::OneSeed | Self::Balancer)
+    }
+
+    const fn separates(self) -> bool {
+        matches!(
+            self,
+            Self::PacketLoss
+                | Self::Partitions
+                | Self::Kills
+                | Self::PowerLoss
+                | Self::Freezes
+                | Self::Stalls
+        )
+    }
+}
+
+/// The factors of one run.
+#[derive(Clone, Debug)]
+pub(crate) struct Factors {
+    /// Incidents are drawn from these, so that shrinking does not renumber the plan.
+    pub(super) drawn: BTreeSet<Factor>,
+    kept: BTreeSet<Factor>,
+}
+
+impl Factors {
+    pub(crate) fn has(&self, factor: Factor) -> bool {
+        self.kept.contains(&factor)
+    }
+
+    /// Returns only the factors that configure the hosts.
+    pub(super) fn settings(&self) -> Self {
+        let kept = self.iter().filter(|factor| factor.is_setting()).collect();
+        Self { drawn: BTreeSet::new(), kept }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Factor> {
+        self.kept.iter().copied()
+    }
+}

@@ -1,0 +1,277 @@
+//! The hosts of a cluster, and the supervisor that keeps their processes running.
+
+use std::{
+    collections::BTreeMap,
+    rc::Rc,
+    sync::{Arc, Mutex, OnceLock, Weak},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use mosaik_driver::Network;
+use mosaik_proto::time::Instant;
+
+use super::{
+    node::Node,
+    scope::Scope,
+    shared::{Shared, lock},
+    workload::{Slot, State},
+    zone::renew_ticket,
+};
+use crate::{
+    level2::{Host, NetworkBuilder, World},
+    net::HostId,
+    world::Fault,
+};
+
+/// The time after which the supervisor restarts a process that has exited.
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+/// The time after which a process that was asked to stop is killed, as in Kubernetes.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What a host is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Role {
+    /// It has a data directory, and runs the cluster's program.
+    Server,
+    /// It has no data directory, and a new key at each start.
+    Client,
+    /// It has neither the secret nor a ticket.
+    Outsider,
+}
+
+/// The `main` function of a process. An error is its message.
+pub(super) type Program =
+    Rc<dyn Fn(Host, NetworkBuilder) -> BoxFuture<'static, Result<(), String>>>;
+
+pub(super) struct Hosts {
+    shared: Shared,
+    machines: BTreeMap<HostId, Machine>,
+}
+
+struct Machine {
+    role: Role,
+    goal: Goal,
+    has_power: bool,
+    process: Arc<Mutex<Weak<Process>>>,
+    /// The error with which the program last exited.
+    error: Arc<Mutex<Option<String>>>,
+    restart_at: Option<Instant>,
+}
+
+/// What the supervisor was told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Goal {
+    Run,
+    Stop { kill_at: Instant },
+}
+
+/// What belongs to one process. The program's task owns it, so it ends with the process.
+#[derive(Default)]
+struct Process {
+    network: OnceLock<Network>,
+    /// The runs of the workloads, once they have been started.
+    runs: Mutex<Option<BTreeMap<usize, Scope>>>,
+}
+
+impl Hosts {
+    pub(super) const fn new(shared: Shared) -> Self {
+        Self { shared, machines: BTreeMap::new() }
+    }
+
+    /// Adds a host whose process is not started yet.
+    pub(super) fn add(&mut self, world: &mut World, role: Role, program: Program) -> HostId {
+        let machine = Machine {
+            role,
+            goal: Goal::Stop { kill_at: world.now() },
+            has_power: true,
+            process: Arc::default(),
+            error: Arc::default(),
+            restart_at: None,
+        };
+        let current = Arc::clone(&machine.process);
+        let error = Arc::clone(&machine.error);
+        let shared = self.shared.clone();
+        let host = world.add_node(&format!("{role:?}"), move |host| {
+            let process = Arc::new(Process::default());
+            *lock(&current) = Arc::downgrade(&process);
+            let launched = Arc::downgrade(&process);
+            host.on_launch(move |network| {
+                if let Some(process) = launched.upgrade() {
+                    process.network.get_or_init(|| network.clone());
+                }
+            });
+            let settings = shared.lock().settings.clone();
+            let main = program(host.clone(), settings.builder(&host, role));
+            let error = Arc::clone(&error);
+            async move {
+                let result = main.await;
+                if let Err(why) = &result {
+                    host.note(format_args!("fails: {why}"));
+                }
+                *lock(&error) = result.err();
+                drop(process);
+            }
+        });
+        world.place(host, world.host(host).addr().ip(), None);
+        self.machines.insert(host, machine);
+        host
+    }
+
+    /// Restarts and kills processes that are due, and starts the workloads of new ones.
+    pub(super) fn supervise(&mut self, world: &mut World, workloads: &[Slot]) {
+        let now = world.now();
+        for (host, machine) in &mut self.machines {
+            let is_running = world.is_running(*host);
+            match machine.goal {
+                Goal::Run if !is_running && machine.has_power => {
+                    if now >= *machine.restart_at.get_or_insert(now + RESTART_DELAY) {
+                        machine.restart_at = None;
+                        world.inject(Fault::Start(*host));
+                    }
+                }
+                Goal::Stop { kill_at } if is_running && now >= kill_at => world.kill(*host),
+                Goal::Run | Goal::Stop { .. } => {}
+            }
+        }
+        for host in self.machines.keys() {
+            self.start_workloads(world, *host, workloads);
+        }
+    }
+
+    /// Has the supervisor start the process at `time`, and keep it running.
+    pub(super) fn start_at(&mut self, host: HostId, time: Instant) {
+        let machine = self.machine_mut(host);
+        machine.goal = Goal::Run;
+        machine.restart_at = Some(time);
+    }
+
+    /// Asks the process to stop, and kills it if it does not.
+    pub(super) fn stop(&mut self, world: &mut World, host: HostId) {
+        self.machine_mut(host).goal = Goal::Stop { kill_at: world.now() + STOP_TIMEOUT };
+        world.inject(Fault::Shutdown(host));
+    }
+
+    /// Switches a host off permanently.
+    pub(super) fn destroy(&mut self, world: &mut World, host: HostId) {
+        self.machine_mut(host).goal = Goal::Stop { kill_at: world.now() };
+        world.inject(Fault::Crash(host));
+    }
+
+    pub(super) fn set_power(&mut self, world: &mut World, host: HostId, has_power: bool) {
+        if std::mem::replace(&mut self.machine_mut(host).has_power, has_power) && !has_power {
+            world.inject(Fault::Crash(host));
+        }
+    }
+
+    /// Starts a workload in a running process, in place of its previous run.
+    pub(super) fn open(&self, world: &World, host: HostId, number: usize, slot: &Slot) {
+        let Some(process) = self.process(host) else { return };
+        let scope = Scope::default();
+        let Some(node) = self.node(world, host, number, &scope) else { return };
+        let workload = Arc::clone(&slot.workload);
+        let task = match node.role {
+            Role::Server | Role::Client => workload.run(node.clone()),
+            Role::Outsider => workload.intrude(node.clone()),
+        };
+        if let Some(runs) = &mut *lock(&process.runs) {
+            node.spawn(task);
+            runs.insert(number, scope);
+        }
+    }
+
+    /// Stops a workload on all hosts.
+    pub(super) fn close(&self, number: usize) {
+        for process in self.machines.keys().filter_map(|host| self.process(*host)) {
+            if let Some(runs) = &mut *lock(&process.runs) {
+                runs.remove(&number);
+            }
+        }
+    }
+
+    /// Returns a workload's view of a running node. Its tasks belong to `scope`.
+    pub(super) fn node(
+        &self,
+        world: &World,
+        host: HostId,
+        workload: usize,
+        scope: &Scope,
+    ) -> Option<Node> {
+        let label = format!("workload {}", self.shared.lock().ledger.next_id());
+        Some(Node {
+            host: world.host(host),
+            network: self.network(host)?,
+            role: self.role(host),
+            workload,
+            shared: self.shared.clone(),
+            spawner: scope.spawner(),
+            rng: Arc::new(Mutex::new(world.host(host).rng(&label))),
+        })
+    }
+
+    pub(super) fn network(&self, host: HostId) -> Option<Network> {
+        self.process(host)?.network.get().cloned()
+    }
+
+    pub(super) fn role(&self, host: HostId) -> Role {
+        self.machines[&host].role
+    }
+
+    pub(super) fn has_power(&self, host: HostId) -> bool {
+        self.machines[&host].has_power
+    }
+
+    /// Returns true if the process runs and has started its workloads.
+    pub(super) fn is_up(&self, host: HostId) -> bool {
+        self.process(host).is_some_and(|process| lock(&process.runs).is_some())
+    }
+
+    /// Returns true if the current process has started the workload, and not closed it.
+    pub(super) fn has_opened(&self, host: HostId, workload: usize) -> bool {
+        let Some(process) = self.process(host) else { return false };
+        lock(&process.runs).as_ref().is_some_and(|runs| runs.contains_key(&workload))
+    }
+
+    /// Returns true unless the workload has returned in the current process.
+    pub(super) fn is_busy(&self, host: HostId, workload: usize) -> bool {
+        let Some(process) = self.process(host) else { return true };
+        let runs = lock(&process.runs);
+        runs.as_ref().and_then(|runs| runs.get(&workload)).is_none_or(Scope::is_running)
+    }
+
+    pub(super) fn last_error(&self, host: HostId) -> Option<String> {
+        lock(&self.machines[&host].error).clone()
+    }
+
+    fn start_workloads(&self, world: &World, host: HostId, workloads: &[Slot]) {
+        let Some(process) = self.process(host).filter(|_| !self.is_up(host)) else { return };
+        let Some(network) = process.network.get() else { return };
+        *lock(&process.runs) = Some(BTreeMap::new());
+        if self.shared.lock().settings.has_zone && self.role(host) != Role::Outsider {
+            let host = world.host(host);
+            host.spawn(renew_ticket(host.clone(), network.clone(), self.shared.clone()));
+        }
+        for (number, slot) in workloads.iter().enumerate() {
+            if slot.state == State::Open {
+                self.open(world, host, number, slot);
+            }
+        }
+    }
+
+    fn process(&self, host: HostId) -> Option<Arc<Process>> {
+        lock(&self.machines.get(&host)?.process).upgrade()
+    }
+
+    fn machine_mut(&mut self, host: HostId) -> &mut Machine {
+        self.machines.get_mut(&host).expect("the host belongs to the cluster")
+    }
+}
+
+/// The program of a process that only runs workloads.
+pub(super) async fn plain_node(host: Host, builder: NetworkBuilder) -> Result<(), String> {
+    let network = builder.build().await.map_err(|error| error.to_string())?;
+    host.stopping().await;
+    network.shutdown().await;
+    Ok(())
+}

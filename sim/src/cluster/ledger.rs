@@ -1,0 +1,145 @@
+//! The ledger: what users were told, and the checks of what they may rely on.
+
+mod history;
+mod violation;
+
+use std::{collections::BTreeMap, fmt};
+
+use mosaik_collections::Error;
+use mosaik_proto::{groups::Rejection, time::Instant};
+
+pub use self::violation::Rule;
+pub(crate) use self::{history::History, violation::Violation};
+use crate::net::HostId;
+
+/// The records of all workloads. It outlives every process.
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// One history for each workload.
+    pub(super) histories: Vec<History>,
+    /// The last time at which an operation of a workload completed on a host.
+    pub(super) progress: BTreeMap<(usize, HostId), Instant>,
+    /// The last error of a workload on a host since then, which explains a lack of progress.
+    pub(super) errors: BTreeMap<(usize, HostId), String>,
+    /// Violations that the cluster has yet to look at.
+    pub(super) violations: Vec<Violation>,
+    pub(super) excused: BTreeMap<Excuse, u64>,
+    /// The source of the ids of writes, and of the order of moments.
+    counter: u64,
+}
+
+/// A point in the order of all operations. Many share one instant, because polls take no time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment {
+    pub(super) time: Instant,
+    order: u64,
+}
+
+/// What the result of a write promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// The write is durable.
+    Acknowledged,
+    /// The write was not applied, and never will be.
+    Refused,
+    /// Like `Refused`, for lack of space. It counts as progress on small volumes.
+    DiskFull,
+    /// The write may be applied, now or later.
+    Unknown,
+}
+
+/// A reason for which the ledger does not apply a rule. `Display` cites the manual.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Excuse {
+    /// A restore loses the writes after the backup.
+    Restore,
+    /// `recover` loses the writes that only the lost voters had.
+    Recover,
+    /// Writes that add data are refused before they fill a quorum's disks.
+    DiskFull,
+    /// A signal describes a process that is not frozen.
+    Frozen,
+    /// A node without a data directory finds the network only through a seed.
+    SeedDown,
+}
+
+impl Ledger {
+    pub(super) const fn moment(&mut self, time: Instant) -> Moment {
+        Moment { time, order: self.next_id() }
+    }
+
+    pub(super) const fn next_id(&mut self) -> u64 {
+        self.counter += 1;
+        self.counter
+    }
+
+    pub(super) fn excuse(&mut self, excuse: Excuse, count: u64) {
+        if count > 0 {
+            *self.excused.entry(excuse).or_default() += count;
+        }
+    }
+
+    /// Records that the cluster returns to a backup, which has everything up to `begun` and nothing
+    /// after `ended`.
+    pub(super) fn restore(&mut self, begun: Moment, ended: Moment) {
+        let histories = self.histories.iter_mut();
+        let lost = histories.map(|history| history.roll_back(begun, Some(ended))).sum();
+        self.excuse(Excuse::Restore, lost);
+    }
+
+    /// Records that the cluster continues from a survivor that has everything up to `synced`.
+    pub(super) fn recover(&mut self, synced: Moment) {
+        let lost = self.histories.iter_mut().map(|history| history.roll_back(synced, None)).sum();
+        self.excuse(Excuse::Recover, lost);
+    }
+}
+
+impl Moment {
+    /// The moment before everything that happens at `time`.
+    pub(super) const fn before(time: Instant) -> Self {
+        Self { time, order: 0 }
+    }
+}
+
+impl Outcome {
+    const fn is_refused(self) -> bool {
+        matches!(self, Self::Refused | Self::DiskFull)
+    }
+}
+
+impl<T, I> From<&Result<T, Error<I>>> for Outcome {
+    fn from(result: &Result<T, Error<I>>) -> Self {
+        match result {
+            Ok(_) => Self::Acknowledged,
+            // A command whose result went unheard may have been refused by the state machine.
+            Err(Error::Unknown(_) | Error::Unheard(_) | Error::NetworkDown) => Self::Unknown,
+            Err(Error::Refused(_, Rejection::DiskFull)) => Self::DiskFull,
+            Err(_) => Self::Refused,
+        }
+    }
+}
+
+impl Excuse {
+    /// All excuses.
+    pub const ALL: &[Self] =
+        &[Self::Restore, Self::Recover, Self::DiskFull, Self::Frozen, Self::SeedDown];
+
+    /// Returns the section of the manual that states the exception.
+    #[must_use]
+    pub const fn guarantee(self) -> &'static str {
+        match self {
+            Self::Restore | Self::Recover => "docs/reference/guarantees.md#durability",
+            Self::DiskFull => "docs/reference/guarantees.md#collections",
+            Self::Frozen => "docs/reference/signals.md#signals",
+            Self::SeedDown => "docs/reference/guarantees.md#discovery",
+        }
+    }
+}
+
+impl fmt::Display for Excuse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self:?} ({})", self.guarantee())
+    }
+}

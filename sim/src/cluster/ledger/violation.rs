@@ -1,0 +1,52 @@
+//! A broken promise.
+
+use std::fmt;
+
+use mosaik_proto::time::Instant;
+
+use crate::net::HostId;
+
+/// A kind of promise that users rely on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Rule {
+    /// Acknowledged data survives, and refused or deleted data stays absent. Jobs run, and take
+    /// effect once and in the order of their key.
+    Durability,
+    /// A reader gets each item, or a timely report of its loss.
+    NoSilentGap,
+    /// Tokens, versions and offsets rise, and a lock has one holder.
+    Fencing,
+    /// Programs and operator commands make progress once a quorum is healthy.
+    Progress,
+    /// What reports that it is ready or online has recent data.
+    Readiness,
+    /// An idle cluster costs what a new one with the same collections costs.
+    IdleCost,
+    /// Outsiders receive nothing.
+    Isolation,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Violation {
+    pub(crate) rule: Rule,
+    pub(crate) at: Instant,
+    /// The number of the workload concerned.
+    pub(crate) workload: Option<usize>,
+    pub(crate) host: Option<HostId>,
+    pub(crate) what: String,
+}
+
+impl Violation {
+    pub(crate) fn new(rule: Rule, at: Instant, what: impl fmt::Display) -> Self {
+        Self { rule, at, workload: None, host: None, what: what.to_string() }
+    }
+
+    pub(crate) fn of(self, workload: Option<usize>) -> Self {
+        Self { workload, ..self }
+    }
+
+    pub(crate) fn on(self, host: HostId) -> Self {
+        Self { host: Some(host), ..self }
+    }
+}

@@ -1,0 +1,225 @@
+//! The single steps of an operator, who trusts only the answers of the product.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use mosaik_driver::{
+    groups::control::{Condition, GroupState},
+    operator::{Failure, Goal},
+};
+use mosaik_proto::{rng::Rng, time::Instant};
+
+use super::{
+    command::{Command, Output},
+    deployment::{Deployment, Flow, Stop},
+    journal::Event,
+    ledger::{Moment, Rule, Violation},
+    shared::lock,
+    workload::State,
+};
+use crate::{clock::millis, net::HostId};
+
+/// The time that a step may take once no incident is left. It covers `dead_voter_timeout`.
+const PATIENCE: Duration = Duration::from_secs(75);
+/// The time of failures after which the operator enlarges small volumes.
+const ENLARGE_AFTER: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+pub(super) struct Operator<'a> {
+    pub(super) deployment: &'a mut Deployment,
+    pub(super) rng: Rng,
+}
+
+/// The attempts at one step.
+pub(super) struct Attempts {
+    since: Instant,
+    /// The message of the last failure, which the journal has.
+    last: String,
+}
+
+impl<'a> Operator<'a> {
+    pub(super) const fn new(deployment: &'a mut Deployment, rng: Rng) -> Self {
+        Self { deployment, rng }
+    }
+
+    pub(super) fn choose<T: Copy>(&mut self, options: &[T]) -> Option<T> {
+        options.get(self.rng.below(options.len().max(1) as u64) as usize).copied()
+    }
+
+    pub(super) fn pause_up_to(&mut self, longest: Duration) -> Flow {
+        let time = millis(&mut self.rng, 1, longest.as_millis() as u64);
+        self.deployment.run_for(time)
+    }
+
+    pub(super) fn start(&mut self, host: HostId) {
+        self.deployment.record(Event::Note(format!("start {host}")));
+        let now = self.deployment.now();
+        self.deployment.hosts.start_at(host, now);
+    }
+
+    /// Stops processes, and waits until they have exited.
+    pub(super) fn stop(&mut self, hosts: &[HostId]) -> Flow {
+        let deployment = &mut *self.deployment;
+        for host in hosts {
+            deployment.record(Event::Note(format!("stop {host}")));
+            deployment.hosts.stop(&mut deployment.world, *host);
+        }
+        let has_exited =
+            |deployment: &Deployment| hosts.iter().all(|host| !deployment.world.is_running(*host));
+        let in_time = deployment.run_until(deployment.now() + PATIENCE, has_exited)?;
+        assert!(in_time, "the supervisor kills a process that does not exit");
+        Ok(())
+    }
+
+    pub(super) fn destroy(&mut self, host: HostId) {
+        self.deployment.record(Event::Note(format!("{host} is gone")));
+        self.deployment.hosts.destroy(&mut self.deployment.world, host);
+    }
+
+    /// Waits until the process of a host has started its node.
+    pub(super) fn wait_until_up(&mut self, host: HostId) -> Flow {
+        let mut attempts = self.attempts();
+        loop {
+            let limit = self.deployment.now() + RETRY_DELAY;
+            if self.deployment.run_until(limit, |deployment| deployment.hosts.is_up(host))? {
+                // The program opens its collections next.
+                return self.deployment.run_for(Duration::from_millis(1));
+            }
+            let why = self.deployment.hosts.last_error(host).unwrap_or_else(|| "no node".into());
+            self.retry(&mut attempts, host, "the start", &Failure::Aborted(why))?;
+        }
+    }
+
+    /// Waits until the groups of a server are redundant, or online if there are too few servers for
+    /// that. Returns the moment at which the successful check began.
+    pub(super) fn wait_until_redundant(&mut self, host: HostId) -> Flow<Moment> {
+        let is_small = self.deployment.members.servers.len() < 3;
+        self.wait_until(host, if is_small { Goal::Online } else { Goal::Redundant })
+    }
+
+    pub(super) fn wait_until(&mut self, host: HostId, goal: Goal) -> Flow<Moment> {
+        self.insist(host, &Command::Groups(Some(goal)))
+    }
+
+    /// Repeats a command on a running node until it succeeds, or has no group to act on. Returns the
+    /// moment at which the last attempt began.
+    pub(super) fn insist(&mut self, host: HostId, command: &Command) -> Flow<Moment> {
+        let mut attempts = self.attempts();
+        loop {
+            self.wait_until_up(host)?;
+            let begun = self.deployment.moment();
+            match self.run(host, command)? {
+                Err(failure) if !self.has_nothing_to_do(&failure) => {
+                    self.retry(&mut attempts, host, command, &failure)?;
+                }
+                _ => return Ok(begun),
+            }
+        }
+    }
+
+    /// Runs a command once, as soon as the host has power.
+    pub(super) fn run(&mut self, host: HostId, command: &Command) -> Flow<Output> {
+        let deployment = &mut *self.deployment;
+        let limit = deployment.faults.calm_at().max(deployment.now()) + 2 * PATIENCE;
+        deployment.run_until(limit, |deployment| deployment.hosts.has_power(host))?;
+        let output = Arc::new(Mutex::new(None));
+        let slot = Arc::clone(&output);
+        let process = command.clone().run(deployment.world.host(host), Rng::new(self.rng.bytes()));
+        deployment.world.spawn_on(host, async move {
+            let output = process.await;
+            *lock(&slot) = Some(output);
+        });
+        if !deployment.run_until(limit, |_| Arc::strong_count(&output) == 1)? {
+            let what = format!("{command} ignores its timeout");
+            deployment.raise(Violation::new(Rule::Progress, deployment.now(), what).on(host))?;
+        }
+        let output = lock(&output).take();
+        Ok(output.unwrap_or_else(|| Err("the command was interrupted".into())))
+    }
+
+    pub(super) fn attempts(&self) -> Attempts {
+        Attempts { since: self.deployment.now(), last: String::new() }
+    }
+
+    /// Pauses after a failed step, or reports that it has failed for too long.
+    pub(super) fn retry(
+        &mut self,
+        attempts: &mut Attempts,
+        host: HostId,
+        step: impl std::fmt::Display,
+        failure: &Failure,
+    ) -> Flow {
+        let deployment = &mut *self.deployment;
+        let now = deployment.now();
+        let message = format!("{step} fails: {}", describe(failure));
+        if message != attempts.last {
+            deployment.record(Event::Note(format!("{host}: {message}")));
+            attempts.last.clone_from(&message);
+        }
+        if now > attempts.since + ENLARGE_AFTER
+            && deployment.faults.enlarge_volumes(&deployment.world)
+        {
+            deployment.record(Event::Note("the volumes are enlarged".into()));
+            attempts.since = now;
+        }
+        if now > attempts.since.max(deployment.faults.calm_at()) + PATIENCE {
+            self.give_up(host, &message)?;
+            attempts.since = now;
+        }
+        self.deployment.run_for(RETRY_DELAY)
+    }
+
+    /// Returns true if a command failed only because the node has no group, and should have none.
+    pub(super) fn has_nothing_to_do(&self, failure: &Failure) -> bool {
+        let mut workloads = self.deployment.workloads.iter();
+        failure.to_string().contains("no group")
+            && !workloads.any(|slot| slot.state == State::Open && slot.collection.is_some())
+    }
+
+    /// Raises a violation for each workload whose group the message names. The step can be tried
+    /// again only if these were abandoned.
+    fn give_up(&mut self, host: HostId, message: &str) -> Flow {
+        let deployment = &mut *self.deployment;
+        let violation = Violation::new(Rule::Progress, deployment.now(), message).on(host);
+        let mut named = deployment.workloads_in(&[State::Open, State::Closed, State::Deleted]);
+        named.retain(|number| {
+            let group = deployment.workloads[*number].group();
+            group.is_some_and(|group| message.contains(&format!("{group:?}")))
+        });
+        if named.is_empty() {
+            deployment.raise(violation)?;
+            return Err(Stop::Known);
+        }
+        for number in named {
+            deployment.raise(violation.clone().of(Some(number)))?;
+            if deployment.workloads[number].state != State::Abandoned {
+                return Err(Stop::Known);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Attempts {
+    pub(super) const fn have_failed(&self) -> bool {
+        !self.last.is_empty()
+    }
+}
+
+/// Returns the message of a failure in one line, with the state of the groups that were late.
+pub(super) fn describe(failure: &Failure) -> String {
+    let Failure::TimedOut { groups, .. } = failure else {
+        return failure.to_string().replace('\n', "; ");
+    };
+    let late = groups.iter().filter(|group| group.condition != Condition::Redundant);
+    let is_online = late.clone().all(GroupState::is_online);
+    let late = late.filter(|group| is_online || !group.is_online()).map(|group| {
+        let name = group.name.as_deref().unwrap_or_default();
+        let why = group.blocked.as_ref().or(group.warning.as_ref());
+        let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
+        format!("{name:?} is {:?} with {} voters{why}", group.condition, group.voters().count())
+    });
+    late.collect::<Vec<_>>().join("; ")
+}

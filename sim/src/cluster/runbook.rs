@@ -1,0 +1,123 @@
+//! The procedures of `docs/operations/runbook.md`.
+
+mod backups;
+mod collections;
+mod hosts;
+mod secrets;
+
+use std::time::Duration;
+
+pub(super) use self::{
+    backups::{Backup, back_up},
+    collections::open_everywhere,
+};
+use super::{
+    action::Action, command::Command, deployment::Flow, environment::Factor, journal::Event,
+    operator::Operator, workload::State,
+};
+use crate::clock::millis;
+
+/// Carries out an action, unless it has nothing to act on.
+pub(super) fn apply(
+    mut operator: Operator<'_>,
+    action: Action,
+    backup: &mut Option<Backup>,
+) -> Flow {
+    let operator = &mut operator;
+    let states: &[State] = match action {
+        Action::Add => &[State::Unused, State::Closed, State::Deleted],
+        Action::Delete => &[State::Open, State::Closed],
+        _ => &[State::Open],
+    };
+    let deployment = &*operator.deployment;
+    let servers = deployment.members.servers.clone();
+    let has_secret = deployment.factors.has(Factor::Secret);
+    let mut workloads = deployment.workloads_in(states);
+    workloads.retain(|number| {
+        action == Action::Add || deployment.workloads[*number].collection.is_some()
+    });
+    let workload = operator.choose(&workloads);
+    let Some(server) = operator.choose(&servers) else { return Ok(()) };
+    let is_possible = match action {
+        Action::Add | Action::Close | Action::Delete | Action::Recreate => workload.is_some(),
+        Action::Replace | Action::Recover => servers.len() >= 3,
+        Action::RotateSecret => has_secret,
+        Action::Deploy | Action::Compact | Action::Backup | Action::Restore => true,
+    };
+    if !is_possible {
+        return Ok(());
+    }
+    begin(operator, action);
+    let workload = workload.unwrap_or_default();
+    match action {
+        Action::Deploy => deploy(operator)?,
+        Action::Add => collections::add(operator, workload)?,
+        Action::Close => operator.deployment.set_state(workload, State::Closed),
+        Action::Delete => collections::delete(operator, server, workload)?,
+        Action::Recreate => collections::recreate(operator, server, workload)?,
+        Action::Replace => hosts::replace(operator)?,
+        Action::Compact => operator.insist(server, &Command::Compact).map(drop)?,
+        Action::Backup => *backup = back_up(operator, server)?,
+        Action::Restore => backups::restore(operator, server, backup)?,
+        Action::Recover => hosts::recover(operator, server)?,
+        Action::RotateSecret => secrets::rotate(operator)?,
+    }
+    operator.deployment.record(Event::Done);
+    Ok(())
+}
+
+/// Starts all hosts in any order.
+pub(super) fn start(operator: &mut Operator<'_>) -> Flow {
+    let longest_ms = if operator.rng.chance(300_000) { 10_000 } else { 100 };
+    for host in operator.deployment.members.with_outsider() {
+        let time = operator.deployment.now() + millis(&mut operator.rng, 0, longest_ms);
+        operator.deployment.hosts.start_at(host, time);
+    }
+    for host in operator.deployment.members.with_outsider() {
+        operator.wait_until_up(host)?;
+    }
+    wait_for_servers(operator)
+}
+
+/// Records an action, and what it meets.
+fn begin(operator: &mut Operator<'_>, action: Action) {
+    let deployment = &mut *operator.deployment;
+    deployment.record(Event::Action(action));
+    for factor in deployment.factors.settings().iter().chain(deployment.faults.factors()) {
+        deployment.journal.pair_with_action(format!("{factor:?}"));
+    }
+    for slot in deployment.workloads.iter().filter(|slot| slot.state == State::Open) {
+        deployment.journal.pair_with_action(slot.kind.to_owned());
+    }
+}
+
+/// A rolling restart.
+fn deploy(operator: &mut Operator<'_>) -> Flow {
+    operator.deployment.record(Event::Rollout);
+    for server in operator.deployment.members.servers.clone() {
+        // A failed transfer only costs an election.
+        drop(operator.run(server, &Command::Transfer)?);
+        operator.stop(&[server])?;
+        operator.start(server);
+        operator.wait_until_redundant(server)?;
+    }
+    restart_clients(operator)
+}
+
+/// Restarts the clients with the current settings.
+fn restart_clients(operator: &mut Operator<'_>) -> Flow {
+    for client in operator.deployment.members.clients.clone() {
+        operator.stop(&[client])?;
+        operator.pause_up_to(Duration::from_secs(1))?;
+        operator.start(client);
+        operator.wait_until_up(client)?;
+    }
+    Ok(())
+}
+
+fn wait_for_servers(operator: &mut Operator<'_>) -> Flow {
+    for server in operator.deployment.members.servers.clone() {
+        operator.wait_until_redundant(server)?;
+    }
+    Ok(())
+}

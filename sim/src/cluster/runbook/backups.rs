@@ -1,0 +1,106 @@
+//! Backups and restores.
+
+use std::{path::PathBuf, time::Duration};
+
+use mosaik_driver::operator::Goal;
+
+use super::hosts::start_empty;
+use crate::{
+    cluster::{
+        command::Command, deployment::Flow, journal::Event, ledger::Moment, operator::Operator,
+        workload::State,
+    },
+    net::HostId,
+};
+
+/// A backup file, kept on another host.
+pub(in crate::cluster) struct Backup {
+    bytes: Vec<u8>,
+    begun: Moment,
+    ended: Moment,
+    /// What the programs opened at the time. A restore returns to that version of them.
+    states: Vec<State>,
+}
+
+/// Backs up a running server. Returns `None` if it has no data.
+pub(in crate::cluster) fn back_up(
+    operator: &mut Operator<'_>,
+    server: HostId,
+) -> Flow<Option<Backup>> {
+    let mut attempts = operator.attempts();
+    loop {
+        operator.wait_until_up(server)?;
+        let begun = operator.deployment.moment();
+        let file = new_file(operator);
+        let command = Command::Backup(file.clone());
+        match operator.run(server, &command)? {
+            Err(failure) if operator.has_nothing_to_do(&failure) => return Ok(None),
+            Err(failure) => operator.retry(&mut attempts, server, &command, &failure)?,
+            Ok(_) => {
+                let deployment = &mut *operator.deployment;
+                deployment.record(Event::Note(format!("backup of {server}")));
+                let bytes = deployment.world.volume(server).read(&file);
+                return Ok(Some(Backup {
+                    bytes: bytes.expect("the command has verified the file"),
+                    begun,
+                    ended: deployment.moment(),
+                    states: deployment.workloads.iter().map(|slot| slot.state).collect(),
+                }));
+            }
+        }
+    }
+}
+
+/// Restores the latest backup on `first`, and starts the other servers empty.
+pub(super) fn restore(
+    operator: &mut Operator<'_>,
+    first: HostId,
+    latest: &mut Option<Backup>,
+) -> Flow {
+    let servers = operator.deployment.members.servers.clone();
+    if latest.is_none() {
+        let source = operator.choose(&servers).unwrap_or(first);
+        *latest = back_up(operator, source)?;
+        operator.pause_up_to(Duration::from_secs(8))?;
+    }
+    let Some(backup) = latest else { return Ok(()) };
+    operator.stop(&operator.deployment.members.all())?;
+    let deployment = &mut *operator.deployment;
+    deployment.shared.lock().ledger.restore(backup.begun, backup.ended);
+    for (workload, state) in backup.states.iter().enumerate() {
+        deployment.set_state(workload, *state);
+    }
+    for (position, server) in servers.iter().enumerate() {
+        deployment.world.volume(*server).wipe();
+        if *server == first {
+            deployment.members.seed = position;
+        }
+    }
+    deployment.publish_seeds();
+    run_restore(operator, first, backup)?;
+    operator.start(first);
+    operator.wait_until(first, Goal::Online)?;
+    let others: Vec<_> = servers.into_iter().filter(|server| *server != first).collect();
+    start_empty(operator, &others)?;
+    for client in operator.deployment.members.clients.clone() {
+        operator.start(client);
+    }
+    Ok(())
+}
+
+fn run_restore(operator: &mut Operator<'_>, server: HostId, backup: &Backup) -> Flow {
+    let mut attempts = operator.attempts();
+    loop {
+        let file = new_file(operator);
+        let volume = operator.deployment.world.volume(server);
+        volume.wipe();
+        volume.write(&file, &backup.bytes).expect("the device for backups has no limit");
+        let command = Command::Restore(file);
+        let Err(failure) = operator.run(server, &command)? else { return Ok(()) };
+        operator.retry(&mut attempts, server, &command, &failure)?;
+    }
+}
+
+fn new_file(operator: &Operator<'_>) -> PathBuf {
+    format!("/backup/{}.backup", operator.deployment.shared.lock().ledger.next_id()).into()
+}

@@ -1,0 +1,99 @@
+//! Adding, deleting and recreating collections.
+
+use std::time::Duration;
+
+use super::{deploy, wait_for_servers};
+use crate::{
+    cluster::{
+        command::Command, deployment::Flow, journal::Event, ledger::Outcome, operator::Operator,
+        workload::State,
+    },
+    net::HostId,
+};
+
+/// The share of changes that need a new version of the program, per million.
+const BY_DEPLOYMENT_PPM: u32 = 250_000;
+
+pub(super) fn add(operator: &mut Operator<'_>, workload: usize) -> Flow {
+    if operator.rng.chance(BY_DEPLOYMENT_PPM) {
+        operator.deployment.set_state(workload, State::Open);
+        return deploy(operator);
+    }
+    open_everywhere(operator, &[workload])?;
+    wait_for_servers(operator)
+}
+
+pub(super) fn delete(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
+    run_delete(operator, server, workload)?;
+    operator.deployment.set_state(workload, State::Deleted);
+    Ok(())
+}
+
+pub(super) fn recreate(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
+    if operator.rng.chance(BY_DEPLOYMENT_PPM) {
+        run_delete(operator, server, workload)?;
+        return deploy(operator);
+    }
+    let rounds = if operator.rng.chance(300_000) { 1 + operator.rng.below(12) } else { 1 };
+    for _ in 0..rounds {
+        run_delete(operator, server, workload)?;
+        operator.deployment.set_state(workload, State::Deleted);
+        open_everywhere(operator, &[workload])?;
+        wait_for_servers(operator)?;
+    }
+    Ok(())
+}
+
+/// Has the running processes open workloads, one after the other in any order.
+pub(in crate::cluster) fn open_everywhere(
+    operator: &mut Operator<'_>,
+    workloads: &[usize],
+) -> Flow {
+    for workload in workloads {
+        operator.deployment.set_state(*workload, State::Open);
+    }
+    let mut hosts = operator.deployment.members.with_outsider();
+    operator.rng.shuffle(&mut hosts);
+    for host in hosts {
+        for workload in workloads {
+            if !operator.deployment.hosts.has_opened(host, *workload) {
+                operator.deployment.open(host, *workload);
+            }
+        }
+        operator.pause_up_to(Duration::from_millis(700))?;
+    }
+    Ok(())
+}
+
+/// Repeats `mosaik delete` until the collection is gone. The ledger sees one deletion.
+fn run_delete(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
+    let deployment = &mut *operator.deployment;
+    let Some(collection) = deployment.workloads[workload].collection.clone() else { return Ok(()) };
+    let command = Command::Delete(collection);
+    deployment.record(Event::Deletion(workload));
+    let now = deployment.moment();
+    let deletion = deployment.shared.lock().ledger.histories[workload].begin_deletion(now);
+    let mut attempts = operator.attempts();
+    while operator.deployment.workloads[workload].state != State::Abandoned {
+        operator.wait_until_up(server)?;
+        // The command needs "a writer that has it open".
+        if !operator.deployment.hosts.has_opened(server, workload) {
+            operator.deployment.open(server, workload);
+            operator.pause_up_to(Duration::from_secs(1))?;
+        }
+        match operator.run(server, &command)? {
+            // An earlier attempt has deleted it.
+            Err(failure) if attempts.have_failed() && failure.to_string().contains("no group") => {}
+            Err(failure) => {
+                operator.retry(&mut attempts, server, &command, &failure)?;
+                continue;
+            }
+            Ok(_) => {}
+        }
+        let now = operator.deployment.moment();
+        let ledger = &mut operator.deployment.shared.lock().ledger;
+        ledger.histories[workload].deletion(deletion).finish(Outcome::Acknowledged, now);
+        break;
+    }
+    Ok(())
+}

@@ -1,0 +1,154 @@
+//! Replacing servers, with or without a quorum.
+
+use std::time::Duration;
+
+use mosaik_driver::{
+    groups::control::Condition,
+    operator::{Failure, Goal},
+};
+
+use super::{restart_clients, wait_for_servers};
+use crate::{
+    cluster::{
+        command::Command,
+        deployment::Flow,
+        hosts::Role,
+        ledger::Moment,
+        node::ONLINE_LAG,
+        operator::{Operator, describe},
+    },
+    net::HostId,
+};
+
+/// Replaces one server, or all in turn.
+pub(super) fn replace(operator: &mut Operator<'_>) -> Flow {
+    let servers = operator.deployment.members.servers.len();
+    let first = operator.rng.below(servers as u64) as usize;
+    let count = if operator.rng.chance(400_000) { servers } else { 1 };
+    for position in (first..first + count).map(|position| position % servers) {
+        let other = (position + 1) % servers;
+        let members = &operator.deployment.members;
+        let old = members.servers[position];
+        let survivor = members.servers[other];
+        operator.wait_until_redundant(survivor)?;
+        take_out(operator, old, survivor)?;
+        if operator.deployment.members.seed == position {
+            operator.deployment.members.seed = other;
+        }
+        let new = add_server(operator, position);
+        operator.start(new);
+        operator.wait_until_redundant(new)?;
+    }
+    restart_clients(operator)
+}
+
+/// Loses all servers but one, and forces a new cluster from it.
+pub(super) fn recover(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
+    let servers = operator.deployment.members.servers.clone();
+    let mut synced = operator.wait_until_redundant(survivor)?;
+    // Of more than three voters, the check may not have counted the survivor.
+    if servers.len() > 3 {
+        synced = Moment::before(synced.time - ONLINE_LAG);
+    }
+    operator.pause_up_to(Duration::from_secs(3))?;
+    for server in servers.iter().filter(|server| **server != survivor) {
+        operator.destroy(*server);
+    }
+    operator.deployment.shared.lock().ledger.recover(synced);
+    if operator.rng.chance(500_000) {
+        recover_running(operator, survivor)?;
+    } else {
+        recover_stopped(operator, survivor)?;
+    }
+    let mut empty = Vec::new();
+    for (position, server) in servers.into_iter().enumerate() {
+        if server == survivor {
+            operator.deployment.members.seed = position;
+        } else {
+            empty.push(add_server(operator, position));
+        }
+    }
+    operator.deployment.publish_seeds();
+    start_empty(operator, &empty)?;
+    restart_clients(operator)
+}
+
+/// Starts servers without data one at a time, so that they cannot form a cluster among themselves
+/// while the server with the data is unreachable (`docs/reference/guarantees.md#durability`).
+pub(super) fn start_empty(operator: &mut Operator<'_>, servers: &[HostId]) -> Flow {
+    for server in servers {
+        operator.start(*server);
+        operator.wait_until(*server, Goal::Online)?;
+    }
+    wait_for_servers(operator)
+}
+
+/// Retires a server, or else switches it off and removes it.
+fn take_out(operator: &mut Operator<'_>, old: HostId, survivor: HostId) -> Flow {
+    operator.wait_until_up(old)?;
+    let peer = operator.deployment.hosts.network(old).map(|network| network.local().id());
+    if operator.rng.chance(500_000) && operator.run(old, &Command::Retire)?.is_ok() {
+        operator.stop(&[old])?;
+        operator.destroy(old);
+        return Ok(());
+    }
+    operator.destroy(old);
+    let Some(peer) = peer else { return Ok(()) };
+    let command = Command::RemoveMember(peer.to_string());
+    let mut attempts = operator.attempts();
+    loop {
+        operator.wait_until_up(survivor)?;
+        match operator.run(survivor, &command)? {
+            Err(failure) if operator.has_nothing_to_do(&failure) => return Ok(()),
+            Err(failure) if failure.to_string().starts_with("no voter matches") => return Ok(()),
+            Err(failure) => operator.retry(&mut attempts, survivor, &command, &failure)?,
+            Ok(_) => return Ok(()),
+        }
+    }
+}
+
+fn add_server(operator: &mut Operator<'_>, position: usize) -> HostId {
+    let deployment = &mut *operator.deployment;
+    let host = deployment.add_host(Role::Server);
+    deployment.members.servers[position] = host;
+    deployment.publish_seeds();
+    host
+}
+
+fn recover_running(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
+    let mut attempts = operator.attempts();
+    loop {
+        operator.wait_until_up(survivor)?;
+        let Err(failure) = operator.run(survivor, &Command::Recover)? else { return Ok(()) };
+        if operator.has_nothing_to_do(&failure) {
+            return Ok(());
+        }
+        // An attempt that was interrupted may have succeeded.
+        operator.wait_until_up(survivor)?;
+        let groups = operator.run(survivor, &Command::Groups(None))?;
+        let is_stuck = |condition| matches!(condition, Condition::NoQuorum | Condition::Offline);
+        let is_done =
+            groups.is_ok_and(|groups| !groups.iter().any(|group| is_stuck(group.condition)));
+        if is_done && describe(&failure).contains("no group to recover") {
+            return Ok(());
+        }
+        operator.retry(&mut attempts, survivor, Command::Recover, &failure)?;
+    }
+}
+
+fn recover_stopped(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
+    operator.stop(&[survivor])?;
+    let mut attempts = operator.attempts();
+    while let Err(failure) = operator.run(survivor, &Command::Recover)? {
+        if operator.has_nothing_to_do(&failure) || is_only_eventual(&failure) {
+            break;
+        }
+        operator.retry(&mut attempts, survivor, Command::Recover, &failure)?;
+    }
+    operator.start(survivor);
+    operator.wait_until_up(survivor)
+}
+
+fn is_only_eventual(failure: &Failure) -> bool {
+    failure.to_string().starts_with("eventual collections need no quorum")
+}

@@ -1,0 +1,83 @@
+//! The configuration that the operator gives to each process at its start.
+
+use std::net::SocketAddr;
+
+use mosaik_driver::book::Books;
+use mosaik_proto::crypto::SecretKey;
+
+use super::{
+    environment::{Factor, Factors},
+    hosts::Role,
+};
+use crate::level2::{Host, NetworkBuilder};
+
+/// The data directory of every server.
+pub(crate) const DATA_DIR: &str = "/data";
+/// The name of [`Factor::SeedByName`].
+pub(super) const SEED_NAME: &str = "seeds.example";
+const NETWORK: &str = "cluster";
+
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    pub(super) seeds: Vec<String>,
+    founders: Option<usize>,
+    listens_on_tcp: bool,
+    /// The numbers of the secrets of members. Number 0 was never one of them.
+    pub(super) secrets: Vec<u32>,
+    pub(super) has_zone: bool,
+}
+
+impl Settings {
+    pub(super) fn new(factors: &Factors, servers: usize) -> Self {
+        Self {
+            seeds: Vec::new(),
+            founders: (servers > 1 && !factors.has(Factor::NoFounders)).then_some(servers / 2 + 1),
+            listens_on_tcp: factors.has(Factor::BlockedUdp) || factors.has(Factor::Balancer),
+            secrets: if factors.has(Factor::Secret) { vec![1] } else { Vec::new() },
+            has_zone: factors.has(Factor::Zone),
+        }
+    }
+
+    pub(super) fn builder(&self, host: &Host, role: Role) -> NetworkBuilder {
+        let mut builder = NetworkBuilder::new(NETWORK)
+            .with_books(Books::isolated())
+            .with_addresses(host.addr())
+            .with_bootstrap(self.seeds.clone());
+        if self.listens_on_tcp {
+            builder = builder.with_tcp_address(host.addr());
+        }
+        if let Some(founders) = self.founders {
+            builder = builder.with_founders(founders);
+        }
+        for number in self.secrets_of(role) {
+            builder = builder.with_secret(secret(number));
+        }
+        if role == Role::Server {
+            return builder.with_data_dir(DATA_DIR);
+        }
+        let mut rng = host.rng(&format!("key at {:?}", host.world_now()));
+        builder.with_secret_key(SecretKey::from(rng.bytes()))
+    }
+
+    /// An outsider has the last secret that was removed.
+    pub(super) fn secrets_of(&self, role: Role) -> Vec<u32> {
+        match self.secrets.first() {
+            Some(oldest) if role == Role::Outsider => vec![oldest - 1],
+            _ => self.secrets.clone(),
+        }
+    }
+
+    /// Formats an address as a seed, with the transport that works here.
+    pub(super) fn seed(&self, host: impl ToString) -> String {
+        let scheme = if self.listens_on_tcp { "tcp://" } else { "" };
+        format!("{scheme}{}", host.to_string())
+    }
+
+    pub(super) fn seed_by_name(&self, server: SocketAddr) -> String {
+        self.seed(format_args!("{SEED_NAME}:{}", server.port()))
+    }
+}
+
+pub(super) fn secret(number: u32) -> String {
+    blake3::hash(&number.to_be_bytes()).to_hex().to_string()
+}

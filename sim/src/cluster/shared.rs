@@ -1,0 +1,51 @@
+//! The state that a cluster shares with its processes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use mosaik_proto::time::Instant;
+
+use super::{hosts::Role, ledger::Ledger, settings::Settings};
+use crate::net::HostId;
+
+#[derive(Clone)]
+pub(super) struct Shared(Arc<Mutex<SharedState>>);
+
+pub(super) struct SharedState {
+    pub(super) ledger: Ledger,
+    pub(super) settings: Settings,
+    /// True once workloads begin no more operations.
+    pub(super) is_quiet: bool,
+    /// The workloads and roles of which progress is expected.
+    pub(super) active: BTreeSet<(usize, Role)>,
+    /// True while the volumes are small.
+    pub(super) is_cramped: bool,
+    /// The hosts that cannot reach the issuer of tickets.
+    pub(super) without_issuer: BTreeSet<HostId>,
+    pub(super) frozen_until: BTreeMap<HostId, Instant>,
+}
+
+impl Shared {
+    pub(super) fn new(ledger: Ledger, settings: Settings) -> Self {
+        Self(Arc::new(Mutex::new(SharedState {
+            ledger,
+            settings,
+            is_quiet: false,
+            active: BTreeSet::new(),
+            is_cramped: false,
+            without_issuer: BTreeSet::new(),
+            frozen_until: BTreeMap::new(),
+        })))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, SharedState> {
+        lock(&self.0)
+    }
+}
+
+/// Locks a mutex. A panic ends the run, so poisoning would only hide it behind a second one.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,191 @@
+//! The end of a run: progress with a healthy quorum, progress everywhere, and the final checks.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use mosaik_proto::{rng::Rng, time::Instant};
+
+use super::{
+    command::Command,
+    deployment::{Deployment, Flow},
+    environment::Factor,
+    hosts::Role,
+    incident::{Incident, Kind},
+    journal::Event,
+    ledger::{Excuse, Rule, Violation},
+    operator::{Operator, describe},
+    plan, runbook,
+    scope::Scope,
+    shared::lock,
+    workload::State,
+};
+use crate::net::HostId;
+
+/// Progress counts only after this time, in which the nodes notice the remaining faults.
+const SETTLE: Duration = Duration::from_secs(5);
+/// The time in which each workload has to make progress. It covers `dead_voter_timeout`.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) fn verify(deployment: &mut Deployment, rng: Rng) -> Flow {
+    let operator = &mut Operator::new(deployment, rng);
+    let servers = operator.deployment.members.servers.clone();
+    let victim = operator.choose(&servers).filter(|_| servers.len() >= 3);
+    heal_quorum(operator, victim)?;
+    require_progress(operator.deployment, victim)?;
+    require_answers(operator, victim)?;
+
+    operator.deployment.record(Event::Note("all hosts are healed".into()));
+    let (faults, mut site) = operator.deployment.faults();
+    faults.heal_all(&mut site);
+    for host in operator.deployment.members.all() {
+        operator.wait_until_up(host)?;
+    }
+    let closed = operator.deployment.workloads_in(&[State::Closed, State::Deleted]);
+    runbook::open_everywhere(operator, &closed)?;
+    require_progress(deployment, None)?;
+
+    deployment.record(Event::Note("the load stops".into()));
+    deployment.shared.lock().is_quiet = true;
+    run_checks(deployment)
+}
+
+/// Requires that each open workload completes an operation on each member, except on `victim`.
+pub(super) fn require_progress(deployment: &mut Deployment, victim: Option<HostId>) -> Flow {
+    let mut hosts = deployment.members.all();
+    hosts.retain(|host| Some(*host) != victim);
+    let members = &deployment.members;
+    if deployment.factors.has(Factor::OneSeed)
+        && victim == members.servers.get(members.seed).copied()
+    {
+        hosts.retain(|host| deployment.hosts.role(*host) == Role::Server);
+        deployment.shared.lock().ledger.excuse(Excuse::SeedDown, members.clients.len() as u64);
+    }
+    let since = deployment.now() + SETTLE;
+    deployment.run_for(SETTLE)?;
+    let is_done = |deployment: &Deployment| stuck(deployment, &hosts, since).is_empty();
+    deployment.run_until(since + PROGRESS_TIMEOUT, is_done)?;
+    for (workload, host) in stuck(deployment, &hosts, since) {
+        let why = deployment.shared.lock().ledger.errors.get(&(workload, host)).cloned();
+        let why = why.unwrap_or_else(|| "none".into());
+        let what =
+            format!("no operation has completed for {PROGRESS_TIMEOUT:?}; last error: {why}");
+        let violation = Violation::new(Rule::Progress, deployment.now(), what);
+        deployment.raise(violation.of(Some(workload)).on(host))?;
+    }
+    Ok(())
+}
+
+/// Ends all incidents except those of `victim`, which may get more.
+fn heal_quorum(operator: &mut Operator<'_>, victim: Option<HostId>) -> Flow {
+    let deployment = &mut *operator.deployment;
+    let members = deployment.members.all();
+    if let Some(victim) = victim {
+        deployment.faults.prolong(victim);
+    }
+    let (faults, mut site) = deployment.faults();
+    faults.heal_others(&mut site);
+    let Some(victim) = victim else { return Ok(()) };
+    deployment.record(Event::Minority(victim));
+    let member = members.iter().position(|host| *host == victim).unwrap_or_default();
+    for _ in 0..3 {
+        let incident = Incident::draw(&mut operator.rng, &deployment.factors, 1);
+        let Some(incident) = incident.filter(|incident| !incident.kind.is_global()) else {
+            continue;
+        };
+        let incident = Incident { member, duration: Duration::ZERO, ..incident };
+        if plan::includes(format_args!("incident {incident} of the end, not healed")) {
+            deployment.schedule(Incident { duration: PROGRESS_TIMEOUT, ..incident });
+        }
+    }
+    let limit = deployment.now() + PROGRESS_TIMEOUT;
+    deployment.run_until(limit, |deployment| !deployment.faults.has_pending())?;
+    deployment.faults.prolong(victim);
+    Ok(())
+}
+
+/// Requires that healthy servers can be backed up, and that one with a full volume lists its groups.
+fn require_answers(operator: &mut Operator<'_>, victim: Option<HostId>) -> Flow {
+    let mut healthy = operator.deployment.members.servers.clone();
+    healthy.retain(|server| Some(*server) != victim);
+    if let Some(server) = operator.choose(&healthy) {
+        runbook::back_up(operator, server)?;
+    }
+    let deployment = &*operator.deployment;
+    let Some(victim) = victim.filter(|victim| deployment.hosts.is_up(*victim)) else {
+        return Ok(());
+    };
+    if deployment
+        .faults
+        .of(victim)
+        .any(|kind| matches!(kind, Kind::Freeze | Kind::Stall | Kind::DiskErrors))
+    {
+        return Ok(());
+    }
+    let command = Command::Groups(None);
+    if let Err(failure) = operator.run(victim, &command)?
+        && !operator.has_nothing_to_do(&failure)
+    {
+        let what = format!("{command} fails: {}", describe(&failure));
+        let violation = Violation::new(Rule::Progress, operator.deployment.now(), what);
+        operator.deployment.raise(violation.on(victim))?;
+    }
+    Ok(())
+}
+
+/// Returns the workloads and hosts that have made no progress after `since`.
+fn stuck(deployment: &Deployment, hosts: &[HostId], since: Instant) -> Vec<(usize, HostId)> {
+    let shared = deployment.shared.lock();
+    let mut stuck = Vec::new();
+    for workload in deployment.workloads_in(&[State::Open]) {
+        for host in hosts.iter().copied() {
+            if shared.active.contains(&(workload, deployment.hosts.role(host)))
+                && deployment.hosts.is_busy(host, workload)
+                && shared.ledger.progress.get(&(workload, host)).is_none_or(|last| *last <= since)
+            {
+                stuck.push((workload, host));
+            }
+        }
+    }
+    stuck
+}
+
+fn run_checks(deployment: &mut Deployment) -> Flow {
+    let scope = Scope::default();
+    let pending = Arc::new(Mutex::new(BTreeSet::new()));
+    for workload in deployment.workloads_in(&[State::Open]) {
+        for host in deployment.members.all() {
+            lock(&pending).insert((workload, host));
+            let Some(node) = deployment.hosts.node(&deployment.world, host, workload, &scope)
+            else {
+                continue;
+            };
+            let check = Arc::clone(&deployment.workloads[workload].workload).check(node.clone());
+            let pending = Arc::clone(&pending);
+            node.clone().spawn(async move {
+                if let Err(error) = check.await {
+                    node.fail(Rule::Durability, format_args!("the check fails: {error}"));
+                }
+                lock(&pending).remove(&(workload, host));
+            });
+        }
+    }
+    let unfinished = |deployment: &Deployment| {
+        let mut pending = lock(&pending).clone();
+        pending.retain(|(workload, _)| deployment.workloads[*workload].state == State::Open);
+        pending
+    };
+    let limit = deployment.now() + CHECK_TIMEOUT;
+    deployment.run_until(limit, |deployment| unfinished(deployment).is_empty())?;
+    for (workload, host) in unfinished(deployment) {
+        let why = deployment.shared.lock().ledger.errors.get(&(workload, host)).cloned();
+        let why = why.unwrap_or_else(|| "none".into());
+        let what = format!("the check has not ended after {CHECK_TIMEOUT:?}; last error: {why}");
+        let violation = Violation::new(Rule::Progress, deployment.now(), what);
+        deployment.raise(violation.of(Some(workload)).on(host))?;
+    }
+    Ok(())
+}

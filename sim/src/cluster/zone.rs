@@ -1,0 +1,59 @@
+//! The zone of [`Factor::Zone`](super::Factor::Zone), and the issuer of its tickets.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use mosaik_driver::Network;
+use mosaik_proto::{
+    discovery::PeerEntry,
+    ids::{TicketClass, UniqueId},
+    tickets::{Expiration, InvalidTicket, Ticket, TicketValidator, Zone},
+    time::UnixMillis,
+};
+
+use super::shared::Shared;
+use crate::{clock::millis, level2::Host};
+
+const LIFETIME_MS: u64 = 45_000;
+const RENEWAL: Duration = Duration::from_secs(15);
+
+/// Accepts tickets that consist of an expiration. Signatures would only cost processor time.
+struct Unsigned;
+
+impl TicketValidator for Unsigned {
+    fn class(&self) -> TicketClass {
+        TicketClass::from("simulated ticket")
+    }
+
+    fn signature(&self) -> UniqueId {
+        self.class()
+    }
+
+    fn validate(&self, ticket: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        let expiry = ticket.try_into().map_err(|_| InvalidTicket)?;
+        Ok(Expiration::at(UnixMillis(u64::from_be_bytes(expiry))))
+    }
+}
+
+pub(super) fn zone() -> Zone {
+    Zone::new("members", Unsigned)
+}
+
+/// Obtains and renews the ticket of a node in the background.
+pub(super) async fn renew_ticket(host: Host, network: Network, shared: Shared) {
+    let mut rng = host.rng(&format!("issuer at {:?}", host.world_now()));
+    loop {
+        let latency_ms_max = if rng.chance(300_000) { 8_000 } else { 100 };
+        host.sleep(millis(&mut rng, 1, latency_ms_max)).await;
+        if shared.lock().without_issuer.contains(&host.id()) {
+            continue;
+        }
+        let expiry = (host.now().wall.0 + LIFETIME_MS).to_be_bytes();
+        let ticket = Ticket::new(Unsigned.class(), Bytes::copy_from_slice(&expiry));
+        if network.discovery().replace_ticket(ticket).is_err() {
+            return;
+        }
+        host.note(format_args!("has a ticket"));
+        host.sleep(RENEWAL).await;
+    }
+}
