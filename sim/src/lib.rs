@@ -85,6 +85,7 @@ pub mod linearize;
 pub mod nat;
 pub mod net;
 pub mod netns;
+mod product;
 mod queue;
 mod releases;
 pub mod scenario;
@@ -107,6 +108,7 @@ pub use self::{
     host::{ConsumerSpec, GroupSpec, NodeSpec, Op, ProducerSpec},
     hostile::HostileSpec,
     net::HostId,
+    product::Product,
     slowdown::Slowdown,
     swarm::Swarm,
     timeline::Timeline,

@@ -8,6 +8,7 @@ mod lifecycle_command;
 #[cfg(mosaik_mutants)]
 mod mutants_command;
 mod orders_command;
+mod product_command;
 mod seeds;
 mod soak_command;
 
@@ -129,6 +130,8 @@ enum Command {
     Mutants(mutants_command::Mutants),
     /// Simulate an order pipeline on queues, logs and a lock under faults, over many seeds.
     Orders(orders_command::Sweep),
+    /// Simulate the whole product, with its operator, against one ledger, over many seeds.
+    Product(product_command::Sweep),
     /// Run durable members as real processes, and kill and partition them under client load.
     Soak(soak_command::Soak),
     /// Simulate streams for one seed, with connection faults and slow consumers.
@@ -188,6 +191,7 @@ fn main() -> ExitCode {
         Some(Command::Functions(sweep)) => sweep.run(cli.trace),
         Some(Command::Lifecycle(sweep)) => sweep.run(cli.trace),
         Some(Command::Orders(sweep)) => sweep.run(cli.trace),
+        Some(Command::Product(sweep)) => sweep.run(cli.trace),
         Some(Command::Soak(soak)) => soak.run(),
         #[cfg(mosaik_mutants)]
         Some(Command::Mutants(mutants)) => mutants.run(),

@@ -1,0 +1,164 @@
+//! The simulation of the whole product: each seed draws workloads, actions and an environment.
+//!
+//! The workloads use only the public interface of [`Cluster`].
+
+mod home;
+mod lock;
+mod log;
+mod map;
+mod orders;
+
+use std::{collections::BTreeSet, fmt, time::Duration};
+
+use mosaik_proto::rng::Rng;
+
+use crate::{
+    Action, Cluster, ClusterBuilder, ClusterReport, Environment, Factor, Failure, Workload,
+    cluster::{includes, seeded},
+};
+
+const KINDS: &[Kind] = &[
+    Kind::of::<map::MapUsers>(),
+    Kind::of::<orders::Orders>(),
+    Kind::of::<log::LogUsers>(),
+    Kind::of::<lock::LockUsers>(),
+];
+
+/// One seed of the whole product.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Product {
+    /// The seed.
+    pub seed: u64,
+    /// The time for actions and incidents.
+    pub time: Duration,
+    /// If true, [known failures](crate::KnownFailure) fail the run.
+    pub strict: bool,
+    /// If true, every event and action is printed to stderr.
+    pub trace: bool,
+}
+
+/// A workload whose settings the seed draws.
+trait Draw: Workload + fmt::Debug {
+    /// The result of [`Workload::kind`].
+    const KIND: &str;
+
+    /// `name` is unique in the cluster, and `pause` is the longest time between two operations.
+    fn draw(name: String, pause: Duration, rng: &mut Rng) -> Self;
+}
+
+/// A type of workload.
+struct Kind {
+    name: &'static str,
+    describe: fn(&Drawn) -> String,
+    add: fn(ClusterBuilder, &Drawn) -> ClusterBuilder,
+}
+
+/// Everything from which a workload can be created again.
+struct Drawn {
+    kind: &'static Kind,
+    name: String,
+    pause: Duration,
+    settings: [u8; 32],
+    is_open: bool,
+}
+
+impl Product {
+    /// Creates a run with a minute of actions and incidents.
+    #[must_use]
+    pub const fn new(seed: u64) -> Self {
+        Self { seed, time: Duration::from_secs(60), strict: false, trace: false }
+    }
+
+    /// Runs the seed. Use [`Plan::record`](crate::Plan::record) to get or restrict its plan.
+    ///
+    /// # Errors
+    /// Returns the first broken promise.
+    pub fn run(&self) -> Result<ClusterReport, Failure> {
+        let workloads = draw_workloads(&mut seeded(self.seed, "workloads"));
+        let configure = |builder: ClusterBuilder| {
+            let builder = builder.with_clients(1).with_environment(Environment::swarm());
+            workloads.iter().fold(builder, |builder, drawn| (drawn.kind.add)(builder, drawn))
+        };
+        let builder = Cluster::builder(self.seed).with_strict_checks(self.strict);
+        let mut cluster = configure(builder.with_trace(self.trace)).start_nodes()?;
+        cluster.swarm(Action::ALL, self.time)?;
+        cluster.verify()?;
+        cluster.check_idle_cost(configure)?;
+        Ok(cluster.report())
+    }
+
+    /// Returns the pairs of an action and a workload or factor that none of the runs had.
+    pub fn missing_pairs<'a>(
+        reports: impl IntoIterator<Item = &'a ClusterReport>,
+    ) -> Vec<(Action, String)> {
+        let occurred: BTreeSet<_> = reports.into_iter().flat_map(|report| &report.pairs).collect();
+        let kinds = KINDS.iter().map(|kind| kind.name.to_owned());
+        let factors = Factor::ALL.iter().map(|factor| format!("{factor:?}"));
+        let mut missing = Vec::new();
+        for name in kinds.chain(factors) {
+            missing.extend(Action::ALL.iter().map(|action| (*action, name.clone())));
+        }
+        missing.retain(|pair| !occurred.contains(pair));
+        missing
+    }
+}
+
+impl Kind {
+    const fn of<W: Draw>() -> Self {
+        Self {
+            name: W::KIND,
+            describe: |drawn| format!("{:?}", drawn.create::<W>()),
+            add: |builder, drawn| {
+                let workload = drawn.create::<W>();
+                if drawn.is_open {
+                    builder.with_workload(workload)
+                } else {
+                    builder.with_closed_workload(workload)
+                }
+            },
+        }
+    }
+}
+
+impl Drawn {
+    fn create<W: Draw>(&self) -> W {
+        W::draw(self.name.clone(), self.pause, &mut Rng::new(self.settings))
+    }
+}
+
+fn draw_workloads(rng: &mut Rng) -> Vec<Drawn> {
+    let count = match rng.below(100) {
+        0..75 => 1 + rng.below(5),
+        75..93 => 6 + rng.below(4),
+        _ => 12 + rng.below(5),
+    };
+    // Many workloads share the rate of a few.
+    let pause = Duration::from_millis(500 * count.max(4));
+    let mut workloads = Vec::new();
+    for number in 0..count {
+        let kind = &KINDS[rng.below(KINDS.len() as u64) as usize];
+        let name = format!("{}-{number}", kind.name);
+        let is_open = number == 0 || rng.chance(850_000);
+        let drawn = Drawn { kind, name, pause, settings: rng.bytes(), is_open };
+        let state = if is_open { "" } else { "closed " };
+        if includes(format_args!("{state}workload {}", (kind.describe)(&drawn))) {
+            workloads.push(drawn);
+        }
+    }
+    workloads
+}
+
+/// Repeats an operation until it succeeds.
+async fn retry<T, E: fmt::Display, F>(node: &crate::Node, operation: impl Fn() -> F) -> T
+where
+    F: Future<Output = Result<T, E>>,
+{
+    loop {
+        match operation().await {
+            Ok(value) => return value,
+            Err(error) => node.note_error(error),
+        }
+        node.sleep_up_to(Duration::from_secs(2)).await;
+    }
+}

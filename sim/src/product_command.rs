@@ -1,0 +1,124 @@
+//! The command `product`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use clap::Args;
+use mosaik_sim::{ClusterReport, Failure, KnownFailure, Plan, Product};
+
+use crate::seeds::{Results, Seeds, each};
+
+/// Simulate the whole product: workloads, operator actions and environments, against one ledger.
+#[derive(Args, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "these are independent flags")]
+pub(crate) struct Sweep {
+    #[command(flatten)]
+    seeds: Seeds,
+    /// The time for actions and incidents, in seconds.
+    #[arg(long = "for", default_value_t = 60)]
+    seconds: u64,
+    /// Use only these entries of the seed's plan, such as 2,5.
+    #[arg(long, value_parser = Plan::parse_kept, value_name = "LIST")]
+    keep: Option<BTreeSet<usize>>,
+    /// Shrink the plan of each seed that fails. This takes up to 200 runs.
+    #[arg(long)]
+    shrink: bool,
+    /// Also fail on known failures.
+    #[arg(long)]
+    strict: bool,
+    /// Run each seed twice, and fail if the traces differ.
+    #[arg(long)]
+    twice: bool,
+    /// Fail if an action never met one of the workloads or factors.
+    #[arg(long)]
+    all_pairs: bool,
+}
+
+impl Sweep {
+    /// Runs the seeds on all processors, and returns the exit code.
+    pub(crate) fn run(&self, trace: bool) -> u8 {
+        let mut results = Results { passed: Vec::new(), failed: Vec::new() };
+        let mut known = BTreeMap::<_, Vec<u64>>::new();
+        let run = |seed| self.run_seed(seed, trace);
+        for (seed, (result, plan)) in each(self.seeds.first, self.seeds.seeds, run) {
+            match result {
+                Ok(report) => {
+                    if self.seeds.verbose {
+                        println!("seed {seed}: {report}");
+                    }
+                    for name in &report.known_failures {
+                        known.entry(*name).or_default().push(seed);
+                    }
+                    results.passed.push(report);
+                }
+                Err(failure) => {
+                    self.print_failure(seed, &failure, &plan);
+                    results.failed.push(failure);
+                }
+            }
+        }
+        println!("{results}");
+        print_totals(&results, &known);
+        let missing = Product::missing_pairs(&results.passed);
+        println!("{} pairs of an action and a workload or factor never occurred", missing.len());
+        if self.all_pairs && !missing.is_empty() {
+            for (action, name) in missing {
+                println!("    {action:?} with {name}");
+            }
+            results.failed.push(Failure::Liveness("pairs are missing".into()));
+        }
+        results.exit_code()
+    }
+
+    fn run_seed(&self, seed: u64, trace: bool) -> (Result<ClusterReport, Failure>, Plan) {
+        let mut product = Product::new(seed);
+        product.time = Duration::from_secs(self.seconds);
+        product.strict = self.strict;
+        product.trace = trace;
+        let run = || Plan::record(self.keep.clone(), || product.run());
+        match run() {
+            (Err(failure), plan) if self.shrink => {
+                let (failure, plan) = plan.shrink(failure, || product.run());
+                (Err(failure), plan)
+            }
+            (Ok(report), plan) if self.twice && run().0.as_ref() != Ok(&report) => {
+                (Err(Failure::Safety("a second run has another trace".into())), plan)
+            }
+            other => other,
+        }
+    }
+
+    fn print_failure(&self, seed: u64, failure: &Failure, plan: &Plan) {
+        let strict = if self.strict { " --strict" } else { "" };
+        println!("seed {seed}: {failure}\nplan:\n{plan}");
+        println!(
+            "    replay: cargo run --profile stress -p mosaik-sim -- product --for {}{strict} \
+             --seeds 1 --first {seed} --keep={}",
+            self.seconds,
+            plan.kept_list()
+        );
+    }
+}
+
+fn print_totals(results: &Results<ClusterReport>, known: &BTreeMap<&str, Vec<u64>>) {
+    println!(
+        "{} virtual seconds, {} writes acknowledged, {} runs ended early by a known failure",
+        results.sum(|report| report.time.as_secs()),
+        results.sum(|report| report.acknowledged),
+        results.sum(|report| usize::from(report.ended_early))
+    );
+    let mut excused = BTreeMap::<_, u64>::new();
+    for (excuse, count) in results.passed.iter().flat_map(|report| &report.excused) {
+        *excused.entry(excuse).or_default() += count;
+    }
+    for (excuse, count) in excused {
+        println!("excused {count} times: {excuse}");
+    }
+    for name in KnownFailure::ALL.iter().map(KnownFailure::name) {
+        let seeds = known.get(name).map_or(&[][..], Vec::as_slice);
+        let first = &seeds[..seeds.len().min(5)];
+        println!("known failure {name}: {} seeds, first {first:?}", seeds.len());
+    }
+}
