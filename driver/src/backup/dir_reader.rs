@@ -46,7 +46,7 @@ impl Source {
         let begun = label.is_some_and(|label| label.was_begun(path));
         let scan = Scan::open(&Directory::read_only(path));
         // The group may have been deleted since the directory was listed.
-        if !matches!(scan, Ok(Some(_))) && fs::exists(&path).is_ok_and(|exists| !exists) {
+        if !matches!(scan, Ok(Some(_))) && fs::exists(path).is_ok_and(|exists| !exists) {
             return Ok(None);
         }
         let Some(scan) = scan.map_err(Error::store(path))? else {
