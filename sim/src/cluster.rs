@@ -56,7 +56,6 @@ pub use self::{
 use self::{
     action::Step,
     deployment::{Deployment, Flow, Stop},
-    idle::IdleCost,
     operator::Operator,
     runbook::Backup,
 };
@@ -186,10 +185,12 @@ impl Cluster {
     ) -> Result<(), Failure> {
         let twin = configure(Self::builder(self.rng.below(u64::MAX)));
         self.proceed(|deployment, _| {
-            let cost = IdleCost::measure(deployment)?;
             // What the twin draws is not part of this run's plan.
-            let (baseline, _) = Plan::record(None, || Ok(twin.idle_cost_like(deployment)));
-            cost.compare(&baseline??, deployment)
+            let (baseline, _) = Plan::record(None, || twin.idle_cost_like(deployment));
+            match baseline? {
+                Some(baseline) => baseline.require(deployment),
+                None => Ok(()),
+            }
         })
     }
 

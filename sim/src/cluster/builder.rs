@@ -6,11 +6,12 @@ use mosaik_proto::rng::Rng;
 
 use super::{
     Cluster,
-    deployment::{Deployment, Flow},
+    deployment::{Deployment, Stop},
     environment::{Environment, Factor, Factors},
     hosts::{Program, Role, plain_node},
     idle::IdleCost,
     incident::Incident,
+    journal::Event,
     operator::Operator,
     plan, runbook,
     sweep::is_traced,
@@ -133,17 +134,34 @@ impl ClusterBuilder {
         self.start(plain_node)
     }
 
-    /// Returns the idle cost of a new cluster with the settings and the open workloads of `other`.
-    pub(super) fn idle_cost_like(mut self, other: &Deployment) -> Flow<IdleCost> {
+    /// Returns the idle cost of a new cluster with the settings and the open workloads of `other`,
+    /// unless a known failure keeps it from running them.
+    pub(super) fn idle_cost_like(
+        mut self,
+        other: &Deployment,
+    ) -> Result<Option<IdleCost>, Failure> {
         for (slot, theirs) in self.workloads.iter_mut().zip(&other.workloads) {
             slot.state = theirs.state;
         }
         let rng = seeded(self.seed, "operator");
         let mut twin = self.deploy(other.factors.settings(), Rc::clone(&other.program));
-        runbook::start(&mut Operator::new(&mut twin, rng))?;
-        verify::require_progress(&mut twin, None)?;
-        twin.shared.lock().is_quiet = true;
-        IdleCost::measure(&mut twin)
+        let measure = |twin: &mut Deployment| {
+            runbook::start(&mut Operator::new(twin, rng))?;
+            verify::require_progress(twin, None)?;
+            twin.shared.lock().is_quiet = true;
+            IdleCost::of_new_cluster(twin)
+        };
+        match measure(&mut twin) {
+            Ok(cost) => {
+                let open = |deployment: &Deployment| deployment.workloads_in(&[State::Open]);
+                Ok((open(&twin) == open(other)).then_some(cost))
+            }
+            Err(Stop::Known) => Ok(None),
+            Err(Stop::Failed(failure)) => {
+                twin.record(Event::Note("this is the new cluster for the idle cost".into()));
+                Err(twin.explain(failure))
+            }
+        }
     }
 
     fn deploy(self, factors: Factors, program: Program) -> Deployment {

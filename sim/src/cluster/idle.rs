@@ -6,63 +6,95 @@ use super::{
     deployment::{Deployment, Flow},
     ledger::{Rule, Violation},
 };
+use crate::{level2::World, net::HostId};
 
-/// The time in which transfers end, and backoffs grow.
-const SETTLE: Duration = Duration::from_secs(20);
-const WINDOW: Duration = Duration::from_secs(20);
-/// The share by which a cost may exceed that of a new cluster, whose leaders are elsewhere.
-const TOLERANCE_PERCENT: u64 = 30;
+/// The time in which the last operations end.
+const SETTLE: Duration = Duration::from_secs(10);
+const WINDOW: Duration = Duration::from_secs(10);
 
-/// The sums over all members, during [`WINDOW`].
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct IdleCost {
-    bytes_sent: u64,
-    polls: u64,
-    /// The tasks of the nodes, at the end.
-    tasks: u64,
-    /// The growth of the volumes.
-    bytes_stored: u64,
+/// The costs that are compared.
+const METERS: [Meter; 6] = [
+    Meter::of_protocols("bytes of frames", World::frame_bytes_of, 1_000),
+    Meter::of_protocols("new channels", World::channels_of, 4),
+    Meter::of_protocols("new bytes on disk", |world, host| world.volume(host).used(), 4_096),
+    Meter::of_schedule("bytes sent", |world, host| {
+        world.wire_bytes(host) + world.tcp_bytes_of(host)
+    }),
+    Meter::of_schedule("polls", World::polls_of),
+    Meter { is_rate: false, ..Meter::of_schedule("tasks", |world, host| world.tasks(host) as u64) },
+];
+
+/// The sum of each meter over all members, during one [`WINDOW`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IdleCost([u64; METERS.len()]);
+
+struct Meter {
+    unit: &'static str,
+    read: fn(&World, HostId) -> u64,
+    /// True if the cost is the growth of the value.
+    is_rate: bool,
+    /// The limit is this share of a new cluster's cost, plus the `allowance`.
+    limit_percent: u64,
+    allowance: u64,
+    /// The number of windows within which the cost has to return.
+    windows: usize,
 }
 
 impl IdleCost {
-    pub(super) fn measure(deployment: &mut Deployment) -> Flow<Self> {
+    pub(super) fn of_new_cluster(deployment: &mut Deployment) -> Flow<Self> {
         deployment.run_for(SETTLE)?;
-        let before = Self::totals(deployment);
-        deployment.run_for(WINDOW)?;
-        let after = Self::totals(deployment);
-        Ok(Self {
-            bytes_sent: after.bytes_sent - before.bytes_sent,
-            polls: after.polls - before.polls,
-            tasks: after.tasks,
-            bytes_stored: after.bytes_stored.saturating_sub(before.bytes_stored),
-        })
+        Self::measure(deployment)
     }
 
-    pub(super) fn compare(&self, baseline: &Self, deployment: &mut Deployment) -> Flow {
-        // The last number is an allowance for what a history leaves, such as a dial to a lost seed.
-        for (unit, cost, baseline, allowance) in [
-            ("bytes sent", self.bytes_sent, baseline.bytes_sent, 10_000),
-            ("polls", self.polls, baseline.polls, 500),
-            ("tasks", self.tasks, baseline.tasks, 8),
-            ("bytes stored", self.bytes_stored, baseline.bytes_stored, 4_096),
-        ] {
-            if cost > baseline + baseline * TOLERANCE_PERCENT / 100 + allowance {
-                let what = format!("{unit} in {WINDOW:?}: {cost}, but {baseline} in a new cluster");
+    /// Requires that each cost of a cluster with a history returns to about this one.
+    pub(super) fn require(&self, deployment: &mut Deployment) -> Flow {
+        deployment.run_for(SETTLE)?;
+        let mut high: Vec<_> = (0..METERS.len()).collect();
+        let mut windows = 0;
+        while !high.is_empty() {
+            let cost = Self::measure(deployment)?;
+            windows += 1;
+            high.retain(|meter| cost.0[*meter] > METERS[*meter].limit(self.0[*meter]));
+            for meter in high.extract_if(.., |meter| windows >= METERS[*meter].windows) {
+                let what = format!(
+                    "{} in {WINDOW:?}: {}, but {} in a new cluster",
+                    METERS[meter].unit, cost.0[meter], self.0[meter]
+                );
                 deployment.raise(Violation::new(Rule::IdleCost, deployment.now(), what))?;
             }
         }
         Ok(())
     }
 
-    fn totals(deployment: &Deployment) -> Self {
-        let world = &deployment.world;
-        let mut sum = Self::default();
-        for host in deployment.members.all() {
-            sum.bytes_sent += world.wire_bytes(host) + world.tcp_bytes_of(host);
-            sum.polls += world.polls_of(host);
-            sum.tasks += world.tasks(host) as u64;
-            sum.bytes_stored += world.volume(host).used();
-        }
-        sum
+    fn measure(deployment: &mut Deployment) -> Flow<Self> {
+        let before = METERS.map(|meter| if meter.is_rate { meter.sum(deployment) } else { 0 });
+        deployment.run_for(WINDOW)?;
+        let cost = |meter: usize| METERS[meter].sum(deployment).saturating_sub(before[meter]);
+        Ok(Self(std::array::from_fn(cost)))
+    }
+}
+
+impl Meter {
+    /// A cost that only the protocols determine.
+    const fn of_protocols(
+        unit: &'static str,
+        read: fn(&World, HostId) -> u64,
+        allowance: u64,
+    ) -> Self {
+        Self { unit, read, is_rate: true, limit_percent: 125, allowance, windows: 4 }
+    }
+
+    /// A cost that also depends on timing. The heartbeats of a new cluster's groups share packets and
+    /// polls, and drift apart later. Dials to lost peers take minutes to back off.
+    const fn of_schedule(unit: &'static str, read: fn(&World, HostId) -> u64) -> Self {
+        Self { unit, read, is_rate: true, limit_percent: 300, allowance: 0, windows: 30 }
+    }
+
+    fn sum(&self, deployment: &Deployment) -> u64 {
+        deployment.members.all().into_iter().map(|host| (self.read)(&deployment.world, host)).sum()
+    }
+
+    const fn limit(&self, baseline: u64) -> u64 {
+        baseline * self.limit_percent / 100 + self.allowance
     }
 }

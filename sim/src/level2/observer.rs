@@ -49,6 +49,14 @@ impl Tap for Recorder {
         self.kernel.with(|state| {
             state.trace.action(state.now, self.process.host, action);
             let (now, process) = (state.now, self.process);
+            let host = &mut state.hosts[process.host.0];
+            match action {
+                Action::Write { head, body, .. } => {
+                    host.frame_bytes += (head.len() + body.len()) as u64
+                }
+                Action::OpenChannel { .. } => host.channels += 1,
+                _ => {}
+            }
             if let Some(oracles) = &mut state.oracles {
                 oracles.action(now, process.host, action);
             }

@@ -113,6 +113,10 @@ pub(super) struct HostState {
     pub(super) paused_until: Instant,
     /// The polls of the tasks of all nodes that have run here.
     pub(super) polls: u64,
+    /// The bytes of the frames that these nodes have written, whatever the transport.
+    pub(super) frame_bytes: u64,
+    /// The channels that they have opened.
+    pub(super) channels: u64,
     pub(super) launch_hook: Option<LaunchHook>,
     /// The transport of the node that runs here.
     pub(super) port: Option<Port>,
@@ -233,6 +237,8 @@ impl Kernel {
                 stalled_until: Instant::ZERO,
                 paused_until: Instant::ZERO,
                 polls: 0,
+                frame_bytes: 0,
+                channels: 0,
                 launch_hook: None,
                 port: None,
                 wakers: Vec::new(),

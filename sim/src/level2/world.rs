@@ -542,6 +542,16 @@ impl World {
         self.kernel.with(|state| state.hosts[host.0].polls)
     }
 
+    /// The bytes of the frames that a host's nodes have written so far.
+    pub(crate) fn frame_bytes_of(&self, host: HostId) -> u64 {
+        self.kernel.with(|state| state.hosts[host.0].frame_bytes)
+    }
+
+    /// The channels that a host's nodes have opened so far.
+    pub(crate) fn channels_of(&self, host: HostId) -> u64 {
+        self.kernel.with(|state| state.hosts[host.0].channels)
+    }
+
     /// The tasks that the driver of a host's node has now.
     #[must_use]
     pub fn tasks(&self, host: HostId) -> usize {
