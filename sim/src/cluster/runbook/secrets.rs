@@ -12,14 +12,15 @@ pub(super) fn rotate(operator: &mut Operator<'_>) -> Flow {
     let Some(old) = operator.deployment.shared.lock().settings.secrets.first().copied() else {
         return Ok(());
     };
+    let outsider = operator.deployment.members.outsider;
+    operator.stop(outsider.as_slice())?;
     let by_deployment = operator.rng.chance(400_000);
     for secrets in [vec![old, old + 1], vec![old + 1]] {
         operator.deployment.shared.lock().settings.secrets.clone_from(&secrets);
         if by_deployment { deploy(operator)? } else { reload(operator, &secrets)? }
     }
     // From now on the outsider has the old secret.
-    if let Some(outsider) = operator.deployment.members.outsider {
-        operator.stop(&[outsider])?;
+    if let Some(outsider) = outsider {
         let deployment = &mut *operator.deployment;
         let calm = deployment.faults.calm_at().max(deployment.now());
         deployment.hosts.start_at(outsider, calm + GRACE);
