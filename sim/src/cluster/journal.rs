@@ -60,8 +60,8 @@ impl Journal {
         self.entries.iter().map(|(_, event)| event)
     }
 
-    pub(crate) fn has(&self, action: Action) -> bool {
-        self.events().any(|event| *event == Event::Action(action))
+    pub(crate) fn has(&self, event: &Event) -> bool {
+        self.events().any(|other| other == event)
     }
 }
 

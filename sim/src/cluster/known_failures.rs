@@ -3,9 +3,174 @@
 //! The checks know nothing of this list. An entry recognizes a violation by its rule, its message
 //! and the journal, as narrowly as it can. The change that fixes a fault removes its entry.
 
+mod evidence;
+
 use std::fmt;
 
-use super::{deployment::Deployment, ledger::Violation};
+pub(super) use self::evidence::Evidence;
+use super::{
+    action::Action::{Add, Recover, Recreate, Replace, Restore},
+    environment::Factor,
+    incident::Kind,
+    ledger::Rule::{Durability, IdleCost, Isolation, NoSilentGap, Progress, Readiness},
+    workload::State::{Closed, Deleted, Unused},
+};
+
+/// The first entry that matches applies.
+const LIST: &[KnownFailure] = &[
+    // --- stored data ---
+    KnownFailure {
+        name: "closed-collection-lost",
+        description: "a group that no program has open does not move to new hosts",
+        effect: Effect::Workload,
+        matches: |run| {
+            let is_closed = run.was_during(Closed, &[Replace, Recover])
+                || run.is_in_store() && run.was_during(Deleted, &[Replace, Recover]);
+            is_closed && !run.breaks(Isolation)
+        },
+    },
+    KnownFailure {
+        name: "closed-collection-undeletable",
+        description: "a collection cannot be deleted while the other members have it closed",
+        effect: Effect::Workload,
+        matches: |run| run.breaks(Progress) && run.says("`mosaik delete") && run.is(Closed),
+    },
+    KnownFailure {
+        name: "rollout-after-deletion",
+        description: "a rolling restart stalls at the first host that opens a deleted name",
+        effect: Effect::Workload,
+        matches: |run| run.is_stalled_rollout(Recreate),
+    },
+    KnownFailure {
+        name: "rollout-of-a-collection",
+        description: "a rolling restart stalls at the first host that opens another collection",
+        effect: Effect::Workload,
+        matches: |run| run.is_stalled_rollout(Add),
+    },
+    KnownFailure {
+        name: "offsets-repeat-in-a-store",
+        description: "a log that is recreated in its store reuses offsets, and readers get no reset",
+        effect: Effect::None,
+        matches: |run| {
+            run.is_repeated_offset() && run.is_kind("log") && run.is_in_store() && run.was_deleted()
+        },
+    },
+    KnownFailure {
+        name: "offsets-repeat-after-deletion",
+        description: "a recreated group reuses indexes if its founder lacks the tombstone, or its \
+                      clock is behind",
+        effect: Effect::None,
+        matches: |run| {
+            let may_forget =
+                run.has_done(&[Replace, Recover, Restore]) || run.has_had(Factor::ClockJumps);
+            run.is_repeated_offset() && !run.is_in_store() && run.was_deleted() && may_forget
+        },
+    },
+    KnownFailure {
+        name: "offsets-repeat-after-restore",
+        description: "a collection that is newer than the restored backup reuses indexes",
+        effect: Effect::None,
+        matches: |run| run.is_repeated_offset() && run.was_during(Unused, &[Restore]),
+    },
+    KnownFailure {
+        name: "reset-forgotten",
+        description: "a log's reader gets no reset from a replica that was loaded after a restore \
+                      or recovery",
+        effect: Effect::None,
+        matches: |run| {
+            run.breaks(NoSilentGap) && run.is_kind("log") && run.has_done(&[Restore, Recover])
+        },
+    },
+    KnownFailure {
+        name: "empty-read-outside-zone",
+        description: "a new member whose zone ticket is late serves linearizable reads of an empty \
+                      group",
+        effect: Effect::None,
+        matches: |run| run.has(Factor::Zone) && run.breaks(Durability) && run.says("found 0 items"),
+    },
+    KnownFailure {
+        name: "second-cluster-outside-zone",
+        description: "without founders, a new member whose zone ticket is late starts a second cluster",
+        effect: Effect::Run,
+        matches: |run| {
+            run.has(Factor::Zone) && run.has(Factor::NoFounders) && run.suggests_split_brain()
+        },
+    },
+    KnownFailure {
+        name: "backlog-cannot-drain",
+        description: "on a full volume, a transaction that confirms a job is refused although it \
+                      frees space",
+        effect: Effect::Workload,
+        matches: |run| {
+            run.breaks(Progress) && run.says("confirming a job") && run.says("no space left")
+        },
+    },
+    KnownFailure {
+        name: "no-cli-on-full-volume",
+        description: "on a full volume, a node with many groups cannot answer the CLI",
+        effect: Effect::None,
+        matches: |run| run.says("does not respond") && run.host_suffers(Kind::FillVolume),
+    },
+    KnownFailure {
+        name: "tombstones-resent",
+        description: "all tombstones are sent to every peer again every 2 s",
+        effect: Effect::None,
+        matches: |run| run.breaks(IdleCost) && !run.says("on disk") && run.has_any_deletion(),
+    },
+    // --- jobs and locks ---
+    KnownFailure {
+        name: "unawaited-push-lost",
+        description: "if a full queue refuses a push whose future was dropped, a later one still \
+                      succeeds",
+        effect: Effect::None,
+        matches: |run| run.says("writes are missing") && run.has_had_error("the job queue is full"),
+    },
+    KnownFailure {
+        name: "session-outlives-progress",
+        description: "a member that cannot apply the log keeps its locks and jobs, even after a restart",
+        effect: Effect::Workload,
+        matches: |run| {
+            let uses_sessions = run.is_kind("lock") || run.is_kind("queue");
+            run.says("no operation has completed") && uses_sessions && run.some_disk_fails()
+        },
+    },
+    KnownFailure {
+        name: "unstarted-dead-letter",
+        description: "a job that is assigned to a worker which stops counts as delivered",
+        effect: Effect::None,
+        matches: |run| run.breaks(Durability) && run.says("dead letter, but has never started"),
+    },
+    KnownFailure {
+        name: "late-confirmation",
+        description: "a dead letter can still be confirmed, after its successor",
+        effect: Effect::None,
+        matches: |run| {
+            run.breaks(Durability) && run.says("few retries, took effect after its successor")
+        },
+    },
+    // --- TCP ---
+    KnownFailure {
+        name: "balancer-as-seed",
+        description: "a node dials a load balancer only until it has reached one node, which may be \
+                      itself",
+        effect: Effect::Run,
+        matches: |run| run.has(Factor::Balancer) && run.suggests_split_brain(),
+    },
+    // --- embedding ---
+    KnownFailure {
+        name: "stalled-node-is-online",
+        description: "the status of a node whose event loop does not run never expires",
+        effect: Effect::None,
+        matches: |run| run.breaks(Readiness) && run.host_suffers(Kind::Stall),
+    },
+    // --- clients ---
+    KnownFailure {
+        name: "no-handle-without-quorum",
+        description: "opening a store's queue or log fails on a node that starts without a quorum",
+        effect: Effect::None,
+        matches: |run| run.breaks(Progress) && run.says("the program cannot start"),
+    },
+];
 
 /// A fault of mosaik that a [`Cluster`](crate::Cluster) reports, but does not fail for.
 #[derive(Debug)]
@@ -24,15 +189,9 @@ pub(super) enum Effect {
     Run,
 }
 
-/// A violation, and the cluster in which it has just occurred.
-pub(super) struct Evidence<'a> {
-    pub(super) violation: &'a Violation,
-    pub(super) deployment: &'a Deployment,
-}
-
 impl KnownFailure {
     /// All known failures.
-    pub const ALL: &[Self] = &[];
+    pub const ALL: &[Self] = LIST;
 
     /// Returns the short name that reports use.
     #[must_use]

@@ -3,7 +3,10 @@
 mod history;
 mod violation;
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use mosaik_collections::Error;
 use mosaik_proto::{groups::Rejection, time::Instant};
@@ -21,6 +24,8 @@ pub(crate) struct Ledger {
     pub(super) progress: BTreeMap<(usize, HostId), Instant>,
     /// The last error of a workload on a host since then, which explains a lack of progress.
     pub(super) errors: BTreeMap<(usize, HostId), String>,
+    /// All errors that each workload has had.
+    pub(super) past_errors: BTreeSet<(usize, String)>,
     /// Violations that the cluster has yet to look at.
     pub(super) violations: Vec<Violation>,
     pub(super) excused: BTreeMap<Excuse, u64>,

@@ -175,7 +175,9 @@ impl Node {
     pub fn note_error(&self, error: impl fmt::Display) {
         let error = error.to_string();
         self.host.note(format_args!("workload {}: {error}", self.workload));
-        self.shared.lock().ledger.errors.insert((self.workload, self.host.id()), error);
+        let ledger = &mut self.shared.lock().ledger;
+        ledger.past_errors.insert((self.workload, error.clone()));
+        ledger.errors.insert((self.workload, self.host.id()), error);
     }
 
     /// Records the outcome of an operation as progress, if it is any.

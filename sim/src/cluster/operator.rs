@@ -87,7 +87,8 @@ impl<'a> Operator<'a> {
                 // The program opens its collections next.
                 return self.deployment.run_for(Duration::from_millis(1));
             }
-            let why = self.deployment.hosts.last_error(host).unwrap_or_else(|| "no node".into());
+            let why = self.deployment.hosts.last_error(host);
+            let why = why.unwrap_or_else(|| "no node is running yet".into());
             self.retry(&mut attempts, host, "the start", &Failure::Aborted(why))?;
         }
     }

@@ -19,6 +19,8 @@ use crate::{CheckError, Collection, Node, Outcome, Role, Rule, Workload, cluster
 
 /// The number of order keys.
 const CUSTOMERS: u64 = 3;
+/// More retries than a run has time for.
+const ENDLESS: u32 = 10_000;
 const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pushes jobs with order keys. Workers record each in the transaction that confirms it.
@@ -68,7 +70,7 @@ impl Draw for Orders {
             pause: 2 * pause,
             job_bytes: if rng.chance(300_000) { 8_000 } else { 10 },
             capacity: if rng.chance(300_000) { 8 } else { 100 },
-            retries: if rng.chance(400_000) { rng.below(2) as u32 } else { 10_000 },
+            retries: if rng.chance(400_000) { rng.below(2) as u32 } else { ENDLESS },
             has_deadline: rng.chance(500_000),
             started: Arc::default(),
         }
@@ -109,7 +111,7 @@ impl Workload for Orders {
         };
         let dead = jobs.dead_letters().into_iter().filter_map(|letter| Some(letter.job.ok()?.id));
         read.check_content(shipped.iter().map(|shipment| shipment.order).chain(dead));
-        check_order(&node, shipped.iter());
+        check_order(&node, shipped.iter(), self.retries);
         Ok(())
     }
 
@@ -210,11 +212,13 @@ impl Shop {
 }
 
 /// Checks that the jobs of each customer took effect in the order of their ids.
-fn check_order(node: &Node, shipments: impl Iterator<Item = Shipment>) {
+fn check_order(node: &Node, shipments: impl Iterator<Item = Shipment>, retries: u32) {
     let mut latest = BTreeMap::new();
     for Shipment { order, customer, job } in shipments {
         if latest.insert(customer, job).is_some_and(|previous| previous > job) {
-            let what = format!("order {order} took effect after a later one with its key");
+            let limit = if retries < ENDLESS { "few" } else { "endless" };
+            let what =
+                format!("order {order}, with {limit} retries, took effect after its successor");
             return node.fail(Rule::Durability, what);
         }
     }

@@ -89,9 +89,10 @@ impl History {
         }
         let Some(first) = missing.first() else { return Ok(()) };
         Err(format!(
-            "acknowledged writes are missing: {} of {}, first item {first}, written at {:?}",
+            "acknowledged writes are missing: found {} items but not {} others, such as item \
+             {first} of {:?}",
+            ids.len(),
             missing.len(),
-            self.acknowledged(),
             self.items[first].write.begun.time
         ))
     }

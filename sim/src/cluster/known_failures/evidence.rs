@@ -1,0 +1,125 @@
+//! The facts by which known failures are recognized.
+
+use crate::cluster::{
+    action::Action,
+    deployment::Deployment,
+    environment::Factor,
+    incident::Kind,
+    journal::Event,
+    ledger::{Rule, Violation},
+    workload::{Slot, State},
+};
+
+/// A violation, and the cluster in which it has just occurred.
+pub(in crate::cluster) struct Evidence<'a> {
+    pub(in crate::cluster) violation: &'a Violation,
+    pub(in crate::cluster) deployment: &'a Deployment,
+}
+
+impl Evidence<'_> {
+    // --- the violation ---------------------------------------------------------------------
+
+    pub(super) fn breaks(&self, rule: Rule) -> bool {
+        self.violation.rule == rule
+    }
+
+    pub(super) fn says(&self, text: &str) -> bool {
+        self.violation.what.contains(text)
+    }
+
+    pub(super) fn is_repeated_offset(&self) -> bool {
+        self.says("the token or offset") || self.says("without a reset")
+    }
+
+    pub(super) fn suggests_split_brain(&self) -> bool {
+        !self.breaks(Rule::Isolation) && !self.breaks(Rule::IdleCost)
+    }
+
+    /// Returns true if the rolling restart of this action waits in vain.
+    pub(super) fn is_stalled_rollout(&self, action: Action) -> bool {
+        let journal = &self.deployment.journal;
+        let mut events =
+            journal.events().rev().take_while(|event| **event != Event::Action(action));
+        self.says("`mosaik groups --wait")
+            && journal.action() == Some(action)
+            && events.any(|event| *event == Event::Rollout)
+    }
+
+    pub(super) fn host_suffers(&self, kind: Kind) -> bool {
+        self.violation.host.is_some_and(|host| self.deployment.faults.of(host).any(|of| of == kind))
+    }
+
+    // --- its workload ----------------------------------------------------------------------
+
+    pub(super) fn is(&self, state: State) -> bool {
+        self.slot().is_some_and(|slot| slot.state == state)
+    }
+
+    pub(super) fn is_kind(&self, kind: &str) -> bool {
+        self.slot().is_some_and(|slot| slot.kind == kind)
+    }
+
+    pub(super) fn is_in_store(&self) -> bool {
+        let collection = self.slot().and_then(|slot| slot.collection.as_ref());
+        collection.is_some_and(|collection| collection.part.is_some())
+    }
+
+    pub(super) fn was_deleted(&self) -> bool {
+        let journal = &self.deployment.journal;
+        self.violation.workload.is_some_and(|workload| journal.has(&Event::Deletion(workload)))
+    }
+
+    /// Returns true if the workload was in this state at some time during one of the actions.
+    pub(super) fn was_during(&self, state: State, actions: &[Action]) -> bool {
+        let mut is_in_state = false;
+        let mut is_in_action = false;
+        self.deployment.journal.events().any(|event| {
+            match event {
+                Event::State(workload, new) if Some(*workload) == self.violation.workload => {
+                    is_in_state = *new == state;
+                }
+                Event::Action(action) => is_in_action = actions.contains(action),
+                Event::Done => is_in_action = false,
+                _ => {}
+            }
+            is_in_state && is_in_action
+        })
+    }
+
+    pub(super) fn has_had_error(&self, text: &str) -> bool {
+        let shared = self.deployment.shared.lock();
+        let mut errors = shared.ledger.past_errors.iter();
+        errors.any(|(of, error)| Some(*of) == self.violation.workload && error.contains(text))
+    }
+
+    fn slot(&self) -> Option<&Slot> {
+        self.violation.workload.map(|number| &self.deployment.workloads[number])
+    }
+
+    // --- the cluster -----------------------------------------------------------------------
+
+    pub(super) fn has(&self, setting: Factor) -> bool {
+        self.deployment.factors.has(setting)
+    }
+
+    /// Returns true if an incident of this factor has begun.
+    pub(super) fn has_had(&self, factor: Factor) -> bool {
+        let mut events = self.deployment.journal.events();
+        events.any(|event| matches!(event, Event::Incident(kind, _) if kind.factor() == factor))
+    }
+
+    /// Returns true if one of the actions has begun.
+    pub(super) fn has_done(&self, actions: &[Action]) -> bool {
+        actions.iter().any(|action| self.deployment.journal.has(&Event::Action(*action)))
+    }
+
+    pub(super) fn has_any_deletion(&self) -> bool {
+        self.deployment.journal.events().any(|event| matches!(event, Event::Deletion(_)))
+    }
+
+    /// Returns true if a member cannot write to its disk now.
+    pub(super) fn some_disk_fails(&self) -> bool {
+        let mut factors = self.deployment.faults.factors();
+        factors.any(|factor| matches!(factor, Factor::FullVolumes | Factor::DiskErrors))
+    }
+}
