@@ -9,6 +9,7 @@ mod node_defaults;
 mod runtimes;
 mod secret_files;
 mod seed_lists;
+mod simulated_files;
 mod stream_macro;
 mod ticket_clocks;
 mod tickets;
