@@ -69,7 +69,7 @@ pub(crate) struct Subtree {
     attributes: Attributes,
     /// `None` for a directory.
     contents: Option<Contents>,
-    children: Vec<(OsString, Subtree)>,
+    children: Vec<(OsString, Self)>,
 }
 
 impl Inodes {
