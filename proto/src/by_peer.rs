@@ -36,6 +36,15 @@ impl<P: Copy + Ord> ByPeer<P> {
         self.0.get(peer).into_iter().flatten().copied()
     }
 
+    pub(crate) fn contains(&self, peer: &PeerId, part: &P) -> bool {
+        self.0.get(peer).is_some_and(|parts| parts.contains(part))
+    }
+
+    /// Iterates over all pairs of a peer and one of its parts.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&PeerId, P)> {
+        self.0.iter().flat_map(|(peer, parts)| parts.iter().map(move |part| (peer, *part)))
+    }
+
     /// Returns true if the index is empty.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {

@@ -20,6 +20,7 @@ use bytes::Bytes;
 
 use crate::{
     ids::{ChannelId, PeerId},
+    invariants::{Check, Invariants},
     paths::DownReason,
     time::{Instant, TimerQueue},
     wire::{Frame, FrameError, FrameReader},
@@ -123,6 +124,11 @@ impl<O: Copy> ChannelTable<O> {
         self.owners.get(&channel).copied()
     }
 
+    /// Iterates over the channels that have an owner.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = (ChannelId, O)> {
+        self.owners.iter().map(|(channel, owner)| (*channel, *owner))
+    }
+
     /// Removes a channel that either side closed, and returns its owner.
     pub(crate) fn end(&mut self, channel: ChannelId) -> Option<O> {
         let owner = self.owners.remove(&channel);
@@ -154,6 +160,18 @@ impl<O: Copy> ChannelTable<O> {
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.owners.is_empty() && self.pending.is_empty() && self.deadlines.is_empty()
+    }
+}
+
+impl<O> Invariants for ChannelTable<O> {
+    fn check_invariants(&self, check: &Check) {
+        self.deadlines.check_invariants(check);
+        assert!(
+            self.pending.keys().eq(self.deadlines.keys()),
+            "pending channels {:?} have the deadlines {:?}",
+            self.pending.keys(),
+            self.deadlines
+        );
     }
 }
 

@@ -115,6 +115,12 @@ macro_rules! released_core {
             }
         }
 
+        impl $crate::invariants::Invariants for $name {
+            fn check_invariants(&self, check: &$crate::invariants::Check) {
+                self.core().check_invariants(check);
+            }
+        }
+
         impl Core for $name {
             type Env<'a> = Env<'a>;
             type Event = Event;

@@ -84,6 +84,7 @@ mod entry;
 mod events;
 mod extensions;
 pub mod frames;
+mod invariants;
 mod join;
 mod liveness;
 mod local_record;

@@ -47,6 +47,7 @@ mod frames;
 mod handlers;
 mod health;
 mod idempotency_key;
+mod invariants;
 mod key_bindings;
 mod outgoing_message;
 mod probes;

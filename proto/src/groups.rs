@@ -76,6 +76,7 @@ mod freshness;
 mod group;
 mod health;
 mod index;
+mod invariants;
 mod leader_probes;
 mod member;
 mod operator_notices;

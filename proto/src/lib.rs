@@ -60,6 +60,8 @@ pub mod groups;
 pub mod host;
 pub mod ids;
 pub mod inspect;
+#[doc(hidden)]
+pub mod invariants;
 pub mod limits;
 pub mod links;
 mod meter;

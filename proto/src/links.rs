@@ -69,6 +69,7 @@ mod diagnostics;
 mod dialing;
 mod events;
 mod hello;
+mod invariants;
 mod keep_alive;
 mod lifecycle;
 mod link_limits;

@@ -47,6 +47,7 @@ use crate::{
     functions::{self, FunctionsCore},
     groups::{self, GroupsCore},
     ids::{GroupId, NetworkId, PeerId},
+    invariants::{Check, Invariants},
     limits,
     links::{self, LinksCore, Paths},
     reach::{self, ReachCore},
@@ -361,5 +362,17 @@ impl Core for Node {
         let above = [self.streams.deadline(), self.functions.deadline(), self.groups.deadline()];
         let others = [self.eventual.deadline(), self.router.channels.deadline()];
         earliest([earliest(below), earliest(above), earliest(others)])
+    }
+}
+
+impl Invariants for Node {
+    fn check_invariants(&self, check: &Check) {
+        self.links.check_invariants(check);
+        self.reach.check_invariants(check);
+        self.discovery.check_invariants(check);
+        self.streams.check_invariants(check);
+        self.functions.check_invariants(check);
+        self.groups.check_invariants(check);
+        self.eventual.check_invariants(check);
     }
 }

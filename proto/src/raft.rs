@@ -60,6 +60,7 @@ mod events;
 mod follower;
 mod forced_recovery;
 mod host_inputs;
+mod invariants;
 mod log;
 mod membership;
 mod progress;

@@ -50,6 +50,7 @@ pub mod flow;
 pub(crate) mod frames;
 mod hole_punching;
 mod introductions;
+mod invariants;
 mod migration;
 mod neighbours;
 pub mod race;

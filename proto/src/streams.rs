@@ -76,6 +76,7 @@ mod disconnected_consumers;
 mod events;
 mod frames;
 mod incoming_subscription;
+mod invariants;
 pub mod item;
 mod jobs;
 mod log;

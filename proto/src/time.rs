@@ -16,6 +16,7 @@ use core::{
 use serde::{Deserialize, Serialize};
 
 pub use self::backoff::Backoff;
+use crate::invariants::{Check, Invariants};
 
 /// A monotonic timestamp in nanoseconds since the node started. Unlike `std::time::Instant`, it can
 /// be constructed, stored and replayed.
@@ -199,6 +200,11 @@ impl<K: Ord + Clone> TimerQueue<K> {
         self.by_key.is_empty()
     }
 
+    /// Iterates over the keys that have a deadline.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.by_key.keys()
+    }
+
     fn find_first(&mut self) {
         self.first = self.by_time.first().map(|(at, _)| *at);
     }
@@ -207,6 +213,16 @@ impl<K: Ord + Clone> TimerQueue<K> {
 impl<K: Ord + Clone> Default for TimerQueue<K> {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+impl<K: Ord + fmt::Debug> Invariants for TimerQueue<K> {
+    fn check_invariants(&self, check: &Check) {
+        assert_eq!(self.by_time.len(), self.by_key.len(), "timers by time and by key");
+        for (at, key) in check.each(&self.by_time) {
+            assert_eq!(self.by_key.get(key), Some(at), "the deadline of {key:?}");
+        }
+        assert_eq!(self.first, self.by_time.first().map(|(at, _)| *at), "the first deadline");
     }
 }
 

@@ -8,6 +8,7 @@
 
 mod batch;
 mod command_ages;
+mod invariants;
 mod sessions;
 mod timers;
 

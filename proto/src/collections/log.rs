@@ -13,7 +13,11 @@ use super::{
     btree::{BulkLoader, Tree, drain::Drain},
     checksum::{Checksum, hash},
 };
-use crate::{groups::Index, wire};
+use crate::{
+    groups::Index,
+    invariants::{Check, Invariants},
+    wire,
+};
 
 // These values decide what a command removes, so they are part of the format and not limits.
 const INITIAL_MAX_BYTES: u64 = 256 * 1024 * 1024;
@@ -234,5 +238,21 @@ impl Log {
             self.bytes -= value.len() as u64 + ENTRY_OVERHEAD;
             self.checksum.take([&offset.to_le_bytes(), &value]);
         }
+    }
+}
+
+impl Invariants for Log {
+    fn check_invariants(&self, check: &Check) {
+        let mut expected = Self::default();
+        let mut last = self.header.trimmed;
+        for (offset, value) in check.each(self.entries.iter()) {
+            assert!(*offset > last, "offset {offset} follows {last}");
+            last = *offset;
+            expected.count(*offset, value);
+            check.charge_hash(value.len());
+        }
+        assert_eq!(self.header.last, last, "the last offset");
+        assert_eq!(self.bytes, expected.bytes, "the bytes of the log");
+        assert_eq!(self.checksum, expected.checksum, "the checksum of the log");
     }
 }

@@ -10,6 +10,7 @@ use super::{
     btree::{Tree, drain::Drain},
     checksum::Checksum,
 };
+use crate::invariants::{Check, Invariants};
 
 /// An element of a priority queue: a key with its priority and value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -284,6 +285,20 @@ impl Ranking {
             ranking.set(&key, Some((priority, value)), &mut |_| {});
         }
         Ok(ranking)
+    }
+}
+
+impl Invariants for Ranking {
+    fn check_invariants(&self, check: &Check) {
+        let mut checksum = Checksum::default();
+        for (key, (priority, value)) in check.each(self.keys.iter()) {
+            let is_ranked = self.ranks.contains_key(&(priority.clone(), key.clone()));
+            assert!(is_ranked, "{key:?} would never be popped");
+            checksum.add([key, priority, value]);
+            check.charge_hash(key.len() + priority.len() + value.len());
+        }
+        assert_eq!(self.ranks.len(), self.keys.len(), "ranked keys");
+        assert_eq!(self.checksum, checksum, "the checksum of the priority queue");
     }
 }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use self::chunk::Chunk;
 use super::{Blob, Change, Decoder, Encoder, RestoreError, checksum::size};
+use crate::invariants::{Check, Invariants};
 
 /// The maximum number of values in a chunk. Clones share chunks, and an insertion shifts values
 /// within only one.
@@ -311,6 +312,21 @@ impl Sequence {
 
 fn added(at: usize, value: &Blob) -> Changed {
     Change { at: at as u64, before: None, after: Some(value.clone()), ended: false }
+}
+
+impl Invariants for Sequence {
+    fn check_invariants(&self, check: &Check) {
+        let mut len = 0;
+        let mut bytes = 0;
+        for chunk in check.each(&self.chunks) {
+            chunk.check_invariants(check);
+            assert!((1..=CHUNK).contains(&chunk.len()), "a chunk has {} values", chunk.len());
+            len += chunk.len();
+            bytes += chunk.values().iter().map(|value| size([value])).sum::<u64>();
+        }
+        assert_eq!(self.len, len, "the length of the vector");
+        assert_eq!(self.bytes, bytes, "the bytes of the vector");
+    }
 }
 
 #[cfg(test)]

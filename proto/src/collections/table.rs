@@ -1,5 +1,6 @@
 //! The state machine of a sorted map. A set is a map with empty values.
 
+mod invariants;
 pub mod v2;
 mod versions;
 

@@ -1,6 +1,7 @@
 //! The catalog: the replicated peer records, plus this node's local view of which peers are down.
 
 mod digest;
+mod invariants;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -3,6 +3,7 @@
 mod connect;
 mod diagnostics;
 mod hand_over;
+mod invariants;
 mod pull;
 
 use alloc::{format, string::String, vec::Vec};

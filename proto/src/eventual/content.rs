@@ -6,6 +6,7 @@ use core::{fmt, ops, ops::Bound, slice};
 use super::vector::{Dot, Vector};
 use crate::{
     collections::{Blob, btree::Tree, checksum::hash},
+    invariants::{Check, Invariants},
     limits,
     time::UnixMillis,
 };
@@ -351,3 +352,29 @@ impl DoubleEndedIterator for IntoIter {
 }
 
 impl ExactSizeIterator for IntoIter {}
+
+impl Invariants for Content {
+    fn check_invariants(&self, check: &Check) {
+        let mut expected = Self::default();
+        for (key, slot) in check.each(self.slots()) {
+            let entries = slot.entries();
+            assert_eq!(matches!(slot, Slot::Many(..)), entries.len() > 1, "the slot of {key:?}");
+            // Replicas show the same value only if they order concurrent ones alike.
+            let is_sorted = entries.is_sorted_by(|a, b| (a.wall, a.dot) > (b.wall, b.dot));
+            assert!(is_sorted, "the values of {key:?} are out of order: {entries:?}");
+            expected.resized(0, entries.len());
+            for entry in entries {
+                expected.count(key, entry);
+                check.charge_hash(key.len() + entry.value.len());
+            }
+        }
+        assert_eq!(self.bytes, expected.bytes, "the bytes of the entries");
+        assert_eq!(self.checksum, expected.checksum, "the checksum of the entries");
+        assert!(
+            self.conflict_sizes.iter().eq(expected.conflict_sizes.iter()),
+            "conflicts are counted as {:?}, but are {:?}",
+            self.conflict_sizes,
+            expected.conflict_sizes
+        );
+    }
+}

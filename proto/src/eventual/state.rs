@@ -1,6 +1,7 @@
 //! The state of one replica, and how deltas are merged into it.
 
 mod catch_up;
+mod invariants;
 mod write;
 
 use alloc::{sync::Arc, vec::Vec};

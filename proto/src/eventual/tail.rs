@@ -5,7 +5,10 @@ use alloc::{boxed::Box, collections::VecDeque};
 use bytes::Bytes;
 
 use super::vector::{Dot, Vector};
-use crate::limits;
+use crate::{
+    invariants::{Check, Invariants},
+    limits,
+};
 
 /// The latest batches of effects, numbered in local order (EVT-12).
 #[derive(Debug, Default)]
@@ -90,5 +93,13 @@ impl Tail {
 impl Batch {
     fn cost(&self) -> usize {
         size_of::<Self>() + self.bytes.len() + size_of_val(&*self.raised)
+    }
+}
+
+impl Invariants for Tail {
+    fn check_invariants(&self, check: &Check) {
+        let bytes: usize = check.each(&self.batches).map(Batch::cost).sum();
+        assert_eq!(self.bytes, bytes, "the bytes of recent deltas");
+        assert!(bytes <= limits::EVENTUAL_TAIL_BYTES, "{bytes} bytes of recent deltas are kept");
     }
 }

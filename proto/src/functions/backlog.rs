@@ -31,6 +31,10 @@ impl Backlog {
         self.queues.values().map(BTreeSet::len).sum()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &CallId> {
+        self.queues.values().flatten()
+    }
+
     pub(super) fn has_queue(&self, pin: PinnedHandler) -> bool {
         self.queues.contains_key(&pin)
     }

@@ -3,6 +3,7 @@
 mod access;
 mod callers;
 mod failover;
+mod invariants;
 mod queueing;
 mod responses;
 mod root_cause;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::{frames::Violation, outgoing_message::Outgoing};
 use crate::{
     budget::{Budget, Reservation},
+    invariants::{Check, Invariants},
     limits,
     meter::Meter,
     time::Instant,
@@ -209,5 +210,25 @@ impl Flow {
         let supported =
             self.waiting.front().is_some_and(|b| b.is_empty() || self.sent < self.allowed);
         supported && !core::mem::replace(&mut self.queued, true)
+    }
+}
+
+impl Invariants for Flows {
+    fn check_invariants(&self, check: &Check) {
+        for (number, flow) in check.each(&self.all) {
+            let Flow { sent, allowed, taken, received, granted, .. } = *flow;
+            assert!(sent <= allowed, "stream {number} sent {sent} of {allowed} bytes");
+            assert!(
+                taken <= received && received <= granted,
+                "stream {number} took {taken}, received {received} and granted {granted} bytes"
+            );
+            assert!(
+                flow.last.is_none() || !flow.waiting.is_empty(),
+                "the last message of stream {number} waits for nothing"
+            );
+        }
+        for number in check.each(&self.capped) {
+            assert!(self.all.contains_key(number), "the closed stream {number} has credit");
+        }
     }
 }

@@ -134,6 +134,10 @@ impl Handler {
         self.pending < self.window
     }
 
+    pub(super) const fn pending(&self) -> u32 {
+        self.pending
+    }
+
     /// Grows a full concurrency window. The increase doubles each time, until the handler refuses a
     /// call.
     pub(super) fn widen(&mut self) {

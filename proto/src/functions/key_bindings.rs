@@ -4,7 +4,13 @@
 use alloc::collections::{BTreeMap, VecDeque};
 
 use super::idempotency_key::Key;
-use crate::{discovery::PeerEntry, ids::PeerId, limits, paths::Paths};
+use crate::{
+    discovery::PeerEntry,
+    ids::PeerId,
+    invariants::{Check, Invariants},
+    limits,
+    paths::Paths,
+};
 
 /// Identifies one run of a peer's process by its start time. The incarnation is not enough, because
 /// it can repeat if the clock was set back.
@@ -69,6 +75,17 @@ impl KeyBindings {
             let Some(oldest) = self.ended.pop_front() else { return };
             self.bound.remove(&oldest);
         }
+    }
+}
+
+impl Invariants for KeyBindings {
+    fn check_invariants(&self, check: &Check) {
+        let mut ended = 0;
+        for (key, binding) in check.each(&self.bound) {
+            assert!(binding.may_have_run || binding.in_flight > 0, "the unused {key:?} is bound");
+            ended += usize::from(binding.may_have_run);
+        }
+        assert_eq!(self.ended.len(), ended, "keys that may have run");
     }
 }
 

@@ -6,7 +6,12 @@ use alloc::{
 };
 
 use super::{Returned, idempotency_key::Key};
-use crate::{ids::InvocationId, limits, wire::CloseCode};
+use crate::{
+    ids::InvocationId,
+    invariants::{Check, Invariants},
+    limits,
+    wire::CloseCode,
+};
 
 /// The state of a keyed call.
 #[derive(Clone, Debug)]
@@ -51,6 +56,7 @@ impl ResponseCache {
     }
 
     pub(super) fn start(&mut self, key: Key, invocation: InvocationId) {
+        debug_assert!(!self.calls.contains_key(&key), "{key:?} runs twice");
         self.calls.insert(key, KeyState::InProgress(invocation));
     }
 
@@ -89,6 +95,29 @@ impl ResponseCache {
     fn forget(&mut self, key: &Key) {
         self.calls.remove(key);
         self.claimed.remove(key);
+    }
+}
+
+impl Invariants for ResponseCache {
+    fn check_invariants(&self, check: &Check) {
+        let mut finished = 0;
+        let mut executed = 0;
+        for state in check.each(self.calls.values()) {
+            match state {
+                KeyState::InProgress(_) => {}
+                KeyState::Finished { .. } => finished += 1,
+                KeyState::Executed => executed += 1,
+            }
+        }
+        // A key that is in neither queue would never be evicted.
+        assert_eq!(self.cached.len(), finished, "keys with a response");
+        assert_eq!(self.executed.len(), executed, "keys whose response was evicted");
+        let bytes: usize = self.cached.iter().map(|(_, size)| size).sum();
+        assert_eq!(self.bytes, bytes, "the bytes of cached responses");
+        assert!(bytes <= limits::ANSWERS_KEPT_BYTES, "{bytes} bytes of responses are cached");
+        for key in check.each(self.claimed.keys()) {
+            assert!(self.calls.contains_key(key), "the forgotten {key:?} is claimed");
+        }
     }
 }
 

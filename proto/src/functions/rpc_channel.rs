@@ -21,6 +21,7 @@ use super::{
 use crate::{
     budget::Budget,
     ids::{FunctionId, PeerId},
+    invariants::{Check, Invariants},
     limits,
     time::Instant,
     trace::SpanContext,
@@ -450,6 +451,24 @@ fn refusal(number: u64, code: CloseCode) -> Outgoing {
 /// Returns the maximum payload size for a frame kind on an RPC channel.
 pub(super) const fn limit(kind: u8) -> Option<u32> {
     frames::limit(kind)
+}
+
+impl Invariants for RpcChannel {
+    fn check_invariants(&self, check: &Check) {
+        self.flows.check_invariants(check);
+        let peer = self.peer;
+        let buffered: usize = check.each(self.partial.values()).map(|message| message.size).sum();
+        assert_eq!(self.buffered, buffered, "the size of partial messages from {peer}");
+        assert!(buffered <= limits::CALLS_HELD, "{buffered} bytes from {peer} are partial");
+
+        let mut unfinished = 0;
+        for message in check.each(self.waiting.iter()) {
+            if let Sending::Continued(size) = message.prefix {
+                unfinished += size;
+            }
+        }
+        assert_eq!(self.unfinished, unfinished, "the size of partial messages to {peer}");
+    }
 }
 
 #[cfg(test)]

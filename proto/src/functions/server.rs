@@ -2,6 +2,7 @@
 
 mod access;
 mod call_queue;
+mod invariants;
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;

@@ -5,6 +5,7 @@ mod bond;
 mod deleted;
 pub(super) mod frames;
 mod health;
+mod invariants;
 pub(super) mod key;
 mod liveness;
 mod peers;

@@ -42,6 +42,7 @@ use super::{
 };
 use crate::{
     ids::PeerId,
+    invariants::{Check, Invariants},
     limits,
     raft::{Kind, Lineage, LogIndex, Origin, RaftCore, Role, Run, Seat, Snapshot},
     time::Instant,
@@ -447,4 +448,10 @@ pub(super) fn without_split_brain(encoded: &[u8], at: LogIndex) -> Option<Bytes>
     let mut sessions = sessions::Sessions::decode(encoded)?;
     sessions.split_brain = SplitBrainState::default();
     Some(sessions.encode(at))
+}
+
+impl Invariants for Commands {
+    fn check_invariants(&self, check: &Check) {
+        self.apply_queue.check_invariants(check);
+    }
 }

@@ -11,6 +11,7 @@ use super::{Counter, LinkLimits, Output};
 use crate::{
     core::Outbox,
     ids::{ChannelId, LinkId},
+    invariants::{Check, Invariants},
     wire::{CloseCode, Protocol},
 };
 
@@ -149,6 +150,11 @@ impl Channels {
         self.of_link(link).take(2).count() <= 1
     }
 
+    /// Iterates over the connections that have or had channels.
+    pub(super) fn links(&self) -> impl Iterator<Item = LinkId> {
+        self.counts.keys().copied()
+    }
+
     fn of_link(&self, link: LinkId) -> impl Iterator<Item = ChannelId> + '_ {
         let all = (link, ChannelId(0))..=(link, ChannelId(u64::MAX));
         self.by_link.range(all).map(|(_, id)| *id)
@@ -160,5 +166,26 @@ impl Channels {
         count.all += 1;
         count.unnamed += usize::from(channel.protocol.is_none());
         self.by_id.insert(id, channel);
+    }
+}
+
+impl Invariants for Channels {
+    fn check_invariants(&self, check: &Check) {
+        let mut counted = 0;
+        for (link, count) in check.each(&self.counts) {
+            let mut all = 0;
+            let mut unnamed = 0;
+            for id in check.each(self.of_link(*link)) {
+                let channel = self.by_id.get(&id).filter(|channel| channel.link == *link);
+                let Some(channel) = channel else { panic!("{id:?} is not a channel of {link:?}") };
+                all += 1;
+                unnamed += usize::from(channel.protocol.is_none());
+            }
+            assert_eq!(count.all, all, "the channels of {link:?}");
+            assert_eq!(count.unnamed, unnamed, "the unnamed channels of {link:?}");
+            counted += all;
+        }
+        assert_eq!(self.by_id.len(), counted, "channels by id");
+        assert_eq!(self.by_link.len(), counted, "channels by link");
     }
 }

@@ -8,6 +8,7 @@ use core::net::SocketAddr;
 
 use crate::{
     ids::{LinkId, PeerId},
+    invariants::{Check, Invariants},
     limits,
     rng::Rng,
     time::{Backoff, Instant},
@@ -316,6 +317,11 @@ impl Dialing {
         self.queue.clear();
     }
 
+    /// Iterates over the peers that are wanted or being dialled.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &PeerId> {
+        self.targets.keys()
+    }
+
     /// Frees the slot of a finished dial. Returns false if this schedule did not start it.
     fn ended(&mut self, peer: &PeerId) -> bool {
         let Some(low_priority) = self.dialing.remove(peer) else { return false };
@@ -343,5 +349,29 @@ impl Dialing {
             target.failures = target.failures.saturating_add(1);
         }
         target.attempt = Attempt::Due(now + wait);
+    }
+}
+
+impl Invariants for Dialing {
+    fn check_invariants(&self, check: &Check) {
+        let mut waiting = 0;
+        for (peer, target) in check.each(&self.targets) {
+            match target.attempt {
+                Attempt::Waiting(position) => {
+                    assert_eq!(self.queue.get(&position), Some(peer), "the dial at {position:?}");
+                    waiting += 1;
+                }
+                Attempt::Dialing => assert!(
+                    self.dialing.contains_key(peer),
+                    "{peer} waits for a dial that has ended"
+                ),
+                Attempt::Due(_) | Attempt::Connected(_) | Attempt::Linked => {}
+            }
+        }
+        assert_eq!(self.queue.len(), waiting, "queued dials");
+        let low_priority = check.each(self.dialing.values()).filter(|low| **low).count();
+        assert_eq!(self.low_priority_dials, low_priority, "low-priority dials");
+        assert!(self.dialing.len() <= limits::DIALS, "{} concurrent dials", self.dialing.len());
+        assert_eq!(self.lost.len(), self.lost_order.len(), "lost peers");
     }
 }

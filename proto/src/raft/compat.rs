@@ -3,7 +3,10 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::compat::*;
+use crate::{
+    compat::*,
+    invariants::{Check, Invariants},
+};
 
 /// The released interface of [`RaftCore`]. Both have the same actions.
 #[derive(Debug)]
@@ -94,5 +97,11 @@ frozen_enum! {
         Install { term: Term, snapshot: Snapshot },
         CanVote(it: bool),
         Transfer(it: Option<Seat>),
+    }
+}
+
+impl Invariants for Raft {
+    fn check_invariants(&self, check: &Check) {
+        self.0.check_invariants(check);
     }
 }

@@ -7,7 +7,11 @@ use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 
 use super::{Kind, LogIndex, Origin, Position, Run, Term};
-use crate::{limits, streams::item};
+use crate::{
+    invariants::{Check, Invariants},
+    limits,
+    streams::item,
+};
 
 /// The number of most recent runs to scan linearly before searching the whole log.
 const LINEAR_SCAN_RUNS: usize = 8;
@@ -362,6 +366,43 @@ impl Run {
             Kind::Control | Kind::Membership => self.count == 1,
         };
         whole && self.count > 0 && self.first.0.checked_add(u64::from(self.count)).is_some()
+    }
+}
+
+impl Invariants for Log {
+    fn check_invariants(&self, check: &Check) {
+        let mut last = self.base;
+        let mut bytes = 0;
+        for run in check.each(&self.runs) {
+            assert!(
+                run.first == last.index.next() && run.term >= last.term,
+                "INV-RAFT-2: {:?} of {:?} follows {last:?}",
+                run.first,
+                run.term
+            );
+            last = run.end();
+            bytes += run.data.len() as u64;
+            assert!(
+                !run.is_unloaded() || last.index <= self.unloaded,
+                "{last:?} is unloaded, beyond {:?}",
+                self.unloaded
+            );
+            assert!(
+                last.index <= self.before_last_term || run.term == self.last.term,
+                "{last:?} is not of the last term, which follows {:?}",
+                self.before_last_term
+            );
+        }
+        assert_eq!(self.last, last, "the last entry");
+        assert_eq!(self.bytes, bytes, "the bytes of the log");
+        assert_eq!(self.offsets.len(), self.runs.len(), "offsets and runs");
+        assert!(
+            self.offsets.iter().chain([&self.end]).is_sorted(),
+            "the offsets {:?} do not rise to {}",
+            self.offsets,
+            self.end
+        );
+        assert!(self.examined <= self.end, "offset {} is beyond {}", self.examined, self.end);
     }
 }
 

@@ -4,7 +4,12 @@ use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use super::{Lag, LogIndex, Seat};
-use crate::{limits, meter::Meter, time::Instant};
+use crate::{
+    invariants::{Check, Invariants},
+    limits,
+    meter::Meter,
+    time::Instant,
+};
 
 /// How the leader sends entries to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -247,5 +252,13 @@ impl Progress {
             received: self.received,
             durable: self.durable,
         }
+    }
+}
+
+impl Invariants for Progress {
+    fn check_invariants(&self, check: &Check) {
+        let bytes: usize = check.each(&self.in_flight).map(|(_, bytes)| bytes).sum();
+        assert_eq!(self.bytes, bytes, "the bytes in flight to {:?}", self.seat);
+        assert!(self.durable <= self.received, "more is durable than received: {self:?}");
     }
 }

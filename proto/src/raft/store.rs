@@ -4,7 +4,12 @@ use alloc::{boxed::Box, collections::VecDeque};
 use core::mem::take;
 
 use super::{Action, HardState, LogIndex, Message, RaftCore, Seat, State, Term, Ticket, Write};
-use crate::{core::Outbox, limits, time::Instant};
+use crate::{
+    core::Outbox,
+    invariants::{Check, Invariants},
+    limits,
+    time::Instant,
+};
 
 /// An action that is deferred until a write is durable.
 #[derive(Debug)]
@@ -224,6 +229,25 @@ impl RaftCore {
             self.store.durable = LogIndex(0);
             let hard = self.store.write.hard.take();
             self.store.write = Write { reset: Some(snapshot), hard, ..Write::default() };
+        }
+    }
+}
+
+impl Invariants for Store {
+    fn check_invariants(&self, check: &Check) {
+        let unwritten: usize = check.each(&self.pending).map(|pending| pending.bytes).sum();
+        assert_eq!(self.unwritten, unwritten, "the bytes of pending writes");
+        let tickets = self.pending.iter().map(|pending| pending.ticket);
+        assert!(
+            tickets.chain([self.last_ticket]).is_sorted(),
+            "writes are out of order: {:?}",
+            self.pending
+        );
+        // A deferred action is released when its write completes, so that write must be pending.
+        assert!(self.fresh.is_empty(), "actions wait for no write: {:?}", self.fresh);
+        for (ticket, action) in check.each(&self.deferred) {
+            let is_pending = self.pending.front().is_some_and(|oldest| oldest.ticket <= *ticket);
+            assert!(is_pending, "{action:?} waits for the completed write {ticket:?}");
         }
     }
 }

@@ -5,7 +5,12 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ids::PeerId, limits, time::UnixMillis};
+use crate::{
+    ids::PeerId,
+    invariants::{Check, Invariants},
+    limits,
+    time::UnixMillis,
+};
 
 /// A replica id, which identifies one store of one peer. An empty store gets a new id, so a peer
 /// that lost its disk is never mistaken for the voter that it was.
@@ -296,6 +301,13 @@ impl MembershipLog {
     pub(super) fn at(&self, index: u64) -> &Membership {
         let known = self.entries.partition_point(|(at, _)| *at <= index).max(1);
         &self.entries[known - 1].1
+    }
+}
+
+impl Invariants for MembershipLog {
+    fn check_invariants(&self, check: &Check) {
+        let indexes = check.each(&self.entries).map(|(index, _)| index);
+        assert!(indexes.is_sorted_by(|a, b| a < b), "memberships are out of order: {self:?}");
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     discovery::{Abilities, Access, PeerEntry},
     ids::{LinkId, PeerId, Side},
+    invariants::{Check, Invariants},
     limits,
     links::Steer,
     paths::DownReason,
@@ -309,5 +310,17 @@ impl ReachCore {
             neighbour.access = access;
             self.review_soon(cx);
         }
+    }
+}
+
+impl Invariants for Neighbours {
+    fn check_invariants(&self, check: &Check) {
+        assert_eq!(self.by_link.len(), self.all.len(), "neighbours by link");
+        for (peer, Neighbour { link, .. }) in check.each(&self.all) {
+            assert_eq!(self.by_link.get(link), Some(peer), "the peer of {link:?}");
+            assert!(!self.arriving.contains_key(link), "the admitted {link:?} is still arriving");
+        }
+        let silent = self.silent_addrs.len();
+        assert!(silent <= limits::LOST_PEERS, "{silent} silent addresses are remembered");
     }
 }

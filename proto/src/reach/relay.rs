@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     ids::{ChannelId, PeerId, Side},
+    invariants::Check,
     limits,
     time::Instant,
     token_bucket::Bucket,
@@ -49,6 +50,15 @@ impl Relay {
 
     pub(super) fn pairs(&self) -> usize {
         self.splices.len() / 2
+    }
+
+    /// INV-REACH-2: channels are spliced in pairs, and both are open.
+    pub(super) fn check_invariants(&self, legs: &Legs, check: &Check) {
+        for (channel, splice) in check.each(&self.splices) {
+            let back = self.splices.get(&splice.to).map(|other| other.to);
+            assert_eq!(back, Some(*channel), "the splice of {:?}", splice.to);
+            assert!(legs.peer(*channel).is_some(), "the closed {channel:?} is spliced");
+        }
     }
 
     /// Removes the pair that a channel belongs to, and returns its other channel.

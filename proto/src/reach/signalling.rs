@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::{context::Cx, events::Output, frames};
 use crate::{
     ids::{ChannelId, LinkId, PeerId},
+    invariants::{Check, Invariants},
     limits,
     resources::Resources,
     wire::{self, CloseCode, Frame, FrameReader, Head, Protocol, header},
@@ -113,5 +114,20 @@ impl Legs {
         let head = Head::new().with(&header(kind, body.len() as u32));
         leg.unsent += (head.len() + body.len()) as u64;
         cx.out.push(Output::Write(channel, head, body));
+    }
+}
+
+impl Invariants for Legs {
+    fn check_invariants(&self, check: &Check) {
+        let mut per_peer = BTreeMap::new();
+        for leg in check.each(self.all.values()) {
+            *per_peer.entry(leg.peer).or_insert(0) += 1;
+        }
+        assert_eq!(self.per_peer, per_peer, "signalling channels by peer");
+        assert!(
+            self.all.len() <= 2 * limits::RELAY_PAIRS,
+            "{} signalling channels",
+            self.all.len()
+        );
     }
 }

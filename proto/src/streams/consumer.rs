@@ -1,5 +1,6 @@
 //! A local consumer: its subscriptions to producers, and delivery to the application.
 
+mod invariants;
 mod listing;
 mod losses;
 mod migration;

@@ -10,6 +10,7 @@
 //! log, so that a long job does not keep the log from being trimmed. [`redelivery`] handles failed jobs,
 //! and [`stalled_workers`] takes unstarted jobs back from stalled workers.
 
+mod invariants;
 mod redelivery;
 mod stalled_workers;
 

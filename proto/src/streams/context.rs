@@ -67,7 +67,7 @@ pub(super) enum Direction {
 }
 
 /// The owner of a channel.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
     /// The channel serves a subscriber of a local producer.
     Producer(ProducerId, SubscriptionId),

@@ -74,6 +74,10 @@ impl DisconnectedConsumers {
         self.0.remove(&subscription)
     }
 
+    pub(super) fn peer_of(&self, subscription: SubscriptionId) -> Option<PeerId> {
+        self.0.get(&subscription).map(|disconnected| disconnected.peer)
+    }
+
     /// Returns `true` if the consumer's process has restarted, so that it will not resume. A peer
     /// without an entry may only be unreachable.
     pub(super) fn is_lost(&self, subscription: SubscriptionId, entry: Option<&PeerEntry>) -> bool {

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, StreamId, SubscriptionId},
+    invariants::{Check, Invariants},
     limits,
     wire::{FrameReader, Head},
 };
@@ -358,6 +359,27 @@ impl Incoming {
     fn grantable(&self) -> Credit {
         let free = self.limit().minus(self.queued());
         Credit { items: self.received.items + free.items, bytes: self.received.bytes + free.bytes }
+    }
+}
+
+impl Invariants for Incoming {
+    fn check_invariants(&self, check: &Check) {
+        let Self { subscription, consumed, delivered, received, granted, .. } = *self;
+        assert!(
+            consumed.items <= delivered.items && consumed.bytes <= delivered.bytes,
+            "{subscription:?} consumed {consumed:?} of {delivered:?}"
+        );
+        if self.is_active() {
+            assert!(self.position.is_some(), "{subscription:?} is active without a position");
+            // A window that shrinks revokes credit that the producer may have used.
+            assert!(
+                self.auto.is_some() || received.items <= granted.items,
+                "INV-STR-1: {subscription:?} received {received:?} of {granted:?}"
+            );
+        }
+        if let Some(unacked) = &self.unacked {
+            unacked.check_invariants(check);
+        }
     }
 }
 

@@ -5,7 +5,10 @@ use alloc::collections::VecDeque;
 use bytes::Bytes;
 
 use super::item;
-use crate::time::Instant;
+use crate::{
+    invariants::{Check, Invariants},
+    time::Instant,
+};
 
 /// Items that were offered together.
 #[derive(Clone, Debug)]
@@ -178,6 +181,19 @@ impl Log {
     pub(super) fn drop_before(&mut self, first: u64) {
         while self.batches.front().is_some_and(|batch| batch.end() <= first) {
             self.batches.pop_front();
+        }
+    }
+}
+
+impl Invariants for Log {
+    fn check_invariants(&self, check: &Check) {
+        let mut next = self.next;
+        let mut payload = self.payload_next;
+        for batch in check.each(self.batches.iter().rev()) {
+            assert_eq!(batch.end(), next, "INV-STR-2: batches are consecutive");
+            assert_eq!(batch.before + batch.payload, payload, "the payload before item {next}");
+            next = batch.first;
+            payload = batch.before;
         }
     }
 }

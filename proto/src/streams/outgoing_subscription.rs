@@ -15,6 +15,7 @@ use super::{
 use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, PeerId},
+    invariants::{Check, Invariants},
     limits,
     time::Instant,
     wire::{FrameReader, Head},
@@ -277,5 +278,23 @@ impl Outgoing {
     /// Records that the transport accepted written bytes.
     pub(super) fn drained(&mut self, bytes: u32) {
         self.undrained = self.undrained.saturating_sub(u64::from(bytes));
+    }
+}
+
+impl Invariants for Outgoing {
+    fn check_invariants(&self, _: &Check) {
+        // A worker's jobs are limited by its consumer group instead.
+        if self.group.is_some() {
+            return;
+        }
+        let Self { peer, sent, granted, first_unconfirmed, .. } = *self;
+        // A `RESIZE` can revoke credit that was already used.
+        let was_resized = self.resized.items > 0;
+        assert!(
+            was_resized || sent.items <= granted.items,
+            "INV-STR-1: {peer} was sent {sent:?} of {granted:?}"
+        );
+        let next = self.cursor.seq;
+        assert!(first_unconfirmed <= next, "{peer} confirmed {first_unconfirmed} of {next} items");
     }
 }

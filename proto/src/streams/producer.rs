@@ -5,6 +5,7 @@ mod consumer_groups;
 mod eviction;
 mod flush;
 mod inspect;
+mod invariants;
 mod migration;
 mod window;
 

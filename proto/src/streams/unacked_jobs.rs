@@ -6,7 +6,13 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::frames::{self, Credit, Notice, Resize, Settle, Violation};
-use crate::{limits, meter::Meter, time::Instant, wire::Head};
+use crate::{
+    invariants::{Check, Invariants},
+    limits,
+    meter::Meter,
+    time::Instant,
+    wire::Head,
+};
 
 /// A worker's unacknowledged jobs from one producer, and its pending messages about them.
 #[derive(Debug)]
@@ -251,5 +257,23 @@ impl UnackedJobs {
     pub(super) fn clear(&mut self) {
         self.lose();
         self.confirmed_offline.clear();
+    }
+}
+
+impl Invariants for UnackedJobs {
+    fn check_invariants(&self, check: &Check) {
+        let mut bytes = 0;
+        let mut deadlines = 0;
+        for (number, job) in check.each(&self.jobs) {
+            bytes += job.payload;
+            if let Some(at) = job.deadline {
+                assert!(self.deadlines.contains(&(at, *number)), "job {number} would never expire");
+                deadlines += 1;
+            }
+        }
+        assert_eq!(self.bytes, bytes, "the bytes of unacknowledged jobs");
+        assert_eq!(self.deadlines.len(), deadlines, "the deadlines of unacknowledged jobs");
+        let jobs = self.jobs.len() as u64;
+        assert!(jobs <= self.window.items, "{jobs} jobs exceed the window {:?}", self.window);
     }
 }

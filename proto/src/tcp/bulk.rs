@@ -36,6 +36,7 @@ pub use self::{
 use self::{frames::Message, receiver::Receiver, sender::Sender};
 use crate::{
     core::{Core, Outbox},
+    invariants::{Check, Invariants},
     time::{Instant, earliest},
     wire::FrameReader,
 };
@@ -219,5 +220,12 @@ impl Core for BulkCore {
 
     fn deadline(&self) -> Option<Instant> {
         earliest([self.sender.deadline(), self.receiver.deadline()])
+    }
+}
+
+impl Invariants for BulkCore {
+    fn check_invariants(&self, check: &Check) {
+        self.sender.check_invariants(check);
+        self.receiver.check_invariants(check);
     }
 }

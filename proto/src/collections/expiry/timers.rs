@@ -10,6 +10,7 @@ use super::{Env, batch::Batch, command_ages::Ages};
 use crate::{
     collections::{Blob, Lease, Leased, Table},
     groups::Index,
+    invariants::{Check, Invariants},
     limits,
     time::{Instant, earliest},
 };
@@ -63,6 +64,11 @@ impl Timers {
 
     pub(super) fn contains(&self, key: &Blob) -> bool {
         self.by_key.contains_key(key)
+    }
+
+    /// Returns `true` while a pass over all leases may still start timers.
+    pub(super) const fn is_scanning(&self) -> bool {
+        self.scan.is_some()
     }
 
     /// Drops all timers.
@@ -196,5 +202,15 @@ impl Schedule {
     fn interval(&self, now: Instant) -> Duration {
         let span = now.since(self.began).min(Duration::from_millis(self.shortest_ms));
         (span / 4).clamp(limits::TTL_CHECKPOINT_MIN, limits::TTL_CHECKPOINT_MAX)
+    }
+}
+
+impl Invariants for Timers {
+    fn check_invariants(&self, check: &Check) {
+        assert_eq!(self.queue.len(), self.by_key.len(), "TTL timers by time and by key");
+        for (wake, key) in check.each(&self.queue) {
+            let actual = self.by_key.get(key).map(|timer| timer.wake);
+            assert_eq!(actual, Some(*wake), "the timer of {key:?}");
+        }
     }
 }

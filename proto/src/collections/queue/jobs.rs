@@ -12,6 +12,7 @@ use crate::{
         btree::{BulkLoader, Tree, drain::Drain},
         checksum::Checksum,
     },
+    invariants::{Check, Invariants},
     time::UnixMillis,
 };
 
@@ -22,7 +23,7 @@ pub(super) struct Jobs {
     index: Indexes,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Indexes {
     /// The waiting jobs that no earlier job blocks, apart from the suspects.
     ready: BTreeSet<JobId>,
@@ -67,8 +68,13 @@ impl Jobs {
         self.all.get(&id)
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = (JobId, &Job)> {
+        self.all.iter().map(|(id, job)| (*id, job))
+    }
+
     /// Adds a job whose id is higher than all others.
     pub(super) fn insert(&mut self, id: JobId, job: Job) {
+        debug_assert!(self.all.last().is_none_or(|(last, _)| *last < id), "{id:?} is not new");
         self.index.add(id, &job);
         self.all.insert(id, job);
     }
@@ -86,7 +92,9 @@ impl Jobs {
     pub(super) fn update(&mut self, id: JobId, change: impl FnOnce(&mut Job)) {
         let Some(job) = self.all.get_mut(&id) else { return };
         self.index.leave_state(id, job);
+        let was_dead = matches!(job.state, State::Dead(_));
         change(job);
+        debug_assert!(!was_dead || matches!(job.state, State::Dead(_)), "{id:?} was a dead letter");
         self.index.enter_state(id, job);
         if matches!(job.state, State::Dead(_)) {
             let job = job.clone();
@@ -291,4 +299,16 @@ pub(super) fn words(numbers: [u64; 5]) -> [u8; 40] {
     let mut bytes = [0; 40];
     bytes.copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
     bytes
+}
+
+impl Invariants for Jobs {
+    fn check_invariants(&self, check: &Check) {
+        // A member that installs a snapshot builds its indexes like this, and must get the same.
+        let mut expected = Indexes::default();
+        for (id, job) in check.each(self.iter()) {
+            expected.add(id, job);
+            check.charge_hash(size(&job.payload, job.order_key.as_ref()) as usize);
+        }
+        assert_eq!(self.index, expected, "the indexes of the jobs");
+    }
 }

@@ -76,6 +76,14 @@ impl Leases {
         }
     }
 
+    pub(super) fn has_job(&self, id: JobId) -> bool {
+        self.table.leased(&key(JOB, id.0)).is_some()
+    }
+
+    pub(super) fn has_worker(&self, id: WorkerId) -> bool {
+        self.table.leased(&key(WORKER, id.0)).is_some()
+    }
+
     fn start(&mut self, key: Blob, value: Blob, lease: Lease, step: &mut Step<'_>) {
         self.apply(Command::of(Vec::new(), vec![table::Step::Lend(key, value, lease)]), step);
     }

@@ -5,7 +5,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{WorkerId, jobs::words};
-use crate::collections::{Session, checksum::Checksum};
+use crate::{
+    collections::{Session, checksum::Checksum},
+    invariants::{Check, Invariants},
+};
 
 /// The workers of a queue.
 #[derive(Clone, Debug, Default)]
@@ -123,10 +126,27 @@ impl Worker {
         self.phase == Phase::Leaving && self.held == 0
     }
 
+    pub(super) const fn held(&self) -> u32 {
+        self.held
+    }
+
     /// Returns the fields for the checksum. The session is covered by the worker's lease.
     fn numbers(&self, id: WorkerId) -> [u8; 40] {
         let load = u64::from(self.slots) << 32 | u64::from(self.held);
         let flags = (self.phase as u64) << 1 | u64::from(self.holds_suspect);
         words([id.0, load, self.timeout_ms.unwrap_or(u64::MAX), flags, self.last_token])
+    }
+}
+
+impl Invariants for Workers {
+    fn check_invariants(&self, check: &Check) {
+        let mut expected = Self::default();
+        for (id, worker) in check.each(self.iter()) {
+            assert!(worker.held <= worker.slots, "{id:?} has too many jobs: {worker:?}");
+            expected.insert(id, *worker);
+        }
+        assert_eq!(self.free, expected.free, "free workers");
+        assert_eq!(self.with_suspect, expected.with_suspect, "processes with a suspect job");
+        assert_eq!(self.checksum, expected.checksum, "the checksum of the workers");
     }
 }

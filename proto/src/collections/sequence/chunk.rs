@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 use core::ops::Range;
 
 use super::super::{Blob, checksum::hash};
+use crate::invariants::{Check, Invariants};
 
 /// The base of the polynomial checksum: the hash of the value at index `i` is multiplied by
 /// `BASE^i`.
@@ -111,6 +112,17 @@ const fn inverse(odd: u64) -> u64 {
         bits *= 2;
     }
     inverse
+}
+
+impl Invariants for Chunk {
+    fn check_invariants(&self, check: &Check) {
+        let mut checksum = 0_u64;
+        for value in check.each(self.values.iter().rev()) {
+            checksum = checksum.wrapping_mul(BASE).wrapping_add(hash([value]));
+            check.charge_hash(value.len());
+        }
+        assert_eq!(self.checksum, checksum, "the checksum of a chunk");
+    }
 }
 
 #[cfg(test)]

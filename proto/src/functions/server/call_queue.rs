@@ -5,6 +5,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use super::Incoming;
 use crate::{
     ids::{ChannelId, FunctionId},
+    invariants::{Check, Invariants},
     limits,
     time::Instant,
 };
@@ -39,6 +40,7 @@ impl Queue {
 
     pub(super) fn push(&mut self, incoming: Incoming, now: Instant) {
         let (function, number) = (incoming.call.function, incoming.number());
+        debug_assert!(!self.functions.contains_key(&number), "{number:?} is queued twice");
         self.bytes += incoming.argument.len();
         *self.counts.entry((function, incoming.channel)).or_insert(0) += 1;
         self.functions.insert(number, function);
@@ -81,5 +83,21 @@ impl Queue {
     pub(super) fn of_channel(&self, channel: ChannelId) -> Vec<Number> {
         let calls = self.functions.range((channel, 0)..=(channel, u64::MAX));
         calls.map(|(number, _)| *number).collect()
+    }
+}
+
+impl Invariants for Queue {
+    fn check_invariants(&self, check: &Check) {
+        let mut bytes = 0;
+        let mut counts = BTreeMap::new();
+        for ((function, number), (incoming, _)) in check.each(&self.calls) {
+            assert_eq!(self.functions.get(number), Some(function), "the function of {number:?}");
+            *counts.entry((*function, number.0)).or_insert(0) += 1;
+            bytes += incoming.argument.len();
+        }
+        assert_eq!(self.functions.len(), self.calls.len(), "queued calls");
+        assert_eq!(self.counts, counts, "queued calls by function and channel");
+        assert_eq!(self.bytes, bytes, "the bytes of queued calls");
+        assert!(bytes <= limits::CALLS_QUEUED_BYTES, "{bytes} bytes of calls are queued");
     }
 }

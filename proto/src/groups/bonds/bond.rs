@@ -178,6 +178,12 @@ impl Bond {
         self.phase == Phase::Up
     }
 
+    /// Iterates over the bond's open channels.
+    pub(super) fn channels(&self) -> impl Iterator<Item = ChannelId> {
+        let requests = self.requests.iter().flatten().flatten();
+        requests.chain([&self.main]).map(|state| state.channel)
+    }
+
     /// Returns the role of a channel in this bond, or `None` if it is not one of this bond's
     /// channels.
     pub(super) fn which(&self, channel: ChannelId) -> Option<ChannelKey> {

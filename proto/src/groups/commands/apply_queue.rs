@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 
 use crate::{
     groups::{Index, events::cost},
+    invariants::{Check, Invariants},
     limits,
     raft::{LogIndex, Run, Snapshot},
 };
@@ -65,6 +66,15 @@ impl ApplyQueue {
             self.in_flight.pop_front();
             self.bytes -= cost;
         }
+    }
+}
+
+impl Invariants for ApplyQueue {
+    fn check_invariants(&self, check: &Check) {
+        let bytes: usize = check.each(&self.in_flight).map(|(_, cost)| cost).sum();
+        assert_eq!(self.bytes, bytes, "the cost of the commands that are being applied");
+        let ends = self.in_flight.iter().map(|(last, _)| *last);
+        assert!(ends.chain([self.dispatched]).is_sorted(), "batches are out of order: {self:?}");
     }
 }
 

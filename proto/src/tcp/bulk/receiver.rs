@@ -8,7 +8,12 @@ use super::{
     Operation, Position, Record, Violation,
     frames::{Message, cost},
 };
-use crate::{core::Outbox, limits, time::Instant};
+use crate::{
+    core::Outbox,
+    invariants::{Check, Invariants},
+    limits,
+    time::Instant,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Receiver {
@@ -116,5 +121,21 @@ impl Receiver {
     fn acknowledge(&mut self, out: &mut Outbox<Operation>) {
         (self.unacked_cost, self.ack_by) = (0, None);
         Message::Ack(self.delivered).send(out);
+    }
+}
+
+impl Invariants for Receiver {
+    fn check_invariants(&self, check: &Check) {
+        let waiting: usize = check.each(&self.waiting).map(|(_, data)| cost(data.len())).sum();
+        assert_eq!(self.waiting_cost, waiting, "the cost of waiting records");
+        let newest = self.waiting.back().map_or(0, |(_, data)| cost(data.len()));
+        assert!(
+            waiting - newest < limits::BULK_WINDOW,
+            "records of cost {waiting} exceed the window"
+        );
+
+        let unacked = self.unacked_cost;
+        assert!(unacked < limits::BULK_ACK_BYTES, "records of cost {unacked} are unacknowledged");
+        assert_eq!(self.ack_by.is_some(), unacked > 0, "the deadline to acknowledge {unacked}");
     }
 }

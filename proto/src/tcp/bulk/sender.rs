@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::{Operation, Position, Reason, Record, Violation, frames::Message};
 use crate::{
     core::Outbox,
+    invariants::{Check, Invariants},
     limits,
     time::{Instant, earliest},
 };
@@ -231,4 +232,27 @@ fn resend(record: &Record, out: &mut Outbox<Operation>) {
     let mut bytes = Vec::with_capacity(record.cost());
     record.encode(&mut bytes);
     Message::Record(bytes.into()).send(out);
+}
+
+impl Invariants for Sender {
+    fn check_invariants(&self, check: &Check) {
+        let mut cost = 0;
+        for ((record, _), sequence) in check.each(&self.unacked).zip(self.acked..) {
+            assert_eq!(record.sequence, sequence, "unacknowledged records are consecutive");
+            cost += record.cost();
+        }
+        assert_eq!(self.unacked_cost, cost, "the cost of unacknowledged records");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "the cost of unacknowledged records")]
+    fn a_leak_in_the_window_is_detected() {
+        let sender = Sender { unacked_cost: 1, ..Sender::default() };
+        sender.check_invariants(&Check::default());
+    }
 }

@@ -1,0 +1,100 @@
+//! The invariants of [`LinksCore`].
+
+use super::{Link, LinksCore, Phase, Timer};
+use crate::{
+    ids::{LinkId, Side},
+    invariants::{Check, Invariants},
+};
+
+impl Invariants for LinksCore {
+    fn check_invariants(&self, check: &Check) {
+        self.channels.check_invariants(check);
+        self.dialing.check_invariants(check);
+        self.timers.check_invariants(check);
+
+        let mut handshakes = 0;
+        let mut admitted = 0;
+        for (id, link) in check.each(&self.links) {
+            self.check_link(*id, link);
+            handshakes += usize::from(link.side == Side::Listener && link.admitted_at.is_none());
+            admitted += usize::from(link.admitted_at.is_some());
+        }
+        assert_eq!(self.pending_handshakes, handshakes, "incoming handshakes");
+        assert_eq!(self.paths.len(), admitted, "paths and admitted links");
+
+        for (peer, id) in check.each(&self.chosen) {
+            let actual = self.links.get(id).map(|link| &link.peer);
+            assert_eq!(actual, Some(peer), "the peer of the chosen {id:?}");
+        }
+        for id in check.each(self.channels.links()) {
+            assert!(self.links.contains_key(&id), "the closed {id:?} has channels");
+        }
+        for peer in check.each(self.dialing.peers()) {
+            let is_due = self.dialing.due(peer).is_some() && !self.chosen.contains_key(peer);
+            let has_timer = self.timers.at(&Timer::Dial(*peer)).is_some();
+            assert!(!is_due || has_timer, "the next dial of {peer} has no timer");
+        }
+        for timer in check.each(self.timers.keys()) {
+            assert!(self.has_owner(timer), "{timer:?} has no owner");
+        }
+    }
+}
+
+impl LinksCore {
+    fn check_link(&self, id: LinkId, link: &Link) {
+        let is_admitted = matches!(link.phase, Phase::Admitted(_));
+        let has_hello = is_admitted || matches!(link.phase, Phase::AwaitReady(_));
+        assert_eq!(link.admitted_at.is_some(), is_admitted, "the admission time of {id:?}");
+
+        let chosen = self.chosen.get(&link.peer);
+        assert_eq!(chosen == Some(&id), has_hello, "INV-LINK-1: {id:?}, but {chosen:?} is chosen");
+        let path = self.paths.get(&link.peer).map(|path| path.link);
+        assert_eq!(path == Some(id), is_admitted, "{id:?}, but the path uses {path:?}");
+
+        if !is_admitted {
+            let timeout = self.timers.at(&Timer::Handshake(id));
+            assert!(timeout.is_some(), "the handshake of {id:?} has no timeout");
+            assert!(self.channels.only_control(id), "INV-LINK-3: {id:?} has channels");
+        }
+    }
+
+    fn has_owner(&self, timer: &Timer) -> bool {
+        match timer {
+            Timer::Handshake(id) => {
+                self.links.get(id).is_some_and(|link| link.admitted_at.is_none())
+            }
+            Timer::Idle(id) | Timer::Retire(id) | Timer::Secret(id) | Timer::Challenge(id) => {
+                self.links.contains_key(id)
+            }
+            Timer::Dial(peer) => self.dialing.is_wanted(peer),
+            // A peer can pass the policy and then be refused as a duplicate. Its timer does nothing.
+            Timer::Recheck(_) => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{fixtures::peer, ids::NetworkId, rng::Rng, time::Instant};
+
+    fn core() -> LinksCore {
+        LinksCore::new(NetworkId::zero(), peer(1), Rng::new([0; 32]))
+    }
+
+    #[test]
+    #[should_panic(expected = "incoming handshakes")]
+    fn a_leaked_handshake_slot_is_detected() {
+        let mut core = core();
+        core.pending_handshakes += 1;
+        core.check_invariants(&Check::default());
+    }
+
+    #[test]
+    #[should_panic(expected = "has no timer")]
+    fn a_dial_that_would_never_start_is_detected() {
+        let mut core = core();
+        core.dialing.want(peer(2), 1, &[], false, Instant::ZERO);
+        core.check_invariants(&Check::default());
+    }
+}
