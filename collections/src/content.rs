@@ -22,6 +22,7 @@ use mosaik_proto::{
         Change, Decoder, Encoder, Expiry, RestoreError, queue::Refusal, table::v2::Condition,
     },
     inspect::JobQueue,
+    invariants::Check,
 };
 use serde::{Deserialize, Serialize};
 
@@ -91,6 +92,9 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Returns a cheap checksum that members compare to detect divergence. It is 0 for an empty
     /// collection.
     fn digest(&self) -> u64;
+
+    /// Panics if the content is inconsistent. A single value cannot be.
+    fn check_invariants(&self, _: &Check) {}
 
     /// Estimates the size of a snapshot, in constant time.
     fn bytes(&self) -> u64;

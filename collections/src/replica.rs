@@ -17,6 +17,7 @@ use mosaik_proto::{
     collections::{Decoder, RestoreError},
     ids::UniqueId,
     inspect::Topic,
+    invariants::Check,
     limits::{JOURNAL_BYTES, SNAPSHOT_CHUNK},
 };
 
@@ -210,6 +211,10 @@ impl<C: Content> StateMachine for Replica<C> {
 
     fn fill_topic(&self, topic: &mut Topic) {
         topic.queues.extend(self.content.job_queue());
+    }
+
+    fn assert_invariants(&self, check: &Check) {
+        self.content.check_invariants(check);
     }
 
     fn leadership_preference(&self) -> LeadershipPreference {

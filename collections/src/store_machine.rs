@@ -35,6 +35,7 @@ use mosaik_proto::{
     discovery::Abilities,
     ids::UniqueId,
     inspect::JobQueue,
+    invariants::Check,
     wire,
 };
 use serde::{Deserialize, Serialize};
@@ -132,6 +133,7 @@ trait AnyReplica: Any + Send + Sync {
     fn job_queue(&self) -> Option<JobQueue>;
     fn holds(&self, condition: &Condition) -> bool;
     fn digest(&self) -> u64;
+    fn check_invariants(&self, check: &Check);
     fn bytes(&self) -> u64;
     fn adds_data(&self, command: &[u8]) -> bool;
     fn written(&self) -> Index;
@@ -177,6 +179,10 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn digest(&self) -> u64 {
         self.content().digest()
+    }
+
+    fn check_invariants(&self, check: &Check) {
+        self.content().check_invariants(check);
     }
 
     fn bytes(&self) -> u64 {
@@ -570,6 +576,13 @@ impl StateMachine for StoreMachine {
 
     fn fill_topic(&self, topic: &mut mosaik_proto::inspect::Topic) {
         inspect::fill_topic(self, topic);
+    }
+
+    fn assert_invariants(&self, check: &Check) {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        for replica in check.each(parts.values()) {
+            replica.check_invariants(check);
+        }
     }
 
     fn leadership_preference(&self) -> LeadershipPreference {

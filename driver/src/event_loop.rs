@@ -39,6 +39,7 @@ use std::{
 
 use mosaik_proto::{
     Core, Outbox,
+    invariants::{Invariants, Pace},
     node::{self, Node},
     time::earliest,
 };
@@ -84,6 +85,7 @@ struct EventLoop<R: Runtime, T> {
     /// The graceful shutdown in progress, from its request until everything is delivered.
     shutdown: Option<Shutdown>,
     stopped: bool,
+    invariant_checks: Pace,
     #[cfg(feature = "conformance")]
     tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
 }
@@ -106,6 +108,14 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             }
         }
         self.execute();
+        if self.clock.runtime.checks_invariants() {
+            self.invariant_checks.after_step(|check| {
+                self.node.check_invariants(check);
+                if let Some(polled) = self.links.direct() {
+                    polled.check_invariants(check);
+                }
+            });
+        }
     }
 
     fn turn(&mut self, source: Source) {

@@ -86,6 +86,13 @@ pub trait Runtime: Send + Sync + 'static {
         None
     }
 
+    /// Returns true if the node checks its own state as it runs, and panics if that is
+    /// inconsistent. Only simulators do.
+    #[doc(hidden)]
+    fn checks_invariants(&self) -> bool {
+        false
+    }
+
     /// Returns unpredictable bytes; called once per node. A simulator returns seeded bytes, which
     /// together with the clock and task order determine a run.
     fn entropy(&self) -> [u8; 32] {

@@ -79,6 +79,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mosaik_proto::{
     groups::{CommitPoint, Index},
+    invariants::Check,
     raft::{Kind, Position, Run, Seat, SeatId, Snapshot, Stored, Write},
 };
 
@@ -299,6 +300,10 @@ pub trait LogStore: Send + 'static {
     fn holder(&self) -> Option<String> {
         None
     }
+
+    /// Panics if the store's state in memory is inconsistent. Only simulated nodes call it.
+    #[doc(hidden)]
+    fn assert_invariants(&self, _check: &Check) {}
 }
 
 /// Reads a snapshot in chunks of [`limits::SNAPSHOT_CHUNK`](mosaik_proto::limits::SNAPSHOT_CHUNK)

@@ -13,6 +13,7 @@ use mosaik_proto::{
         Blob, Decoder, Encoder, Exchanged, Lease, Leased, RestoreError, Table,
         table::v2::{Command, Condition},
     },
+    invariants::{Check, Invariants},
     limits,
     time::{Instant, earliest},
 };
@@ -145,6 +146,11 @@ impl Content for LockContent {
 
     fn adds_data(command: &Command) -> bool {
         Entries::<Raw, Raw>::adds_data(command)
+    }
+
+    fn check_invariants(&self, check: &Check) {
+        self.table.check_invariants(check);
+        self.leases.expiry.check_invariants(&self.table, check);
     }
 
     fn digest(&self) -> u64 {

@@ -3,9 +3,12 @@
 use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::collections::{
-    Blob, Decoder, Encoder, RestoreError,
-    log::{Command, Log},
+use mosaik_proto::{
+    collections::{
+        Blob, Decoder, Encoder, RestoreError,
+        log::{Command, Log},
+    },
+    invariants::{Check, Invariants},
 };
 
 use super::{Content, Kind, RawChange, SessionNumber};
@@ -76,6 +79,10 @@ impl<T: Value> Content for LogContent<T> {
 
     fn adds_data(command: &Command) -> bool {
         matches!(command, Command::Append(_))
+    }
+
+    fn check_invariants(&self, check: &Check) {
+        self.log.check_invariants(check);
     }
 
     fn digest(&self) -> u64 {

@@ -8,9 +8,12 @@ use std::{
 };
 
 use mosaik_driver::groups::{Here, Index, Upkeep};
-use mosaik_proto::collections::{
-    Blob, Decoder, Encoder, Exchanged, Expiry, Lease, RestoreError, Table,
-    table::v2::{Command, Condition, Step},
+use mosaik_proto::{
+    collections::{
+        Blob, Decoder, Encoder, Exchanged, Expiry, Lease, RestoreError, Table,
+        table::v2::{Command, Condition, Step},
+    },
+    invariants::{Check, Invariants},
 };
 
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
@@ -131,6 +134,11 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
             Command::Transact { then, or_else, .. } => then.iter().chain(or_else).any(stores),
             command => matches!(command, Command::Insert(_)),
         }
+    }
+
+    fn check_invariants(&self, check: &Check) {
+        self.table.check_invariants(check);
+        self.leases.expiry.check_invariants(&self.table, check);
     }
 
     fn digest(&self) -> u64 {

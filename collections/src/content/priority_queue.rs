@@ -3,9 +3,12 @@
 use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::collections::{
-    Blob, Decoder, Encoder, Ranking, RestoreError,
-    ranking::{Came, Command, Ranked},
+use mosaik_proto::{
+    collections::{
+        Blob, Decoder, Encoder, Ranking, RestoreError,
+        ranking::{Came, Command, Ranked},
+    },
+    invariants::{Check, Invariants},
 };
 
 use super::{Content, Kind, RawChange, SessionNumber};
@@ -114,6 +117,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
                 | Command::Update(..)
                 | Command::Exchange { new: Some(_), .. }
         )
+    }
+
+    fn check_invariants(&self, check: &Check) {
+        self.ranking.check_invariants(check);
     }
 
     fn digest(&self) -> u64 {

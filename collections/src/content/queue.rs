@@ -10,6 +10,7 @@ use mosaik_proto::{
         table::v2,
     },
     inspect::JobQueue,
+    invariants::{Check, Invariants},
     time::{Instant, UnixMillis},
 };
 
@@ -140,6 +141,11 @@ impl<T: Value> Content for Jobs<T> {
 
     fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
         Ok(self.with_state((Queue::decode(from)?, Arc::clone(&self.local))))
+    }
+
+    fn check_invariants(&self, check: &Check) {
+        self.queue.check_invariants(check);
+        self.leases.expiry.check_invariants(self.queue.leases(), check);
     }
 
     fn digest(&self) -> u64 {

@@ -3,9 +3,12 @@
 use std::{any::type_name, collections::VecDeque, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::collections::{
-    Blob, Decoder, Encoder, RestoreError, Sequence,
-    sequence::{Came, Command},
+use mosaik_proto::{
+    collections::{
+        Blob, Decoder, Encoder, RestoreError, Sequence,
+        sequence::{Came, Command},
+    },
+    invariants::{Check, Invariants},
 };
 
 use super::{Content, Kind, RawChange, SessionNumber};
@@ -79,6 +82,10 @@ impl<T: Value> Content for VecContent<T> {
 
     fn adds_data(command: &Command) -> bool {
         matches!(command, Command::Extend(_) | Command::PushFront(_) | Command::Insert(..))
+    }
+
+    fn check_invariants(&self, check: &Check) {
+        self.values.check_invariants(check);
     }
 
     fn digest(&self) -> u64 {

@@ -7,6 +7,7 @@ use mosaik_proto::{
     Outbox,
     crypto::SecretKey,
     discovery::{self, Abilities, EndpointAddr, LocalEntry, SearchEvent},
+    invariants::Pace,
     limits,
     node::{self, Node},
     time::UnixMillis,
@@ -291,6 +292,7 @@ impl<R: Runtime, T: Transport> PendingLoop<R, T> {
             reach,
             shutdown: None,
             stopped: false,
+            invariant_checks: Pace::default(),
             #[cfg(feature = "conformance")]
             tap: self.tap,
         };

@@ -7,6 +7,7 @@ use mosaik_proto::{
     Digest, NetworkId,
     groups::{Cursor, Index},
     ids::{GroupId, UniqueId},
+    invariants::Check,
     limits,
     raft::Term,
 };
@@ -174,6 +175,10 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// Adds the collections and job queues of a collection's state machine to a monitoring report.
     #[doc(hidden)]
     fn fill_topic(&self, _topic: &mut mosaik_proto::inspect::Topic) {}
+
+    /// Panics if the state is inconsistent. Only simulated nodes call it.
+    #[doc(hidden)]
+    fn assert_invariants(&self, _check: &Check) {}
 }
 
 /// A state machine that returns a response to each command, which

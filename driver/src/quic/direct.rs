@@ -32,6 +32,7 @@ mod dial_requests;
 mod engine;
 mod fault_injection;
 mod flow_windows;
+mod invariants;
 mod link;
 mod local_endpoint;
 mod nat_traversal;

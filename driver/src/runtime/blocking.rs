@@ -28,6 +28,10 @@ trait Backend: Send + Sync {
     fn now(&self) -> Instant;
     fn run(&self, work: Work);
     fn call_at(&self, at: Instant, cancel: Cancel, call: Work);
+
+    fn checks_invariants(&self) -> bool {
+        false
+    }
 }
 
 impl Background {
@@ -44,6 +48,11 @@ impl Background {
     /// Returns the monotonic time.
     pub(crate) fn now(&self) -> Instant {
         self.0.now()
+    }
+
+    /// See [`Runtime::checks_invariants`].
+    pub(crate) fn checks_invariants(&self) -> bool {
+        self.0.checks_invariants()
     }
 
     /// Runs work on a blocking thread, as [`Runtime::spawn_blocking`] does.
@@ -101,6 +110,10 @@ impl<R: Runtime> Backend for OnRuntime<R> {
 
     fn run(&self, work: Work) {
         self.0.spawn_blocking(work);
+    }
+
+    fn checks_invariants(&self) -> bool {
+        self.0.checks_invariants()
     }
 
     fn call_at(&self, at: Instant, cancel: Cancel, call: Work) {

@@ -64,6 +64,7 @@ impl Open {
 
     /// STORE-11: deletes files that nothing durable refers to any more, oldest segments first.
     pub(super) fn sweep(&mut self, disk: &dyn Disk) {
+        debug_assert!(!self.active.dirty, "the records that make files obsolete are not durable");
         let base = self.state.base.last.index;
         // STORE-43: a member that catches up may still be sent entries that the snapshot covers.
         let base = self.reader.as_ref().map_or(base, |reader| base.min(reader.released()));
@@ -89,6 +90,7 @@ impl Open {
 
     /// Seals the active segment and creates the next.
     pub(super) fn roll(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
+        debug_assert!(!self.active.dirty, "a segment is sealed with records that are not durable");
         self.active.finish()?;
         let Header { number, seat, .. } = self.active.header;
         let header = Header { founding: false, number: number + 1, seat, chain: self.active.chain };
@@ -196,6 +198,7 @@ impl Active {
 
     /// Truncates the preallocated zeros, and makes the last sync mark durable.
     pub(super) fn finish(&mut self) -> Result<(), StoreError> {
+        debug_assert!(self.mark.at <= self.buffer_at, "synced records would be truncated");
         if self.length > self.buffer_at {
             self.file.set_length(self.buffer_at).map_err(StoreError::io("truncating the log"))?;
             self.length = self.buffer_at;

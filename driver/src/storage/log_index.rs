@@ -2,7 +2,10 @@
 
 use std::collections::VecDeque;
 
-use mosaik_proto::raft::{LogIndex, Run};
+use mosaik_proto::{
+    invariants::{Check, Invariants},
+    raft::{LogIndex, Run},
+};
 
 use super::hash_chain::Chain;
 
@@ -63,5 +66,15 @@ impl RecordIndex {
 
     fn end_of(&self, point: usize) -> LogIndex {
         self.points.get(point + 1).map_or(self.last, |(first, _)| first.prev())
+    }
+}
+
+impl Invariants for RecordIndex {
+    fn check_invariants(&self, check: &Check) {
+        let points =
+            check.each(&self.points).map(|(first, place)| (first, (place.segment, place.at)));
+        let rises = points.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1);
+        let fits = self.points.back().is_none_or(|(first, _)| *first <= self.last);
+        assert!(rises && fits, "STORE-41: the index is out of order: {self:?}");
     }
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use mosaik_proto::{
+    invariants::{Check, Invariants},
     limits,
     raft::{LogIndex, Run},
 };
@@ -129,6 +130,10 @@ impl LogReader {
 
     pub(super) fn on_wiped(&self) {
         *lock(&self.shared) = Shared::default();
+    }
+
+    pub(super) fn check_invariants(&self, check: &Check) {
+        lock(&self.shared).index.check_invariants(check);
     }
 
     /// Returns the index up to which entries may be deleted.

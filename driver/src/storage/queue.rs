@@ -182,6 +182,7 @@ impl<W> Queue<W> {
             waiting.bytes -= task.bytes();
             into.extend(waiting.tasks.pop_front());
         }
+        debug_assert!(!waiting.tasks.is_empty() || waiting.bytes == 0, "an empty queue has bytes");
         !waiting.closed || !into.is_empty()
     }
 

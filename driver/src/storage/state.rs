@@ -2,6 +2,7 @@
 
 use mosaik_proto::{
     groups::LOST_STORE,
+    invariants::{Check, Invariants},
     limits,
     raft::{HardState, LogIndex, Position, Seat, SeatId, Snapshot, Term},
 };
@@ -144,5 +145,21 @@ impl State {
             self.boots.remove(0);
         }
         self.boots.push((seat, before.map_or(boot, |before| before.max(boot))));
+    }
+}
+
+impl Invariants for State {
+    fn check_invariants(&self, check: &Check) {
+        let base = self.base.last;
+        let last = self.last;
+        assert!(base.index <= last, "the log ends at {last:?}, before its snapshot at {base:?}");
+        assert!(self.file.is_some() || base.index == LogIndex(0), "{base:?} has no snapshot file");
+
+        let first = self.terms.first().map(|(first, _)| *first);
+        assert_eq!(first, (base.index < last).then(|| base.index.next()), "the first entry");
+        // A snapshot that ends with a term leaves that term in the list, without entries.
+        let rises = check.each(&self.terms).is_sorted_by(|a, b| a.0 <= b.0 && a.1 < b.1);
+        let fits = self.terms.iter().all(|(first, term)| *first <= last && *term >= base.term);
+        assert!(rises && fits, "the terms from {base:?} to {last:?} are {:?}", self.terms);
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! `docs/spec/store.md` has the format and rules. Crash recovery is in `recovery.rs`.
 
+mod invariants;
+
 use std::{
     mem::take,
     path::{Path, PathBuf},
@@ -11,6 +13,7 @@ use std::{
 use mosaik_proto::{
     groups::{CommitPoint, is_snapshot_marker},
     host::fs,
+    invariants::{Check, Invariants},
     limits,
     raft::{Position, Seat, Snapshot, Write},
 };
@@ -459,6 +462,10 @@ impl LogStore for Wal {
 
     fn holder(&self) -> Option<String> {
         self.disk.holder()
+    }
+
+    fn assert_invariants(&self, check: &Check) {
+        self.check_invariants(check);
     }
 }
 

@@ -21,6 +21,7 @@ use std::{
 
 use metrics::Counter;
 use mosaik_proto::{
+    invariants::Pace,
     limits,
     raft::{LogIndex, Position, Seat, SeatId, Stored, Ticket, Write},
     time::{Backoff, Instant},
@@ -112,6 +113,7 @@ pub(super) struct Worker {
     reported: Option<String>,
     /// The time until which a locked directory is retried without reporting an error.
     quiet_until: Instant,
+    invariant_checks: Pace,
 }
 
 impl Worker {
@@ -137,6 +139,7 @@ impl Worker {
             failure: None,
             reported: None,
             quiet_until: background.now() + limits::STORE_LOCK,
+            invariant_checks: Pace::default(),
             background,
         }
     }
@@ -154,9 +157,13 @@ impl Worker {
                 self.before = PendingWork::Settling(None);
             }
             let rests = tasks.is_empty();
-            tasks.drain(..).for_each(|request| self.on_request(request));
+            for request in tasks.drain(..) {
+                self.on_request(request);
+                self.check_invariants();
+            }
             self.commit();
             self.save_commit();
+            self.check_invariants();
             if !goes_on {
                 // Make one last attempt at writes that have failed so far.
                 if self.failure.is_some() && self.seat.is_some() && !self.unsynced.is_empty() {
@@ -205,6 +212,13 @@ impl Worker {
     ) -> Result<T, StoreError> {
         let store = &mut *self.store;
         catch_unwind(AssertUnwindSafe(|| act(store))).unwrap_or(Err(StoreError::Panicked))
+    }
+
+    /// This bypasses [`call`](Self::call): a violation must end the simulation, not reopen the store.
+    fn check_invariants(&mut self) {
+        if self.background.checks_invariants() {
+            self.invariant_checks.after_step(|check| self.store.assert_invariants(check));
+        }
     }
 
     /// Syncs the store, and counts the sync if it was slow.

@@ -11,6 +11,7 @@ use mosaik_proto::{
     Digest, NetworkId,
     groups::{Applying, Cursor, FrozenHead, Index, Input, InstallFault},
     ids::GroupId,
+    invariants::Pace,
     limits,
     raft::{LogIndex, Snapshot, Term},
     streams::item,
@@ -70,6 +71,7 @@ pub(crate) struct Runner<M: StateMachine> {
     /// delivered.
     interrupted: bool,
     timers: UpkeepTimers,
+    invariant_checks: Pace,
 }
 
 /// A state machine that was restored from a snapshot.
@@ -91,7 +93,17 @@ impl<M: StateMachine> Runner<M> {
         let answers = ResponseCache::default();
         let (untouched, interrupted) = (true, false);
         let timers = UpkeepTimers::default();
-        Self { machine_lock, sync, initial, untouched, slice, answers, interrupted, timers }
+        Self {
+            machine_lock,
+            sync,
+            initial,
+            untouched,
+            slice,
+            answers,
+            interrupted,
+            timers,
+            invariant_checks: Pace::default(),
+        }
     }
 
     /// Applies commands until the time slice runs out, and returns the remainder.
@@ -100,6 +112,7 @@ impl<M: StateMachine> Runner<M> {
         let state = if may_block { Some(machine_lock.write()) } else { machine_lock.try_write() };
         let Some(mut state) = state else { return WorkResult::LockBusy(Work::Apply(run)) };
         let rest = self.apply_to(&mut state, run, env);
+        self.check_invariants(&state, env);
         rest.map_or(WorkResult::Done, |rest| WorkResult::Yielded(Work::Apply(rest)))
     }
 
@@ -172,6 +185,13 @@ impl<M: StateMachine> Runner<M> {
             self.timers.run_upkeep(&mut state.machine, env);
         }
         rest
+    }
+
+    /// The call is not [`guarded`]: a violation must end the simulation, not fence one member.
+    fn check_invariants(&mut self, state: &State<M>, env: &Environment) {
+        if env.background.checks_invariants() && state.failed.is_none() {
+            self.invariant_checks.after_step(|check| state.machine.assert_invariants(check));
+        }
     }
 
     /// Calls the state machine's `upkeep`, because the timer for `at` has fired.
@@ -247,12 +267,14 @@ impl<M: StateMachine> Runner<M> {
     fn replace(&mut self, restored: Restored<M>, env: &Environment) {
         let Restored { machine, last, at, answers, .. } = restored;
         self.answers = answers;
+        let machine_lock = Arc::clone(&self.machine_lock);
         let old = {
-            let state = &mut *self.machine_lock.write();
+            let state = &mut *machine_lock.write();
             state.applied = at;
             let old = std::mem::replace(&mut state.machine, machine);
             env.report_size(|| state.machine.live_bytes(), true);
             self.timers.run_upkeep(&mut state.machine, env);
+            self.check_invariants(state, env);
             old
         };
         self.untouched = false;

@@ -54,6 +54,11 @@ impl IncomingHandshakes {
         engine.has_attempts()
     }
 
+    /// Iterates over the connections whose handshake is in progress.
+    pub(super) fn links(&self) -> impl Iterator<Item = LinkId> {
+        self.permits.keys().copied()
+    }
+
     /// Removes a completed incoming handshake and returns its permit. Returns `None` for an
     /// outgoing connection.
     pub(super) fn connected(&mut self, link: LinkId, validated: bool) -> Option<HandshakePermit> {

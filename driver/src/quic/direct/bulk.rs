@@ -17,6 +17,7 @@ use std::{
 use mosaik_proto::{
     Core as _, Outbox,
     ids::{ChannelId, LinkId, Side},
+    invariants::{Check, Invariants},
     limits,
     node::Event as NodeEvent,
     reach::Request,
@@ -78,6 +79,13 @@ impl Bulk {
     pub(super) fn forget(&mut self, id: LinkId) {
         self.senders.remove(&id);
         self.timers.cancel(&id);
+    }
+}
+
+impl Invariants for LinkBulk {
+    fn check_invariants(&self, check: &Check) {
+        self.core.check_invariants(check);
+        assert_eq!(self.is_active, self.core.is_active(), "the node knows that TCP carries data");
     }
 }
 

@@ -145,6 +145,7 @@ impl Channel {
         chunks: &mut Vec<Bytes>,
         last: bool,
     ) -> impl Iterator<Item = Bytes> {
+        debug_assert!(self.ready.is_empty(), "data of an earlier read is left");
         match &mut self.frames {
             Some(frames) => frames.assemble(chunks, &mut self.ready),
             None => self.ready.extend(chunks.drain(..).inspect(|chunk| self.bulk.kind.feed(chunk))),

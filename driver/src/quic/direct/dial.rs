@@ -9,6 +9,7 @@ use std::{
 use mosaik_proto::{
     PeerId,
     ids::LinkId,
+    invariants::{Check, Invariants},
     links::DialError,
     reach::race::{Pace, Race},
     time::{Instant, TimerQueue},
@@ -171,6 +172,11 @@ impl Dials {
         self.timers.next()
     }
 
+    /// Iterates over the connections whose handshake is in progress.
+    pub(super) fn links(&self) -> impl Iterator<Item = LinkId> {
+        self.running.keys().copied()
+    }
+
     /// Starts one dial's due attempts, or ends the dial if it has failed.
     fn advance(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<Failed> {
         let dial = self.dials.get_mut(&number)?;
@@ -205,5 +211,20 @@ impl Dials {
             engine.abandon(*link, now);
         }
         Some(dial.purpose)
+    }
+}
+
+impl Invariants for Dials {
+    fn check_invariants(&self, check: &Check) {
+        let mut running = 0;
+        for (number, dial) in check.each(&self.dials) {
+            assert!(self.timers.at(number).is_some(), "{:?} has no timeout", dial.purpose);
+            for link in check.each(&dial.running) {
+                assert_eq!(self.running.get(link), Some(number), "the dial of {link:?}");
+            }
+            running += dial.running.len();
+        }
+        assert_eq!(self.running.len(), running, "outgoing handshakes");
+        assert_eq!(self.timers.len(), self.dials.len(), "the timers of dials");
     }
 }

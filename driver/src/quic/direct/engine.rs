@@ -25,6 +25,7 @@
 
 mod connection;
 mod endpoint;
+mod invariants;
 mod keep_alive;
 mod parallel;
 mod recv_buffers;

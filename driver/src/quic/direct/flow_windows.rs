@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mosaik_proto::{ids::LinkId, limits, time::Instant};
+use mosaik_proto::{
+    ids::LinkId,
+    invariants::{Check, Invariants},
+    limits,
+    time::Instant,
+};
 use quinn::VarInt;
 use quinn_proto::Connection;
 
@@ -88,6 +93,10 @@ impl ReceiveWindow {
     /// Returns true if the window can hold more packets than quinn can put in order.
     pub(super) fn needs_reassembly(&self, conn: &Connection) -> bool {
         self.size.is_some() && conn.min_rtt() >= limits::LONG_PATH_RTT
+    }
+
+    pub(super) const fn reordered(&self) -> u64 {
+        self.reordered
     }
 
     pub(super) fn resize(&mut self, conn: &mut Connection, size: u64) {
@@ -184,6 +193,15 @@ impl Windows {
     }
 }
 
+impl Invariants for Windows {
+    fn check_invariants(&self, check: &Check) {
+        let granted: u64 = check.each(self.grants.values()).map(|grant| grant.bytes).sum();
+        assert_eq!(self.granted, granted, "the bytes granted to windows");
+        assert!(granted <= self.budget, "windows take {granted} of {} bytes", self.budget);
+        assert_eq!(self.expires.is_some(), !self.grants.is_empty(), "grants expire");
+    }
+}
+
 pub(super) fn turn_bytes(send_window: u64) -> u64 {
     (send_window / TURNS).max(QUANTUM as u64)
 }
@@ -215,6 +233,15 @@ mod tests {
             request(&mut windows, link, 10);
         }
         assert_eq!(request(&mut windows, 0, 9_000), 670, "what others do not need is available");
+    }
+
+    #[test]
+    #[should_panic(expected = "the bytes granted to windows")]
+    fn a_leaked_grant_is_detected() {
+        let mut windows = Windows::new(800);
+        request(&mut windows, 0, 300);
+        windows.grants.clear();
+        windows.check_invariants(&Check::default());
     }
 
     #[test]

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use mosaik_proto::invariants::{Check, Invariants};
 use quinn::StreamId;
 use quinn_proto::Connection;
 
@@ -46,6 +47,7 @@ impl Reader {
         window: &mut ReceiveWindow,
         ready: &mut Vec<Bytes>,
     ) -> ReadState {
+        debug_assert!(ready.is_empty(), "chunks of an earlier read are left");
         if !self.unordered {
             let state = stream_io::read(conn, stream, ready);
             self.next += ready.iter().map(Bytes::len).sum::<usize>() as u64;
@@ -65,6 +67,7 @@ impl Reader {
     /// Adds a chunk, and appends all data that is now in order to `ready`. quinn returns each byte
     /// only once, so chunks never overlap.
     fn insert(&mut self, offset: u64, chunk: Bytes, ready: &mut Vec<Bytes>) {
+        debug_assert!(offset >= self.next, "offset {offset} was already delivered");
         if offset != self.next {
             return self.buffer(offset, &chunk);
         }
@@ -98,6 +101,19 @@ impl Reader {
             }
             _ => drop(self.runs.insert(offset, chunk.to_vec())),
         }
+    }
+}
+
+impl Invariants for Reader {
+    fn check_invariants(&self, check: &Check) {
+        let mut end = self.next + 1;
+        let mut buffered = 0;
+        for (offset, run) in check.each(&self.runs) {
+            assert!(*offset >= end, "the run at {offset} overlaps, or was not delivered");
+            end = offset + run.len() as u64;
+            buffered += run.len() as u64;
+        }
+        assert_eq!(self.buffered, buffered, "the bytes that wait for a lost packet");
     }
 }
 

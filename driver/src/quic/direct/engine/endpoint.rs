@@ -103,6 +103,7 @@ impl EndpointSocket {
         if self.links.len() <= handle.0 {
             self.links.resize(handle.0 + 1, None);
         }
+        debug_assert_eq!(self.links[handle.0], None, "a handle is reused before it has drained");
         self.links[handle.0] = Some(link);
     }
 
