@@ -11,6 +11,7 @@ use mosaik_proto::{
     discovery::{self, Abilities, CommandError, EndpointAddr, LocalEntry, PeerEntryVersion},
     groups::{CommitPoint, OperatorError},
     ids::{ChannelId, ConsumerId, GroupId, ProducerId, RequestId, StreamId, SubscriptionId, Tag},
+    invariants::Pace,
     node::{Event, Node},
     raft::SeatId,
     streams::{Owner, State},
@@ -68,6 +69,7 @@ impl NodeSpec {
 #[derive(Debug)]
 pub(crate) struct Running {
     pub(crate) node: Node,
+    pub(crate) invariant_checks: Pace,
     pub(crate) entry: LocalEntry,
     pub(crate) producers: BTreeMap<ProducerId, ProducerApp>,
     pub(crate) consumers: BTreeMap<ConsumerId, ConsumerApp>,
@@ -197,9 +199,10 @@ impl Host {
 }
 
 impl Running {
-    pub(crate) const fn new(node: Node, entry: LocalEntry) -> Self {
+    pub(crate) fn new(node: Node, entry: LocalEntry) -> Self {
         Self {
             node,
+            invariant_checks: Pace::default(),
             entry,
             producers: BTreeMap::new(),
             consumers: BTreeMap::new(),

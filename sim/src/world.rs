@@ -19,6 +19,7 @@ use mosaik_proto::{
     discovery::Draft,
     groups::Report,
     ids::{ConsumerId, GroupId, ProducerId, RequestId, StreamId},
+    invariants::Invariants,
     limits,
     node::{Event, Output},
     rng::Rng,
@@ -356,6 +357,7 @@ impl World {
         let is_shutdown = matches!(event, Event::Shutdown(_));
         let mut out = mem::take(&mut self.out);
         running.node.step(host.clock.read(self.now), event, &mut out);
+        running.invariant_checks.after_step(|check| running.node.check_invariants(check));
         self.check(checked);
         if is_shutdown {
             self.note_replica_closing(process);

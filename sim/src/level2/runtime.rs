@@ -77,6 +77,10 @@ impl Runtime for SimRuntime {
         Some(Arc::new(tcp))
     }
 
+    fn checks_invariants(&self) -> bool {
+        true
+    }
+
     fn entropy(&self) -> [u8; 32] {
         let Process { host, boot } = self.process;
         self.kernel.with(|state| state.rng.fork(&format!("node {host} {boot}")).bytes())
