@@ -25,7 +25,9 @@ mod members;
 mod node;
 mod operator;
 mod plan;
+mod program;
 mod report;
+mod role;
 mod runbook;
 mod scope;
 mod settings;
@@ -44,12 +46,12 @@ pub use self::{
     action::Action,
     builder::ClusterBuilder,
     environment::{Environment, Factor},
-    hosts::Role,
     known_failures::KnownFailure,
     ledger::{Excuse, Outcome, Rule},
     node::{Node, Read, Write},
     plan::Plan,
     report::ClusterReport,
+    role::Role,
     sweep::sweep,
     workload::{CheckError, Collection, Workload},
 };

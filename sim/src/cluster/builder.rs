@@ -8,12 +8,14 @@ use super::{
     Cluster,
     deployment::{Deployment, Stop},
     environment::{Environment, Factor, Factors},
-    hosts::{Program, Role, plain_node},
     idle::IdleCost,
     incident::Incident,
     journal::Event,
     operator::Operator,
-    plan, runbook,
+    plan,
+    program::{Program, boxed, plain_node},
+    role::Role,
+    runbook,
     sweep::is_traced,
     verify,
     workload::{Slot, State, Workload},
@@ -188,17 +190,6 @@ impl ClusterBuilder {
 /// Returns the generator for one part of a run.
 pub(crate) fn seeded(seed: u64, part: &str) -> Rng {
     Rng::new(blake3::hash(&seed.to_be_bytes()).into()).fork(part)
-}
-
-pub(super) fn boxed<F, E>(program: impl Fn(Host, NetworkBuilder) -> F + 'static) -> Program
-where
-    F: Future<Output = Result<(), E>> + Send + 'static,
-    E: fmt::Display,
-{
-    Rc::new(move |host, builder| {
-        let main = program(host, builder);
-        Box::pin(async move { main.await.map_err(|error| format!("{error:#}")) })
-    })
 }
 
 impl fmt::Debug for ClusterBuilder {

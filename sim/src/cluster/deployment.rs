@@ -5,15 +5,16 @@ use std::{collections::BTreeSet, fmt::Write, rc::Rc, time::Duration};
 use mosaik_proto::time::Instant;
 
 use super::{
-    builder::boxed,
     environment::{Factor, Factors},
     faults::{Faults, Site},
-    hosts::{Hosts, Program, Role, plain_node},
+    hosts::Hosts,
     incident::Incident,
     journal::{Event, Journal},
     known_failures::{Effect, Evidence, KnownFailure},
     ledger::{History, Ledger, Moment, Rule, Violation},
     members::Members,
+    program::{Program, boxed, plain_node},
+    role::Role,
     settings::Settings,
     shared::Shared,
     workload::{Slot, State},
@@ -177,7 +178,14 @@ impl Deployment {
             let _ = write!(text, " on {host}");
         }
         let _ = write!(text, ": {} (at {:?})", violation.what, violation.at);
-        let known = KnownFailure::find(&Evidence { violation: &violation, deployment: self });
+        let known = KnownFailure::find(&Evidence {
+            violation: &violation,
+            slot,
+            journal: &self.journal,
+            factors: &self.factors,
+            faults: &self.faults,
+            shared: &self.shared,
+        });
         let Some(known) = known.filter(|_| !self.is_strict) else {
             if let Some(known) = known {
                 let _ = write!(text, "\nThis is a known failure of mosaik: {known}");

@@ -6,9 +6,10 @@ use mosaik_proto::time::Instant;
 
 use super::{
     environment::Factor,
-    hosts::{Hosts, Role},
+    hosts::Hosts,
     incident::{Incident, Kind},
     members::Members,
+    role::Role,
     shared::Shared,
 };
 use crate::{

@@ -2,48 +2,28 @@
 
 use std::{
     collections::BTreeMap,
-    rc::Rc,
     sync::{Arc, Mutex, OnceLock, Weak},
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
 use mosaik_driver::Network;
 use mosaik_proto::time::Instant;
 
 use super::{
     node::Node,
+    program::Program,
+    role::Role,
     scope::Scope,
     shared::{Shared, lock},
     workload::{Slot, State},
     zone::renew_ticket,
 };
-use crate::{
-    level2::{Host, NetworkBuilder, World},
-    net::HostId,
-    world::Fault,
-};
+use crate::{level2::World, net::HostId, world::Fault};
 
 /// The time after which the supervisor restarts a process that has exited.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// The time after which a process that was asked to stop is killed, as in Kubernetes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// What a host is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum Role {
-    /// It has a data directory, and runs the cluster's program.
-    Server,
-    /// It has no data directory, and a new key at each start.
-    Client,
-    /// It has neither the secret nor a ticket.
-    Outsider,
-}
-
-/// The `main` function of a process. An error is its message.
-pub(super) type Program =
-    Rc<dyn Fn(Host, NetworkBuilder) -> BoxFuture<'static, Result<(), String>>>;
 
 pub(super) struct Hosts {
     shared: Shared,
@@ -266,12 +246,4 @@ impl Hosts {
     fn machine_mut(&mut self, host: HostId) -> &mut Machine {
         self.machines.get_mut(&host).expect("the host belongs to the cluster")
     }
-}
-
-/// The program of a process that only runs workloads.
-pub(super) async fn plain_node(host: Host, builder: NetworkBuilder) -> Result<(), String> {
-    let network = builder.build().await.map_err(|error| error.to_string())?;
-    host.stopping().await;
-    network.shutdown().await;
-    Ok(())
 }

@@ -13,8 +13,8 @@ use mosaik_driver::Network;
 use mosaik_proto::{rng::Rng, tickets::Zone, time::Instant};
 
 use super::{
-    hosts::Role,
     ledger::{Excuse, Moment, Outcome, Rule, Violation},
+    role::Role,
     scope::Spawner,
     shared::{Shared, lock},
     zone::zone,

@@ -7,7 +7,7 @@ use mosaik_proto::crypto::SecretKey;
 
 use super::{
     environment::{Factor, Factors},
-    hosts::Role,
+    role::Role,
 };
 use crate::level2::{Host, NetworkBuilder};
 

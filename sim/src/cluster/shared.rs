@@ -7,7 +7,7 @@ use std::{
 
 use mosaik_proto::time::Instant;
 
-use super::{hosts::Role, ledger::Ledger, settings::Settings};
+use super::{ledger::Ledger, role::Role, settings::Settings};
 use crate::net::HostId;
 
 #[derive(Clone)]

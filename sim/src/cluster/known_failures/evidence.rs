@@ -2,18 +2,23 @@
 
 use crate::cluster::{
     action::Action,
-    deployment::Deployment,
-    environment::Factor,
+    environment::{Factor, Factors},
+    faults::Faults,
     incident::Kind,
-    journal::Event,
+    journal::{Event, Journal},
     ledger::{Rule, Violation},
+    shared::Shared,
     workload::{Slot, State},
 };
 
 /// A violation, and the cluster in which it has just occurred.
 pub(in crate::cluster) struct Evidence<'a> {
     pub(in crate::cluster) violation: &'a Violation,
-    pub(in crate::cluster) deployment: &'a Deployment,
+    pub(in crate::cluster) slot: Option<&'a Slot>,
+    pub(in crate::cluster) journal: &'a Journal,
+    pub(in crate::cluster) factors: &'a Factors,
+    pub(in crate::cluster) faults: &'a Faults,
+    pub(in crate::cluster) shared: &'a Shared,
 }
 
 impl Evidence<'_> {
@@ -37,43 +42,41 @@ impl Evidence<'_> {
 
     /// Returns true if the rolling restart of this action waits in vain.
     pub(super) fn is_stalled_rollout(&self, action: Action) -> bool {
-        let journal = &self.deployment.journal;
         let mut events =
-            journal.events().rev().take_while(|event| **event != Event::Action(action));
+            self.journal.events().rev().take_while(|event| **event != Event::Action(action));
         self.says("`mosaik groups --wait")
-            && journal.action() == Some(action)
+            && self.journal.action() == Some(action)
             && events.any(|event| *event == Event::Rollout)
     }
 
     pub(super) fn host_suffers(&self, kind: Kind) -> bool {
-        self.violation.host.is_some_and(|host| self.deployment.faults.of(host).any(|of| of == kind))
+        self.violation.host.is_some_and(|host| self.faults.of(host).any(|of| of == kind))
     }
 
     // --- its workload ----------------------------------------------------------------------
 
     pub(super) fn is(&self, state: State) -> bool {
-        self.slot().is_some_and(|slot| slot.state == state)
+        self.slot.is_some_and(|slot| slot.state == state)
     }
 
     pub(super) fn is_kind(&self, kind: &str) -> bool {
-        self.slot().is_some_and(|slot| slot.kind == kind)
+        self.slot.is_some_and(|slot| slot.kind == kind)
     }
 
     pub(super) fn is_in_store(&self) -> bool {
-        let collection = self.slot().and_then(|slot| slot.collection.as_ref());
+        let collection = self.slot.and_then(|slot| slot.collection.as_ref());
         collection.is_some_and(|collection| collection.part.is_some())
     }
 
     pub(super) fn was_deleted(&self) -> bool {
-        let journal = &self.deployment.journal;
-        self.violation.workload.is_some_and(|workload| journal.has(&Event::Deletion(workload)))
+        self.violation.workload.is_some_and(|workload| self.journal.has(&Event::Deletion(workload)))
     }
 
     /// Returns true if the workload was in this state at some time during one of the actions.
     pub(super) fn was_during(&self, state: State, actions: &[Action]) -> bool {
         let mut is_in_state = false;
         let mut is_in_action = false;
-        self.deployment.journal.events().any(|event| {
+        self.journal.events().any(|event| {
             match event {
                 Event::State(workload, new) if Some(*workload) == self.violation.workload => {
                     is_in_state = *new == state;
@@ -87,39 +90,35 @@ impl Evidence<'_> {
     }
 
     pub(super) fn has_had_error(&self, text: &str) -> bool {
-        let shared = self.deployment.shared.lock();
+        let shared = self.shared.lock();
         let mut errors = shared.ledger.past_errors.iter();
         errors.any(|(of, error)| Some(*of) == self.violation.workload && error.contains(text))
-    }
-
-    fn slot(&self) -> Option<&Slot> {
-        self.violation.workload.map(|number| &self.deployment.workloads[number])
     }
 
     // --- the cluster -----------------------------------------------------------------------
 
     pub(super) fn has(&self, setting: Factor) -> bool {
-        self.deployment.factors.has(setting)
+        self.factors.has(setting)
     }
 
     /// Returns true if an incident of this factor has begun.
     pub(super) fn has_had(&self, factor: Factor) -> bool {
-        let mut events = self.deployment.journal.events();
+        let mut events = self.journal.events();
         events.any(|event| matches!(event, Event::Incident(kind, _) if kind.factor() == factor))
     }
 
     /// Returns true if one of the actions has begun.
     pub(super) fn has_done(&self, actions: &[Action]) -> bool {
-        actions.iter().any(|action| self.deployment.journal.has(&Event::Action(*action)))
+        actions.iter().any(|action| self.journal.has(&Event::Action(*action)))
     }
 
     pub(super) fn has_any_deletion(&self) -> bool {
-        self.deployment.journal.events().any(|event| matches!(event, Event::Deletion(_)))
+        self.journal.events().any(|event| matches!(event, Event::Deletion(_)))
     }
 
     /// Returns true if a member cannot write to its disk now.
     pub(super) fn some_disk_fails(&self) -> bool {
-        let mut factors = self.deployment.faults.factors();
+        let mut factors = self.faults.factors();
         factors.any(|factor| matches!(factor, Factor::FullVolumes | Factor::DiskErrors))
     }
 }

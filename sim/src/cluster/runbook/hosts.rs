@@ -12,10 +12,10 @@ use crate::{
     cluster::{
         command::Command,
         deployment::Flow,
-        hosts::Role,
         ledger::Moment,
         node::ONLINE_LAG,
         operator::{Operator, describe},
+        role::Role,
     },
     net::HostId,
 };
