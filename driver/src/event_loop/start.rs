@@ -31,7 +31,7 @@ use crate::{
     telemetry::trace,
     transport::{
         Transport,
-        nat_traversal::{self, state::ReachState},
+        nat_traversal::{loop_handler, state::ReachState},
         portmap,
     },
 };
@@ -189,8 +189,7 @@ pub fn start<R: Runtime, T: Transport>(
     let groups = groups.with_stores(config.stores);
     let groups = Arc::new(groups);
     let functions = Arc::new(functions::registry::Registry::new(Arc::clone(&shared)));
-    let reach =
-        nat_traversal::loop_handler::Handler::new(&shared, &transport, config.reach, interfaces);
+    let reach = loop_handler::Handler::new(&shared, &transport, config.reach, interfaces);
     spawn_background_tasks(&runtime, &transport, reach.state(), &sources, &config.identity.key);
     let network = Network::new(
         Arc::clone(&shared),
@@ -235,7 +234,7 @@ struct PendingLoop<R, T> {
     groups: Arc<groups::registry::Registry>,
     eventual: Arc<eventual::Registry>,
     books: Books,
-    reach: nat_traversal::loop_handler::Handler<T>,
+    reach: loop_handler::Handler<T>,
     sockets: Option<Sockets>,
     #[cfg(feature = "conformance")]
     tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
