@@ -203,7 +203,7 @@ impl State {
         let target = self.tcp_target(from, to)?;
         let ip = match to.ip().is_loopback() {
             true => to.ip(),
-            false => self.public_ip(from).unwrap_or(self.hosts[from.0].addr.ip()),
+            false => self.public_ip(from).unwrap_or_else(|| self.hosts[from.0].addr.ip()),
         };
         let source = SocketAddr::new(ip, self.ephemeral_port());
         let trip = 2 * self.tcp_latency((from, target));
