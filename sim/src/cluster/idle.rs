@@ -4,24 +4,33 @@ use std::time::Duration;
 
 use super::{
     deployment::{Deployment, Flow},
-    ledger::{Rule, Violation},
+    ledger::{Excuse, Rule, Violation},
 };
 use crate::{level2::World, net::HostId};
 
 /// The time in which the last operations end.
 const SETTLE: Duration = Duration::from_secs(10);
 const WINDOW: Duration = Duration::from_secs(10);
+/// The number of windows within which each cost has to return.
+const WINDOWS: usize = 4;
 
-/// The costs that are compared.
-const METERS: [Meter; 6] = [
-    Meter::of_protocols("bytes of frames", World::frame_bytes_of, 1_000),
-    Meter::of_protocols("new channels", World::channels_of, 4),
-    Meter::of_protocols("new bytes on disk", |world, host| world.volume(host).used(), 4_096),
-    Meter::of_schedule("bytes sent", |world, host| {
-        world.wire_bytes(host) + world.tcp_bytes_of(host)
-    }),
-    Meter::of_schedule("polls", World::polls_of),
-    Meter { is_rate: false, ..Meter::of_schedule("tasks", |world, host| world.tasks(host) as u64) },
+/// The share of a new cluster's cost that is tolerated where only the protocols determine it.
+const STRICT_PERCENT: u64 = 125;
+/// The same where timing matters: the heartbeats of a new cluster's groups share packets and polls,
+/// and drift apart later.
+const LOOSE_PERCENT: u64 = 300;
+
+/// The position of the dials in [`METERS`].
+const DIALS: usize = 0;
+/// The costs that are compared. An unanswered dial also asks each peer for an introduction.
+const METERS: [Meter; 7] = [
+    Meter::new("dials", World::dials_of, STRICT_PERCENT).allow(40),
+    Meter::new("bytes of frames", World::frame_bytes_of, STRICT_PERCENT).allow(1_000).per_dial(500),
+    Meter::new("new channels", World::channels_of, STRICT_PERCENT).allow(4).per_dial(4),
+    Meter::new("new bytes on disk", stored_bytes, STRICT_PERCENT).allow(4_096),
+    Meter::new("bytes sent", sent_bytes, LOOSE_PERCENT).per_dial(20_000),
+    Meter::new("polls", World::polls_of, LOOSE_PERCENT).per_dial(100),
+    Meter { is_rate: false, ..Meter::new("tasks", tasks, STRICT_PERCENT).allow(4).per_dial(2) },
 ];
 
 /// The sum of each meter over all members, during one [`WINDOW`].
@@ -33,11 +42,10 @@ struct Meter {
     read: fn(&World, HostId) -> u64,
     /// True if the cost is the growth of the value.
     is_rate: bool,
-    /// The limit is this share of a new cluster's cost, plus the `allowance`.
-    limit_percent: u64,
+    /// The limit is this share of a new cluster's cost, plus the two allowances.
+    percent: u64,
     allowance: u64,
-    /// The number of windows within which the cost has to return.
-    windows: usize,
+    allowance_per_dial: u64,
 }
 
 impl IdleCost {
@@ -50,18 +58,22 @@ impl IdleCost {
     pub(super) fn require(&self, deployment: &mut Deployment) -> Flow {
         deployment.run_for(SETTLE)?;
         let mut high: Vec<_> = (0..METERS.len()).collect();
-        let mut windows = 0;
-        while !high.is_empty() {
-            let cost = Self::measure(deployment)?;
-            windows += 1;
-            high.retain(|meter| cost.0[*meter] > METERS[*meter].limit(self.0[*meter]));
-            for meter in high.extract_if(.., |meter| windows >= METERS[*meter].windows) {
-                let what = format!(
-                    "{} in {WINDOW:?}: {}, but {} in a new cluster",
-                    METERS[meter].unit, cost.0[meter], self.0[meter]
-                );
-                deployment.raise(Violation::new(Rule::IdleCost, deployment.now(), what))?;
+        let mut cost = *self;
+        for _ in 0..WINDOWS {
+            cost = Self::measure(deployment)?;
+            let dials = cost.0[DIALS];
+            deployment.shared.lock().ledger.excuse(Excuse::Redial, dials);
+            high.retain(|meter| cost.0[*meter] > METERS[*meter].limit(self.0[*meter], dials));
+            if high.is_empty() {
+                return Ok(());
             }
+        }
+        for meter in high {
+            let what = format!(
+                "{} in {WINDOW:?}: {} with {} dials, but {} in a new cluster",
+                METERS[meter].unit, cost.0[meter], cost.0[DIALS], self.0[meter]
+            );
+            deployment.raise(Violation::new(Rule::IdleCost, deployment.now(), what))?;
         }
         Ok(())
     }
@@ -75,26 +87,35 @@ impl IdleCost {
 }
 
 impl Meter {
-    /// A cost that only the protocols determine.
-    const fn of_protocols(
-        unit: &'static str,
-        read: fn(&World, HostId) -> u64,
-        allowance: u64,
-    ) -> Self {
-        Self { unit, read, is_rate: true, limit_percent: 125, allowance, windows: 4 }
+    const fn new(unit: &'static str, read: fn(&World, HostId) -> u64, percent: u64) -> Self {
+        Self { unit, read, is_rate: true, percent, allowance: 0, allowance_per_dial: 0 }
     }
 
-    /// A cost that also depends on timing. The heartbeats of a new cluster's groups share packets and
-    /// polls, and drift apart later. Dials to lost peers take minutes to back off.
-    const fn of_schedule(unit: &'static str, read: fn(&World, HostId) -> u64) -> Self {
-        Self { unit, read, is_rate: true, limit_percent: 300, allowance: 0, windows: 30 }
+    const fn allow(self, allowance: u64) -> Self {
+        Self { allowance, ..self }
+    }
+
+    const fn per_dial(self, allowance_per_dial: u64) -> Self {
+        Self { allowance_per_dial, ..self }
     }
 
     fn sum(&self, deployment: &Deployment) -> u64 {
         deployment.members.all().into_iter().map(|host| (self.read)(&deployment.world, host)).sum()
     }
 
-    const fn limit(&self, baseline: u64) -> u64 {
-        baseline * self.limit_percent / 100 + self.allowance
+    const fn limit(&self, baseline: u64, dials: u64) -> u64 {
+        baseline * self.percent / 100 + self.allowance + dials * self.allowance_per_dial
     }
+}
+
+fn stored_bytes(world: &World, host: HostId) -> u64 {
+    world.volume(host).used()
+}
+
+fn sent_bytes(world: &World, host: HostId) -> u64 {
+    world.wire_bytes(host) + world.tcp_bytes_of(host)
+}
+
+fn tasks(world: &World, host: HostId) -> u64 {
+    world.tasks(host) as u64
 }

@@ -68,6 +68,8 @@ pub enum Excuse {
     Frozen,
     /// A node without a data directory finds the network only through a seed.
     SeedDown,
+    /// An idle node keeps dialling lost peers and seeds, within a budget.
+    Redial,
 }
 
 impl Ledger {
@@ -129,7 +131,7 @@ impl<T, I> From<&Result<T, Error<I>>> for Outcome {
 impl Excuse {
     /// All excuses.
     pub const ALL: &[Self] =
-        &[Self::Restore, Self::Recover, Self::DiskFull, Self::Frozen, Self::SeedDown];
+        &[Self::Restore, Self::Recover, Self::DiskFull, Self::Frozen, Self::SeedDown, Self::Redial];
 
     /// Returns the section of the manual that states the exception.
     #[must_use]
@@ -138,7 +140,7 @@ impl Excuse {
             Self::Restore | Self::Recover => "docs/reference/guarantees.md#durability",
             Self::DiskFull => "docs/reference/guarantees.md#collections",
             Self::Frozen => "docs/reference/signals.md#signals",
-            Self::SeedDown => "docs/reference/guarantees.md#discovery",
+            Self::SeedDown | Self::Redial => "docs/reference/guarantees.md#discovery",
         }
     }
 }

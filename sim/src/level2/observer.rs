@@ -55,6 +55,7 @@ impl Tap for Recorder {
                     host.frame_bytes += (head.len() + body.len()) as u64
                 }
                 Action::OpenChannel { .. } => host.channels += 1,
+                Action::Dial { .. } => host.dials += 1,
                 _ => {}
             }
             if let Some(oracles) = &mut state.oracles {

@@ -117,6 +117,8 @@ pub(super) struct HostState {
     pub(super) frame_bytes: u64,
     /// The channels that they have opened.
     pub(super) channels: u64,
+    /// The dials that they have begun.
+    pub(super) dials: u64,
     pub(super) launch_hook: Option<LaunchHook>,
     /// The transport of the node that runs here.
     pub(super) port: Option<Port>,
@@ -239,6 +241,7 @@ impl Kernel {
                 polls: 0,
                 frame_bytes: 0,
                 channels: 0,
+                dials: 0,
                 launch_hook: None,
                 port: None,
                 wakers: Vec::new(),

@@ -552,6 +552,11 @@ impl World {
         self.kernel.with(|state| state.hosts[host.0].channels)
     }
 
+    /// The dials that a host's nodes have begun so far.
+    pub(crate) fn dials_of(&self, host: HostId) -> u64 {
+        self.kernel.with(|state| state.hosts[host.0].dials)
+    }
+
     /// The tasks that the driver of a host's node has now.
     #[must_use]
     pub fn tasks(&self, host: HostId) -> usize {

@@ -50,7 +50,8 @@ impl Evidence<'_> {
     }
 
     pub(super) fn host_suffers(&self, kind: Kind) -> bool {
-        self.violation.host.is_some_and(|host| self.faults.of(host).any(|of| of == kind))
+        let Violation { host, at, .. } = self.violation;
+        host.is_some_and(|host| self.faults.has_affected(host, kind, *at))
     }
 
     // --- its workload ----------------------------------------------------------------------
