@@ -47,7 +47,7 @@ pub use self::{
     builder::ClusterBuilder,
     environment::{Environment, Factor},
     known_failures::KnownFailure,
-    ledger::{Excuse, Outcome, Rule},
+    ledger::{Excuse, Outcome, Restore, Rule},
     node::{Node, Read, Write},
     plan::Plan,
     report::ClusterReport,

@@ -29,6 +29,7 @@ pub(crate) struct Ledger {
     /// Violations that the cluster has yet to look at.
     pub(super) violations: Vec<Violation>,
     pub(super) excused: BTreeMap<Excuse, u64>,
+    pub(super) restores: Vec<Restore>,
     /// The source of the ids of writes, and of the order of moments.
     counter: u64,
 }
@@ -52,6 +53,20 @@ pub enum Outcome {
     DiskFull,
     /// The write may be applied, now or later.
     Unknown,
+}
+
+/// A [restore](crate::Action::Restore): all members were stopped, and all volumes were emptied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Restore {
+    /// The server that was backed up.
+    pub source: HostId,
+    /// The backup has what its server had stored before this time. [`Excuse::Restore`] covers the rest.
+    pub backup_begun: Instant,
+    /// The server on which the backup was restored.
+    pub target: HostId,
+    /// The time at which the volumes were emptied.
+    pub begun: Instant,
 }
 
 /// A reason for which the ledger does not apply a rule. `Display` cites the manual.

@@ -13,7 +13,7 @@ use mosaik_driver::Network;
 use mosaik_proto::{rng::Rng, tickets::Zone, time::Instant};
 
 use super::{
-    ledger::{Excuse, Moment, Outcome, Rule, Violation},
+    ledger::{Excuse, Moment, Outcome, Restore, Rule, Violation},
     role::Role,
     scope::Spawner,
     shared::{Shared, lock},
@@ -193,6 +193,12 @@ impl Node {
         }
     }
 
+    /// Returns the operator's restores so far, for a workload that keeps its own records.
+    #[must_use]
+    pub fn restores(&self) -> Vec<Restore> {
+        self.shared.lock().ledger.restores.clone()
+    }
+
     /// Fails the run.
     pub fn fail(&self, rule: Rule, what: impl fmt::Display) {
         let violation = Violation::new(rule, self.host.world_now(), what);
@@ -241,6 +247,17 @@ impl Read {
     /// Checks the ids of all items that the read returned.
     pub fn check_content(self, ids: impl IntoIterator<Item = u64>) {
         self.node.check_content(Rule::Durability, self.since, ids);
+    }
+
+    /// Checks the result of a read of one item.
+    pub fn check_item(self, id: u64, is_present: bool) {
+        let Self { node, since } = self;
+        let found = is_present.then_some(id).into_iter().collect();
+        let result =
+            node.shared.lock().ledger.histories[node.workload].check_range(since, id..=id, &found);
+        if let Err(what) = result {
+            node.fail(Rule::Durability, format_args!("in a read of one item, {what}"));
+        }
     }
 
     /// Checks that a token, version or offset exceeds all that this workload obtained earlier.

@@ -1,6 +1,9 @@
 //! The operations on one name, through all its generations, and the content that they permit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeBounds,
+};
 
 use super::{Moment, Outcome};
 
@@ -68,11 +71,21 @@ impl History {
 
     /// Checks what a read returned that must reflect every operation that ended before `since`.
     pub(crate) fn check_content(&self, since: Moment, ids: &BTreeSet<u64>) -> Result<(), String> {
+        self.check_range(since, .., ids)
+    }
+
+    /// Like [`check_content`](Self::check_content), for a read of the items in `range`.
+    pub(crate) fn check_range(
+        &self,
+        since: Moment,
+        range: impl RangeBounds<u64>,
+        ids: &BTreeSet<u64>,
+    ) -> Result<(), String> {
         if let Some(id) = ids.iter().find(|id| !self.items.contains_key(id)) {
             return Err(format!("found item {id}, which was never written to this name"));
         }
         let mut missing = Vec::new();
-        for (id, Item { write, removals }) in &self.items {
+        for (id, Item { write, removals }) in self.items.range(range) {
             let mut removals = removals.iter().chain(&self.deletions);
             if !ids.contains(id) {
                 if write.is_done_by(since) && !removals.any(|removal| removal.may_follow(write)) {

@@ -7,7 +7,11 @@ use mosaik_driver::operator::Goal;
 use super::hosts::start_empty;
 use crate::{
     cluster::{
-        command::Command, deployment::Flow, journal::Event, ledger::Moment, operator::Operator,
+        command::Command,
+        deployment::Flow,
+        journal::Event,
+        ledger::{Moment, Restore},
+        operator::Operator,
         workload::State,
     },
     net::HostId,
@@ -16,6 +20,7 @@ use crate::{
 /// A backup file, kept on another host.
 pub(in crate::cluster) struct Backup {
     bytes: Vec<u8>,
+    source: HostId,
     begun: Moment,
     ended: Moment,
     /// What the programs opened at the time. A restore returns to that version of them.
@@ -42,6 +47,7 @@ pub(in crate::cluster) fn back_up(
                 let bytes = deployment.world.volume(server).read(&file);
                 return Ok(Some(Backup {
                     bytes: bytes.expect("the command has verified the file"),
+                    source: server,
                     begun,
                     ended: deployment.moment(),
                     states: deployment.workloads.iter().map(|slot| slot.state).collect(),
@@ -67,6 +73,13 @@ pub(super) fn restore(
     operator.stop(&operator.deployment.members.all())?;
     let deployment = &mut *operator.deployment;
     deployment.shared.lock().ledger.restore(backup.begun, backup.ended);
+    let restore = Restore {
+        source: backup.source,
+        backup_begun: backup.begun.time,
+        target: first,
+        begun: deployment.now(),
+    };
+    deployment.shared.lock().ledger.restores.push(restore);
     for (workload, state) in backup.states.iter().enumerate() {
         deployment.set_state(workload, *state);
     }
