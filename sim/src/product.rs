@@ -2,11 +2,16 @@
 //!
 //! The workloads use only the public interface of [`Cluster`].
 
+mod calls;
+mod eventual;
 mod home;
+mod json;
 mod lock;
 mod log;
 mod map;
 mod orders;
+mod processes;
+mod streams;
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
@@ -22,6 +27,10 @@ const KINDS: &[Kind] = &[
     Kind::of::<orders::Orders>(),
     Kind::of::<log::LogUsers>(),
     Kind::of::<lock::LockUsers>(),
+    Kind::of::<streams::StreamUsers>(),
+    Kind::of::<calls::Calls>(),
+    Kind::of::<eventual::EventualUsers>(),
+    Kind::of::<json::JsonUsers>(),
 ];
 
 /// One seed of the whole product.

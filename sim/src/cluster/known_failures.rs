@@ -4,6 +4,7 @@
 //! and the journal, as narrowly as it can. The change that fixes a fault removes its entry.
 
 mod evidence;
+mod json;
 
 use std::fmt;
 
@@ -164,6 +165,8 @@ const LIST: &[KnownFailure] = &[
         matches: |run| run.breaks(Readiness) && run.host_suffers(Kind::Stall),
     },
     // --- clients ---
+    json::SILENT_TAIL,
+    json::DELETED_NAME_STAYS_DEAD,
     KnownFailure {
         name: "no-handle-without-quorum",
         description: "opening a store's queue or log fails on a node that starts without a quorum",

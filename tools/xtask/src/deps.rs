@@ -23,7 +23,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-json", &["mosaik-proto", "mosaik-driver", "mosaik-collections"]),
     ("mosaik-tickets", &["mosaik-proto"]),
     ("mosaik-tee", &["mosaik-proto"]),
-    ("mosaik-sim", &["mosaik-proto", "mosaik-driver", "mosaik-macros", "mosaik-collections"]),
+    (
+        "mosaik-sim",
+        &["mosaik-proto", "mosaik-driver", "mosaik-macros", "mosaik-collections", "mosaik-json"],
+    ),
     (
         "mosaik",
         &[
