@@ -3,12 +3,13 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
 };
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    leases::Settled,
+    leases::{Leases, Settled, uses},
     model::{Kind, Model},
     operations::{Answer, Entry, Op},
 };
@@ -170,6 +171,11 @@ impl History {
         self.calls.len() as u64
     }
 
+    /// The highest version observed by any member.
+    pub(super) const fn known(&self) -> u64 {
+        self.known
+    }
+
     /// Records an event that is reported in real-time order. A write that begins now must commit
     /// after every version observed so far.
     pub fn hear_now(&mut self, mut event: Event) {
@@ -316,11 +322,12 @@ impl Search<'_> {
                 used[at] = false;
             }
         }
-        let next_seen = self.seen.range(version..).next().map_or(&[][..], |(_, seen)| seen);
-        let ends =
-            if let Model::Leases(leases) = model { leases.ends(next_seen) } else { Vec::new() };
-        for op in ends {
-            let end = Call { behind: 0, op, end: End::Open };
+        let expiries = match model {
+            Model::Leases(leases) => self.expiries(version, leases, used),
+            _ => Vec::new(),
+        };
+        for keys in expiries {
+            let end = Call { behind: 0, op: Op::End(keys, u64::MAX), end: End::Open };
             let mut next = model.clone();
             if self.fits(version, &end, &mut next) && self.follow(version, next, used) {
                 return true;
@@ -331,6 +338,52 @@ impl Search<'_> {
             self.seen.get(&version)
         );
         self.complain(version, what)
+    }
+
+    /// Lists the sets of keys that a background command may have removed at an unclaimed version,
+    /// the likeliest first. The empty set stands for a checkpoint, a late removal, or the enabling
+    /// of versions.
+    ///
+    /// One command can expire any set of leased keys. The next observation of a key decides whether
+    /// it is in the set, unless a write may use the key before then. If the key really expired at a
+    /// later unclaimed version, nothing can tell the difference.
+    fn expiries(&self, version: u64, leases: &Leases, used: &[bool]) -> Vec<Vec<i64>> {
+        let mut sets = vec![Vec::new()];
+        for key in leases.leased() {
+            let observed = self.next_observation(key, version);
+            let gone = observed.is_some_and(|(_, present)| !present);
+            let decided =
+                observed.is_some_and(|(at, _)| !self.may_use(key, version + 1..at + 1, used));
+            let without = sets;
+            let with = without.iter().map(|set| [&set[..], &[key]].concat()).collect();
+            let (likely, unlikely) = if gone { (with, without) } else { (without, with) };
+            sets = likely;
+            if !decided {
+                sets.extend(unlikely);
+            }
+        }
+        sets
+    }
+
+    /// Returns the first version from `from` on at which the map of a key was observed, and whether
+    /// it had the key.
+    fn next_observation(&self, key: i64, from: u64) -> Option<(u64, bool)> {
+        let whole = self.seen.range(from..).next().map(|(at, entries)| (*at, entries));
+        let part = self.parts.range((from, 0)..).find(|((_, part), _)| *part == key.rem_euclid(2));
+        let part = part.map(|((at, _), entries)| (*at, entries));
+        let (at, entries) = whole.into_iter().chain(part).min_by_key(|(at, _)| *at)?;
+        Some((at, entries.iter().any(|entry| entry.1 == key)))
+    }
+
+    /// Returns true if a write at one of these versions may read or change the key.
+    fn may_use(&self, key: i64, mut versions: Range<u64>, used: &[bool]) -> bool {
+        versions.any(|version| match self.placed.get(&version) {
+            Some(call) => uses(&call.op, key),
+            None => {
+                let mut loose = self.loose.iter().zip(used);
+                loose.any(|(call, used)| !used && call.behind < version && uses(&call.op, key))
+            }
+        })
     }
 
     /// Applies a write at this version. Returns false if the result or the new state contradicts an

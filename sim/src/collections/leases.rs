@@ -70,15 +70,9 @@ impl Leases {
         Answer::Done
     }
 
-    /// The background commands that no watcher may have seen, given the next content that one saw.
-    /// The empty one stands for a checkpoint, a late removal, or the enabling of versions.
-    pub(super) fn ends(&self, next: &[Entry]) -> Vec<Op> {
-        let leased = || self.0.iter().filter(|(_, slot)| slot.lease.is_some());
-        let gone = leased().filter(|(key, slot)| !next.contains(&(0, **key, slot.value)));
-        let keys = |(key, _): (&i64, &Slot)| *key;
-        let mut all = vec![Vec::new(), gone.map(keys).collect(), leased().map(keys).collect()];
-        all.extend(leased().map(|(key, _)| vec![*key]));
-        all.into_iter().map(|keys| Op::End(keys, u64::MAX)).collect()
+    /// The keys that can expire.
+    pub(super) fn leased(&self) -> impl Iterator<Item = i64> {
+        self.0.iter().filter(|(_, slot)| slot.lease.is_some()).map(|(key, _)| *key)
     }
 
     /// A key that should have expired by the end of the run.
@@ -124,5 +118,19 @@ impl Leases {
             }
             Action::Remove(key) => _ = self.0.remove(&key),
         }
+    }
+}
+
+/// Returns true if a write to a map with leases reads or changes the key.
+pub(super) fn uses(op: &Op, key: i64) -> bool {
+    match op {
+        Op::Insert(all) => all.iter().any(|entry| entry.1 == key),
+        Op::Remove(keys) | Op::End(keys, _) => keys.contains(&key),
+        Op::Single(action, _) => action.key() == key,
+        Op::Transact(when, then, or_else, _) => {
+            when.iter().any(|check| check.key() == key)
+                || then.iter().chain(or_else).any(|action| action.key() == key)
+        }
+        other => panic!("a map with leases has no {other:?}"),
     }
 }

@@ -87,6 +87,13 @@ pub enum Check {
     Version(i64, Option<u64>),
 }
 
+impl Check {
+    pub(super) const fn key(self) -> i64 {
+        let (Self::Is(key, _) | Self::Present(key) | Self::Version(key, _)) = self;
+        key
+    }
+}
+
 /// A change of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Action {
@@ -100,4 +107,15 @@ pub enum Action {
     Touch(i64),
     /// Removes the key.
     Remove(i64),
+}
+
+impl Action {
+    pub(super) const fn key(self) -> i64 {
+        let (Self::Set(key, _)
+        | Self::Lend(key, ..)
+        | Self::Update(key, _)
+        | Self::Touch(key)
+        | Self::Remove(key)) = self;
+        key
+    }
 }

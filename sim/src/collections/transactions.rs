@@ -41,7 +41,7 @@ pub(super) fn call_store<'a>(
     map_of: impl Fn(i64) -> &'a Map<i64, i64>,
     op: &Op,
 ) -> Writing {
-    let map = |action: &Action| map_of(key(*action));
+    let map = |action: &Action| map_of(action.key());
     let (when, then, or_else) = match op {
         Op::Single(action, _) => return call_single(map(action), *action),
         Op::Transact(when, then, or_else, _) => (when, then, or_else),
@@ -74,13 +74,4 @@ const fn step(action: Action) -> Step<i64, i64> {
         Action::Touch(key) => Step::Touch(key),
         Action::Remove(key) => Step::Remove(key),
     }
-}
-
-const fn key(action: Action) -> i64 {
-    let (Action::Set(key, _)
-    | Action::Lend(key, ..)
-    | Action::Update(key, _)
-    | Action::Touch(key)
-    | Action::Remove(key)) = action;
-    key
 }

@@ -123,6 +123,56 @@ fn an_entry_that_ended_early_is_refused() {
     assert!(history.check(Kind::Leases, 2).is_err(), "it was to stay");
 }
 
+/// A store in which the keys -2, 2 and -4 have leases, and 3 has none, at version 4.
+fn three_leases() -> History {
+    let mut history = History::default();
+    let actions = [
+        Action::Lend(-2, 5, Lease::For(770)),
+        Action::Lend(2, 5, Lease::While(0)),
+        Action::Lend(-4, 5, Lease::While(0)),
+        Action::Set(3, 5),
+    ];
+    for (behind, action) in (0..).zip(actions) {
+        told(&mut history, behind, Op::Single(action, 0), End::At(behind + 1, Some(Answer::Done)));
+    }
+    history
+}
+
+/// Nobody observed version 5, which removed two of the three leased keys.
+#[test]
+fn an_unobserved_expiry_may_spare_a_key_that_is_updated_next() {
+    let check = |matched, entries: &[(i64, i64, i64)]| {
+        let mut history = three_leases();
+        let update = Op::Single(Action::Update(2, 6), 6_000);
+        told(&mut history, 4, update, End::At(6, Some(Answer::Matched(matched))));
+        history.hear(Event::Saw { version: 6, entries: entries.to_vec() });
+        history.check(Kind::Store, 6)
+    };
+    assert_eq!(check(true, &[(0, 2, 6), (0, 3, 5)]).err(), None);
+    assert_eq!(check(false, &[(0, 3, 5)]).err(), None);
+    assert!(check(true, &[(0, 3, 5)]).is_err(), "the update is lost");
+    assert!(check(false, &[(0, 2, 6), (0, 3, 5)]).is_err(), "a failed update took effect");
+    assert!(check(true, &[(0, 2, 6)]).is_err(), "a key without a lease expired");
+}
+
+/// Version 6 overwrites all leased keys, so only its condition shows which of them had expired.
+#[test]
+fn an_unobserved_expiry_may_remove_any_set_of_leased_keys() {
+    let keys = [-4, -2, 2];
+    for set in 0..8 {
+        for end in [End::At(6, Some(Answer::Matched(true))), End::Open] {
+            let mut history = three_leases();
+            let expected = |bit: usize| Check::Is(keys[bit], (set >> bit & 1 == 0).then_some(5));
+            let when = (0..keys.len()).map(expected).collect();
+            let then = keys.map(|key| Action::Set(key, 6)).to_vec();
+            told(&mut history, 5, Op::Transact(when, then, Vec::new(), 0), end);
+            let entries = keys.map(|key| (0, key, 6)).to_vec();
+            history.hear(Event::SawPart { version: 6, part: 0, entries });
+            assert_eq!(history.check(Kind::Store, 6).err(), None, "set {set:03b}, {end:?}");
+        }
+    }
+}
+
 #[test]
 fn half_a_transaction_is_refused() {
     let seen = |entries: &[(i64, i64, i64)]| {
