@@ -143,16 +143,7 @@ impl Soak {
         }
         fleet.wait("are not online again", Fleet::online)?;
         fleet.say("over");
-        let (mut last, mut since) = (None, Instant::now());
-        fleet.wait("do not agree", |fleet| {
-            let now = fleet.alike();
-            if now != last {
-                (last, since) = (now, Instant::now());
-            }
-            last.is_some() && since.elapsed() > STABLE_PERIOD
-        })?;
-        let last = last.unwrap_or_default();
-        let histories = lock(&fleet.histories);
+        let (last, histories) = fleet.settle()?;
         let judge = |(kind, history): (&Kind, &History)| {
             let version = last.get(kind).copied().unwrap_or_default();
             history
@@ -165,6 +156,7 @@ impl Soak {
     }
 }
 
+type Versions = BTreeMap<Kind, u64>;
 type Histories = Arc<Mutex<BTreeMap<Kind, History>>>;
 
 /// The member processes and the histories that they reported.
@@ -191,7 +183,7 @@ struct Heard {
     address: Option<String>,
     online: bool,
     /// The latest version reported for each kind of collection.
-    shown: BTreeMap<Kind, u64>,
+    shown: Versions,
 }
 
 impl Fleet<'_> {
@@ -276,12 +268,34 @@ impl Fleet<'_> {
         Ok(())
     }
 
+    /// Waits until all members stay at the same versions. Returns these, and the histories of that
+    /// moment: an entry may still expire afterwards, which adds a version.
+    fn settle(&mut self) -> Result<(Versions, BTreeMap<Kind, History>), Failure> {
+        let mut last = None;
+        let mut since = Instant::now();
+        let mut settled = BTreeMap::new();
+        self.wait("do not agree", |fleet| {
+            let histories = lock(&fleet.histories);
+            let known: Vec<_> = histories.values().map(History::known).collect();
+            let now = fleet.alike().map(|shown| (shown, known));
+            if now != last {
+                (last, since) = (now, Instant::now());
+            }
+            let stable = last.is_some() && since.elapsed() > STABLE_PERIOD;
+            if stable {
+                settled.clone_from(&histories);
+            }
+            stable
+        })?;
+        Ok((last.map(|(shown, _)| shown).unwrap_or_default(), settled))
+    }
+
     fn online(&self) -> bool {
         self.members.iter().all(|it| it.as_ref().is_some_and(|it| lock(&it.heard).online))
     }
 
     /// The versions that all members show, if they are the same.
-    fn alike(&self) -> Option<BTreeMap<Kind, u64>> {
+    fn alike(&self) -> Option<Versions> {
         let mut shown = self.members.iter().flatten().map(|it| lock(&it.heard).shown.clone());
         let first = shown.next()?;
         shown.all(|other| other == first).then_some(first)
