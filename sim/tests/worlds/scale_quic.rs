@@ -34,8 +34,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Starts nodes within 100 ms, with the first as their seed, and waits until all know all.
-    fn joined(nodes: usize, gateway: impl Fn(usize) -> Option<Gateway>) -> Self {
+    /// Starts nodes within 100 ms, with the first as their seed.
+    fn new(nodes: usize, gateway: impl Fn(usize) -> Option<Gateway>) -> Self {
         let options =
             Options { trace: std::env::var_os("MOSAIK_TRACE").is_some(), ..Options::default() };
         let mut this = Self { world: World::with_options(1, options), views: Arc::default() };
@@ -46,6 +46,12 @@ impl Cluster {
                 this.world.spawn_node("node", move |host| program(host, delay, views.clone()));
             this.world.place(host, IpAddr::from([198, 1, node as u8, 1]), gateway(node));
         }
+        this
+    }
+
+    /// Starts nodes, and waits until all know all.
+    fn joined(nodes: usize, gateway: impl Fn(usize) -> Option<Gateway>) -> Self {
+        let mut this = Self::new(nodes, gateway);
         this.until(secs(5), |views| {
             views.len() == nodes && views.iter().all(|it| it.peers == nodes - 1)
         });
@@ -129,6 +135,26 @@ fn packet_loss_and_short_stalls_remove_nobody() {
     cluster.world.inject(Fault::Freeze(HostId(7), secs(20)));
     cluster.until(secs(8), |views| views[8..].iter().all(|view| view.departures == 1));
     cluster.until(secs(25), |views| views.iter().all(|view| view.peers == 49));
+}
+
+/// On an overloaded host, a handshake can take longer than a dial may. That must have no lasting
+/// effect.
+#[test]
+fn thirty_two_nodes_converge_after_an_overload_in_which_dials_time_out() {
+    let mut cluster = Cluster::new(32, |_| None);
+    let converged = |views: &[View]| views.len() == 32 && views.iter().all(|view| view.peers == 31);
+    // Half of the nodes join in time. For the next minute, each node runs for one turn in 32.
+    cluster.world.run_for(Duration::from_millis(50)).unwrap();
+    let turn = Duration::from_millis(200);
+    for host in 1..32 {
+        cluster.world.inject(Fault::Freeze(HostId(host), turn * host as u32));
+    }
+    for host in (0..32).cycle().take(320) {
+        cluster.world.run_for(turn).unwrap();
+        cluster.world.inject(Fault::Freeze(HostId(host), turn * 31));
+    }
+    assert!(!converged(&cluster.views()), "the overload was too light");
+    cluster.until(turn * 31 + secs(15), converged);
 }
 
 /// DISC-62, REACH-04: quiet connections keep their NAT mappings, and the seed is not every relay.
