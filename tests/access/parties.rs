@@ -1,4 +1,4 @@
-//! What each party can do, as `docs/operations/security.md` states it.
+//! What each party can do, as `docs/internals/threat-model.md` states it.
 
 use std::{
     net::SocketAddr,
