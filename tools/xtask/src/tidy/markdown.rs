@@ -1,4 +1,5 @@
-//! Checks that a page has one title, and that its links into the repository lead to files.
+//! Checks that a page has one title, and that its links into the repository lead to files and
+//! headings.
 
 use crate::{
     finding::Finding,
@@ -11,26 +12,52 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     found
 }
 
-/// Links of a page that name no file and no folder of ours. Links to images are skipped, because
-/// the tree has text only.
+/// Links of a page that name no file, folder or heading of ours.
 fn dead_links(tree: &Tree, page: &File) -> Vec<Finding> {
     let mut found = Vec::new();
-    let mut fenced = false;
-    for (number, line) in page.text.lines().enumerate() {
-        fenced ^= line.trim_start().starts_with("```");
-        let links = line.match_indices("](").filter_map(|(at, _)| line[at + 2..].split_once(')'));
-        for (link, _) in links.filter(|_| !fenced) {
-            let target = link.split('#').next().unwrap_or_default();
-            if target.is_empty()
-                || target.contains(':')
-                || leads(tree, &resolve(&page.path, target))
-            {
-                continue;
+    for (number, line) in prose(page) {
+        for link in links(line) {
+            if !link.contains(':') && !is_alive(tree, page, link) {
+                found.push(Finding::at(&page.path, number, format!("`{link}` is a broken link")));
             }
-            found.push(Finding::at(&page.path, number + 1, format!("`{link}` is a broken link")));
         }
     }
     found
+}
+
+/// The lines of a page outside of code blocks, with their numbers.
+fn prose(page: &File) -> impl Iterator<Item = (usize, &str)> {
+    let mut fenced = false;
+    (1..).zip(page.text.lines()).filter(move |(_, line)| {
+        fenced ^= line.trim_start().starts_with("```");
+        !fenced
+    })
+}
+
+/// The targets of a line's inline links, or of its definition of a reference.
+fn links(line: &str) -> impl Iterator<Item = &str> {
+    let inline = line.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+    let definition = line.strip_prefix('[').and_then(|rest| rest.split_once("]: "));
+    inline.chain(definition.map(|(_, target)| target))
+}
+
+fn is_alive(tree: &Tree, page: &File, link: &str) -> bool {
+    let (target, fragment) = link.split_once('#').unwrap_or((link, ""));
+    let path = if target.is_empty() { page.path.clone() } else { resolve(&page.path, target) };
+    match tree.ending(".md").find(|file| file.path == path) {
+        Some(file) => fragment.is_empty() || anchors(file).any(|anchor| anchor == fragment),
+        None => leads(tree, &path),
+    }
+}
+
+/// The anchors that GitHub and rustdoc give to the headings of a page.
+fn anchors(page: &File) -> impl Iterator<Item = String> {
+    prose(page).filter_map(|(_, line)| {
+        let heading = line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')?;
+        let mut anchor = heading.to_lowercase().replace(' ', "-");
+        anchor.retain(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
+        Some(anchor)
+    })
 }
 
 /// The path from the root that a link `target` on `page` names.
@@ -75,7 +102,7 @@ mod tests {
 
     #[test]
     fn links_lead_to_files_and_folders() {
-        let page = "# A\n[b](../b.rs) [c](c.md#x) [d](../docs/spec/) [e](https://e.e) [f](#f)\n\
+        let page = "# A\n[b](../b.rs) [c](c.md#c) [d](../docs/spec/) [e](https://e.e) [f](#a)\n\
                     ```text\n[g](g.rs)\n```\n[h](h.rs), [c](c.md), [i](../docs/sp)\n";
         let tree = Tree::fake(&[
             ("b.rs", ""),
@@ -86,6 +113,22 @@ mod tests {
         assert_eq!(
             texts(&check(&tree)),
             ["docs/a.md:6: `h.rs` is a broken link", "docs/a.md:6: `../docs/sp` is a broken link"]
+        );
+    }
+
+    #[test]
+    fn links_and_definitions_lead_to_headings() {
+        let page = "# A\n[b](b.md#2-run-mosaik-top) [c](b.md#code) [d](#b)\n\n\
+                    [e]: b.md#b\n[f]: b.md#f\n[g]: g.md\n";
+        let other = "# B\n## 2. Run `mosaik top`\n```sh\n# code\n```\n";
+        assert_eq!(
+            texts(&check(&Tree::fake(&[("a.md", page), ("b.md", other)]))),
+            [
+                "a.md:2: `b.md#code` is a broken link",
+                "a.md:2: `#b` is a broken link",
+                "a.md:5: `b.md#f` is a broken link",
+                "a.md:6: `g.md` is a broken link",
+            ]
         );
     }
 
