@@ -305,7 +305,7 @@ async fn consume(node: Node, mut consumer: Consumer<Item>, view: Arc<Mutex<View>
                 format_args!("item {} of {} {what}", item.number, from.peer),
             );
         }
-        if consumer.stats().datums() as u64 == absent_after {
+        if consumer.stats().datums() == absent_after {
             node.sleep_up_to(ABSENCE).await;
         }
     }
