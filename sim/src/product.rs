@@ -109,6 +109,7 @@ impl Product {
             missing.extend(Action::ALL.iter().map(|action| (*action, name.clone())));
         }
         missing.retain(|pair| !occurred.contains(pair));
+        missing.sort();
         missing
     }
 }

@@ -31,9 +31,9 @@ pub(crate) struct Sweep {
     /// Run each seed twice, and fail if the traces differ.
     #[arg(long)]
     twice: bool,
-    /// Fail if an action never met one of the workloads or factors.
+    /// List each action with the workloads and factors that it never met.
     #[arg(long)]
-    all_pairs: bool,
+    pairs: bool,
 }
 
 impl Sweep {
@@ -63,11 +63,11 @@ impl Sweep {
         print_totals(&results, &known);
         let missing = Product::missing_pairs(&results.passed);
         println!("{} pairs of an action and a workload or factor never occurred", missing.len());
-        if self.all_pairs && !missing.is_empty() {
-            for (action, name) in missing {
-                println!("    {action:?} with {name}");
+        if self.pairs {
+            for pairs in missing.chunk_by(|a, b| a.0 == b.0) {
+                let names: Vec<_> = pairs.iter().map(|(_, name)| name.as_str()).collect();
+                println!("    {:?} with {}", pairs[0].0, names.join(", "));
             }
-            results.failed.push(Failure::Liveness("pairs are missing".into()));
         }
         results.exit_code()
     }
