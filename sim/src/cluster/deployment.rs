@@ -8,7 +8,7 @@ use super::{
     environment::{Factor, Factors},
     faults::{Faults, Site},
     hosts::Hosts,
-    incident::Incident,
+    incident::{Incident, Kind},
     journal::{Event, Journal},
     known_failures::{Effect, Evidence, KnownFailure},
     ledger::{History, Ledger, Moment, Rule, Violation},
@@ -137,6 +137,14 @@ impl Deployment {
     pub(super) fn workloads_in(&self, states: &[State]) -> Vec<usize> {
         let numbers = 0..self.workloads.len();
         numbers.filter(|number| states.contains(&self.workloads[*number].state)).collect()
+    }
+
+    /// Tells the ledger if a restore or recovery that begins now may use a clock that has jumped.
+    pub(super) fn allow_for_clocks(&self) {
+        let is_jump = |event: &Event| matches!(event, Event::Incident(Kind::ClockJump { .. }, _));
+        if self.journal.events().any(is_jump) {
+            self.shared.lock().ledger.distrust_clock();
+        }
     }
 
     /// Lends out the faults, with what they act on.

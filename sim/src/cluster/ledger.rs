@@ -85,6 +85,8 @@ pub enum Excuse {
     SeedDown,
     /// An idle node keeps dialling lost peers and seeds, within a budget.
     Redial,
+    /// Tokens can fall if a restore or recovery follows another, on a host whose clock is behind.
+    Clock,
 }
 
 impl Ledger {
@@ -109,6 +111,12 @@ impl Ledger {
         let histories = self.histories.iter_mut();
         let lost = histories.map(|history| history.roll_back(begun, Some(ended))).sum();
         self.excuse(Excuse::Restore, lost);
+    }
+
+    /// Records that the indexes are about to jump to the time of a clock that may be wrong.
+    pub(super) fn distrust_clock(&mut self) {
+        let forgotten = self.histories.iter_mut().map(History::forget_jumped_tokens).sum();
+        self.excuse(Excuse::Clock, forgotten);
     }
 
     /// Records that the cluster continues from a survivor that has everything up to `synced`.
@@ -145,8 +153,15 @@ impl<T, I> From<&Result<T, Error<I>>> for Outcome {
 
 impl Excuse {
     /// All excuses.
-    pub const ALL: &[Self] =
-        &[Self::Restore, Self::Recover, Self::DiskFull, Self::Frozen, Self::SeedDown, Self::Redial];
+    pub const ALL: &[Self] = &[
+        Self::Restore,
+        Self::Recover,
+        Self::DiskFull,
+        Self::Frozen,
+        Self::SeedDown,
+        Self::Redial,
+        Self::Clock,
+    ];
 
     /// Returns the section of the manual that states the exception.
     #[must_use]
@@ -154,6 +169,7 @@ impl Excuse {
         match self {
             Self::Restore | Self::Recover => "docs/reference/guarantees.md#durability",
             Self::DiskFull => "docs/reference/guarantees.md#collections",
+            Self::Clock => "docs/operations/operating-groups.md#leader-election-and-fencing",
             Self::Frozen => "docs/reference/signals.md#signals",
             Self::SeedDown | Self::Redial => "docs/reference/guarantees.md#discovery",
         }

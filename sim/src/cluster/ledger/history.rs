@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{Moment, Outcome};
+use crate::clock::EPOCH;
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
@@ -126,6 +127,13 @@ impl History {
             self.highest_tokens.push((now, token));
         }
         Ok(())
+    }
+
+    /// Forgets the tokens that come from a time in microseconds, and returns 1 if there were any.
+    pub(super) fn forget_jumped_tokens(&mut self) -> u64 {
+        let count = self.highest_tokens.len();
+        self.highest_tokens.retain(|(_, token)| *token < EPOCH.0 * 100);
+        u64::from(self.highest_tokens.len() < count)
     }
 
     /// Excuses the operations that ended after `kept`, and undoes those that began after `lost`.

@@ -73,6 +73,7 @@ pub(super) fn restore(
     operator.stop(&operator.deployment.members.all())?;
     let deployment = &mut *operator.deployment;
     deployment.shared.lock().ledger.restore(backup.begun, backup.ended);
+    deployment.allow_for_clocks();
     let restore = Restore {
         source: backup.source,
         backup_begun: backup.begun.time,
