@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod checkers;
+mod cluster;
 mod collections;
 mod conformance;
 mod determinism;
