@@ -26,6 +26,7 @@ guide!(functions, "functions.md");
 guide!(collections, "collections.md");
 guide!(eventual_collections, "eventual-collections.md");
 guide!(groups, "groups.md");
+guide!(testing, "testing.md");
 guide!(changing_types, "changing-types.md");
 guide!(json_access, "json-access.md", "json");
 guide!(http, "http.md");
