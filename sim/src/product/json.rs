@@ -101,6 +101,8 @@ impl JsonUsers {
             Api::new(node.network()).readers(Audience::anybody()).writers(Audience::anybody());
         let api = node.zone().iter().fold(api, Api::in_zone);
         let api = api.with(&self.home.name, self.open(node).await);
+        // A run that was closed at this instant has yet to drop its `Api`, which has the names.
+        node.host().sleep(Duration::from_millis(1)).await;
         match self.topic.expose(node, api).serve() {
             Ok(serving) => serving.await,
             Err(error) => {
