@@ -1,6 +1,6 @@
 //! The invariants of [`GroupsCore`].
 
-use super::{GroupsCore, context::Timer};
+use super::{GroupsCore, context::Timer, tombstone_delivery::NO_GROUP};
 use crate::invariants::{Check, Invariants};
 
 impl Invariants for GroupsCore {
@@ -31,11 +31,13 @@ impl Invariants for GroupsCore {
 
         let bonds = |id| self.groups.get(&id).map(|group| &group.member.bonds);
         for (channel, (id, peer)) in check.each(shared.channels.owners()) {
-            let is_used = bonds(id).is_some_and(|bonds| bonds.uses(&peer, channel));
+            let is_used =
+                id == NO_GROUP || bonds(id).is_some_and(|bonds| bonds.uses(&peer, channel));
             assert!(is_used, "INV-GRP-1: {channel:?} is routed to {peer} in {id}");
         }
         for (peer, id) in check.each(shared.concerned.iter()) {
-            assert!(bonds(id).is_some_and(|bonds| bonds.wants(peer)), "{id} still wants {peer}");
+            let is_wanted = id == NO_GROUP || bonds(id).is_some_and(|bonds| bonds.wants(peer));
+            assert!(is_wanted, "{id} still wants {peer}");
         }
         for timer in check.each(shared.timers.keys()) {
             let has_owner = match *timer {

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The owner of the channels and connections on which tombstones are delivered.
-const NO_GROUP: GroupId = GroupId::zero();
+pub(super) const NO_GROUP: GroupId = GroupId::zero();
 
 impl Cx<'_> {
     /// True if both this node and the peer advertise [`Abilities::DELETION`].
