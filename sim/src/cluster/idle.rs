@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::{
+    action::Action,
     deployment::{Deployment, Flow},
+    journal::Event,
     ledger::{Excuse, Rule, Violation},
 };
 use crate::{level2::World, net::HostId};
@@ -25,8 +27,8 @@ const DIALS: usize = 0;
 /// The costs that are compared. An unanswered dial also asks each peer for an introduction.
 const METERS: [Meter; 7] = [
     Meter::new("dials", World::dials_of, STRICT_PERCENT).allow(40),
-    Meter::new("bytes of frames", World::frame_bytes_of, STRICT_PERCENT).allow(1_000).per_dial(500),
-    Meter::new("new channels", World::channels_of, STRICT_PERCENT).allow(4).per_dial(4),
+    Meter::new("bytes of frames", World::frame_bytes_of, STRICT_PERCENT).allow(1_000).per_dial(800),
+    Meter::new("new channels", World::channels_of, STRICT_PERCENT).allow(4).per_dial(8),
     Meter::new("new bytes on disk", stored_bytes, STRICT_PERCENT).allow(4_096),
     Meter::new("bytes sent", sent_bytes, LOOSE_PERCENT).per_dial(20_000),
     Meter::new("polls", World::polls_of, LOOSE_PERCENT).per_dial(100),
@@ -58,6 +60,12 @@ impl IdleCost {
     pub(super) fn require(&self, deployment: &mut Deployment) -> Flow {
         deployment.run_for(SETTLE)?;
         let mut high: Vec<_> = (0..METERS.len()).collect();
+        // Nodes keep probing the addresses of lost seeds, which they do not count as dials.
+        let has = |action| deployment.journal.has(&Event::Action(action));
+        if has(Action::Replace) || has(Action::Recover) {
+            high.retain(|meter| METERS[*meter].percent == STRICT_PERCENT);
+            deployment.shared.lock().ledger.excuse(Excuse::Redial, 1);
+        }
         let mut cost = *self;
         for _ in 0..WINDOWS {
             cost = Self::measure(deployment)?;

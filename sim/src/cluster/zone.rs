@@ -15,7 +15,9 @@ use super::shared::Shared;
 use crate::{clock::millis, level2::Host};
 
 const LIFETIME_MS: u64 = 45_000;
-const RENEWAL: Duration = Duration::from_secs(15);
+const RENEWAL_SECONDS: u32 = 15;
+/// The lifetime of the last ticket. Renewals would hide the idle cost of the node itself.
+const LAST_LIFETIME_MS: u64 = 3_600_000;
 
 /// Accepts tickets that consist of an expiration. Signatures would only cost processor time.
 struct Unsigned;
@@ -43,17 +45,23 @@ pub(super) fn zone() -> Zone {
 pub(super) async fn renew_ticket(host: Host, network: Network, shared: Shared) {
     let mut rng = host.rng(&format!("issuer at {:?}", host.world_now()));
     loop {
-        let latency_ms_max = if rng.chance(300_000) { 8_000 } else { 100 };
+        let is_last = shared.lock().is_quiet;
+        let latency_ms_max = if rng.chance(300_000) && !is_last { 8_000 } else { 100 };
         host.sleep(millis(&mut rng, 1, latency_ms_max)).await;
         if shared.lock().without_issuer.contains(&host.id()) {
             continue;
         }
-        let expiry = (host.now().wall.0 + LIFETIME_MS).to_be_bytes();
+        let lifetime_ms = if is_last { LAST_LIFETIME_MS } else { LIFETIME_MS };
+        let expiry = (host.now().wall.0 + lifetime_ms).to_be_bytes();
         let ticket = Ticket::new(Unsigned.class(), Bytes::copy_from_slice(&expiry));
-        if network.discovery().replace_ticket(ticket).is_err() {
+        if network.discovery().replace_ticket(ticket).is_err() || is_last {
             return;
         }
         host.note(format_args!("has a ticket"));
-        host.sleep(RENEWAL).await;
+        for _ in 0..RENEWAL_SECONDS {
+            if !shared.lock().is_quiet {
+                host.sleep(Duration::from_secs(1)).await;
+            }
+        }
     }
 }
