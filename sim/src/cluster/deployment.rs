@@ -192,6 +192,7 @@ impl Deployment {
             journal: &self.journal,
             factors: &self.factors,
             faults: &self.faults,
+            members: &self.members,
             shared: &self.shared,
         });
         let Some(known) = known.filter(|_| !self.is_strict) else {

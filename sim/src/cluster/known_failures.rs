@@ -157,6 +157,12 @@ const LIST: &[KnownFailure] = &[
         effect: Effect::Run,
         matches: |run| run.has(Factor::Balancer) && run.suggests_split_brain(),
     },
+    KnownFailure {
+        name: "saved-members-need-udp",
+        description: "where UDP is blocked, restarted members find each other only through a seed",
+        effect: Effect::Run,
+        matches: |run| run.breaks(Progress) && run.has(Factor::BlockedUdp) && run.seed_is_down(),
+    },
     // --- embedding ---
     KnownFailure {
         name: "stalled-node-is-online",

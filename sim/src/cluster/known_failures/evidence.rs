@@ -7,6 +7,7 @@ use crate::cluster::{
     incident::Kind,
     journal::{Event, Journal},
     ledger::{Rule, Violation},
+    members::Members,
     shared::Shared,
     workload::{Slot, State},
 };
@@ -18,6 +19,7 @@ pub(in crate::cluster) struct Evidence<'a> {
     pub(in crate::cluster) journal: &'a Journal,
     pub(in crate::cluster) factors: &'a Factors,
     pub(in crate::cluster) faults: &'a Faults,
+    pub(in crate::cluster) members: &'a Members,
     pub(in crate::cluster) shared: &'a Shared,
 }
 
@@ -115,6 +117,12 @@ impl Evidence<'_> {
 
     pub(super) fn has_any_deletion(&self) -> bool {
         self.journal.events().any(|event| matches!(event, Event::Deletion(_)))
+    }
+
+    /// Returns true if the only seed suffers from an incident now.
+    pub(super) fn seed_is_down(&self) -> bool {
+        let seed = self.members.servers.get(self.members.seed);
+        self.has(Factor::OneSeed) && seed.is_some_and(|seed| self.faults.of(*seed).next().is_some())
     }
 
     /// Returns true if a member cannot write to its disk now.
