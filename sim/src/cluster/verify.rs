@@ -104,6 +104,15 @@ fn heal_quorum(operator: &mut Operator<'_>, victim: Option<HostId>) -> Flow {
     }
     let limit = deployment.now() + PROGRESS_TIMEOUT;
     deployment.run_until(limit, |deployment| !deployment.faults.has_pending())?;
+    // A supervisor often restarts a process that looks unhealthy.
+    if deployment.factors.drawn.contains(&Factor::Kills)
+        && operator.rng.chance(500_000)
+        && plan::includes(format_args!("incident Kill of member {member} after those"))
+    {
+        let delay = Duration::ZERO;
+        deployment.schedule(Incident { kind: Kind::Kill, member, delay, duration: delay });
+        deployment.run_until(limit, |deployment| !deployment.faults.has_pending())?;
+    }
     deployment.faults.prolong(victim);
     Ok(())
 }
