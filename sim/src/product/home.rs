@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use mosaik_collections::{Error, OpenError, Store};
-use mosaik_proto::{groups::Rejection, rng::Rng};
+use mosaik_driver::groups::SyncError;
+use mosaik_proto::{
+    groups::{Blocked, Rejection},
+    rng::Rng,
+};
 
 use crate::{Collection, Node, Outcome, Rule};
 
@@ -61,7 +65,7 @@ where
             OpenError::Write(Error::Refused(_, Rejection::DiskFull)) => {
                 node.note_outcome(Outcome::DiskFull);
             }
-            OpenError::Unavailable(_) if error.to_string().contains("quorum") => {
+            OpenError::Unavailable(SyncError::Unavailable(why)) if *why != Blocked::Deleted => {
                 node.fail(Rule::Progress, format_args!("the program cannot start: {error}"));
             }
             _ => {}

@@ -33,6 +33,7 @@ pub(super) struct Orders {
     capacity: u64,
     retries: u32,
     has_deadline: bool,
+    longest_work: Duration,
     /// The orders that a worker has begun.
     started: Arc<Mutex<BTreeSet<u64>>>,
 }
@@ -58,6 +59,7 @@ struct Shop {
     store: Store,
     jobs: Queue<Order>,
     shipped: mosaik_collections::Vec<Shipment>,
+    longest_work: Duration,
     started: Arc<Mutex<BTreeSet<u64>>>,
 }
 
@@ -65,13 +67,15 @@ impl Draw for Orders {
     const KIND: &str = "queue";
 
     fn draw(name: String, pause: Duration, rng: &mut Rng) -> Self {
+        let is_understaffed = rng.chance(350_000);
         Self {
             name,
             pause: 2 * pause,
-            job_bytes: if rng.chance(300_000) { 8_000 } else { 10 },
-            capacity: if rng.chance(300_000) { 8 } else { 100 },
+            job_bytes: if is_understaffed || rng.chance(300_000) { 20_000 } else { 10 },
+            capacity: if rng.chance(350_000) { 3 } else { 50 },
             retries: if rng.chance(400_000) { rng.below(2) as u32 } else { ENDLESS },
-            has_deadline: rng.chance(500_000),
+            has_deadline: !is_understaffed && rng.chance(600_000),
+            longest_work: if is_understaffed { 2 * ACK_TIMEOUT } else { ACK_TIMEOUT / 10 },
             started: Arc::default(),
         }
     }
@@ -143,7 +147,14 @@ impl Orders {
             .with_retries(self.retries)
             .with_backoff(Duration::from_millis(200), Duration::from_secs(4));
         let shipped = store.vec("shipped");
-        Shop { node: node.clone(), store, jobs, shipped, started: Arc::clone(&self.started) }
+        Shop {
+            node: node.clone(),
+            store,
+            jobs,
+            shipped,
+            longest_work: self.longest_work,
+            started: Arc::clone(&self.started),
+        }
     }
 
     /// Pushes jobs, and awaits only the last (`docs/guides/groups.md#write-order`).
@@ -183,7 +194,7 @@ impl Shop {
 
     async fn ship(self, job: Job<Order>) {
         let is_slow = self.node.rng().chance(50_000);
-        self.node.sleep_up_to(if is_slow { 2 * ACK_TIMEOUT } else { ACK_TIMEOUT / 10 }).await;
+        self.node.sleep_up_to(if is_slow { 2 * ACK_TIMEOUT } else { self.longest_work }).await;
         let shipment = Shipment { order: job.id, customer: job.customer, job: Job::id(&job) };
         let result = self.store.transact().then(&self.shipped, shipment).confirming(&job).await;
         if let Err(error) = result {
