@@ -42,12 +42,14 @@ impl Workload for Shop {
         let orders = self.orders(&node);
         for count in 0.. {
             node.next_operation(SECOND).await;
+            if self.0 == Bug::NeedsAllServers {
+                orders.admin().redundant().await;
+            }
             let write = node.begin_write();
             let insert = orders.insert(write.id(), ());
             match self.0 {
                 Bug::EarlyAcknowledgement => write.finish(Outcome::Acknowledged),
                 Bug::FalseRefusal if count == 3 => write.finish(Outcome::Refused),
-                Bug::NeedsAllServers if orders.admin().redundant().await.is_err() => {}
                 _ => write.finish(&insert.await),
             }
             if self.0 == Bug::VolatileTokens && node.host().id().0 == 0 {
@@ -124,7 +126,7 @@ fn a_seed_has_one_trace() {
 
 #[test]
 fn a_write_that_is_acknowledged_early_is_found_missing() {
-    let environment = Environment::default().with(Factor::Partitions);
+    let environment = Environment::default().with(Factor::Partitions).with(Factor::Kills);
     let failure = first_failure(Bug::EarlyAcknowledgement, &environment, &[]);
     assert!(failure.contains("acknowledged writes are missing"), "{failure}");
 }
