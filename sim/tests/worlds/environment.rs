@@ -1,4 +1,5 @@
 //! The surroundings of nodes that use real QUIC: their settings, DNS, proxies, stalls and healing.
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,5 @@
 //! The simulated volume: its faults, and its separation from the real file system.
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 // The contract expects the errors of Linux.
 #[cfg(target_os = "linux")]

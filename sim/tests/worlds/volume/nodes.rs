@@ -30,10 +30,12 @@ const TIMEOUT: Duration = secs(60);
 
 type Table = Map<u32, String>;
 
+type Handles = (Network, Arc<Table>);
+
 /// Three servers that share a map. Their handles are used, and dropped, outside of their processes.
 struct Servers {
     world: World,
-    running: Arc<Mutex<BTreeMap<HostId, (Network, Arc<Table>)>>>,
+    running: Arc<Mutex<BTreeMap<HostId, Handles>>>,
 }
 
 impl Servers {
@@ -92,7 +94,8 @@ impl Servers {
         let holds = |_: &World| {
             let running = self.running.lock().unwrap();
             for host in HOSTS {
-                let (_, table) = running.get(&host).ok_or(format!("{host} has not started"))?;
+                let (_, table) =
+                    running.get(&host).ok_or_else(|| format!("{host} has not started"))?;
                 if !table.keys().eq(0..count) {
                     return Err(format!("{host} has {} keys of {count}", table.len()));
                 }
