@@ -30,6 +30,7 @@ mod report;
 mod role;
 mod runbook;
 mod scope;
+mod script;
 mod settings;
 mod shared;
 mod sweep;

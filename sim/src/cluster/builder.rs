@@ -171,9 +171,7 @@ impl ClusterBuilder {
         if factors.has(Factor::Latency) {
             options.net.latency = Duration::from_millis(5)..=Duration::from_millis(30);
         }
-        let mut world = World::with_options(self.seed, options);
-        world.speak_quic(Paths::default());
-        world.enable_tcp();
+        let world = production_world(self.seed, options);
         let has_outsider = factors.has(Factor::Secret) || factors.has(Factor::Zone);
         let mut deployment = Deployment::new(world, factors, self.servers, self.workloads, program);
         deployment.is_strict = self.is_strict;
@@ -185,6 +183,14 @@ impl ClusterBuilder {
         deployment.publish_seeds();
         deployment
     }
+}
+
+/// Creates a world whose nodes have the transports of real ones.
+pub(super) fn production_world(seed: u64, options: Options) -> World {
+    let mut world = World::with_options(seed, options);
+    world.speak_quic(Paths::default());
+    world.enable_tcp();
+    world
 }
 
 /// Returns the generator for one part of a run.

@@ -1,6 +1,12 @@
 //! Everything that happens by itself as time passes: restarts, incidents, and the ledger's verdicts.
 
-use std::{collections::BTreeSet, fmt::Write, rc::Rc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fmt::Write,
+    rc::Rc,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use mosaik_proto::time::Instant;
 
@@ -167,9 +173,17 @@ impl Deployment {
             if self.now() >= limit {
                 return Ok(false);
             }
-            self.tick(limit.min(self.now() + TICK))?;
+            self.tick(limit, || false)?;
         }
         Ok(true)
+    }
+
+    /// Runs until the moment at which a task sets `flag`, or until `limit`.
+    pub(super) fn run_until_set(&mut self, limit: Instant, flag: &AtomicBool) -> Flow {
+        while !flag.load(Relaxed) && self.now() < limit {
+            self.tick(limit, || flag.load(Relaxed))?;
+        }
+        Ok(())
     }
 
     /// Fails the run, unless the violation is a known failure.
@@ -230,13 +244,13 @@ impl Deployment {
         failure
     }
 
-    fn tick(&mut self, until: Instant) -> Flow {
+    fn tick(&mut self, limit: Instant, is_done: impl Fn() -> bool) -> Flow {
         let (faults, mut site) = self.faults();
         for (kind, host) in faults.advance(&mut site) {
             self.record(Event::Incident(kind, host));
         }
         self.hosts.supervise(&mut self.world, &self.workloads);
-        self.world.run_until(until)?;
+        self.world.run_until_done(limit.min(self.now() + TICK), is_done)?;
         let violations = std::mem::take(&mut self.shared.lock().ledger.violations);
         for violation in violations {
             self.raise(violation)?;

@@ -168,7 +168,7 @@ impl Factor {
 }
 
 /// The factors of one run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Factors {
     /// Incidents are drawn from these, so that shrinking does not renumber the plan.
     pub(super) drawn: BTreeSet<Factor>,

@@ -33,6 +33,8 @@ pub(super) struct Hosts {
 struct Machine {
     role: Role,
     goal: Goal,
+    /// False if only a script controls the host.
+    is_supervised: bool,
     has_power: bool,
     process: Arc<Mutex<Weak<Process>>>,
     /// The error with which the program last exited.
@@ -44,7 +46,11 @@ struct Machine {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Goal {
     Run,
-    Stop { kill_at: Instant },
+    Stop {
+        kill_at: Instant,
+    },
+    /// The supervisor neither starts nor kills the process.
+    None,
 }
 
 /// What belongs to one process. The program's task owns it, so it ends with the process.
@@ -65,6 +71,7 @@ impl Hosts {
         let machine = Machine {
             role,
             goal: Goal::Stop { kill_at: world.now() },
+            is_supervised: true,
             has_power: true,
             process: Arc::default(),
             error: Arc::default(),
@@ -94,7 +101,9 @@ impl Hosts {
                 drop(process);
             }
         });
-        world.place(host, world.host(host).addr().ip(), None);
+        if world.speaks_quic() {
+            world.place(host, world.host(host).addr().ip(), None);
+        }
         self.machines.insert(host, machine);
         host
     }
@@ -112,12 +121,33 @@ impl Hosts {
                     }
                 }
                 Goal::Stop { kill_at } if is_running && now >= kill_at => world.kill(*host),
-                Goal::Run | Goal::Stop { .. } => {}
+                Goal::Run | Goal::Stop { .. } | Goal::None => {}
             }
         }
-        for host in self.machines.keys() {
-            self.start_workloads(world, *host, workloads);
+        for (host, machine) in &self.machines {
+            if machine.is_supervised {
+                self.start_workloads(world, *host, workloads);
+            }
         }
+    }
+
+    /// Leaves a host to a script permanently.
+    pub(super) fn release(&mut self, host: HostId) {
+        self.machine_mut(host).is_supervised = false;
+        self.leave_alone(host);
+    }
+
+    /// Keeps the supervisor from acting on a host until its next start or stop.
+    pub(super) fn leave_alone(&mut self, host: HostId) {
+        self.machine_mut(host).goal = Goal::None;
+    }
+
+    /// Starts the process now, unless it runs.
+    pub(super) fn start(&mut self, world: &mut World, host: HostId) {
+        let machine = self.machine_mut(host);
+        machine.goal = if machine.is_supervised { Goal::Run } else { Goal::None };
+        machine.restart_at = None;
+        world.inject(Fault::Start(host));
     }
 
     /// Has the supervisor start the process at `time`, and keep it running.

@@ -39,10 +39,10 @@ impl Settings {
     }
 
     pub(super) fn builder(&self, host: &Host, role: Role) -> NetworkBuilder {
-        let mut builder = NetworkBuilder::new(NETWORK)
-            .with_books(Books::isolated())
-            .with_addresses(host.addr())
-            .with_bootstrap(self.seeds.clone());
+        let mut builder = NetworkBuilder::new(NETWORK).with_addresses(host.addr());
+        if !self.seeds.is_empty() {
+            builder = builder.with_books(Books::isolated()).with_bootstrap(self.seeds.clone());
+        }
         if self.listens_on_tcp {
             builder = builder.with_tcp_address(host.addr());
         }

@@ -109,6 +109,10 @@ impl World {
         self.kernel.with(|state| state.packets.iter_mut().for_each(|it| it.ethernet = true));
     }
 
+    pub(crate) fn speaks_quic(&self) -> bool {
+        self.kernel.with(|state| state.packets.is_some())
+    }
+
     /// Limits the rate of QUIC packets between two hosts, in each direction separately.
     ///
     /// # Panics
@@ -329,6 +333,10 @@ impl World {
 
     // --- running ---------------------------------------------------------------------------
 
+    pub(crate) const fn seed(&self) -> u64 {
+        self.seed
+    }
+
     /// The world's time.
     #[must_use]
     pub fn now(&self) -> Instant {
@@ -340,7 +348,20 @@ impl World {
     /// # Errors
     /// The failure that a checker found.
     pub fn run_until(&mut self, until: Instant) -> Result<(), Failure> {
-        while self.step(until)? {}
+        self.run_until_done(until, || false)
+    }
+
+    /// Like [`run_until`](Self::run_until), but returns after the step that makes `is_done` true.
+    pub(crate) fn run_until_done(
+        &mut self,
+        until: Instant,
+        is_done: impl Fn() -> bool,
+    ) -> Result<(), Failure> {
+        while self.step(until)? {
+            if is_done() {
+                return self.result();
+            }
+        }
         self.kernel.with(|state| state.now = state.now.max(until));
         Ok(())
     }

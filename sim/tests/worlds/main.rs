@@ -29,6 +29,7 @@ mod quic;
 mod restarts;
 mod scale;
 mod scale_quic;
+mod scripts;
 mod signal_checkers;
 mod slow_consumers;
 mod soak;
