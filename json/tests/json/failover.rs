@@ -1,22 +1,17 @@
 //! Three durable members that lose power or are cut off, and one client.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt, future::join_all};
 use mosaik::{
-    CollectionConfig, GroupId,
+    CollectionConfig,
     collections::{Map, Queue, Store, eventual},
-    discovery::ConfigBuilder,
-    driver::{
-        Network,
-        conformance::Stores,
-        storage::{LogStore, Wal},
-    },
+    driver::{Error, Network},
     json::{Client, ErrorKind, Lines},
 };
 use mosaik_sim::{
-    Fault, HostId,
-    level2::{Bottleneck, Host, Paths, World},
+    Cluster, Fault, HostId, Role,
+    level2::{Bottleneck, Host, NetworkBuilder, Paths, World},
 };
 use mosaik_testkit::seeds;
 
@@ -25,25 +20,11 @@ use crate::support::{Node, SECOND, next, parse, run, script, start};
 const TOOL: HostId = HostId(0);
 const MEMBERS: [HostId; 3] = [HostId(1), HostId(2), HostId(3)];
 
-#[derive(Debug)]
-struct Disks(Host);
-
-impl Stores for Disks {
-    fn store(&self, group: &GroupId) -> Box<dyn LogStore> {
-        Box::new(Wal::on(Box::new(self.0.disk(&group.to_string()))))
-    }
-
-    fn log_bytes(&self) -> (u64, u64) {
-        (16_384, 4_096)
-    }
-}
-
-async fn member(host: Host) {
+async fn member(host: Host, builder: NetworkBuilder) -> Result<(), Error> {
     let seeds = [TOOL].iter().chain(&MEMBERS).map(|id| host.endpoint_of(*id)).collect::<Vec<_>>();
-    let builder = host.network("json").with_stores(Arc::new(Disks(host.clone())));
-    let network =
-        builder.with_discovery(ConfigBuilder::default().with_bootstrap(seeds)).build().await;
-    let node = Node { host, network: Network::clone(&network.unwrap()) };
+    let builder = builder.with_secret_key(host.key()).with_bootstrap(seeds);
+    let network = builder.with_log_bytes(16_384, 4_096).build().await?;
+    let node = Node { host, network: Network::clone(&network) };
     let config = || CollectionConfig::default().with_founders(3);
     let store = <Store>::writer_with_config(&node.network, "shop", config());
     let streams = node.network.streams().clone();
@@ -59,16 +40,17 @@ async fn member(host: Host) {
         .with("notes", eventual::Map::<u8, u8>::new(&node.network, "notes"))
         .with_tail("numbers", move || streams.consume::<u8>());
     api.serve().unwrap().await;
+    Ok(())
 }
 
-fn cluster(seed: u64) -> (World, Node) {
-    let mut world = World::new(seed);
-    let [tool] = start(&mut world);
-    for number in 0..3 {
-        world.spawn_node(&format!("member {number}"), member);
+fn deploy(seed: u64) -> (Cluster, Node) {
+    let mut cluster = Cluster::with_world(World::new(seed));
+    let [tool] = start(&mut cluster);
+    for host in MEMBERS.map(|_| cluster.add_host(Role::Server, member)) {
+        cluster.start(host);
     }
-    world.run_for(5 * SECOND).unwrap();
-    (world, tool)
+    cluster.run_for(5 * SECOND).unwrap();
+    (cluster, tool)
 }
 
 /// Returns the paths between a host and these others, in both directions.
@@ -140,9 +122,9 @@ async fn check_watch(mut watch: Lines) {
 #[test]
 fn json_05_json_08_no_write_applies_twice_and_a_watch_has_no_gap_across_ten_kills() {
     for seed in seeds::selected(1) {
-        let (mut world, tool) = cluster(seed);
-        let times = schedule_faults(&mut world, tool.now());
-        run(&mut world, async move {
+        let (mut cluster, tool) = deploy(seed);
+        let times = schedule_faults(cluster.world(), tool.now());
+        run(&mut cluster, async move {
             let client = tool.client().with_timeout(3 * SECOND);
             let watch = tool.client().request("counter", "watch", "").await.unwrap();
             let writes = async {
@@ -174,18 +156,16 @@ fn json_05_json_08_no_write_applies_twice_and_a_watch_has_no_gap_across_ten_kill
 fn json_05_a_write_whose_response_is_lost_is_unknown_and_not_repeated() {
     let mut unknown = 0;
     for delay in 0..12 {
-        let (mut world, tool) = cluster(1);
+        let (mut cluster, tool) = deploy(1);
         let counter = tool.client().with_timeout(20 * SECOND).counter("counter");
         let warm = counter.clone();
-        run(&mut world, async move { warm.add(0).await.unwrap() });
+        run(&mut cluster, async move { warm.add(0).await.unwrap() });
         // All connections of the client break at some moment of the request.
         for member in MEMBERS {
-            world.schedule(
-                world.now() + Duration::from_micros(500) * delay,
-                Fault::Reset(TOOL, member),
-            );
+            let at = cluster.now() + Duration::from_micros(500) * delay;
+            cluster.world().schedule(at, Fault::Reset(TOOL, member));
         }
-        unknown += run(&mut world, async move {
+        unknown += run(&mut cluster, async move {
             let result = counter.add(1).await.map_err(|error| error.kind());
             tool.host.sleep(SECOND).await;
             let outcome = (result, counter.get().await.unwrap());
@@ -202,17 +182,17 @@ fn json_05_a_write_whose_response_is_lost_is_unknown_and_not_repeated() {
 #[test]
 fn json_06_a_member_without_a_quorum_serves_only_stale_reads_and_is_avoided() {
     for victim in MEMBERS {
-        let (mut world, tool) = cluster(1);
+        let (mut cluster, tool) = deploy(1);
         let client = tool.client().with_timeout(5 * SECOND);
-        let pinned = client.clone().with_node(world.host(victim).peer_id());
+        let pinned = client.clone().with_node(cluster.world().host(victim).peer_id());
         let (any, one) = (client.clone(), pinned.clone());
-        let mut watch = run(&mut world, async move {
+        let mut watch = run(&mut cluster, async move {
             script(&one, r#"counter add => {"version":_,"value":1}"#).await;
             any.request("counter", "watch", "").await.unwrap()
         });
-        world.inject(Fault::Cut(paths(victim, &MEMBERS)));
-        world.run_for(5 * SECOND).unwrap();
-        run(&mut world, async move {
+        cluster.world().inject(Fault::Cut(paths(victim, &MEMBERS)));
+        cluster.run_for(5 * SECOND).unwrap();
+        run(&mut cluster, async move {
             for sum in 2..10 {
                 assert_eq!(tool.client().counter("counter").add(1).await.unwrap(), sum);
             }
@@ -233,10 +213,10 @@ fn json_06_a_member_without_a_quorum_serves_only_stale_reads_and_is_avoided() {
 
 #[test]
 fn json_08_every_stream_that_follows_continues_after_a_restart_of_all_members() {
-    let (mut world, tool) = cluster(1);
+    let (mut cluster, tool) = deploy(1);
     let client = tool.client();
     let opener = client.clone();
-    let mut streams = run(&mut world, async move {
+    let mut streams = run(&mut cluster, async move {
         script(&opener, r#"log append {"value":1} => {"offset":_}"#).await;
         let mut streams = BTreeMap::new();
         for (name, operation, arguments) in [
@@ -251,10 +231,11 @@ fn json_08_every_stream_that_follows_continues_after_a_restart_of_all_members() 
         streams
     });
     for member in MEMBERS {
-        world.inject(Fault::Crash(member));
-        world.schedule(world.now() + 8 * SECOND, Fault::Start(member));
+        cluster.crash(member);
+        let at = cluster.now() + 8 * SECOND;
+        cluster.world().schedule(at, Fault::Start(member));
     }
-    run(&mut world, async move {
+    run(&mut cluster, async move {
         // These writes come before the streams are read again, and so before they resume.
         script(&client, "counter add => {\"version\":_,\"value\":1}\nlog append {\"value\":2} => {\"offset\":_}").await;
         for (name, count, expected) in [
@@ -270,9 +251,9 @@ fn json_08_every_stream_that_follows_continues_after_a_restart_of_all_members() 
 
 #[test]
 fn json_08_a_reset_that_is_cut_starts_again() {
-    let (mut world, tool) = cluster(1);
+    let (mut cluster, tool) = deploy(1);
     let client = tool.client();
-    let mut watch = run(&mut world, async move {
+    let mut watch = run(&mut cluster, async move {
         let map = client.map::<u32, String>("map");
         for key in 0..12 {
             map.put(&key, &"x".repeat(100_000)).await.unwrap();
@@ -282,9 +263,9 @@ fn json_08_a_reset_that_is_cut_starts_again() {
         watch
     });
     for member in MEMBERS {
-        world.inject(Fault::Reset(TOOL, member));
+        cluster.world().inject(Fault::Reset(TOOL, member));
     }
-    run(&mut world, async move {
+    run(&mut cluster, async move {
         let mut entries = 0;
         let mut begins = 1;
         loop {
@@ -300,15 +281,16 @@ fn json_08_a_reset_that_is_cut_starts_again() {
 #[test]
 fn json_11_a_waiting_take_moves_to_another_node() {
     for victim in MEMBERS {
-        let (mut world, tool) = cluster(1);
+        let (mut cluster, tool) = deploy(1);
         // The first write needs all founders (RAFT-14).
         let client = tool.client();
         run(
-            &mut world,
+            &mut cluster,
             async move { script(&client, r#"jobs remove {"id":1} => NotFound"#).await },
         );
-        world.schedule(world.now() + 2 * SECOND, Fault::Crash(victim));
-        run(&mut world, async move {
+        let at = cluster.now() + 2 * SECOND;
+        cluster.world().schedule(at, Fault::Crash(victim));
+        run(&mut cluster, async move {
             let jobs = tool.client().queue::<u8>("jobs");
             let push = async {
                 tool.host.sleep(8 * SECOND).await;
@@ -324,9 +306,9 @@ fn json_11_a_waiting_take_moves_to_another_node() {
 
 #[test]
 fn an_export_survives_a_pause_of_its_node() {
-    let mut world = World::new(1);
-    let [service, tool] = start(&mut world);
-    let lines = run(&mut world, async move {
+    let mut cluster = Cluster::with_world(World::new(1));
+    let [service, tool] = start(&mut cluster);
+    let lines = run(&mut cluster, async move {
         let map = Map::<u32, String>::new(&service.network, "map");
         map.when().online().await;
         map.extend((0..12).map(|key| (key, "x".repeat(100_000)))).await.unwrap();
@@ -335,23 +317,24 @@ fn an_export_survives_a_pause_of_its_node() {
         lines.next().await.unwrap().unwrap();
         lines
     });
-    world.inject(Fault::Freeze(HostId(0), 5 * SECOND));
-    let frozen = world.now();
-    assert_eq!(run(&mut world, lines.map(Result::unwrap).count()), 11);
-    assert!(world.now() >= frozen + 5 * SECOND, "the export ended before the pause did");
+    cluster.world().inject(Fault::Freeze(HostId(0), 5 * SECOND));
+    let frozen = cluster.now();
+    assert_eq!(run(&mut cluster, lines.map(Result::unwrap).count()), 11);
+    assert!(cluster.now() >= frozen + 5 * SECOND, "the export ended before the pause did");
 }
 
 #[test]
 fn a_large_value_crosses_a_slow_link_in_both_directions() {
     let mut world = World::new(1);
     world.speak_quic_on_ethernet(Paths::default());
-    let [service, tool] = start(&mut world);
-    world.limit_link(
+    let mut cluster = Cluster::with_world(world);
+    let [service, tool] = start(&mut cluster);
+    cluster.world().limit_link(
         HostId(0),
         HostId(1),
         Bottleneck { bits_per_second: 256_000, queue: SECOND / 4 },
     );
-    run(&mut world, async move {
+    run(&mut cluster, async move {
         let map = Map::<u8, String>::new(&service.network, "map");
         service.serve(service.api().with("map", map));
         let map = tool.client().map::<u8, String>("map");

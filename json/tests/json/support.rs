@@ -1,19 +1,14 @@
 //! Simulated nodes, and scripts of requests.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 
 use futures::StreamExt;
 use mosaik::{
-    discovery::ConfigBuilder,
     driver::Network,
     json::{Api, Audience, Client, Error, Lines},
 };
 use mosaik_sim::{
-    HostId,
+    Cluster, HostId, Role,
     level2::{Host, World},
 };
 
@@ -47,43 +42,29 @@ impl Node {
 }
 
 /// Starts `N` nodes. The first is the seed, and founds collections alone.
-pub(crate) fn start<const N: usize>(world: &mut World) -> [Node; N] {
-    let started = Arc::new(Mutex::new(BTreeMap::new()));
-    for number in 0..N {
-        let started = Arc::clone(&started);
-        world.spawn_node(&format!("node {number}"), move |host| {
-            let started = Arc::clone(&started);
-            async move {
-                let seed = ConfigBuilder::default().with_bootstrap(host.endpoint_of(HostId(0)));
-                let builder = host.network("json").with_discovery(seed);
-                let network =
-                    builder.with_solo_bootstrap(number == 0).build().await.expect("a node");
-                let node = Node { host: host.clone(), network: Network::clone(&network) };
-                started.lock().expect("no panic").insert(number, node);
-                host.stopping().await;
-            }
+pub(crate) fn start<const N: usize>(cluster: &mut Cluster) -> [Node; N] {
+    let nodes = std::array::from_fn(|number| {
+        let host = cluster.add_node(Role::Client, move |builder| {
+            let host = Host::current();
+            let builder = builder.with_bootstrap(host.endpoint_of(HostId(0)));
+            builder.with_secret_key(host.key()).with_solo_bootstrap(number == 0)
         });
-    }
-    world.run_for(SECOND).expect("the nodes start");
-    let mut started = started.lock().expect("no panic");
-    std::array::from_fn(|number| started.remove(&number).expect("the node has started"))
+        Node { network: cluster.start(host), host: cluster.world().host(host) }
+    });
+    cluster.run_for(SECOND).expect("no violation");
+    nodes
 }
 
-pub(crate) fn run<T: Send + 'static>(
-    world: &mut World,
-    test: impl Future<Output = T> + Send + 'static,
-) -> T {
-    world.block_on(world.now() + 600 * SECOND, test).expect("the test ends")
+#[track_caller]
+pub(crate) fn run<T>(cluster: &mut Cluster, test: impl Future<Output = T>) -> T {
+    cluster.within(600 * SECOND, test).expect("the test ends")
 }
 
 /// Runs a test on `N` nodes.
-pub(crate) fn simulate<const N: usize, F>(test: impl FnOnce([Node; N]) -> F)
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    let mut world = World::new(1);
-    let nodes = start(&mut world);
-    run(&mut world, test(nodes));
+pub(crate) fn simulate<const N: usize, F: Future<Output = ()>>(test: impl FnOnce([Node; N]) -> F) {
+    let mut cluster = Cluster::with_world(World::new(1));
+    let nodes = start(&mut cluster);
+    run(&mut cluster, test(nodes));
 }
 
 /// Runs lines of the form `NAME OPERATION ARGUMENTS => LINES`. An expected error is its kind and its field.
