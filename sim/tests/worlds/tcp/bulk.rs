@@ -22,8 +22,11 @@ fn node(roles: &'static [Role]) -> Node {
 /// instant, and jitter shuffles them.
 fn limit_links(stage: &mut Stage) {
     let link = Bottleneck { bits_per_second: 2_500_000_000, queue: Duration::from_millis(20) };
-    for a in stage.world.hosts() {
-        stage.world.hosts().take(a.0).for_each(|b| stage.world.limit_link(a, b, link));
+    let world = stage.world();
+    for a in world.hosts() {
+        for b in world.hosts().take(a.0) {
+            world.limit_link(a, b, link);
+        }
     }
 }
 
@@ -38,21 +41,21 @@ fn busy_stream(seed: u64, rtt_us: u64, nodes: [bool; 2]) -> Result<Stage, Failur
     Ok(stage)
 }
 
-fn uses_tcp(stage: &Stage) -> bool {
+fn uses_tcp(stage: &mut Stage) -> bool {
     (0..2).all(|host| !stage.status(HostId(host)).bulk_over_tcp.is_empty())
 }
 
 #[test]
 fn bulk_data_uses_tcp_while_it_lasts() -> Result<(), Failure> {
     let mut stage = busy_stream(1, LAN_US, [true; 2])?;
-    assert_eq!(stage.world.tcp_sockets(), 0);
+    assert_eq!(stage.world().tcp_sockets(), 0);
     stage.within(400, uses_tcp)?;
-    let (udp, tcp) = (stage.world.wire_bytes(HostId(0)), stage.world.tcp_bytes());
+    let (udp, tcp) = (stage.world().wire_bytes(HostId(0)), stage.world().tcp_bytes());
     stage.wait(300)?;
-    assert!(stage.world.tcp_bytes() - tcp > 100 * (stage.world.wire_bytes(HostId(0)) - udp));
-    assert_eq!(stage.world.tcp_sockets(), 2, "the listener has closed");
+    assert!(stage.world().tcp_bytes() - tcp > 100 * (stage.world().wire_bytes(HostId(0)) - udp));
+    assert_eq!(stage.world().tcp_sockets(), 2, "the listener has closed");
     stage.notes().is_busy = false;
-    stage.within(2_100, |stage| stage.world.tcp_sockets() == 0)?;
+    stage.within(2_100, |stage| stage.world().tcp_sockets() == 0)?;
     stage.grows(500, |notes| notes.items)?;
     assert!((0..2).all(|host| stage.status(HostId(host)).bulk_over_tcp.is_empty()));
     Ok(())
@@ -68,9 +71,10 @@ fn bulk_data_stays_on_udp_if_an_end_or_the_path_says_so() -> Result<(), Failure>
         (LAN_US, [true; 2], 50_000),
     ] {
         let mut stage = busy_stream(2, rtt_us, nodes)?;
-        stage.world.inject(Fault::Loss(loss_ppm));
-        stage.within(5_000, |stage| stage.notes().items > 150 || stage.world.tcp_sockets() > 0)?;
-        assert_eq!((stage.world.tcp_sockets(), stage.world.tcp_bytes()), (0, 0));
+        stage.world().inject(Fault::Loss(loss_ppm));
+        stage
+            .within(5_000, |stage| stage.notes().items > 150 || stage.world().tcp_sockets() > 0)?;
+        assert_eq!((stage.world().tcp_sockets(), stage.world().tcp_bytes()), (0, 0));
     }
     Ok(())
 }
@@ -83,19 +87,19 @@ fn a_path_that_shuffles_packets_counts_as_lossy() -> Result<(), Failure> {
     stage.add(node(&[Consumes]));
     stage.notes().is_busy = true;
     stage.within(1_000, |stage| stage.notes().items > 150)?;
-    assert_eq!((stage.world.tcp_sockets(), stage.world.tcp_bytes()), (0, 0));
+    assert_eq!((stage.world().tcp_sockets(), stage.world().tcp_bytes()), (0, 0));
     Ok(())
 }
 
 #[test]
 fn a_firewall_against_tcp_does_not_pause_the_stream() -> Result<(), Failure> {
     let mut stage = busy_stream(3, LAN_US, [true; 2])?;
-    stage.world.inject_tcp(TcpFault::Firewall(true));
-    stage.within(400, |stage| stage.world.tcp_sockets() == 1)?;
-    while stage.world.tcp_sockets() > 0 {
+    stage.world().inject_tcp(TcpFault::Firewall(true));
+    stage.within(400, |stage| stage.world().tcp_sockets() == 1)?;
+    while stage.world().tcp_sockets() > 0 {
         stage.grows(30, |notes| notes.items)?;
     }
-    assert_eq!(stage.world.tcp_bytes(), 0);
+    assert_eq!(stage.world().tcp_bytes(), 0);
     Ok(())
 }
 
@@ -116,11 +120,11 @@ fn faults_of_tcp_lose_nothing() -> Result<(), Failure> {
         rng.shuffle(&mut faults);
         for fault in faults {
             stage.notes().is_busy = true;
-            stage.within(1_000, |stage| stage.world.tcp_sockets() == 4)?;
+            stage.within(1_000, |stage| stage.world().tcp_sockets() == 4)?;
             stage.wait(10 + rng.below(50))?;
-            stage.world.inject_tcp(fault);
+            stage.world().inject_tcp(fault);
             stage.grows(200, |notes| notes.calls)?;
-            stage.within(200, |stage| stage.world.tcp_sockets() == 0)?;
+            stage.within(200, |stage| stage.world().tcp_sockets() == 0)?;
             stage.grows(50, |notes| notes.items)?;
             stage.notes().is_busy = false;
             stage.wait(4_000)?;
@@ -134,13 +138,13 @@ fn faults_of_tcp_lose_nothing() -> Result<(), Failure> {
 fn a_producer_that_shuts_down_delivers_what_a_stalled_connection_holds() -> Result<(), Failure> {
     let mut stage = busy_stream(5, LAN_US, [true; 2])?;
     stage.within(400, uses_tcp)?;
-    stage.world.inject_tcp(TcpFault::Stall);
+    stage.world().inject_tcp(TcpFault::Stall);
     stage.wait(30)?;
     let before = stage.notes().items;
-    stage.world.inject(Fault::Shutdown(HostId(0)));
-    stage.within(3_000, |stage| !stage.world.is_running(HostId(0)))?;
+    stage.world().inject(Fault::Shutdown(HostId(0)));
+    stage.within(3_000, |stage| !stage.world().is_running(HostId(0)))?;
     assert!(stage.notes().items >= before + 8, "{:?}", stage.notes());
-    stage.within(100, |stage| stage.world.tcp_sockets() == 0)
+    stage.within(100, |stage| stage.world().tcp_sockets() == 0)
 }
 
 #[test]
@@ -148,9 +152,9 @@ fn one_seed_is_one_run() -> Result<(), Failure> {
     let run = || {
         let mut stage = busy_stream(6, LAN_US, [true; 2])?;
         stage.within(400, uses_tcp)?;
-        stage.world.inject_tcp(TcpFault::Reset);
+        stage.world().inject_tcp(TcpFault::Reset);
         stage.wait(50)?;
-        Ok::<_, Failure>(stage.world.trace_hash())
+        Ok::<_, Failure>(stage.world().trace_hash())
     };
     assert_eq!(run()?, run()?);
     Ok(())

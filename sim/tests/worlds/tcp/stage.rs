@@ -1,7 +1,6 @@
 //! A world with TCP, whose nodes stream, call and write a map, and check what arrives.
 
 use std::{
-    collections::BTreeMap,
     net::Ipv4Addr,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
@@ -9,11 +8,14 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_collections::Map;
-use mosaik_driver::book::Books;
-use mosaik_proto::reach::{Reachability, Way};
+use mosaik_driver::{Error, book::Books};
+use mosaik_proto::{
+    discovery::EndpointAddr,
+    reach::{Reachability, Way},
+};
 use mosaik_sim::{
-    Failure, HostId,
-    level2::{Host, Network, Options, Paths, World},
+    Cluster, Failure, Fault, HostId,
+    level2::{Host, Network, NetworkBuilder, Options, Paths, World},
     net,
 };
 
@@ -47,7 +49,6 @@ pub(super) struct Notes {
     pub(super) writes: u64,
     /// The leaders that the members have seen, each once per change.
     pub(super) leader_changes: u32,
-    status: BTreeMap<HostId, Reachability>,
 }
 
 #[derive(Clone, Default)]
@@ -69,7 +70,7 @@ impl Board {
 }
 
 pub(super) struct Stage {
-    pub(super) world: World,
+    cluster: Cluster,
     board: Board,
 }
 
@@ -86,27 +87,36 @@ impl Stage {
             ..Paths::default()
         });
         world.enable_tcp();
-        Self { world, board: Board::default() }
+        Self { cluster: Cluster::with_world(world), board: Board::default() }
     }
 
     /// Adds a node that reaches the seed over UDP.
     pub(super) fn add(&mut self, node: Node) -> HostId {
-        let board = self.board.clone();
-        self.world.spawn_node("node", move |host| {
-            let seed = host.endpoint_of(HostId(0)).to_string();
-            program(host, node, seed, board.clone())
-        })
+        self.add_with_seed(node, |seed| seed.to_string())
     }
 
     /// Adds a node whose UDP is blocked.
     pub(super) fn add_blocked(&mut self, node: Node) -> HostId {
-        let board = self.board.clone();
-        let host = self.world.spawn_node("node", move |host| {
-            let seed = host.endpoint_of(HostId(0)).addrs.first().map(|addr| addr.ip());
-            program(host, node, format!("tcp://{}:443", seed.expect("an address")), board.clone())
+        let host = self.add_with_seed(node, |seed| {
+            format!("tcp://{}:443", seed.addrs.first().expect("an address").ip())
         });
-        self.world.block_udp(host, true);
+        self.world().block_udp(host, true);
         host
+    }
+
+    fn add_with_seed(&mut self, node: Node, format: fn(EndpointAddr) -> String) -> HostId {
+        let board = self.board.clone();
+        let host = self.cluster.add_host(mosaik_sim::Role::Client, move |host, builder| {
+            let seed = format(host.endpoint_of(HostId(0)));
+            program(host, builder, node, seed, board.clone())
+        });
+        // No time passes, so that the test can still configure the network.
+        self.world().inject(Fault::Start(host));
+        host
+    }
+
+    pub(super) const fn world(&mut self) -> &mut World {
+        self.cluster.world()
     }
 
     pub(super) fn notes(&self) -> MutexGuard<'_, Notes> {
@@ -114,15 +124,15 @@ impl Stage {
     }
 
     pub(super) fn status(&self, host: HostId) -> Reachability {
-        self.notes().status.get(&host).cloned().unwrap_or_default()
+        self.cluster.network(host).map(|network| network.reachability()).unwrap_or_default()
     }
 
     pub(super) fn way(&self, from: HostId, to: HostId) -> Option<Way> {
-        self.status(from).links.get(&self.world.host(to).peer_id()).copied()
+        self.status(from).links.get(&self.cluster.network(to)?.local().id()).copied()
     }
 
     pub(super) fn wait(&mut self, millis: u64) -> Result<(), Failure> {
-        self.world.run_for(Duration::from_millis(millis))
+        self.cluster.run_for(Duration::from_millis(millis))
     }
 
     /// Runs until something holds, for so many milliseconds at most.
@@ -130,11 +140,11 @@ impl Stage {
     pub(super) fn within(
         &mut self,
         millis: u64,
-        holds: impl Fn(&Self) -> bool,
+        holds: impl Fn(&mut Self) -> bool,
     ) -> Result<(), Failure> {
-        let limit = self.world.now() + Duration::from_millis(millis);
+        let limit = self.cluster.now() + Duration::from_millis(millis);
         while !holds(self) {
-            assert!(self.world.now() < limit, "not by {limit:?}: {:?}", self.notes());
+            assert!(self.cluster.now() < limit, "not by {limit:?}: {:?}", self.notes());
             self.wait(5)?;
         }
         Ok(())
@@ -148,27 +158,27 @@ impl Stage {
     }
 }
 
-async fn program(host: Host, node: Node, seed: String, board: Board) {
-    let mut builder = host.network("tcp").with_books(Books::isolated());
+async fn program(
+    host: Host,
+    builder: NetworkBuilder,
+    node: Node,
+    seed: String,
+    board: Board,
+) -> Result<(), Error> {
+    let mut builder = builder.with_secret_key(host.key()).with_books(Books::isolated());
     if host.id() != HostId(0) {
         builder = builder.with_bootstrap(seed);
     }
     if node.listens {
         builder = builder.with_tcp_address((Ipv4Addr::UNSPECIFIED, 443).into());
     }
-    let network = builder.with_bulk_over_tcp(!node.without_bulk).build().await.expect("a node");
+    let network = builder.with_bulk_over_tcp(!node.without_bulk).build().await?;
     for role in node.roles {
         host.spawn(play(host.clone(), network.clone(), *role, board.clone()));
     }
-    let (watcher, watched) = (host.clone(), network.clone());
-    host.spawn(async move {
-        loop {
-            board.notes().status.insert(watcher.id(), watched.reachability());
-            watcher.sleep(Duration::from_millis(10)).await;
-        }
-    });
     host.stopping().await;
     network.shutdown().await;
+    Ok(())
 }
 
 async fn play(host: Host, network: Network, role: Role, board: Board) {
