@@ -12,6 +12,7 @@ use mosaik::{
     functions::{CallError, FunctionId, Handler, status::HandlerConditions},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{soon, timeout};
 use serde::{Deserialize, Serialize};
 
@@ -168,7 +169,7 @@ async fn refusals_have_reasons_and_fail_over() -> anyhow::Result<()> {
 /// not exist.
 #[test]
 fn only_members_call_in_a_zone() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [serving, member, outside] = sim.connected();
     let pass = Pass::new("api.functions.zone");
     let zone = tickets::Zone::new("api", pass);

@@ -8,11 +8,11 @@ use mosaik::{
     functions::CallError,
     groups::{Blocked, Rejection},
 };
-use mosaik_sim::Fault;
+use mosaik_sim::{Cluster, Fault};
 
 use crate::common::{
     Pass,
-    simulated_nodes::{Node, Nodes},
+    simulated_nodes::{Node, Nodes, modelled},
 };
 
 const SECRET: &str = "f3a1c09b7e6d4258a0b1c2d3e4f59687";
@@ -37,14 +37,14 @@ fn assert_names(error: impl Display, cause: &str) {
     assert!(!text.contains("recover") && !text.contains("solo"), "{text}");
 }
 
-fn failed_call(nodes: &mut Nodes, node: &Node, pass: Option<Pass>) -> CallError<()> {
+fn failed_call(nodes: &mut Cluster, node: &Node, pass: Option<Pass>) -> CallError<()> {
     let caller = node.network.functions().caller::<u32, u32, ()>();
     let caller = pass.into_iter().fold(caller, |it, pass| it.require_ticket(pass)).build();
     nodes.wait(async move { caller.call(1).await }).expect_err("no handler is usable")
 }
 
 #[track_caller]
-fn assert_map_names(nodes: &mut Nodes, map: &Map<u32, u32>, cause: &str) {
+fn assert_map_names(nodes: &mut Cluster, map: &Map<u32, u32>, cause: &str) {
     assert_names(nodes.wait(map.insert(1, 1)).expect_err("no leader"), cause);
     assert_names(nodes.wait(map.sync()).expect_err("no leader"), cause);
     assert_names(blocked(map).expect("offline"), cause);
@@ -59,14 +59,14 @@ fn a_client_that_its_seed_refuses_is_told_why() {
         (None, None, "no ticket of the required class"),
     ];
     for (theirs, ours, cause) in cases {
-        let mut nodes = Nodes::new(1);
-        let seed = nodes.start(move |it| match (theirs, ours) {
+        let mut nodes = modelled(1);
+        let seed = nodes.start_node(move |it| match (theirs, ours) {
             (None, None) => it.require_ticket(pass()),
             _ => theirs.into_iter().fold(it, |it, secret| it.with_secret(secret)),
         });
         // Two clients with the same mistake connect to each other, so neither is alone.
         let [client, _other] = [seed.addr(), seed.addr()].map(|seed| {
-            nodes.start(move |it| {
+            nodes.start_node(move |it| {
                 ours.into_iter().fold(it.with_bootstrap(seed.clone()), |it, s| it.with_secret(s))
             })
         });
@@ -82,29 +82,29 @@ fn a_client_that_its_seed_refuses_is_told_why() {
 
 #[test]
 fn a_client_without_seeds_is_told_that_the_only_peer_refuses_it() {
-    let mut nodes = Nodes::new(2);
-    let server = nodes.start(|it| it.with_secret(SECRET));
+    let mut nodes = modelled(2);
+    let server = nodes.start_node(|it| it.with_secret(SECRET));
     let _map = Map::<u32, u32>::new(&server.network, "config");
-    let client = nodes.start(|it| it);
+    let client = nodes.start_node(|it| it);
     assert_names(failed_call(&mut nodes, &client, None), "requires a network secret");
 }
 
 #[test]
 fn a_refused_voter_is_advised_to_recover_only_once_its_peers_are_gone() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = modelled(3);
     let [(a, map), (b, _on_b), (c, _on_c)] = nodes.voters(|it| it.with_secret(SECRET));
     let set_secret = |secret| a.network.admission().set_secrets([secret]).expect("a secret");
     let is_refused = || matches!(blocked(&map), Some(Blocked::Refused { .. }));
     set_secret(OTHER_SECRET);
-    nodes.until(is_refused);
+    nodes.wait_until(is_refused);
     assert_map_names(&mut nodes, &map, "different network secrets");
     set_secret(SECRET);
     nodes.wait(map.when().online());
 
     set_secret(OTHER_SECRET);
-    nodes.until(is_refused);
-    [b, c].iter().for_each(|node| nodes.0.inject(Fault::Crash(node.host)));
-    nodes.until(|| matches!(blocked(&map), Some(Blocked::NoQuorum { .. })));
+    nodes.wait_until(is_refused);
+    [b, c].iter().for_each(|node| nodes.world().inject(Fault::Crash(node.host)));
+    nodes.wait_until(|| matches!(blocked(&map), Some(Blocked::NoQuorum { .. })));
     assert!(blocked(&map).expect("offline").to_string().contains("`mosaik recover`"));
 }
 
@@ -112,8 +112,8 @@ fn a_refused_voter_is_advised_to_recover_only_once_its_peers_are_gone() {
 fn a_member_without_the_collections_ticket_is_told_whichever_id_is_smaller() {
     for (server, client) in [(0, 1), (1, 0)] {
         for config in [CollectionConfig::default(), non_voting()] {
-            let mut nodes = Nodes::new(4);
-            let both = [(); 2].map(|()| nodes.start(|it| it));
+            let mut nodes = modelled(4);
+            let both = [(); 2].map(|()| nodes.start_node(|it| it));
             let (server, client) = (&both[server].network, &both[client].network);
             server.discovery().add_ticket(pass().ticket()).expect("room for a ticket");
             let open = |node, config: CollectionConfig| {
@@ -131,8 +131,8 @@ fn a_member_without_the_collections_ticket_is_told_whichever_id_is_smaller() {
 
 #[test]
 fn a_caller_is_told_that_it_refuses_the_handlers_ticket() {
-    let mut nodes = Nodes::new(5);
-    let [server, client] = [(); 2].map(|()| nodes.start(|it| it));
+    let mut nodes = modelled(5);
+    let [server, client] = [(); 2].map(|()| nodes.start_node(|it| it));
     let handler = server.network.functions().handler();
     let _handler = handler.serve(|n: u32, _| async move { Ok::<_, ()>(n) }).expect("served");
     assert_names(failed_call(&mut nodes, &client, Some(pass())), "refused by this node: no ticket");
@@ -140,13 +140,13 @@ fn a_caller_is_told_that_it_refuses_the_handlers_ticket() {
 
 #[test]
 fn a_misspelled_name_is_not_blamed_on_a_quorum_or_on_a_refused_stranger() {
-    let mut nodes = Nodes::new(6);
+    let mut nodes = modelled(6);
     let _voters = nodes.voters(|it| it.with_secret(SECRET));
-    let _stranger = nodes.start(|it| it.with_secret(OTHER_SECRET));
+    let _stranger = nodes.start_node(|it| it.with_secret(OTHER_SECRET));
     let mut clients = Vec::new();
     // The second client finds the first, which does not vote either.
     for _ in 0..2 {
-        let client = nodes.start(|it| it.with_secret(SECRET));
+        let client = nodes.start_node(|it| it.with_secret(SECRET));
         let map = Map::<u32, u32>::new_with_config(&client.network, "confg", non_voting());
         let error = nodes.wait(map.insert(1, 1)).expect_err("nobody has it");
         assert!(matches!(error, Error::Refused(_, Rejection::NoMembers)), "{error}");
@@ -158,11 +158,12 @@ fn a_misspelled_name_is_not_blamed_on_a_quorum_or_on_a_refused_stranger() {
 
 #[test]
 fn a_seed_that_is_down_is_no_reason_to_start_alone() {
-    let mut nodes = Nodes::new(7);
-    let (seed, _stranger) = (nodes.start(|it| it), nodes.start(|it| it.with_secret(SECRET)));
-    nodes.0.inject(Fault::Crash(seed.host));
-    let node = nodes.start(move |it| it.with_bootstrap(seed.addr()));
+    let mut nodes = modelled(7);
+    let (seed, _stranger) =
+        (nodes.start_node(|it| it), nodes.start_node(|it| it.with_secret(SECRET)));
+    nodes.world().inject(Fault::Crash(seed.host));
+    let node = nodes.start_node(move |it| it.with_bootstrap(seed.addr()));
     let map = Map::<u32, u32>::new(&node.network, "config");
-    nodes.0.run_for(Duration::from_secs(20)).expect("no violation");
+    nodes.pass(Duration::from_secs(20));
     assert_names(blocked(&map).expect("offline"), "waiting for seeds");
 }

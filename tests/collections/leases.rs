@@ -7,13 +7,14 @@ use mosaik::{
     collections::{Change, Map, Set, Step, Store},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{TempDir, eventually, soon};
 
 use crate::common::{nodes, simulated_nodes::Nodes};
 
 #[test]
 fn an_entry_expires_after_its_ttl() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let (map, other) = (Map::<String, u64>::new(&n0, "m"), Map::<String, u64>::new(&n1, "m"));
     sim.wait(map.when().online());

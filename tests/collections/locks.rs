@@ -8,39 +8,42 @@ use mosaik::{
     declare::collection,
     *,
 };
-use mosaik_sim::{Fault, HostId};
+use mosaik_sim::{Cluster, Fault, HostId, Role};
 use mosaik_testkit::size::pick;
 
-use super::{deletion::hosts::Hosts, leases::across_a_restart};
-use crate::common::Pass;
+use super::{
+    deletion::hosts::{Hosts, start_hosts},
+    leases::across_a_restart,
+};
+use crate::common::{Pass, simulated_nodes::Nodes};
 
 type Request = Pin<Box<dyn Future<Output = Result<LockGuard, Error<()>>> + Send>>;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Three voters, each with a handle to the lock, which is standalone for even seeds.
-struct Cluster {
-    hosts: Hosts,
+struct Voters {
+    hosts: Cluster,
     locks: [Lock; 3],
     stores: [Store; 3],
 }
 
-impl Cluster {
+impl Voters {
     fn new(seed: u64) -> Self {
-        let hosts = Hosts::new(seed, 3, true);
+        let hosts = start_hosts(seed, 3, Role::Server);
         let config = || CollectionConfig::default().with_founders(3);
         let stores =
-            array::from_fn(|at| <Store>::writer_with_config(&hosts.node(at), "app", config()));
+            array::from_fn(|at| <Store>::writer_with_config(&hosts.node_at(at), "app", config()));
         let locks = array::from_fn(|at| match seed % 2 {
-            0 => Lock::new_with_config(&hosts.node(at), "job", config()),
+            0 => Lock::new_with_config(&hosts.node_at(at), "job", config()),
             _ => stores[at].lock("job"),
         });
-        let mut cluster = Self { hosts, locks, stores };
-        cluster.hosts.nodes.wait(cluster.locks[0].when().online());
-        let guard = cluster.acquire(0);
-        cluster.hosts.nodes.wait(guard.unlock()).expect("a quorum");
-        cluster.locks.iter().for_each(|lock| cluster.hosts.nodes.wait(lock.admin().redundant()));
-        cluster
+        let mut voters = Self { hosts, locks, stores };
+        voters.hosts.wait(voters.locks[0].when().online());
+        let guard = voters.acquire(0);
+        voters.hosts.wait(guard.unlock()).expect("a quorum");
+        voters.locks.iter().for_each(|lock| voters.hosts.wait(lock.admin().redundant()));
+        voters
     }
 
     /// Returns a call of `lock` that has sent its claim.
@@ -53,21 +56,21 @@ impl Cluster {
 
     fn acquire(&mut self, at: usize) -> LockGuard {
         let request = self.request(at);
-        self.hosts.nodes.wait(request).expect("a quorum")
+        self.hosts.wait(request).expect("a quorum")
     }
 
     fn try_lock(&mut self, at: usize) -> Option<LockGuard> {
         let lock = self.locks[at].clone();
-        self.hosts.nodes.wait(async move { lock.try_lock().await }).expect("a quorum")
+        self.hosts.wait(async move { lock.try_lock().await }).expect("a quorum")
     }
 
     fn leader(&self) -> usize {
         let leader = self.locks[0].admin().status().leader;
-        (0..3).find(|at| Some(self.hosts.node(*at).local().id()) == leader).expect("a leader")
+        (0..3).find(|at| Some(self.hosts.node_at(*at).local().id()) == leader).expect("a leader")
     }
 
     fn await_loss(&mut self, guard: LockGuard) -> LockGuard {
-        self.hosts.nodes.wait(async move {
+        self.hosts.wait(async move {
             guard.lost().await;
             guard
         })
@@ -77,41 +80,41 @@ impl Cluster {
 #[test]
 fn lock_01_waiters_get_the_lock_in_order_with_rising_tokens() {
     for seed in [0, 1] {
-        let mut cluster = Cluster::new(seed);
-        let mut guard = cluster.acquire(0);
+        let mut voters = Voters::new(seed);
+        let mut guard = voters.acquire(0);
         let mut requests = Vec::from([2, 0, 1, 2, 1].map(|at| {
-            let request = cluster.request(at);
-            cluster.hosts.run(SECOND);
+            let request = voters.request(at);
+            voters.hosts.pass(SECOND);
             request
         }));
-        assert_eq!(cluster.locks[1].holder(), Some(cluster.hosts.node(0).local().id()));
-        assert!(cluster.try_lock(1).is_none());
-        assert_eq!(cluster.locks[1].waiters(), 5);
+        assert_eq!(voters.locks[1].holder(), Some(voters.hosts.node_at(0).local().id()));
+        assert!(voters.try_lock(1).is_none());
+        assert_eq!(voters.locks[1].waiters(), 5);
         drop(requests.remove(2));
         while !requests.is_empty() {
-            cluster.hosts.run(SECOND);
+            voters.hosts.pass(SECOND);
             assert!(requests.iter_mut().all(|request| request.now_or_never().is_none()));
             assert!(!guard.is_lost());
             let token = guard.token();
             drop(guard);
-            guard = cluster.hosts.nodes.wait(requests.remove(0)).expect("a quorum");
+            guard = voters.hosts.wait(requests.remove(0)).expect("a quorum");
             assert!(guard.token() > token);
         }
-        cluster.hosts.nodes.wait(guard.unlock()).expect("a quorum");
-        assert!(cluster.try_lock(0).is_some());
+        voters.hosts.wait(guard.unlock()).expect("a quorum");
+        assert!(voters.try_lock(0).is_some());
     }
 }
 
 #[test]
 fn lock_02_a_caller_that_gives_up_in_flight_holds_nothing() {
     for seed in [2, 3] {
-        let mut cluster = Cluster::new(seed);
-        drop(cluster.request(0));
-        cluster.hosts.nodes.wait(cluster.locks[0].sync()).expect("a quorum");
-        let guard = cluster.acquire(1);
-        assert_eq!(cluster.locks[1].waiters(), 0);
+        let mut voters = Voters::new(seed);
+        drop(voters.request(0));
+        voters.hosts.wait(voters.locks[0].sync()).expect("a quorum");
+        let guard = voters.acquire(1);
+        assert_eq!(voters.locks[1].waiters(), 0);
         drop(guard);
-        assert!(cluster.try_lock(1).is_some());
+        assert!(voters.try_lock(1).is_some());
     }
 }
 
@@ -120,44 +123,46 @@ fn lock_02_a_caller_that_gives_up_in_flight_holds_nothing() {
 #[test]
 fn lock_03_a_release_without_a_quorum_is_repeated() {
     for (seed, holds) in [(4, true), (5, true), (6, false), (7, false)] {
-        let mut cluster = Cluster::new(seed);
-        let leader = cluster.leader();
+        let mut voters = Voters::new(seed);
+        let leader = voters.leader();
         // The first write also opens the client session, without which no claim reaches the log.
-        let guard = Some(cluster.acquire(leader)).filter(|_| holds);
-        cluster.hosts.run(SECOND);
-        (0..3).for_each(|at| cluster.hosts.isolate(at));
-        let request = cluster.request(leader);
-        cluster.hosts.run(10 * SECOND);
+        let guard = Some(voters.acquire(leader)).filter(|_| holds);
+        voters.hosts.pass(SECOND);
+        for at in 0..3 {
+            voters.hosts.isolate(HostId(at));
+        }
+        let request = voters.request(leader);
+        voters.hosts.pass(10 * SECOND);
         drop((guard, request));
         if seed % 2 == 1 {
-            cluster.locks[leader] = cluster.stores[leader].lock("another");
+            voters.locks[leader] = voters.stores[leader].lock("another");
         }
-        cluster.hosts.run(60 * SECOND);
+        voters.hosts.pass(60 * SECOND);
         // The former leader has the longer log, so it wins and commits the claim.
         let next = (leader + 1) % 3;
         let paths = vec![(HostId(leader), HostId(next)), (HostId(next), HostId(leader))];
-        (0..2).for_each(|_| cluster.hosts.nodes.0.inject(Fault::Mend(paths.clone())));
-        cluster.hosts.nodes.wait(cluster.locks[next].when().online());
-        assert!(!cluster.acquire(next).is_lost());
+        (0..2).for_each(|_| voters.hosts.world().inject(Fault::Mend(paths.clone())));
+        voters.hosts.wait(voters.locks[next].when().online());
+        assert!(!voters.acquire(next).is_lost());
     }
 }
 
 #[test]
 fn lock_04_a_partitioned_holder_learns_of_the_loss_before_the_lock_moves() {
     for (seed, offset) in [(8, 0), (11, 1), (9, 0), (10, 1)].into_iter().take(pick(2, 4)) {
-        let mut cluster = Cluster::new(seed);
-        let holder = (cluster.leader() + offset) % 3;
+        let mut voters = Voters::new(seed);
+        let holder = (voters.leader() + offset) % 3;
         let other = (holder + 1) % 3;
-        let guard = cluster.acquire(holder);
-        let request = cluster.request(other);
-        cluster.hosts.run(20 * SECOND);
+        let guard = voters.acquire(holder);
+        let request = voters.request(other);
+        voters.hosts.pass(20 * SECOND);
         assert!(!guard.is_lost());
-        cluster.hosts.isolate(holder);
-        let guard = cluster.await_loss(guard);
-        assert_eq!(cluster.locks[other].holder(), Some(cluster.hosts.node(holder).local().id()));
-        let next = cluster.hosts.nodes.wait(request).expect("a quorum");
-        cluster.hosts.heal();
-        cluster.hosts.run(10 * SECOND);
+        voters.hosts.isolate(HostId(holder));
+        let guard = voters.await_loss(guard);
+        assert_eq!(voters.locks[other].holder(), Some(voters.hosts.node_at(holder).local().id()));
+        let next = voters.hosts.wait(request).expect("a quorum");
+        voters.hosts.world().inject(Fault::Calm);
+        voters.hosts.pass(10 * SECOND);
         assert!(next.token() > guard.token() && guard.is_lost() && !next.is_lost());
     }
 }
@@ -165,91 +170,91 @@ fn lock_04_a_partitioned_holder_learns_of_the_loss_before_the_lock_moves() {
 #[test]
 fn lock_04_a_holder_survives_a_short_pause_and_a_leader_change_but_not_a_long_pause() {
     for seed in [12, 13] {
-        let mut cluster = Cluster::new(seed);
-        let leader = cluster.leader();
+        let mut voters = Voters::new(seed);
+        let leader = voters.leader();
         let holder = (leader + 1) % 3;
-        let guard = cluster.acquire(holder);
-        let watch = |cluster: &mut Cluster, fault| {
-            cluster.hosts.nodes.0.inject(fault);
+        let guard = voters.acquire(holder);
+        let watch = |voters: &mut Voters, fault| {
+            voters.hosts.world().inject(fault);
             (0..100).any(|_| {
-                cluster.hosts.run(SECOND / 20);
+                voters.hosts.pass(SECOND / 20);
                 guard.is_lost()
             })
         };
-        assert!(!watch(&mut cluster, Fault::Freeze(HostId(holder), 2 * SECOND)));
-        assert!(!watch(&mut cluster, Fault::Crash(HostId(leader))));
-        assert!(watch(&mut cluster, Fault::Freeze(HostId(holder), 10 * SECOND)));
+        assert!(!watch(&mut voters, Fault::Freeze(HostId(holder), 2 * SECOND)));
+        assert!(!watch(&mut voters, Fault::Crash(HostId(leader))));
+        assert!(watch(&mut voters, Fault::Freeze(HostId(holder), 10 * SECOND)));
     }
 }
 
 #[test]
 fn a_non_voter_with_a_ticket_holds_the_lock_until_it_is_cut_off() {
-    let mut hosts = Hosts::new(18, 3, false);
+    let mut hosts = start_hosts(18, 3, Role::Client);
     let pass = Pass::new("locks");
     let config = || CollectionConfig::default().require_ticket(pass);
-    let voter = Lock::new_with_config(&hosts.node(0), "job", config());
+    let voter = Lock::new_with_config(&hosts.node_at(0), "job", config());
     let [tool, stranger] =
-        [1, 2].map(|at| Lock::new_with_config(&hosts.node(at), "job", config().non_voting()));
+        [1, 2].map(|at| Lock::new_with_config(&hosts.node_at(at), "job", config().non_voting()));
     for at in 0..2 {
-        hosts.node(at).discovery().add_ticket(pass.ticket()).expect("room for a ticket");
+        hosts.node_at(at).discovery().add_ticket(pass.ticket()).expect("room for a ticket");
     }
-    assert!(hosts.nodes.wait(async move { stranger.lock().await }).is_err());
-    let guard = hosts.nodes.wait(async move { tool.lock().await }).expect("a quorum");
-    hosts.run(10 * SECOND);
+    assert!(hosts.wait(async move { stranger.lock().await }).is_err());
+    let guard = hosts.wait(async move { tool.lock().await }).expect("a quorum");
+    hosts.pass(10 * SECOND);
     assert!(!guard.is_lost());
-    hosts.isolate(1);
-    hosts.nodes.until(|| guard.is_lost());
+    hosts.isolate(HostId(1));
+    hosts.wait_until(|| guard.is_lost());
     assert!(voter.is_locked());
-    hosts.nodes.until(|| !voter.is_locked());
+    hosts.wait_until(|| !voter.is_locked());
 }
 
 #[test]
 fn a_waiter_that_was_cut_off_queues_again() {
-    let mut cluster = Cluster::new(14);
-    let guard = cluster.acquire(cluster.leader());
-    let waiter = (cluster.leader() + 1) % 3;
-    let request = cluster.request(waiter);
-    cluster.hosts.run(SECOND);
+    let mut voters = Voters::new(14);
+    let guard = voters.acquire(voters.leader());
+    let waiter = (voters.leader() + 1) % 3;
+    let request = voters.request(waiter);
+    voters.hosts.pass(SECOND);
     drop(guard);
     // The waiter's replica shows its turn, which has passed when it looks.
-    cluster.hosts.run(SECOND);
-    cluster.hosts.isolate(waiter);
-    let other = cluster.acquire((waiter + 1) % 3);
+    voters.hosts.pass(SECOND);
+    voters.hosts.isolate(HostId(waiter));
+    let other = voters.acquire((waiter + 1) % 3);
     let mut request = request;
     assert!((&mut request).now_or_never().is_none());
-    cluster.hosts.heal();
+    voters.hosts.world().inject(Fault::Calm);
     let token = other.token();
     drop(other);
-    assert!(cluster.hosts.nodes.wait(request).expect("a quorum").token() > token);
+    assert!(voters.hosts.wait(request).expect("a quorum").token() > token);
 }
 
 #[test]
 fn lock_05_a_former_holder_cannot_commit_a_fenced_transaction() {
-    let mut cluster = Cluster::new(15);
-    let holder = (cluster.leader() + 1) % 3;
-    let store = cluster.stores[holder].clone();
+    let mut voters = Voters::new(15);
+    let holder = (voters.leader() + 1) % 3;
+    let store = voters.stores[holder].clone();
     let runs = store.counter("runs");
-    let guard = cluster.acquire(holder);
+    let guard = voters.acquire(holder);
     let [first, late] = [(); 2].map(|()| store.transact().when_held(&guard).then(&runs, 1));
-    assert!(cluster.hosts.nodes.wait(first.commit()).expect("a quorum").matched());
-    cluster.hosts.isolate(holder);
-    let _next = cluster.acquire((holder + 1) % 3);
-    cluster.hosts.heal();
-    cluster.hosts.nodes.wait(store.when().online());
-    assert!(!cluster.hosts.nodes.wait(late.commit()).expect("a quorum").matched());
+    assert!(voters.hosts.wait(first.commit()).expect("a quorum").matched());
+    voters.hosts.isolate(HostId(holder));
+    let _next = voters.acquire((holder + 1) % 3);
+    voters.hosts.world().inject(Fault::Calm);
+    voters.hosts.wait(store.when().online());
+    assert!(!voters.hosts.wait(late.commit()).expect("a quorum").matched());
     assert_eq!(runs.get(), 1);
 }
 
 #[test]
 fn deleting_a_lock_ends_its_holder_and_its_waiters() {
     for seed in [16, 17] {
-        let mut cluster = Cluster::new(seed);
-        let guard = cluster.acquire(0);
-        let request = cluster.request(1);
-        cluster.hosts.run(SECOND);
-        cluster.hosts.nodes.wait(cluster.locks[2].delete()).expect("deleted");
-        assert!(cluster.await_loss(guard).is_lost());
-        assert!(matches!(cluster.hosts.nodes.wait(request), Err(Error::Deleted(()))));
+        let mut voters = Voters::new(seed);
+        let guard = voters.acquire(0);
+        let request = voters.request(1);
+        voters.hosts.pass(SECOND);
+        voters.hosts.wait(voters.locks[2].delete()).expect("deleted");
+        assert!(voters.await_loss(guard).is_lost());
+        assert!(matches!(voters.hosts.wait(request), Err(Error::Deleted(()))));
     }
 }
 

@@ -10,10 +10,14 @@ use mosaik::{
     groups::Blocked,
     *,
 };
+use mosaik_sim::{Fault, HostId, Role};
 use mosaik_testkit::{TempDir, soon};
 use serde::{Deserialize, Serialize};
 
-use super::{deletion::hosts::Hosts, leases::across_a_restart};
+use super::{
+    deletion::hosts::{Hosts, start_hosts},
+    leases::across_a_restart,
+};
 use crate::common::{nodes, retry_sync};
 
 /// Opens a standalone log and one in a store.
@@ -163,27 +167,27 @@ async fn a_reader_of_a_deleted_log_ends_with_an_error() -> anyhow::Result<()> {
 
 #[test]
 fn a_reader_ahead_of_its_replica_waits_and_sees_only_committed_appends() {
-    let mut hosts = Hosts::new(1, 3, true);
-    let stores: [_; 3] = array::from_fn(|at| <Store>::new(&hosts.node(at), "app"));
+    let mut hosts = start_hosts(1, 3, Role::Server);
+    let stores: [_; 3] = array::from_fn(|at| <Store>::new(&hosts.node_at(at), "app"));
     let cursors = stores.each_ref().map(|store| store.map::<u32, u32>("cursors"));
     hosts.fill(&cursors);
-    let logs = stores.clone().map(|store| {
-        hosts.nodes.wait(async move { store.log::<u32>("events").await }).expect("opened")
-    });
+    let logs = stores
+        .clone()
+        .map(|store| hosts.wait(async move { store.log::<u32>("events").await }).expect("opened"));
     let leader = stores[0].admin().status().leader;
-    let near = (0..3).find(|at| Some(hosts.node(*at).local().id()) == leader).expect("a leader");
+    let near = (0..3).find(|at| Some(hosts.node_at(*at).local().id()) == leader).expect("a leader");
     let far = (near + 1) % 3;
-    hosts.isolate(far);
-    let seen = hosts.nodes.wait(logs[near].append(1)).expect("committed");
+    hosts.isolate(HostId(far));
+    let seen = hosts.wait(logs[near].append(1)).expect("committed");
     for matches in [true, false] {
         let once = stores[near].transact().when(&cursors[near], Condition::Absent(2));
         let once = once.then(&cursors[near], Step::Insert(2, 0)).then(&logs[near], 2);
-        assert_eq!(hosts.nodes.wait(once.commit()).expect("committed").matched(), matches);
+        assert_eq!(hosts.wait(once.commit()).expect("committed").matched(), matches);
     }
     let mut entries = logs[far].read_after(Some(seen));
     assert!(ready(&mut entries).is_empty());
-    hosts.heal();
-    let next = hosts.nodes.wait(async move { entries.next().await });
+    hosts.world().inject(Fault::Calm);
+    let next = hosts.wait(async move { entries.next().await });
     assert_eq!(next, logs[near].last_offset().map(|offset| Ok((offset, 2))));
     assert_eq!(logs[near].len(), 2);
 }

@@ -13,11 +13,11 @@ use mosaik::{
 use mosaik_proto::limits;
 use mosaik_sim::Fault;
 
-use crate::common::simulated_nodes::Nodes;
+use crate::common::simulated_nodes::{Nodes, modelled};
 
 #[test]
 fn a_node_is_ready_while_all_its_groups_are_online() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = modelled(1);
     let [(a, map), (b, _on_b), (c, _on_c)] = nodes.voters(|it| it);
     let reasons = || a.network.readiness().err().map(|why| why.reasons).unwrap_or_default();
     assert!(map.is_online() && map.admin().is_online() && reasons().is_empty());
@@ -31,20 +31,21 @@ fn a_node_is_ready_while_all_its_groups_are_online() {
         reasons()
     );
     drop(store);
-    nodes.until(|| reasons().is_empty());
+    nodes.wait_until(|| reasons().is_empty());
 
     // The loss of one voter leaves the others ready.
-    nodes.0.inject(Fault::Crash(b.host));
-    nodes.0.run_for(Duration::from_secs(10)).expect("no violation");
+    nodes.world().inject(Fault::Crash(b.host));
+    nodes.pass(Duration::from_secs(10));
     assert!(map.is_online() && reasons().is_empty());
 
     let paths = vec![(a.host, c.host), (c.host, a.host)];
-    nodes.0.inject(Fault::Cut(paths.clone()));
-    nodes
-        .until(|| reasons().iter().any(|it| it.contains("\"config\"") && it.contains("no quorum")));
+    nodes.world().inject(Fault::Cut(paths.clone()));
+    nodes.wait_until(|| {
+        reasons().iter().any(|it| it.contains("\"config\"") && it.contains("no quorum"))
+    });
     assert!(!map.is_online() && !map.admin().is_online());
-    nodes.0.inject(Fault::Mend(paths));
-    nodes.until(|| reasons().is_empty());
+    nodes.world().inject(Fault::Mend(paths));
+    nodes.wait_until(|| reasons().is_empty());
     nodes.wait(map.insert(1, 1)).expect("a ready node serves writes");
 
     let stopped = a.network.shutdown();
@@ -55,12 +56,12 @@ fn a_node_is_ready_while_all_its_groups_are_online() {
 
 #[test]
 fn closing_a_collection_leaves_the_node_ready() {
-    let mut nodes = Nodes::new(2);
+    let mut nodes = modelled(2);
     let [(a, map), _b, _c] = nodes.voters(|it| it);
     drop::<Map<u32, u32>>(map);
     while !a.network.groups().admins().is_empty() {
         assert_eq!(a.network.readiness(), Ok(()));
-        nodes.0.run_for(Duration::from_micros(500)).expect("no violation");
+        nodes.pass(Duration::from_micros(500));
     }
 }
 
@@ -85,19 +86,19 @@ impl Stores for Disk {
 #[test]
 fn a_stored_group_counts_until_it_is_online_or_turns_out_to_be_unused() {
     for opens in [true, false] {
-        let mut nodes = Nodes::new(3);
-        let other = nodes.start(|it| it);
+        let mut nodes = modelled(3);
+        let other = nodes.start_node(|it| it);
         let served = Map::<u32, u32>::new(&other.network, "config");
         nodes.wait(served.insert(0, 0)).expect("committed");
         let disk = Arc::new(Disk(*served.group_id()));
-        let node = nodes.start(move |it| it.with_stores(Arc::<Disk>::clone(&disk)));
-        nodes.0.run_for(limits::OPEN_GRACE / 2).expect("no violation");
+        let node = nodes.start_node(move |it| it.with_stores(Arc::<Disk>::clone(&disk)));
+        nodes.pass(limits::OPEN_GRACE / 2);
         let why = node.network.readiness().expect_err("not opened").to_string();
         assert!(why.contains("has not opened it"), "{why}");
         let map = opens.then(|| Map::<u32, u32>::new(&node.network, "config"));
-        let start = nodes.0.now();
-        nodes.until(|| node.network.readiness().is_ok());
-        assert_eq!(nodes.0.now().since(start) < limits::OPEN_GRACE / 4, opens);
+        let start = nodes.now();
+        nodes.wait_until(|| node.network.readiness().is_ok());
+        assert_eq!(nodes.now().since(start) < limits::OPEN_GRACE / 4, opens);
         assert!(map.is_none_or(|map| map.get(&0) == Some(0)));
     }
 }

@@ -7,12 +7,13 @@ use std::{sync::Arc, time::Duration};
 use mosaik::{
     Bytes,
     collections::{CollectionConfig, Error, Log, Map, OperatorError, Queue, Store, eventual},
+    driver::Network,
     groups::{Blocked, Rejection},
 };
-use mosaik_sim::level2::Network;
+use mosaik_sim::Cluster;
 
 use self::volume::Volume;
-use crate::common::simulated_nodes::Nodes;
+use crate::common::simulated_nodes::{Nodes, modelled};
 
 const KB: usize = 1_000;
 const MB: usize = 1_000 * KB;
@@ -21,14 +22,14 @@ fn value(bytes: usize) -> Bytes {
     vec![7; bytes].into()
 }
 
-fn start(nodes: &mut Nodes, size: usize) -> (Network, Volume) {
+fn start(nodes: &mut Cluster, size: usize) -> (Network, Volume) {
     let volume = Volume::new(size);
     let stores = Arc::new(volume.clone());
-    (nodes.start(move |builder| builder.with_stores(stores.clone())).network, volume)
+    (nodes.start_node(move |builder| builder.with_stores(stores.clone())).network, volume)
 }
 
-fn pass(nodes: &mut Nodes, seconds: u64) {
-    nodes.0.run_for(Duration::from_secs(seconds)).expect("no violation");
+fn pass(nodes: &mut Cluster, seconds: u64) {
+    nodes.pass(Duration::from_secs(seconds));
 }
 
 fn is_disk_full<T, V>(result: &Result<V, Error<T>>) -> bool {
@@ -41,14 +42,14 @@ macro_rules! suite {
         mod $name {
             use super::*;
 
-            fn open(nodes: &mut Nodes, node: &Network) -> $map {
+            fn open(nodes: &mut Cluster, node: &Network) -> $map {
                 let map: $map = ($open)(node);
                 nodes.wait(map.when().loaded());
                 map
             }
 
-            fn filled(size: usize, count: u32, bytes: usize) -> (Nodes, Network, Volume, $map) {
-                let mut nodes = Nodes::new(1);
+            fn filled(size: usize, count: u32, bytes: usize) -> (Cluster, Network, Volume, $map) {
+                let mut nodes = modelled(1);
                 let (node, volume) = start(&mut nodes, size);
                 let map = open(&mut nodes, &node);
                 for key in 0..count {
@@ -175,7 +176,7 @@ suite!(crdt, eventual::Map<u32, Bytes>, |node| eventual::Map::new(node, "map"));
 #[test]
 fn a_queue_that_has_filled_its_volume_can_be_drained() {
     for in_store in [false, true] {
-        let mut nodes = Nodes::new(1);
+        let mut nodes = modelled(1);
         let (node, _volume) = start(&mut nodes, 6 * MB);
         let queue = if in_store {
             let store = <Store>::new(&node, "store");
@@ -202,7 +203,7 @@ fn a_queue_that_has_filled_its_volume_can_be_drained() {
 /// GRP-111
 #[test]
 fn a_log_that_has_filled_its_volume_can_be_trimmed() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = modelled(1);
     let (node, _volume) = start(&mut nodes, 6 * MB);
     let log = Log::<Bytes>::new(&node, "log");
     let appended = (0..60).position(|_| is_disk_full(&nodes.wait(log.append(value(100 * KB)))));
@@ -217,7 +218,7 @@ fn open(node: &Network) -> Map<u32, Bytes> {
     Map::new_with_config(node, "map", CollectionConfig::default().with_founders(3))
 }
 
-fn three(nodes: &mut Nodes) -> [(Map<u32, Bytes>, Network, Volume); 3] {
+fn three(nodes: &mut Cluster) -> [(Map<u32, Bytes>, Network, Volume); 3] {
     let members = [(); 3].map(|()| start(nodes, 100 * MB));
     let members = members.map(|(node, volume)| (open(&node), node, volume));
     nodes.wait(members[0].0.when().online());
@@ -229,7 +230,7 @@ fn three(nodes: &mut Nodes) -> [(Map<u32, Bytes>, Network, Volume); 3] {
 /// GRP-109, GRP-110
 #[test]
 fn every_member_gives_its_space_back() {
-    let mut nodes = Nodes::new(2);
+    let mut nodes = modelled(2);
     let members = three(&mut nodes);
     let leads = |map: &Map<u32, Bytes>, node: &Network| {
         map.admin().status().leader == Some(node.local().id())
@@ -251,7 +252,7 @@ fn every_member_gives_its_space_back() {
 /// rollback.
 #[test]
 fn a_member_that_cannot_record_its_start_stays_apart() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = modelled(3);
     let [(other, _first, _), _third, (mut map, node, volume)] = three(&mut nodes);
     let seat = map.admin().status().seat;
     for _ in 0..2 {
@@ -273,7 +274,7 @@ fn a_member_that_cannot_record_its_start_stays_apart() {
 /// Fills a follower's disk, writes more than it will have room for, and frees space. The follower is
 /// `stalled` for some seconds after the first writes.
 fn catch_up_on_a_small_volume(stalled: u64) {
-    let mut nodes = Nodes::new(5);
+    let mut nodes = modelled(5);
     let members = three(&mut nodes);
     let follows = |map: &Map<u32, Bytes>, node: &Network| {
         map.admin().status().leader != Some(node.local().id())
@@ -309,11 +310,11 @@ fn a_follower_that_was_full_fetches_a_recent_snapshot() {
 /// GRP-113
 #[test]
 fn a_writer_without_a_disk_does_not_fill_the_voters() {
-    let mut nodes = Nodes::new(6);
+    let mut nodes = modelled(6);
     let members = three(&mut nodes);
-    let client = nodes.start(|builder| builder).network;
+    let client = nodes.start_node(|builder| builder).network;
     let map = open(&client);
-    let fill = |nodes: &mut Nodes| {
+    let fill = |nodes: &mut Cluster| {
         let mut results = (0..200).map(|key| nodes.wait(map.insert(key, value(50 * KB))));
         results.find(Result::is_err)
     };
@@ -341,7 +342,7 @@ fn a_writer_without_a_disk_does_not_fill_the_voters() {
 /// GRP-111
 #[test]
 fn a_voter_without_room_is_not_counted() {
-    let mut nodes = Nodes::new(4);
+    let mut nodes = modelled(4);
     let [(map, _first, _), _second, (_third, _node, volume)] = three(&mut nodes);
     volume.set_free(100 * KB);
     nodes.wait(map.insert(1, value(1))).expect("committed");

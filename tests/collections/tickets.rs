@@ -7,12 +7,13 @@ use mosaik::{
     collections::{CollectionConfig, Map},
     *,
 };
+use mosaik_sim::Cluster;
 
 use crate::common::{Pass, simulated_nodes::Nodes};
 
 #[test]
 fn a_reader_is_disconnected_when_its_ticket_expires() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [writing, reading] = sim.connected();
     let (pass, id) = (Pass::new("collections.tickets"), StoreId::from("map"));
     let config = || CollectionConfig::default().require_ticket(pass);

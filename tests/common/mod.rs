@@ -70,12 +70,29 @@ pub(crate) fn is_ready<T>(future: impl Future<Output = T>) -> bool {
     pin!(future).poll(&mut Context::from_waker(Waker::noop())).is_ready()
 }
 
+/// A real or a simulated node.
+pub(crate) trait AnyNetwork {
+    fn network(&self) -> &driver::Network;
+}
+
+impl AnyNetwork for driver::Network {
+    fn network(&self) -> &driver::Network {
+        self
+    }
+}
+
+impl<L> AnyNetwork for driver::NetworkOn<L> {
+    fn network(&self) -> &driver::Network {
+        self
+    }
+}
+
 /// Synchronizes the catalogs of every pair of nodes.
 #[track_caller]
-pub(crate) fn discover_all<'a, L: 'a>(
-    networks: impl IntoIterator<Item = &'a driver::NetworkOn<L>>,
+pub(crate) fn discover_all<'a, N: AnyNetwork + 'a>(
+    networks: impl IntoIterator<Item = &'a N>,
 ) -> impl Future<Output = ()> {
-    let networks: Vec<_> = networks.into_iter().collect();
+    let networks: Vec<_> = networks.into_iter().map(N::network).collect();
     let mut syncs = Vec::new();
     for (i, a) in networks.iter().enumerate() {
         for (j, b) in networks.iter().enumerate() {
@@ -217,12 +234,9 @@ impl Pass {
     }
 
     /// Gives each of these nodes a ticket that never expires.
-    pub(crate) fn grant<'a, L: 'a>(
-        &self,
-        nodes: impl IntoIterator<Item = &'a driver::NetworkOn<L>>,
-    ) {
+    pub(crate) fn grant<'a, N: AnyNetwork + 'a>(&self, nodes: impl IntoIterator<Item = &'a N>) {
         for node in nodes {
-            node.discovery().add_ticket(self.ticket()).expect("room for a ticket");
+            node.network().discovery().add_ticket(self.ticket()).expect("room for a ticket");
         }
     }
 

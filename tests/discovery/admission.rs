@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use mosaik::{
+    driver::Network,
     network::{Error, LimitsError, LinkLimits},
     *,
 };
-use mosaik_sim::level2::Network;
+use mosaik_sim::Cluster;
 
 use crate::common::{
     Data2, Pass, no_auto_bootstrap, simulated_nodes::Nodes, streams::assert_delivers,
@@ -18,7 +19,7 @@ fn linked(a: &Network, b: &Network) -> bool {
 }
 
 /// Returns true if `from` synchronizes its catalog with `to` within two seconds.
-fn syncs(sim: &mut Nodes, from: &Network, to: &Network) -> bool {
+fn syncs(sim: &mut Cluster, from: &Network, to: &Network) -> bool {
     let sync = from.discovery().sync_with(to.local().addr());
     sim.within(Duration::from_secs(2), sync) == Some(Ok(()))
 }
@@ -27,7 +28,7 @@ fn syncs(sim: &mut Nodes, from: &Network, to: &Network) -> bool {
 /// reconnects once it is allowed again.
 #[test]
 fn a_denied_peer_is_refused_until_it_is_allowed() -> Result<(), discovery::Error> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [a, b] = sim.isolated();
     sim.wait(a.discovery().sync_with(b.local().addr()))?;
     let producer = a.streams().produce::<Data2>();
@@ -36,7 +37,7 @@ fn a_denied_peer_is_refused_until_it_is_allowed() -> Result<(), discovery::Error
 
     a.admission().deny(b.local().id());
     sim.wait(producer.when().unsubscribed());
-    sim.until(|| !linked(&a, &b) && !linked(&b, &a));
+    sim.wait_until(|| !linked(&a, &b) && !linked(&b, &a));
     assert!(!syncs(&mut sim, &b, &a), "a denied peer is refused");
     assert!(!linked(&a, &b) && producer.consumers().next().is_none());
 
@@ -49,10 +50,12 @@ fn a_denied_peer_is_refused_until_it_is_allowed() -> Result<(), discovery::Error
 /// An admission predicate is evaluated at the handshake, and again when the peer's entry changes.
 #[test]
 fn the_admission_predicate_is_rechecked_when_an_entry_changes() -> Result<(), discovery::Error> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let badge = |peer: &discovery::PeerEntry| peer.tags().contains(&"badge".into());
     let guarded = sim
-        .start(move |builder| builder.with_discovery(no_auto_bootstrap()).with_admission(badge))
+        .start_node(move |builder| {
+            builder.with_discovery(no_auto_bootstrap()).with_admission(badge)
+        })
         .network;
     let visitor = sim.node(no_auto_bootstrap());
     sim.wait(guarded.discovery().dial(visitor.local().addr()));
@@ -64,7 +67,7 @@ fn the_admission_predicate_is_rechecked_when_an_entry_changes() -> Result<(), di
     assert!(linked(&guarded, &visitor));
 
     visitor.discovery().remove_tags("badge")?;
-    sim.until(|| !linked(&guarded, &visitor));
+    sim.wait_until(|| !linked(&guarded, &visitor));
     // A predicate that panics refuses the peer without stopping the node.
     guarded.admission().require(|_| panic!("deliberate"));
     visitor.discovery().add_tags("badge")?;
@@ -85,12 +88,14 @@ async fn a_node_does_not_start_with_invalid_link_limits() {
 /// LINK-15: lowering the link limit keeps existing links, and refuses new ones until it is raised.
 #[test]
 fn a_lower_link_limit_refuses_only_new_peers() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let few = LinkLimits { links: 2, ..LinkLimits::default() };
     let nonsense = LinkLimits { links: 0, ..few };
 
     let a = sim
-        .start(move |builder| builder.with_discovery(no_auto_bootstrap()).with_link_limits(few))
+        .start_node(move |builder| {
+            builder.with_discovery(no_auto_bootstrap()).with_link_limits(few)
+        })
         .network;
     assert_eq!(a.admission().limits(), few);
     let [b, c, d] = sim.isolated();
@@ -112,10 +117,10 @@ fn a_lower_link_limit_refuses_only_new_peers() -> anyhow::Result<()> {
 /// without a ticket learns nothing.
 #[test]
 fn links_close_when_their_tickets_expire() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let pass = Pass::new("admission");
     let guarded = sim
-        .start(move |builder| builder.with_discovery(no_auto_bootstrap()).require_ticket(pass))
+        .start_node(move |builder| builder.with_discovery(no_auto_bootstrap()).require_ticket(pass))
         .network;
     let inside = sim.node(no_auto_bootstrap());
     sim.wait(guarded.discovery().sync_with(inside.local().addr())).expect_err("no ticket yet");
@@ -128,7 +133,7 @@ fn links_close_when_their_tickets_expire() -> anyhow::Result<()> {
     assert!(linked(&guarded, &inside));
     let before = sim.now();
     inside.discovery().replace_ticket(pass.until(sim.expiry_in(renewed)))?;
-    sim.until(|| !linked(&guarded, &inside));
+    sim.wait_until(|| !linked(&guarded, &inside));
     let after = sim.now().since(before);
     assert!(
         after >= renewed - Duration::from_millis(100),

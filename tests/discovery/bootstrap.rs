@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use mosaik::*;
+use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually, reserved_addr, size::pick, soon};
 
 use crate::common::{
-    Data1, discover_all, no_auto_bootstrap, node, nodes, simulated_nodes::Nodes,
+    AnyNetwork, Data1, discover_all, no_auto_bootstrap, node, nodes, simulated_nodes::Nodes,
     streams::assert_delivers,
 };
 
@@ -22,8 +23,8 @@ fn memory() -> u64 {
     line.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) / 1024
 }
 
-fn all_discovered<L>(all: &[driver::NetworkOn<L>]) -> bool {
-    all.iter().all(|n| n.discovery().catalog().peers_count() == all.len() - 1)
+fn all_discovered(all: &[impl AnyNetwork]) -> bool {
+    all.iter().all(|n| n.network().discovery().catalog().peers_count() == all.len() - 1)
 }
 
 /// `sim/tests/worlds/discovery.rs` bounds the time that this takes.
@@ -46,15 +47,15 @@ async fn nodes_join_through_one_seed() {
 
 #[test]
 fn nodes_that_joined_through_one_seed_keep_knowing_each_other() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let mut all = vec![sim.node(no_auto_bootstrap())];
     let seed = all[0].local().addr();
     all.extend(
         (1..pick(10, 32)).map(|_| sim.node(no_auto_bootstrap().with_bootstrap(seed.clone()))),
     );
-    sim.until(|| all_discovered(&all));
+    sim.wait_until(|| all_discovered(&all));
     for _ in 0..100 {
-        sim.run_for(Duration::from_millis(20));
+        sim.pass(Duration::from_millis(20));
         assert!(all_discovered(&all));
     }
 }
@@ -79,10 +80,10 @@ async fn local_discovery_starts_at_once() -> anyhow::Result<()> {
 
 #[test]
 fn local_discovery_never_finds_nodes_that_opt_out_or_belong_to_another_network() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let all = [(); 3].map(|()| sim.node(local()));
     let others = [sim.node(no_auto_bootstrap()), sim.foreign_node(local())];
-    sim.run_for(Duration::from_secs(30));
+    sim.pass(Duration::from_secs(30));
     assert_eq!(others.map(|node| node.discovery().catalog().peers_count()), [0, 0]);
     assert!(all_discovered(&all));
 }
@@ -90,13 +91,13 @@ fn local_discovery_never_finds_nodes_that_opt_out_or_belong_to_another_network()
 /// By default, two nodes without peers start searching after eight seconds and find each other.
 #[test]
 fn isolated_nodes_search_after_eight_seconds() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let start = sim.now();
     let [a, b] = sim.unconnected();
     let producer = a.streams().produce::<Data1>();
     let mut consumer = b.streams().consume::<Data1>();
     let met = || a.discovery().catalog().peers_count() + b.discovery().catalog().peers_count() == 2;
-    sim.until(met);
+    sim.wait_until(met);
     let after = sim.now().since(start);
     assert!(after >= Duration::from_millis(7_700), "the nodes met after only {after:?}");
     sim.wait(assert_delivers(&producer, &mut consumer, Data1("hello".into())));
@@ -105,7 +106,7 @@ fn isolated_nodes_search_after_eight_seconds() {
 /// A node that has peers does not search for more.
 #[test]
 fn nodes_with_peers_do_not_search() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let a = sim.node(discovery::Config::builder());
     let b = sim.node(discovery::Config::builder());
     sim.wait(discover_all([&a, &b]));

@@ -8,6 +8,7 @@ use mosaik::{
     proto::{crypto::SecretKey, discovery::LocalEntry, time::UnixMillis},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
@@ -60,8 +61,8 @@ async fn sync_with_a_bare_id() -> anyhow::Result<()> {
 
 #[test]
 fn sync_with_itself_and_with_an_unknown_peer() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
-    let a = sim.start(|builder| builder).network;
+    let mut sim = Cluster::empty(1);
+    let a = sim.start_node(|builder| builder).network;
     sim.wait(a.discovery().sync_with(a.local().addr()))?;
     assert_eq!(a.discovery().catalog().peers_count(), 0);
 
@@ -125,16 +126,16 @@ async fn bootstrap_by_id_and_by_address() {
 /// A bootstrap peer that has not started yet is redialled until it is up.
 #[test]
 fn bootstrap_before_the_peer_exists() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let key = SecretKey::from([1; 32]);
     let early = sim.node(no_auto_bootstrap().with_bootstrap(key.public()));
     sim.assert_pending(Duration::from_secs(2), early.discovery().catalog_changed());
     let late = sim
-        .start(move |builder| {
+        .start_node(move |builder| {
             builder.with_discovery(no_auto_bootstrap()).with_secret_key(key.clone())
         })
         .network;
-    sim.until(|| early.discovery().catalog().get(&late.local().id()).is_some());
+    sim.wait_until(|| early.discovery().catalog().get(&late.local().id()).is_some());
 }
 
 #[tokio::test]
@@ -214,12 +215,12 @@ async fn local_entry_changes_are_visible_immediately() -> anyhow::Result<()> {
 /// Entries get no new version without a change.
 #[test]
 fn the_version_changes_only_with_the_entry() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [a, b] = sim.connected();
     // The result of the first reachability check changes the entry.
-    sim.run_for(Duration::from_secs(10));
+    sim.pass(Duration::from_secs(10));
     let version = a.discovery().me().update_version();
-    sim.run_for(Duration::from_secs(30));
+    sim.pass(Duration::from_secs(30));
     assert_eq!(a.discovery().me().update_version(), version);
     let seen = b.discovery().catalog().get(&a.local().id()).map(PeerEntry::update_version);
     assert_eq!(seen, Some(version));
@@ -227,8 +228,8 @@ fn the_version_changes_only_with_the_entry() {
 
 #[test]
 fn events_report_catalog_changes() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
-    let [a, b] = sim.unconnected();
+    let mut sim = Cluster::empty(1);
+    let [a, b] = [(); 2].map(|()| sim.droppable());
     let mut events = a.discovery().events();
     assert!(!is_ready(events.recv()));
     sim.wait(discover_all([&a, &b]));
@@ -344,9 +345,9 @@ async fn signed_entries_can_be_fed() -> anyhow::Result<()> {
 /// An entry from the future is refused on every path; an old one is not.
 #[test]
 fn entries_from_the_future_are_refused() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     // The checkers would reject the entries that this test signs itself.
-    sim.0.stop_observing();
+    sim.world().stop_observing();
     let a = sim.node(no_auto_bootstrap());
     let now = sim.wall().0;
     let at = |ahead: i64| {

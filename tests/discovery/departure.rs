@@ -7,7 +7,7 @@ use mosaik::{
     discovery::{Event, RecvError},
     *,
 };
-use mosaik_sim::{Fault, HostId, level2};
+use mosaik_sim::{Cluster, Fault, HostId};
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
@@ -32,7 +32,7 @@ fn discovered(event: &Event) -> Option<PeerId> {
 const PURGE: Duration = Duration::from_secs(3);
 
 /// Starts two unconnected nodes. The first purges entries after [`PURGE`].
-pub(super) fn purging_pair(sim: &mut Nodes) -> [level2::Network; 2] {
+pub(super) fn purging_pair(sim: &mut Cluster) -> [driver::Network; 2] {
     [sim.node(no_auto_bootstrap().with_purge_after(PURGE)), sim.node(no_auto_bootstrap())]
 }
 
@@ -138,10 +138,10 @@ async fn a_restart_with_the_same_key_is_the_same_peer() {
 /// A second node with the same key starts while the first still appears alive, as after a crash.
 #[test]
 fn a_second_node_with_the_same_key_does_not_spin() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let a = sim.node(no_auto_bootstrap());
     let [one, two] = [(); 2].map(|()| {
-        sim.start(move |builder| {
+        sim.start_node(move |builder| {
             builder.with_discovery(no_auto_bootstrap()).with_secret_key(SecretKey::from([1; 32]))
         })
         .network
@@ -151,7 +151,7 @@ fn a_second_node_with_the_same_key_does_not_spin() {
     }
     let versions = || [&one, &two].map(|n| n.discovery().me().update_version().counter);
     let (start, before) = (sim.now(), versions());
-    sim.run_for(Duration::from_secs(4));
+    sim.pass(Duration::from_secs(4));
     let raised = versions().iter().zip(before).map(|(after, before)| after - before).max();
     let seconds = sim.now().since(start).as_secs();
     assert!(raised < Some(2 * seconds), "raised {raised:?} times within {seconds} s");
@@ -160,7 +160,7 @@ fn a_second_node_with_the_same_key_does_not_spin() {
 
 #[test]
 fn networks_stay_apart() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [a, b] = sim.isolated();
     let foreign = sim.foreign_node(no_auto_bootstrap());
     sim.wait(discover_all([&a, &b]));
@@ -178,7 +178,7 @@ fn networks_stay_apart() {
 
 #[test]
 fn an_announce_interval_keeps_an_entry_fresh() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let interval = Duration::from_millis(200);
     let fresh = no_auto_bootstrap().with_announce_interval(interval).with_announce_jitter(0.1);
     let purge = Duration::from_secs(4);
@@ -192,7 +192,7 @@ fn an_announce_interval_keeps_an_entry_fresh() {
     assert_eq!(sim.wait(event(&mut events, departed)), stale.local().id());
     assert!(fresh.discovery().me().update_version() > version.next().next());
     assert!(a.discovery().catalog().get(&fresh.local().id()).is_some());
-    sim.until(|| {
+    sim.wait_until(|| {
         let seen = a.discovery().catalog().get(&fresh.local().id()).map(|e| e.update_version());
         seen > Some(version.next().next())
     });
@@ -204,7 +204,7 @@ fn an_announce_interval_keeps_an_entry_fresh() {
 /// back.
 #[test]
 fn old_entries_are_purged() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [a, b] = purging_pair(&mut sim);
     let mut events = a.discovery().events();
     let start = sim.now();
@@ -212,7 +212,7 @@ fn old_entries_are_purged() {
     assert_eq!(sim.wait(event(&mut events, discovered)), b.local().id());
 
     let there = || a.discovery().catalog().get(&b.local().id()).is_some();
-    sim.until(|| !there());
+    sim.wait_until(|| !there());
     assert!(sim.now().since(start) >= PURGE);
     let catalog = a.discovery().catalog();
     assert_eq!((catalog.peers_count(), catalog.signed_peers().count()), (0, 0));
@@ -233,12 +233,12 @@ fn old_entries_are_purged() {
 /// Reads check an entry's age themselves, so purging works while the event loop is blocked.
 #[test]
 fn purged_entries_are_hidden_while_the_event_loop_is_blocked() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [a, b] = purging_pair(&mut sim);
     sim.wait(discover_all([&a, &b]));
     assert_eq!(a.discovery().catalog().peers_count(), 1);
-    sim.0.inject(Fault::Freeze(HostId(0), 2 * PURGE));
-    sim.run_for(PURGE + Duration::from_millis(50));
+    sim.world().inject(Fault::Freeze(HostId(0), 2 * PURGE));
+    sim.pass(PURGE + Duration::from_millis(50));
     let catalog = a.discovery().catalog();
     assert!(catalog.get(&b.local().id()).is_none());
     assert_eq!((catalog.peers_count(), catalog.peers().count(), catalog.iter().count()), (0, 0, 1));
@@ -247,7 +247,7 @@ fn purged_entries_are_hidden_while_the_event_loop_is_blocked() {
 /// By default, a live peer's entry is kept however old it is.
 #[test]
 fn live_peers_are_kept_by_default() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [a, b] = sim.connected();
     let mut events = a.discovery().events();
     sim.assert_pending(Duration::from_secs(60), events.recv());

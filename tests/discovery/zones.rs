@@ -8,6 +8,7 @@ use mosaik::{
     tickets::{Refusal, Zone},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::soon;
 
 use crate::common::{
@@ -22,7 +23,7 @@ fn zone(pass: Pass) -> Zone {
 /// from members, and get the same response as for a stream that does not exist.
 #[test]
 fn only_members_learn_of_a_stream() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [producing, member, outside] = sim.connected();
     let pass = Pass::new("zone.stream");
     pass.grant([&producing, &member]);
@@ -53,17 +54,17 @@ fn only_members_learn_of_a_stream() -> anyhow::Result<()> {
     sim.wait(zoned.when().subscribed());
     outside.discovery().remove_tickets_of(pass.class)?;
     sim.wait(zoned.when().unsubscribed());
-    sim.until(|| producer.consumers().count() == 1);
+    sim.wait_until(|| producer.consumers().count() == 1);
     // Members also learn when the producer is dropped.
     drop(producer);
-    sim.until(|| !known_entry(&producing, &member).produces(&stream));
+    sim.wait_until(|| !known_entry(&producing, &member).produces(&stream));
     Ok(())
 }
 
 /// TKT-10: a group and a collection in a zone are shared by members only.
 #[test]
 fn only_members_share_a_collection() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [a, b, outside] = sim.connected();
     let pass = Pass::new("zone.map");
     pass.grant([&a, &b]);

@@ -5,6 +5,7 @@ use mosaik::{
     groups::{CommandError, IndexRange},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::soon;
 
 use crate::common::{
@@ -15,7 +16,7 @@ use crate::common::{
 
 #[test]
 fn three_members_form_and_agree_on_a_leader() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<3>();
     let groups = nodes.each_ref().map(|node| join(node, GroupKey::from_secret("group")));
     sim.wait(online(&groups));
@@ -23,13 +24,13 @@ fn three_members_form_and_agree_on_a_leader() {
     for group in &groups {
         sim.wait(group.when().leader_is(leader));
         assert_eq!(group.id(), groups[0].id());
-        sim.until(|| group.bonds().len() == 2);
+        sim.wait_until(|| group.bonds().len() == 2);
         assert!(group.bonds().iter().all(|bond| bond.peer().id() != group_node(group, &nodes)));
     }
     assert_eq!(groups.iter().filter(|group| group.is_leader()).count(), 1);
 }
 
-fn group_node(group: &Group<Counter>, nodes: &[mosaik_sim::level2::Network]) -> PeerId {
+fn group_node(group: &Group<Counter>, nodes: &[driver::Network]) -> PeerId {
     let seat = group.status().seat.expect("the member has a replica id");
     assert!(nodes.iter().any(|node| node.local().id() == seat.peer));
     seat.peer

@@ -15,6 +15,7 @@ use mosaik::{
     *,
 };
 use mosaik_proto::groups::GroupTerms;
+use mosaik_sim::Cluster;
 use mosaik_testkit::{TempDir, eventually, soon};
 
 use crate::common::{
@@ -131,7 +132,7 @@ async fn grp_01_a_store_of_the_first_release_is_found() {
 
 #[test]
 fn grp_01_a_store_of_the_first_release_in_use_is_waited_for() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let dir = TempDir::new();
     let node = sim.numbered(1);
     let first = join(&node, dir.path(), Counter::default(), |builder| builder);
@@ -287,7 +288,7 @@ async fn grp_58_invalid_timing_is_refused() {
 
 #[test]
 fn members_retire_down_to_one() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<3>();
     let dirs = TempDir::new();
     let mut groups: Vec<_> = (0..3)

@@ -7,6 +7,7 @@ use mosaik::{
     groups::{Blocked, CommandError, LeadershipPreference, NoOp, OperatorError, Rejection, Role},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
@@ -111,7 +112,7 @@ async fn observers_replicate_and_read_but_neither_vote_nor_write() {
 
 #[test]
 fn observers_do_not_bootstrap_a_group() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<2>();
     let key = GroupKey::from_secret("group");
     let groups = [observe(&nodes[0], key), observe(&nodes[1], key)];
@@ -122,7 +123,7 @@ fn observers_do_not_bootstrap_a_group() {
 
 #[test]
 fn the_status_lists_voters_and_their_progress() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<3>();
     let groups = nodes.each_ref().map(|node| join(node, GroupKey::from_secret("group")));
     sim.wait(online(&groups));
@@ -143,7 +144,7 @@ fn the_status_lists_voters_and_their_progress() {
 
 #[test]
 fn leadership_is_transferred_on_request() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<3>();
     let groups = nodes.each_ref().map(|node| join(node, GroupKey::from_secret("group")));
     sim.wait(online(&groups));
@@ -163,7 +164,7 @@ fn leadership_is_transferred_on_request() {
 
 #[test]
 fn commands_wait_for_missing_founders() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<3>();
     let key = GroupKey::from_secret("group");
     let found =

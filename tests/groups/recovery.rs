@@ -7,6 +7,7 @@ use mosaik::{
     groups::{Blocked, Notice, Status},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{TempDir, soon};
 
 use crate::{
@@ -111,8 +112,8 @@ fn no_leader_is_ever_elected_after_two_of_three_stores_are_lost() {
     let dirs = TempDir::new();
     let dir = |at: usize| dirs.join(at.to_string());
     let key = GroupKey::from_secret("group");
-    let mut sim = Nodes::over_quic();
-    let start = |sim: &mut Nodes| {
+    let mut sim = Cluster::empty(1);
+    let start = |sim: &mut Cluster| {
         let nodes = [1, 2, 3].map(|number| sim.numbered(number));
         sim.wait(discover_all(&nodes));
         let groups = [0, 1, 2].map(|at| join_durable(&nodes[at], key, &dir(at)));

@@ -9,6 +9,7 @@ use std::{
 };
 
 use mosaik::{groups::Index, *};
+use mosaik_sim::Cluster;
 use mosaik_testkit::{TempDir, eventually, soon};
 
 use crate::common::{discover_all, no_auto_bootstrap, nodes, simulated_nodes::Nodes};
@@ -17,7 +18,7 @@ use crate::common::{discover_all, no_auto_bootstrap, nodes, simulated_nodes::Nod
 /// with a higher fencing token.
 #[test]
 fn one_member_runs_the_task() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<3>();
     let key = GroupKey::from_secret("group");
     let (running, begun) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
@@ -43,12 +44,12 @@ fn one_member_runs_the_task() {
         })
     });
     let count = || begun.lock().expect("the lock is not poisoned").len();
-    sim.until(|| count() == 1);
+    sim.wait_until(|| count() == 1);
     let first = begun.lock().expect("the lock is not poisoned")[0].0;
     let at =
         nodes.iter().position(|node| node.local().id() == first).expect("a member runs the task");
     sim.wait(nodes[at].shutdown());
-    sim.until(|| count() == 3);
+    sim.wait_until(|| count() == 3);
     let results = sim.wait(futures::future::join_all(members));
     let done = results.into_iter().filter(Option::is_some).count();
     assert_eq!(done, 2, "the other two members ran the task to completion");

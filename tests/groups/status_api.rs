@@ -9,6 +9,7 @@ use mosaik::{
     },
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{TempDir, eventually, soon};
 
 use crate::common::{
@@ -20,7 +21,7 @@ use crate::common::{
 
 #[test]
 fn leader_changed_resolves_to_the_new_leader() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<3>();
     let groups = nodes.each_ref().map(|node| join(node, GroupKey::from_secret("group")));
     sim.wait(groups[0].execute(1)).expect("committed");

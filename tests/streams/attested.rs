@@ -14,7 +14,7 @@ use mosaik::{
     *,
 };
 use mosaik_fixtures::tdx::{DAY, Machine, Maker, Published};
-use mosaik_sim::{Fault, level2};
+use mosaik_sim::{Cluster, Fault};
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
@@ -50,11 +50,11 @@ fn attested() -> Tdx {
 }
 
 /// Starts connected nodes whose wall clocks show the real time, with which quotes are dated.
-fn nodes_in_the_present<const N: usize>(sim: &mut Nodes) -> [level2::Network; N] {
+fn nodes_in_the_present<const N: usize>(sim: &mut Cluster) -> [driver::Network; N] {
     let nodes = sim.unconnected();
     let offset_ms = tickets::now().ahead_of(sim.wall());
-    for host in sim.0.hosts() {
-        sim.0.inject(Fault::Jump(host, offset_ms));
+    for host in sim.world().hosts() {
+        sim.world().inject(Fault::Jump(host, offset_ms));
     }
     sim.wait(discover_all(&nodes));
     nodes
@@ -66,7 +66,7 @@ fn quotes(network: &driver::Network) -> NetworkTdxOps {
 
 #[test]
 fn only_a_node_with_its_own_quote_is_admitted() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1, n2] = nodes_in_the_present(&mut sim);
     let producer = n0.streams().producer::<Data1>().require_ticket(attested()).build()?;
     let mut consumer = n1.streams().consume::<Data1>();
@@ -94,7 +94,7 @@ fn only_a_node_with_its_own_quote_is_admitted() -> anyhow::Result<()> {
 
 #[test]
 fn a_ticket_is_renewed_until_shutdown() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = nodes_in_the_present(&mut sim);
     let producer = n0.streams().producer::<Data1>().require_ticket(attested()).build()?;
     let _consumer = n1.streams().consume::<Data1>();
@@ -115,7 +115,7 @@ fn a_ticket_is_renewed_until_shutdown() -> anyhow::Result<()> {
         assert!(sim.now().since(start) < Duration::from_secs(10), "the ticket is not renewed");
         let step = Duration::from_millis(250);
         std::thread::sleep(step);
-        sim.run_for(step);
+        sim.pass(step);
     }
     assert!(!is_ready(cut), "renewal leaves no gap");
     sim.wait(n1.shutdown());

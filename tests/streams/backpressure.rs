@@ -7,6 +7,7 @@ use mosaik::{
     streams::{StreamEvent, producer},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually, size::pick, soon};
 
 use crate::common::{
@@ -18,7 +19,7 @@ use crate::common::{
 /// A consumer that does not read applies backpressure to its producer, and loses nothing.
 #[test]
 fn a_slow_consumer_applies_backpressure() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     const SIZE: usize = 10_000;
     let items = pick(1_000, 3_000);
     let [n0, n1] = sim.connected();
@@ -28,7 +29,7 @@ fn a_slow_consumer_applies_backpressure() -> anyhow::Result<()> {
     let mut sending = sim.spawn(sender(&producer, (0..items).map(|n| vec![n as u8; SIZE].into())));
     // 10 MB do not fit: the windows hold 2 MiB, the replay buffer 4 MiB, the send queue 512 KiB.
     let info = producer.consumers().next().expect("a consumer");
-    sim.run_for(Duration::from_secs(2));
+    sim.pass(Duration::from_secs(2));
     assert!(!is_ready(&mut sending), "the sender waits");
     let ahead = info.stats().bytes();
     assert!(ahead < 8_000_000, "{ahead} bytes were sent ahead");
@@ -47,7 +48,7 @@ fn read_slowly(
     count: u64,
     pause: impl Fn(u64) -> Duration,
 ) -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let producer = n0.streams().producer::<Data2>().with_lag_timeout(lag).build()?;
     let mut consumer = n1.streams().consumer().with_window(window_items, window_bytes).build();
@@ -55,7 +56,7 @@ fn read_slowly(
     let mut events = producer.events();
     let sending = sim.spawn(sender(&producer, (0..count).map(Data2)));
     for n in 0..count {
-        sim.run_for(pause(n));
+        sim.pass(pause(n));
         assert_eq!(sim.wait(consumer.next()), Some(Data2(n)));
     }
     sim.wait(sending);
@@ -82,7 +83,7 @@ fn a_slow_consumer_of_a_large_batch_is_not_disconnected() -> anyhow::Result<()> 
 /// A consumer that reads nothing is disconnected, and the others continue.
 #[test]
 fn a_stalled_consumer_is_disconnected() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1, n2] = sim.connected();
     let lag = Duration::from_secs(3);
     let producer = n0.streams().producer::<Bytes>().with_lag_timeout(lag).build()?;
@@ -160,7 +161,7 @@ async fn windows_count_items() -> anyhow::Result<()> {
 
 #[test]
 fn dropping_the_producer_ends_the_stream() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let producer = n0.streams().produce::<Data1>();
     let stream = *producer.stream_id();
@@ -173,8 +174,8 @@ fn dropping_the_producer_ends_the_stream() {
     drop(clone);
     assert!(!n0.discovery().me().streams().contains(&stream));
     sim.wait(consumer.when().unsubscribed());
-    sim.until(|| consumer.producers().count() == 0);
-    sim.until(|| !known_entry(&n0, &n1).streams().contains(&stream));
+    sim.wait_until(|| consumer.producers().count() == 0);
+    sim.wait_until(|| !known_entry(&n0, &n1).streams().contains(&stream));
 
     // The consumer stays, and follows the next producer.
     let again = n0.streams().produce::<Data1>();
@@ -221,8 +222,9 @@ async fn dropping_the_network_of_the_consumer() -> anyhow::Result<()> {
 
 #[test]
 fn dropping_the_network_of_the_producer() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
-    let [n0, n1] = sim.connected();
+    let mut sim = Cluster::empty(1);
+    let [n0, n1] = [(); 2].map(|()| sim.droppable());
+    sim.wait(crate::common::discover_all([&n0, &n1]));
     let producer = n0.streams().produce::<Data1>();
     let mut consumer = n1.streams().consume::<Data1>();
     sim.wait(producer.when().online());

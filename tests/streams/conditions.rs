@@ -9,6 +9,7 @@ use std::{
 };
 
 use mosaik::*;
+use mosaik_sim::Cluster;
 use mosaik_testkit::soon;
 
 use crate::common::{Data1, is_ready, nodes, simulated_nodes::Nodes, streams::assert_delivers};
@@ -153,7 +154,7 @@ async fn online_when_defines_the_online_state() -> anyhow::Result<()> {
 
 #[test]
 fn a_producer_admits_consumers_by_their_current_tags() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let producer = n0
         .streams()
@@ -167,7 +168,7 @@ fn a_producer_admits_consumers_by_their_current_tags() -> anyhow::Result<()> {
     sim.wait(producer.when().subscribed());
     n1.discovery().add_tags("out")?;
     sim.wait(producer.when().unsubscribed());
-    sim.until(|| consumer.producers().all(|p| !p.is_connected()));
+    sim.wait_until(|| consumer.producers().all(|p| !p.is_connected()));
     n1.discovery().remove_tags("out")?;
     sim.wait(assert_delivers(&producer, &mut consumer, Data1("back".into())));
     n1.discovery().remove_tags("in")?;
@@ -177,7 +178,7 @@ fn a_producer_admits_consumers_by_their_current_tags() -> anyhow::Result<()> {
 
 #[test]
 fn a_consumer_selects_producers_by_their_current_tags() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1, n2] = sim.connected();
     n0.discovery().add_tags("good")?;
     let (good, other) = (n0.streams().produce::<Data1>(), n1.streams().produce::<Data1>());
@@ -193,7 +194,7 @@ fn a_consumer_selects_producers_by_their_current_tags() -> anyhow::Result<()> {
     sim.wait(other.when().subscribed());
     n0.discovery().remove_tags("good")?;
     sim.wait(good.when().unsubscribed());
-    sim.until(|| consumer.producers().count() == 1);
+    sim.wait_until(|| consumer.producers().count() == 1);
     assert_eq!(consumer.producers().next().map(|p| p.peer().id()), Some(n1.local().id()));
     Ok(())
 }
@@ -216,7 +217,7 @@ async fn predicates_see_round_trip_times() -> anyhow::Result<()> {
 
 #[test]
 fn a_freed_consumer_slot_is_reused() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1, n2] = sim.connected();
     let producer = n0.streams().producer::<Data1>().with_max_consumers(1).build()?;
     assert_eq!(producer.config().max_consumers, 1);
@@ -237,7 +238,7 @@ fn a_freed_consumer_slot_is_reused() -> anyhow::Result<()> {
 
 #[test]
 fn a_panicking_predicate_denies() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1, n2] = sim.connected();
     let calls = Arc::new(AtomicUsize::new(0));
     let producer = n0
@@ -253,7 +254,7 @@ fn a_panicking_predicate_denies() -> anyhow::Result<()> {
         .build()?;
     let consumer = n1.streams().consume::<Data1>();
     let picky = n2.streams().consumer::<Data1>().require(|_| panic!("deliberate")).build();
-    sim.until(|| calls.load(Relaxed) > 0);
+    sim.wait_until(|| calls.load(Relaxed) > 0);
     sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());
     assert_eq!(picky.producers().count(), 0);
     drop((consumer, picky));

@@ -6,6 +6,7 @@ use mosaik::{
     streams::{StreamEvent, producer::Error},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually, soon, timeout};
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -85,7 +86,7 @@ async fn str_27_shutdown_delivers_accepted_items() -> anyhow::Result<()> {
 /// STR-27: the default timeout of a shutdown leaves a slow consumer the time to read everything.
 #[test]
 fn str_27_shutdown_waits_for_consumers_by_default() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let producer = n0.streams().produce::<Data2>();
     let mut narrow = n1.streams().consumer::<Data2>().with_window(3, 1_000).build();

@@ -11,6 +11,7 @@ use mosaik::{
     },
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
 
@@ -81,7 +82,7 @@ async fn an_encoding_error_does_not_wait_for_a_consumer() {
 /// STR-25: both ends count the items that the consumer cannot decode, and the stream continues.
 #[test]
 fn str_25_both_ends_report_undecodable_items() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let (producer, mut consumer) = sim.wait(pair::<V1, V2>(&n0, &n1));
     let (mut theirs, mut ours) = (producer.events(), consumer.events());
@@ -91,7 +92,7 @@ fn str_25_both_ends_report_undecodable_items() -> anyhow::Result<()> {
     assert!(sim.wait(producer.flush()).is_ok());
     sim.assert_pending(Duration::from_secs(2), consumer.next());
     assert_eq!(consumer.missed(), 3);
-    sim.until(|| producer.missed() == 3);
+    sim.wait_until(|| producer.missed() == 3);
     let mut heard = [0, 0];
     for (events, heard) in [&mut theirs, &mut ours].into_iter().zip(&mut heard) {
         while *heard < 3 {

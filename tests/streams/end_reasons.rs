@@ -7,6 +7,7 @@ use mosaik::{
     streams::{ChannelInfo, EndReason, StreamEvent},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::soon;
 
 use crate::common::{
@@ -36,7 +37,7 @@ async fn assert_both_report(pair: [ChannelInfo; 2], reason: EndReason) {
 
 #[test]
 fn a_stalled_consumer_ends_as_too_slow() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let lag = Duration::from_millis(300);
     let builder = n0.streams().producer::<Data2>().with_lag_timeout(lag).with_tail(16, 1 << 20);

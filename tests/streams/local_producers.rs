@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mosaik::streams::StreamEvent;
+use mosaik_sim::Cluster;
 use mosaik_testkit::soon;
 
 use crate::common::{Data2, nodes, simulated_nodes::Nodes, streams::send_range};
@@ -10,7 +11,7 @@ use crate::common::{Data2, nodes, simulated_nodes::Nodes, streams::send_range};
 /// STR-26: a consumer receives from producers on its own node only if it opts in.
 #[test]
 fn str_26_a_consumer_can_opt_in_to_local_producers() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [node] = sim.connected();
     let producer = node.streams().produce::<Data2>();
     let mut deaf = node.streams().consume::<Data2>();

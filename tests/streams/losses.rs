@@ -6,6 +6,7 @@ use mosaik::{
     streams::{Consumer, StreamEvent},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::soon;
 
 use crate::common::{
@@ -28,7 +29,7 @@ async fn first_gap(consumer: &Consumer<Data2>) -> StreamEvent {
 /// STR-41: the count includes items that never left the send queue, for remote and local consumers.
 #[test]
 fn str_41_a_shutdown_that_times_out_is_counted_exactly() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let producer = n0.streams().producer::<Data2>().with_tail(8, 1_000).disconnect_lagging(false);
     let producer = producer.build()?;
@@ -36,12 +37,12 @@ fn str_41_a_shutdown_that_times_out_is_counted_exactly() -> anyhow::Result<()> {
     let remote = n1.streams().consumer::<Data2>().with_window(2, 1_000).build();
     sim.wait(producer.when().subscribed().minimum_of(2));
     sim.wait(send_range(&producer, 0..10));
-    sim.until(|| remote.producers().any(|it| it.lag().items == 2));
+    sim.wait_until(|| remote.producers().any(|it| it.lag().items == 2));
     sim.wait(send_range(&producer, 10..100));
     sim.wait(n0.shutdown_within(Duration::from_secs(1)));
     for mut consumer in [local, remote] {
         sim.wait(consumer.when().unsubscribed());
-        sim.until(|| (consumer.missed(), consumer.unknown_gaps()) == (98, 0));
+        sim.wait_until(|| (consumer.missed(), consumer.unknown_gaps()) == (98, 0));
         sim.wait(expect_range(&mut consumer, 0..2));
     }
     Ok(())

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mosaik::streams::{EndReason, StreamKind};
+use mosaik_sim::Cluster;
 
 use crate::common::{
     Data2, gaps, nodes,
@@ -35,7 +36,7 @@ async fn a_lossy_producer_never_waits() -> anyhow::Result<()> {
 /// items it missed, and it resumes immediately.
 #[test]
 fn a_stalled_consumer_resumes_at_the_oldest_buffered_item() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     const ITEMS: u64 = 20_000;
     let [n0, n1, n2] = sim.connected();
     let lag = Duration::from_millis(300);
@@ -75,7 +76,7 @@ fn a_stalled_consumer_resumes_at_the_oldest_buffered_item() -> anyhow::Result<()
 /// Dropping a lossy producer closes its subscriptions gracefully.
 #[test]
 fn a_lossy_stream_closes_gracefully() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let lag = Duration::from_millis(200);
     let producer = n0.streams().producer::<Data2>().lossy().with_lag_timeout(lag).build()?;

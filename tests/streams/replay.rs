@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use mosaik::streams::{Replay, StreamEvent};
+use mosaik_sim::Cluster;
 use mosaik_testkit::{size::pick, soon};
 
 use crate::common::{
@@ -74,7 +75,7 @@ async fn a_restarted_producer_is_replayed_too() -> anyhow::Result<()> {
 /// live consumer.
 #[test]
 fn a_replaying_consumer_applies_no_backpressure() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let kept = pick(200, 1_000);
     let [n0, n1, n2] = sim.connected();
     let builder = n0.streams().producer::<Data2>().disconnect_lagging(false);

@@ -7,6 +7,7 @@ use mosaik::{
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     *,
 };
+use mosaik_sim::Cluster;
 
 use crate::common::{
     Data1, Pass, is_ready,
@@ -78,7 +79,7 @@ async fn entries_validate_tickets() -> anyhow::Result<()> {
 
 #[test]
 fn a_producer_requires_a_ticket() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let pass = Pass::new("of-consumer");
     let producer = n0.streams().producer::<Data1>().require_ticket(pass).build()?;
@@ -108,7 +109,7 @@ fn a_producer_requires_a_ticket() -> anyhow::Result<()> {
 
 #[test]
 fn a_consumer_requires_a_ticket() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let pass = Pass::new("of-producer");
     let producer = n0.streams().produce::<Data1>();
@@ -119,13 +120,13 @@ fn a_consumer_requires_a_ticket() -> anyhow::Result<()> {
     sim.wait(assert_delivers(&producer, &mut consumer, Data1("in".into())));
     n0.discovery().remove_tickets_of(pass.class)?;
     sim.wait(producer.when().unsubscribed());
-    sim.until(|| consumer.producers().count() == 0);
+    sim.wait_until(|| consumer.producers().count() == 0);
     Ok(())
 }
 
 #[test]
 fn several_validators_must_all_pass() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let (first, second) = (Pass::new("first"), Pass::new("second"));
     let producer = n0
@@ -148,7 +149,7 @@ const LIFETIME: Duration = Duration::from_secs(6);
 
 #[test]
 fn the_producer_disconnects_on_expiry() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let pass = Pass::new("expiry.producer");
     let start = sim.now();
@@ -168,7 +169,7 @@ fn the_producer_disconnects_on_expiry() -> anyhow::Result<()> {
 
 #[test]
 fn the_consumer_disconnects_on_expiry() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let pass = Pass::new("expiry.consumer");
     let start = sim.now();
@@ -186,7 +187,7 @@ fn the_consumer_disconnects_on_expiry() -> anyhow::Result<()> {
 /// Renewing a ticket in time keeps the subscription open and loses no item.
 #[test]
 fn renewal_keeps_the_subscription_open() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let pass = Pass::new("renewal");
     for n in [&n0, &n1] {
@@ -197,12 +198,12 @@ fn renewal_keeps_the_subscription_open() -> anyhow::Result<()> {
     sim.wait(subscribed(&producer, &consumer));
     let cut = [producer.when().unsubscribed(), consumer.when().unsubscribed()];
     let [of_producer, of_consumer] = cut.map(|cut| sim.spawn(cut));
-    sim.run_for(LIFETIME / 6);
+    sim.pass(LIFETIME / 6);
     n0.discovery().replace_ticket(pass.ticket())?;
     n1.discovery().add_ticket(pass.until(sim.expiry_in(Duration::from_secs(3_600))))?;
     for n in 0..15 {
         sim.wait(assert_delivers(&producer, &mut consumer, Data1(n.to_string())));
-        sim.run_for(LIFETIME / 10);
+        sim.pass(LIFETIME / 10);
     }
     assert!(!is_ready(of_producer) && !is_ready(of_consumer));
     Ok(())
@@ -227,7 +228,7 @@ impl TicketValidator for Panics {
 
 #[test]
 fn a_panicking_validator_denies() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     n1.discovery().add_ticket(Ticket::new(id!("panics"), Bytes::new()))?;
     let closed = n0.streams().producer::<Data1>().require_ticket(Panics).build()?;

@@ -7,6 +7,7 @@ use mosaik::{
     streams::{StreamDef, producer},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
@@ -50,7 +51,7 @@ async fn many_items_in_order() -> anyhow::Result<()> {
 
 #[test]
 fn sends_wait_for_the_first_consumer() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let producer = n0.streams().produce::<Data1>();
     assert!(!producer.is_online());
@@ -68,7 +69,7 @@ fn sends_wait_for_the_first_consumer() {
         }),
         sim.spawn(async move { SinkExt::send(&mut sink, text(3)).await }),
     ];
-    sim.run_for(Duration::from_secs(2));
+    sim.pass(Duration::from_secs(2));
     assert!(parked.iter_mut().all(|task| !is_ready(task)));
     let mut consumer = n1.streams().consume::<Data1>();
     for task in parked {
@@ -161,7 +162,7 @@ async fn closing_a_handle_closes_that_handle() -> anyhow::Result<()> {
 
 #[test]
 fn one_producer_per_stream_and_node() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
     let first = n0.streams().producer::<Data1>().with_max_consumers(7).build()?;
     let second = n0.streams().produce::<Data1>();
@@ -349,8 +350,8 @@ async fn large_items() -> anyhow::Result<()> {
 /// A node does not consume from itself.
 #[test]
 fn a_node_ignores_its_own_producers_by_default() {
-    let mut sim = Nodes::over_quic();
-    let n = sim.start(|builder| builder).network;
+    let mut sim = Cluster::empty(1);
+    let n = sim.start_node(|builder| builder).network;
     let producer = n.streams().produce::<Data1>();
     let consumer = n.streams().consume::<Data1>();
     sim.assert_pending(Duration::from_secs(2), producer.when().subscribed());

@@ -7,6 +7,7 @@ use mosaik::{
     streams::{Job, StreamEvent, Worker, producer::Error},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually_async, soon};
 
 use crate::{
@@ -28,7 +29,7 @@ async fn next(worker: &mut Worker<Data2>) -> Job<Data2> {
 /// error.
 #[test]
 fn str_31_a_job_whose_task_fails_is_redelivered() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [n0, n1, n2] = sim.connected();
     let producer = Tasks::producer(&n0);
     let mut fails = Tasks::worker(&n1, "all");

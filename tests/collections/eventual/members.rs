@@ -6,6 +6,7 @@ use mosaik::{
     collections::eventual::{Counter, Map},
     *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{TempDir, eventually, soon, timeout};
 
 use super::{connect, durable};
@@ -107,7 +108,7 @@ async fn only_a_member_with_a_data_directory_persists_a_write() {
 
 #[test]
 fn members_without_a_data_directory_never_persist_a_write() {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let nodes = sim.connected::<2>();
     let [map, _copy] = nodes.each_ref().map(|node| Blobs::new(node, "blobs"));
     let dot = sim.wait(map.insert(1, Bytes::new())).expect("written");

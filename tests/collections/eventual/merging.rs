@@ -8,6 +8,7 @@ use mosaik::{
     declare::collection,
     driver, *,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::soon;
 
 use super::{connect, diagnosed};
@@ -146,7 +147,7 @@ async fn a_new_member_is_synced_and_a_reader_passes_writes_on() -> anyhow::Resul
 
 #[test]
 fn a_raft_collection_of_the_same_name_is_another_collection() -> anyhow::Result<()> {
-    let mut sim = Nodes::over_quic();
+    let mut sim = Cluster::empty(1);
     let [a, b] = sim.isolated();
     let (eventual, raft) =
         (Map::<u8, u8>::new(&a, "twin"), collections::Map::<u8, u8>::new(&b, "twin"));

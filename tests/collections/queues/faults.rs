@@ -7,26 +7,29 @@ use mosaik::{
     Bytes,
     collections::{Error, Job, JobFailure, NewJob, Queue, Store, Worker},
 };
-use mosaik_sim::level2::{Bottleneck, Paths};
+use mosaik_sim::{Cluster, Fault, HostId, Role, level2::Bottleneck};
 
-use crate::{collections::deletion::hosts::Hosts, common::simulated_nodes::Nodes};
+use crate::{
+    collections::deletion::hosts::{Hosts, start_hosts},
+    common::simulated_nodes::Nodes,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Starts three durable voters. The first queue is the leader's.
-fn cluster() -> (Hosts, [(usize, Queue<u32>); 3]) {
-    let mut hosts = Hosts::new(1, 3, true);
-    let stores: [_; 3] = array::from_fn(|at| <Store>::new(&hosts.node(at), "app"));
+fn cluster() -> (Cluster, [(usize, Queue<u32>); 3]) {
+    let mut hosts = start_hosts(1, 3, Role::Server);
+    let stores: [_; 3] = array::from_fn(|at| <Store>::new(&hosts.node_at(at), "app"));
     hosts.fill(&stores.each_ref().map(|store| store.map("map")));
     let mut queues: [_; 3] = array::from_fn(|at| (at, open(&mut hosts, at)));
     let leader = stores[0].admin().status().leader;
-    queues.sort_by_key(|(at, _)| Some(hosts.node(*at).local().id()) != leader);
+    queues.sort_by_key(|(at, _)| Some(hosts.node_at(*at).local().id()) != leader);
     (hosts, queues)
 }
 
-fn open(hosts: &mut Hosts, at: usize) -> Queue<u32> {
-    let store = <Store>::new(&hosts.node(at), "app");
-    hosts.nodes.wait(async move { store.queue("jobs").await }).expect("opened")
+fn open(hosts: &mut Cluster, at: usize) -> Queue<u32> {
+    let store = <Store>::new(&hosts.node_at(at), "app");
+    hosts.wait(async move { store.queue("jobs").await }).expect("opened")
 }
 
 fn poll(worker: &mut Worker<u32>) -> Option<Job<u32>> {
@@ -34,9 +37,9 @@ fn poll(worker: &mut Worker<u32>) -> Option<Job<u32>> {
 }
 
 #[track_caller]
-fn next(hosts: &mut Hosts, worker: &mut Worker<u32>) -> Job<u32> {
+fn next(hosts: &mut Cluster, worker: &mut Worker<u32>) -> Job<u32> {
     let mut job = None;
-    hosts.nodes.until(|| {
+    hosts.wait_until(|| {
         job = job.take().or_else(|| poll(worker));
         job.is_some()
     });
@@ -47,10 +50,10 @@ fn next(hosts: &mut Hosts, worker: &mut Worker<u32>) -> Job<u32> {
 fn que_13_delays_and_backoffs_never_end_early() {
     let (mut hosts, [_leader, (_, queue), _voter]) = cluster();
     let mut worker = queue.worker(1);
-    let mut waits = |hosts: &mut Hosts, seconds: u32| {
-        let start = hosts.nodes.0.now();
+    let mut waits = |hosts: &mut Cluster, seconds: u32| {
+        let start = hosts.now();
         let job = next(hosts, &mut worker);
-        let waited = hosts.nodes.0.now().since(start);
+        let waited = hosts.now().since(start);
         assert!(waited >= seconds * SECOND && waited < (seconds + 1) * SECOND, "{waited:?}");
         job
     };
@@ -65,19 +68,19 @@ fn que_13_delays_and_backoffs_never_end_early() {
 #[test]
 fn que_10_a_hung_worker_loses_its_job_and_gets_no_other() {
     let (mut hosts, [(_, queue), (_, remote), _voter]) = cluster();
-    hosts.nodes.wait(queue.push_many([1_u32, 2])).expect("pushed");
+    hosts.wait(queue.push_many([1_u32, 2])).expect("pushed");
     let mut hung = remote.worker(1).with_ack_timeout(2 * SECOND);
     let late = next(&mut hosts, &mut hung);
-    hosts.nodes.wait(late.extend_deadline(6 * SECOND)).expect("extended");
-    hosts.run(5 * SECOND);
+    hosts.wait(late.extend_deadline(6 * SECOND)).expect("extended");
+    hosts.pass(5 * SECOND);
     assert_eq!(queue.stats().running, 1);
-    hosts.run(10 * SECOND);
+    hosts.pass(10 * SECOND);
     assert_eq!(queue.stats().ready, 2);
-    assert!(matches!(hosts.nodes.wait(late.extend_deadline(SECOND)), Err(Error::JobLost(_))));
+    assert!(matches!(hosts.wait(late.extend_deadline(SECOND)), Err(Error::JobLost(_))));
 
     let again = next(&mut hosts, &mut queue.worker(1));
     assert!(again.id() == late.id() && again.deliveries() == 2 && again.token() > late.token());
-    assert!(matches!(hosts.nodes.wait(late.confirm()), Err(Error::JobLost(_))));
+    assert!(matches!(hosts.wait(late.confirm()), Err(Error::JobLost(_))));
     let other = next(&mut hosts, &mut hung);
     assert_eq!((*other, other.deliveries()), (2, 1));
 }
@@ -85,21 +88,21 @@ fn que_10_a_hung_worker_loses_its_job_and_gets_no_other() {
 #[test]
 fn que_02_an_isolated_worker_loses_its_job_and_joins_again() {
     let (mut hosts, [(_, queue), (far, remote), _voter]) = cluster();
-    hosts.nodes.wait(queue.clone().with_retries(0).push(1)).expect("pushed");
+    hosts.wait(queue.clone().with_retries(0).push(1)).expect("pushed");
     let mut worker = remote.worker(1);
     let _lost = next(&mut hosts, &mut worker);
-    hosts.nodes.wait(queue.sync()).expect("synced");
-    hosts.isolate(far);
-    let start = hosts.nodes.0.now();
-    hosts.nodes.until(|| queue.stats().running == 0);
-    let waited = hosts.nodes.0.now().since(start);
+    hosts.wait(queue.sync()).expect("synced");
+    hosts.isolate(HostId(far));
+    let start = hosts.now();
+    hosts.wait_until(|| queue.stats().running == 0);
+    let waited = hosts.now().since(start);
     assert!(waited > 2 * SECOND && waited < 4 * SECOND, "{waited:?}");
     assert_eq!(
         (queue.stats().workers, &queue.dead_letters()[0].cause),
         (0, &JobFailure::WorkerLost)
     );
-    hosts.nodes.wait(queue.push(2)).expect("pushed");
-    hosts.heal();
+    hosts.wait(queue.push(2)).expect("pushed");
+    hosts.world().inject(Fault::Calm);
     assert_eq!(*next(&mut hosts, &mut worker), 2);
 }
 
@@ -107,20 +110,20 @@ fn que_02_an_isolated_worker_loses_its_job_and_joins_again() {
 #[test]
 fn que_12_what_is_dropped_or_started_without_a_quorum_takes_effect_later() {
     let (mut hosts, [(_, queue), (a, first), (b, second)]) = cluster();
-    hosts.nodes.wait(queue.push_many([1_u32, 2, 3])).expect("pushed");
+    hosts.wait(queue.push_many([1_u32, 2, 3])).expect("pushed");
     let mut leaving = queue.worker(3);
     let dropped = next(&mut hosts, &mut leaving);
-    hosts.crash(a);
-    hosts.crash(b);
+    hosts.crash(HostId(a));
+    hosts.crash(HostId(b));
     drop((first, second));
-    hosts.run(5 * SECOND);
+    hosts.pass(5 * SECOND);
     drop((dropped, leaving));
     let mut joining = queue.worker(3);
     assert!(poll(&mut joining).is_none());
-    hosts.run(60 * SECOND);
-    hosts.restart(a);
+    hosts.pass(60 * SECOND);
+    hosts.start(HostId(a));
     let _voter = open(&mut hosts, a);
-    hosts.run(20 * SECOND);
+    hosts.pass(20 * SECOND);
     let jobs: Vec<_> = std::iter::from_fn(|| poll(&mut joining)).collect();
     let mut jobs: Vec<_> = jobs.iter().map(|job| (**job, job.deliveries())).collect();
     jobs.sort_unstable();
@@ -130,14 +133,16 @@ fn que_12_what_is_dropped_or_started_without_a_quorum_takes_effect_later() {
 #[test]
 fn que_20_a_stored_queue_opens_without_a_quorum_after_a_power_loss() {
     let (mut hosts, queues) = cluster();
-    hosts.nodes.wait(queues[0].1.push_many([1_u32, 2])).expect("pushed");
+    hosts.wait(queues[0].1.push_many([1_u32, 2])).expect("pushed");
     let mut worker = queues[1].1.worker(1);
     let held = next(&mut hosts, &mut worker);
-    hosts.run(10 * SECOND);
-    (0..3).for_each(|at| hosts.crash(at));
+    hosts.pass(10 * SECOND);
+    for at in 0..3 {
+        hosts.crash(HostId(at));
+    }
     drop((held, worker, queues));
     let [first, _second] = [0, 1].map(|at| {
-        hosts.restart(at);
+        hosts.start(HostId(at));
         open(&mut hosts, at)
     });
     let mut worker = first.worker(2);
@@ -147,11 +152,10 @@ fn que_20_a_stored_queue_opens_without_a_quorum_after_a_power_loss() {
 
 #[test]
 fn que_20_opening_a_queue_waits_for_a_long_catch_up() {
-    let mut nodes = Nodes::new(1);
-    nodes.0.speak_quic(Paths::default());
-    let [first, second] = [(); 2].map(|()| nodes.start(|builder| builder));
+    let mut nodes = Cluster::empty(1);
+    let [first, second] = [(); 2].map(|()| nodes.start_node(|builder| builder));
     let link = Bottleneck { bits_per_second: 400_000, queue: SECOND / 10 };
-    nodes.0.limit_link(first.host, second.host, link);
+    nodes.world().limit_link(first.host, second.host, link);
     let store = <Store>::new(&first.network, "app");
     nodes.wait(store.when().online());
     let map = store.map::<u32, Bytes>("map");
@@ -160,8 +164,8 @@ fn que_20_opening_a_queue_waits_for_a_long_catch_up() {
     let queue = nodes.wait(open(store)).expect("created");
     nodes.wait(queue.push(1_u32)).expect("pushed");
 
-    let start = nodes.0.now();
+    let start = nodes.now();
     let queue = nodes.wait(open(Store::new(&second.network, "app"))).expect("opened");
-    assert!(nodes.0.now().since(start) > 5 * SECOND, "the catch-up was too short for this test");
+    assert!(nodes.now().since(start) > 5 * SECOND, "the catch-up was too short for this test");
     assert_eq!(queue.len(), 1);
 }
