@@ -1,17 +1,10 @@
 //! `is_online()` and `Network::readiness`.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use mosaik::{
-    GroupId,
-    collections::{CollectionConfig, Map, Store},
-    driver::{
-        conformance::Stores,
-        storage::{InMemoryLogStore, LogStore},
-    },
-};
+use mosaik::collections::{CollectionConfig, Map, Store};
 use mosaik_proto::limits;
-use mosaik_sim::Fault;
+use mosaik_sim::{Fault, Role};
 
 use crate::common::simulated_nodes::{Nodes, modelled};
 
@@ -65,24 +58,6 @@ fn closing_a_collection_leaves_the_node_ready() {
     }
 }
 
-/// A disk that has a store of this group.
-#[derive(Debug)]
-struct Disk(GroupId);
-
-impl Stores for Disk {
-    fn store(&self, _: &GroupId) -> Box<dyn LogStore> {
-        Box::new(InMemoryLogStore::default())
-    }
-
-    fn log_bytes(&self) -> (u64, u64) {
-        (1 << 20, 0)
-    }
-
-    fn stored(&self) -> Vec<GroupId> {
-        vec![self.0]
-    }
-}
-
 #[test]
 fn a_stored_group_counts_until_it_is_online_or_turns_out_to_be_unused() {
     for opens in [true, false] {
@@ -90,15 +65,20 @@ fn a_stored_group_counts_until_it_is_online_or_turns_out_to_be_unused() {
         let other = nodes.start_node(|it| it);
         let served = Map::<u32, u32>::new(&other.network, "config");
         nodes.wait(served.insert(0, 0)).expect("committed");
-        let disk = Arc::new(Disk(*served.group_id()));
-        let node = nodes.start_node(move |it| it.with_stores(Arc::<Disk>::clone(&disk)));
+        let host = nodes.add_node(Role::Server, |builder| builder);
+        let stored = Map::<u32, u32>::new(&nodes.start(host), "config");
+        nodes.wait_until(|| stored.contains_key(&0));
+        nodes.stop(host);
+        nodes.wait(served.insert(1, 1)).expect("committed");
+
+        let node = nodes.start(host);
         nodes.pass(limits::OPEN_GRACE / 2);
-        let why = node.network.readiness().expect_err("not opened").to_string();
+        let why = node.readiness().expect_err("not opened").to_string();
         assert!(why.contains("has not opened it"), "{why}");
-        let map = opens.then(|| Map::<u32, u32>::new(&node.network, "config"));
+        let map = opens.then(|| Map::<u32, u32>::new(&node, "config"));
         let start = nodes.now();
-        nodes.wait_until(|| node.network.readiness().is_ok());
+        nodes.wait_until(|| node.readiness().is_ok());
         assert_eq!(nodes.now().since(start) < limits::OPEN_GRACE / 4, opens);
-        assert!(map.is_none_or(|map| map.get(&0) == Some(0)));
+        assert!(map.is_none_or(|map| map.get(&1) == Some(1)));
     }
 }
