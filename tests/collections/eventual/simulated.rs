@@ -12,18 +12,23 @@ use mosaik::{
     Bytes, GroupId, PeerId,
     collections::eventual::Map,
     driver::{
+        Error,
         conformance::Stores,
         storage::{LogStore, StoreError, Wal},
     },
 };
 use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_sim::{
-    Failure, Fault, Slowdown,
-    level2::{Host, World},
+    DiskFault, Failure, Fault, Role, Slowdown,
+    disk::DiskError,
+    level2::{Host, NetworkBuilder, World},
 };
+
+use crate::common::simulated_nodes::{Nodes, modelled};
 
 const STEP: Duration = Duration::from_millis(250);
 
+/// Stores that can fail one kind of call, which no fault of a volume does.
 #[derive(Debug)]
 struct Disks(Host, Arc<Mutex<Ledger>>);
 
@@ -57,9 +62,12 @@ struct Ledger {
 }
 
 /// Checks that no acknowledged write was lost, and then keeps inserting new keys.
-async fn program(host: Host, ledger: Arc<Mutex<Ledger>>) {
-    let stores = Arc::new(Disks(host.clone(), Arc::clone(&ledger)));
-    let node = host.network("simulated").with_stores(stores).build().await.expect("a node");
+async fn program(
+    host: Host,
+    builder: NetworkBuilder,
+    ledger: Arc<Mutex<Ledger>>,
+) -> Result<(), Error> {
+    let node = builder.with_secret_key(host.key()).build().await?;
     let (map, ledger) = (Map::new(&node, "map"), || ledger.lock().expect("not poisoned"));
     let previous = ledger().replicas.insert(host.peer_id(), map.clone());
     drop(previous);
@@ -69,7 +77,8 @@ async fn program(host: Host, ledger: Arc<Mutex<Ledger>>) {
     }
     loop {
         let Some(key) = ledger().started.as_mut().map(|it| std::mem::replace(it, *it + 1)) else {
-            return host.stopping().await;
+            host.stopping().await;
+            return Ok(());
         };
         // Overwriting a key makes the log outgrow the content, which triggers snapshots.
         if map.extend([(key, key), (u32::MAX, key)]).await.is_ok() {
@@ -79,13 +88,24 @@ async fn program(host: Host, ledger: Arc<Mutex<Ledger>>) {
     }
 }
 
-fn run(seed: u64) -> Result<(), Failure> {
-    let mut world = World::new(seed);
+/// Servers have a data directory, whose volume fills up. Other hosts have [`Disks`].
+fn run(seed: u64, role: Role) -> Result<(), Failure> {
+    let mut cluster = modelled(seed);
     let ledger = Arc::new(Mutex::new(Ledger { started: Some(0), ..Ledger::default() }));
-    let hosts = ["a", "b", "c"].map(|name| {
+    let hosts = [(); 3].map(|()| {
         let ledger = Arc::clone(&ledger);
-        world.spawn_node(name, move |host| program(host, Arc::clone(&ledger)))
+        cluster.add_host(role, move |host, builder| {
+            let builder = match role {
+                Role::Server => builder.with_log_bytes(100, 0),
+                _ => builder.with_stores(Arc::new(Disks(host.clone(), Arc::clone(&ledger)))),
+            };
+            program(host, builder, Arc::clone(&ledger))
+        })
     });
+    let world = cluster.world();
+    for host in hosts {
+        world.inject(Fault::Start(host));
+    }
     let mut rng = world.host(hosts[0]).rng("faults");
     for _ in 0..40 {
         let host = hosts[rng.below(3) as usize];
@@ -97,6 +117,10 @@ fn run(seed: u64) -> Result<(), Failure> {
             1 | 2 => world.inject(Fault::Start(host)),
             3 => world.inject(Fault::Cut(paths)),
             4 => world.inject(Fault::Mend(paths)),
+            5 if role == Role::Server => world.inject(Fault::Disk(host, DiskFault::Mend)),
+            _ if role == Role::Server => {
+                world.inject(Fault::Disk(host, DiskFault::Fail(DiskError::Full)))
+            }
             other => ledger.lock().expect("not poisoned").failing = (other > 5).then_some(failing),
         }
         world.run_for(STEP)?;
@@ -123,7 +147,9 @@ fn run(seed: u64) -> Result<(), Failure> {
 #[test]
 fn acknowledged_writes_survive_crashes_partitions_and_full_disks() {
     for seed in mosaik_testkit::seeds::selected(3) {
-        run(seed).unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
+        for role in [Role::Server, Role::Client] {
+            run(seed, role).unwrap_or_else(|failure| panic!("seed {seed}, {role:?}: {failure}"));
+        }
     }
 }
 
@@ -132,42 +158,26 @@ fn acknowledged_writes_survive_crashes_partitions_and_full_disks() {
 #[test]
 fn a_catch_up_continues_in_the_next_process() {
     const ENTRIES: u32 = 300;
-    let mut world = World::new(1);
-    let ledger = Arc::new(Mutex::new(Ledger::default()));
-    let status = Arc::new(Mutex::new((0, None)));
-    world.spawn_node("server", |host| async move {
-        let node = host.network("simulated").build().await.expect("a node");
-        let map = Map::new(&node, "map");
-        map.extend((0..ENTRIES).map(|key| (key, Bytes::from(vec![7; 10_000]))))
-            .await
-            .expect("stored");
-        host.stopping().await;
-    });
-    let shown = Arc::clone(&status);
-    let device = world.spawn_node("device", move |host| {
-        let (stores, shown) =
-            (Arc::new(Disks(host.clone(), Arc::clone(&ledger))), Arc::clone(&shown));
-        async move {
-            let node = host.network("simulated").with_stores(stores).build().await.expect("a node");
-            let map = Map::<u32, Bytes>::new(&node, "map");
-            loop {
-                *shown.lock().expect("not poisoned") = (map.len(), map.status().catch_up);
-                host.sleep(STEP).await;
-            }
-        }
-    });
-    world.slow_down(device, Slowdown::SlowLink(200_000), world.now()..world.now() + STEP * 1_000);
+    let mut cluster = modelled(1);
+    let server = cluster.start_node(|builder| builder);
+    let served = Map::new(&server.network, "map");
+    let entries = (0..ENTRIES).map(|key| (key, Bytes::from(vec![7; 10_000])));
+    cluster.wait(served.extend(entries)).expect("stored");
+    let device = cluster.add_node(Role::Server, |builder| builder.with_log_bytes(100, 0));
+    let now = cluster.now();
+    cluster.world().slow_down(device, Slowdown::SlowLink(200_000), now..now + STEP * 1_000);
     let mut received = 0;
+    let mut status = (0, None);
     for _ in 0..5 {
-        world.inject(Fault::Start(device));
-        world.run_for(STEP * 20).unwrap();
-        let (entries, catch_up) = *status.lock().expect("not poisoned");
-        if let Some(catch_up) = catch_up {
+        let map = Map::<u32, Bytes>::new(&cluster.start(device), "map");
+        cluster.pass(STEP * 20);
+        status = (map.len(), map.status().catch_up);
+        if let (entries, Some(catch_up)) = status {
             assert!(entries == 0 && catch_up.received > received, "{entries}, {catch_up:?}");
             received = catch_up.received;
         }
-        world.inject(Fault::Crash(device));
+        cluster.crash(device);
     }
     assert!(received > 0, "the link is too fast to need a second process");
-    assert_eq!(*status.lock().expect("not poisoned"), (ENTRIES as usize, None));
+    assert_eq!(status, (ENTRIES as usize, None));
 }
