@@ -103,7 +103,7 @@ macro_rules! restrict {
 
 /// One node's part in an exchange.
 pub(super) struct Part {
-    network: mosaik_sim::level2::Network,
+    network: driver::Network,
     host: Host,
     rule: Rule,
     probe: Probe,

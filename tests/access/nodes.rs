@@ -4,7 +4,6 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
-        mpsc,
     },
     time::Duration,
 };
@@ -17,8 +16,8 @@ use mosaik::{
     *,
 };
 use mosaik_sim::{
-    HostId,
-    level2::{self, Host, World},
+    Cluster, HostId, Role,
+    level2::{self, Host},
 };
 
 pub(super) const OLD_SECRET: &str = "h4Kq0v9ZpX2mWc7tRb1LsE8d";
@@ -106,7 +105,7 @@ pub(super) fn key(number: u8) -> SecretKey {
 pub(super) struct Node {
     pub(super) id: HostId,
     pub(super) host: Host,
-    pub(super) network: level2::Network,
+    pub(super) network: driver::Network,
     pub(super) trust: Trust,
     number: u8,
     first_ticket: UniqueId,
@@ -114,27 +113,21 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn start(
-        world: &mut World,
+        cluster: &mut Cluster,
         number: u8,
         trust: Trust,
         configure: impl Fn(level2::NetworkBuilder) -> level2::NetworkBuilder + 'static,
     ) -> Self {
-        let (started, networks) = mpsc::channel();
-        let id = world.spawn_node(&format!("n{number}"), move |host| {
-            let builder = host.network("access").with_secret_key(key(number)).with_tags(TAG);
-            let (builder, started) = (configure(builder), started.clone());
-            async move {
-                let network = builder.build().await.expect("a node");
-                let ticket = ticket(&host, number, Duration::from_secs(3_600));
-                let id = ticket.id();
-                network.discovery().add_ticket(ticket).expect("room for a ticket");
-                started.send((network.clone(), id)).expect("a node is started once");
-                std::future::pending::<()>().await;
-            }
+        let id = cluster.add_node(Role::Client, move |builder| {
+            configure(builder.with_secret_key(key(number)).with_tags(TAG))
         });
-        world.run_for(Duration::from_millis(10)).expect("no violation");
-        let (network, first_ticket) = networks.try_recv().expect("started");
-        Self { id, host: world.host(id), network, trust, number, first_ticket }
+        let network = cluster.start(id);
+        let host = cluster.world().host(id);
+        let ticket = ticket(&host, number, Duration::from_secs(3_600));
+        let first_ticket = ticket.id();
+        network.discovery().add_ticket(ticket).expect("room for a ticket");
+        cluster.run_for(Duration::from_millis(10)).expect("no violation");
+        Self { id, host, network, trust, number, first_ticket }
     }
 
     pub(super) fn peer(&self) -> PeerId {

@@ -18,13 +18,14 @@ use mosaik::{
     tickets::{Hs256, Jwt, JwtTicketBuilder},
     *,
 };
-use mosaik_sim::level2::{NetworkBuilder, World};
+use mosaik_sim::{Cluster, level2::NetworkBuilder};
 use mosaik_testkit::soon;
 
 use super::{
     exchanges::{Exchange, NAME, Part, Probe},
     nodes::{Loss, NEW_SECRET, Node, OLD_SECRET, Rule, Trust, key},
 };
+use crate::common::simulated_nodes::modelled;
 use crate::common::{Pass, no_auto_bootstrap};
 
 const SETTLE: Duration = Duration::from_secs(10);
@@ -38,12 +39,12 @@ enum Setting {
 }
 
 /// A network whose first node is the seed of all others.
-struct Cluster {
-    world: World,
+struct Site {
+    cluster: Cluster,
     seed: Node,
 }
 
-impl Cluster {
+impl Site {
     fn new(setting: Setting) -> Self {
         let trust = Trust::new();
         let validator = trust.validator();
@@ -55,24 +56,24 @@ impl Cluster {
     }
 
     fn with(trust: Trust, configure: impl Fn(NetworkBuilder) -> NetworkBuilder + 'static) -> Self {
-        let mut world = World::new(1);
-        let seed = Node::start(&mut world, 0, trust, configure);
-        Self { world, seed }
+        let mut cluster = modelled(1);
+        let seed = Node::start(&mut cluster, 0, trust, configure);
+        Self { cluster, seed }
     }
 
     /// Starts a node that dials the seed. From number 4 on, no node accepts its ticket.
     fn join(&mut self, number: u8, configure: fn(NetworkBuilder) -> NetworkBuilder) -> Node {
         let seed = self.seed.network.local().addr();
         let configure = move |builder| configure(builder).with_bootstrap(seed.clone());
-        Node::start(&mut self.world, number, Trust::new(), configure)
+        Node::start(&mut self.cluster, number, Trust::new(), configure)
     }
 
     fn settle(&mut self) {
-        self.world.run_for(SETTLE).expect("no violation");
+        self.cluster.run_for(SETTLE).expect("no violation");
     }
 
     fn wait<T: Send + 'static>(&mut self, future: impl Future<Output = T> + Send + 'static) -> T {
-        self.world.block_on(self.world.now() + SETTLE, future).expect("the future resolves")
+        self.cluster.within(SETTLE, future).expect("the future resolves")
     }
 
     fn admits(&mut self, node: &Node) -> bool {
@@ -91,12 +92,12 @@ fn the_name_gives_access_only_to_an_open_network() {
     let exchanges = [E::Stream, E::JobQueue, E::CachedResponse, E::Group];
     for exchange in exchanges.into_iter().chain([E::RaftCollection, E::EventualCollection]) {
         for setting in [Setting::Open, Setting::Secret, Setting::Tickets] {
-            let (mut cluster, probe) = (Cluster::new(setting), Probe::default());
-            let visitor = cluster.join(4, |builder| builder);
-            Part::new(&cluster.seed, Rule::None, &probe).start_provider(exchange);
+            let (mut site, probe) = (Site::new(setting), Probe::default());
+            let visitor = site.join(4, |builder| builder);
+            Part::new(&site.seed, Rule::None, &probe).start_provider(exchange);
             Part::new(&visitor, Rule::None, &probe).start_user(exchange);
-            cluster.settle();
-            let record = visitor.network.discovery().catalog().get(&cluster.seed.peer()).cloned();
+            site.settle();
+            let record = visitor.network.discovery().catalog().get(&site.seed.peer()).cloned();
             let has_tickets = record.is_some_and(|record| !record.tickets().is_empty());
             let is_open = setting == Setting::Open;
             assert_eq!(
@@ -111,16 +112,15 @@ fn the_name_gives_access_only_to_an_open_network() {
 #[test]
 fn a_stranger_can_confirm_a_guess_of_the_name_unless_there_is_a_secret() {
     for setting in [Setting::Open, Setting::Secret, Setting::Tickets] {
-        let mut cluster = Cluster::new(setting);
+        let mut site = Site::new(setting);
         // Nodes of one process would also find each other by the network's id.
-        let right = cluster.join(4, |builder| builder.with_discovery(no_auto_bootstrap()));
-        let wrong = cluster.join(5, |builder| {
+        let right = site.join(4, |builder| builder.with_discovery(no_auto_bootstrap()));
+        let wrong = site.join(5, |builder| {
             builder.with_discovery(no_auto_bootstrap()).with_network_id("guess")
         });
-        assert!(!cluster.admits(&wrong));
-        let [right, wrong] = [right, wrong].map(|Node { network, .. }| {
-            cluster.wait(async move { network.why(NAME).await.unheard })
-        });
+        assert!(!site.admits(&wrong));
+        let [right, wrong] = [right, wrong]
+            .map(|Node { network, .. }| site.wait(async move { network.why(NAME).await.unheard }));
         assert!(!wrong.is_empty());
         assert_eq!(right == wrong, setting == Setting::Secret, "{setting:?}: {right:?} {wrong:?}");
     }
@@ -165,82 +165,82 @@ async fn a_stranger_that_is_dialled_gets_the_record_unless_there_is_a_secret() -
 
 #[test]
 fn a_holder_of_the_secret_returns_under_a_new_key_until_the_secret_is_rotated() {
-    let mut cluster = Cluster::new(Setting::Secret);
-    let denied = cluster.join(4, |builder| builder.with_secret(OLD_SECRET));
-    assert!(cluster.admits(&denied));
-    cluster.seed.take_access(Loss::Denied, &denied);
-    let renamed = cluster.join(5, |builder| builder.with_secret(OLD_SECRET));
-    assert!(cluster.admits(&renamed) && !cluster.admits(&denied));
-    cluster.seed.take_access(Loss::RemovedSecret, &renamed);
-    let member = cluster.join(6, |builder| builder.with_secret(NEW_SECRET));
-    assert!(cluster.admits(&member) && !cluster.admits(&renamed));
+    let mut site = Site::new(Setting::Secret);
+    let denied = site.join(4, |builder| builder.with_secret(OLD_SECRET));
+    assert!(site.admits(&denied));
+    site.seed.take_access(Loss::Denied, &denied);
+    let renamed = site.join(5, |builder| builder.with_secret(OLD_SECRET));
+    assert!(site.admits(&renamed) && !site.admits(&denied));
+    site.seed.take_access(Loss::RemovedSecret, &renamed);
+    let member = site.join(6, |builder| builder.with_secret(NEW_SECRET));
+    assert!(site.admits(&member) && !site.admits(&renamed));
 }
 
 #[test]
 fn a_ticket_admits_only_the_key_that_it_names() {
-    let mut cluster = Cluster::new(Setting::Tickets);
-    let [holder, copier] = [1, 4].map(|number| cluster.join(number, |builder| builder));
+    let mut site = Site::new(Setting::Tickets);
+    let [holder, copier] = [1, 4].map(|number| site.join(number, |builder| builder));
     let copy = holder.network.discovery().me().tickets().values().next().cloned();
     copier.network.discovery().replace_ticket(copy.expect("a ticket")).expect("room");
-    assert!(cluster.admits(&holder) && !cluster.admits(&copier));
+    assert!(site.admits(&holder) && !site.admits(&copier));
 }
 
 #[test]
 fn a_node_that_verifies_with_an_hmac_key_can_issue_tickets() {
-    let mut cluster = Cluster::with(Trust::new(), |builder| {
+    let mut site = Site::with(Trust::new(), |builder| {
         builder.require_ticket(Jwt::with_key(Hs256::new([9; 32])))
     });
-    let friend = cluster.join(4, |builder| builder);
-    assert!(!cluster.admits(&friend));
+    let friend = site.join(4, |builder| builder);
+    assert!(!site.admits(&friend));
     let issuer = JwtTicketBuilder::new(Hs256::new([9; 32])).expires_in(100 * SETTLE);
     let ticket = issuer.build_at(&friend.peer(), friend.host.now().wall);
     friend.network.discovery().replace_ticket(ticket).expect("room");
-    assert!((0..6).any(|_| cluster.admits(&friend)));
+    assert!((0..6).any(|_| site.admits(&friend)));
 }
 
 #[test]
 fn a_member_can_write_to_a_collection_whose_name_it_knows() {
-    let mut cluster = Cluster::new(Setting::Tickets);
-    let member = cluster.join(1, |builder| builder);
-    let [ours, theirs] = [&cluster.seed, &member].map(|it| Map::<u8, u8>::new(&it.network, NAME));
-    cluster.settle();
-    cluster.wait(theirs.insert(1, 2)).expect("committed");
-    cluster.settle();
+    let mut site = Site::new(Setting::Tickets);
+    let member = site.join(1, |builder| builder);
+    let [ours, theirs] = [&site.seed, &member].map(|it| Map::<u8, u8>::new(&it.network, NAME));
+    site.settle();
+    site.wait(theirs.insert(1, 2)).expect("committed");
+    site.settle();
     assert_eq!(ours.get(&1), Some(2));
 }
 
 /// FUN-09
 #[test]
 fn a_member_cannot_read_the_cached_response_of_another() {
-    let mut cluster = Cluster::new(Setting::Open);
-    let handler = cluster.seed.network.functions().handler::<u8, u8, ()>();
+    let mut site = Site::new(Setting::Open);
+    let handler = site.seed.network.functions().handler::<u8, u8, ()>();
     let _handler = handler.serve(|number, _| async move { Ok(number) }).expect("served");
     for number in [1, 2] {
-        let member = cluster.join(number, |builder| builder);
+        let member = site.join(number, |builder| builder);
         let caller = member.network.functions().caller::<u8, u8, ()>().build();
-        let response = cluster.wait(async move { caller.call_once("key", number).await });
+        let response = site.wait(async move { caller.call_once("key", number).await });
         assert_eq!(response.expect("a response"), number);
     }
 }
 
 #[test]
 fn a_former_holder_keeps_its_data_and_the_nodes_that_have_not_revoked_it() {
-    let mut cluster = Cluster::new(Setting::Open);
-    let [other, former] = [1, 2].map(|number| cluster.join(number, |builder| builder));
-    let [ours, _others, theirs] = [&cluster.seed, &other, &former].map(|node| {
+    let mut site = Site::new(Setting::Open);
+    let [other, former] = [1, 2].map(|number| site.join(number, |builder| builder));
+    let [ours, _others, theirs] = [&site.seed, &other, &former].map(|node| {
         let config = CollectionConfig::default().require_ticket(node.trust.validator());
         eventual::Set::<u8>::new_with_config(&node.network, NAME, config)
     });
-    let exchange = |cluster: &mut Cluster, number| {
-        cluster.settle();
-        cluster.wait(ours.insert(number)).expect("written");
-        cluster.wait(theirs.insert(10 + number)).expect("written");
-        (0..6).for_each(|_| cluster.settle());
+    let exchange = |site: &mut Site, number| {
+        site.settle();
+        site.wait(ours.insert(number)).expect("written");
+        site.wait(theirs.insert(10 + number)).expect("written");
+        (0..6).for_each(|_| site.settle());
     };
-    cluster.seed.take_access(Loss::Revocation, &former);
-    exchange(&mut cluster, 1);
+    site.seed.take_access(Loss::Revocation, &former);
+    exchange(&mut site, 1);
     other.take_access(Loss::Revocation, &former);
-    exchange(&mut cluster, 2);
+    exchange(&mut site, 2);
     assert_eq!(ours.iter().collect::<Vec<_>>(), [1, 2, 11]);
     assert_eq!(theirs.iter().collect::<Vec<_>>(), [1, 11, 12]);
 }

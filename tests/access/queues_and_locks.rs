@@ -4,29 +4,32 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use mosaik::collections::{CollectionConfig, Lock, Log, Queue};
-use mosaik_sim::level2::World;
+use mosaik_sim::Cluster;
 
 use super::nodes::{Loss, Node, Rule, Trust};
+use crate::common::simulated_nodes::modelled;
 
 const SETTLE: Duration = Duration::from_secs(15);
 const LOSSES: [Loss; 3] = [Loss::Revocation, Loss::RemovedKey, Loss::Zone];
 
 /// The only voter, a member that can lose its access, and a node whose ticket nobody accepts.
 struct Parties {
-    world: World,
+    cluster: Cluster,
     loss: Loss,
     nodes: [Node; 3],
 }
 
 impl Parties {
     fn new(loss: Loss) -> Self {
-        let mut world = World::new(1);
-        let voter = Node::start(&mut world, 0, Trust::new(), |builder| builder);
+        let mut cluster = modelled(1);
+        let voter = Node::start(&mut cluster, 0, Trust::new(), |builder| builder);
         let [member, stranger] = [1, 4].map(|number| {
             let seed = voter.network.local().addr();
-            Node::start(&mut world, number, Trust::new(), move |it| it.with_bootstrap(seed.clone()))
+            Node::start(&mut cluster, number, Trust::new(), move |it| {
+                it.with_bootstrap(seed.clone())
+            })
         });
-        Self { world, loss, nodes: [voter, member, stranger] }
+        Self { cluster, loss, nodes: [voter, member, stranger] }
     }
 
     fn open<C>(&mut self, open: impl Fn(&Node, CollectionConfig) -> C) -> [C; 3] {
@@ -49,11 +52,11 @@ impl Parties {
     }
 
     fn settle(&mut self) {
-        self.world.run_for(SETTLE).expect("no violation");
+        self.cluster.run_for(SETTLE).expect("no violation");
     }
 
     fn wait<T: Send + 'static>(&mut self, future: impl Future<Output = T> + Send + 'static) -> T {
-        self.world.block_on(self.world.now() + 10 * SETTLE, future).expect("the future resolves")
+        self.cluster.within(10 * SETTLE, future).expect("the future resolves")
     }
 }
 

@@ -6,13 +6,17 @@
 use std::time::Duration;
 
 use mosaik::{network::RelayMode, proto::limits::SECRET_GRACE, *};
-use mosaik_sim::level2::{Bottleneck, NetworkBuilder, Paths, World};
+use mosaik_sim::{
+    Cluster,
+    level2::{Bottleneck, NetworkBuilder, Paths},
+};
 use mosaik_testkit::size;
 
 use super::{
     exchanges::{CALL_TIMEOUT, Exchange, NAME, Part, Probe},
     nodes::{Loss, NEW_SECRET, Node, OLD_SECRET, Rule, Trust, key},
 };
+use crate::common::simulated_nodes::modelled;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The time within which an exchange must end.
@@ -145,7 +149,7 @@ impl Cell {
 /// The nodes of one cell, with their exchange open.
 struct Run {
     cell: Cell,
-    world: World,
+    cluster: Cluster,
     enforcer: Node,
     loser: Node,
     probe: Probe,
@@ -155,9 +159,9 @@ struct Run {
 
 impl Run {
     fn start(cell: Cell, seed: u64) -> Self {
-        let (mut world, probe, exchange) = (World::new(seed), Probe::default(), cell.exchange);
+        let (mut cluster, probe, exchange) = (modelled(seed), Probe::default(), cell.exchange);
         if matches!(exchange, Exchange::Relaying | Exchange::SnapshotTransfer) {
-            world.speak_quic_on_ethernet(Paths::default());
+            cluster.world().speak_quic_on_ethernet(Paths::default());
         }
         let trust = Trust::new();
         let (node_rule, provider_rule) = cell.rules(Enforcer::Provider, &trust);
@@ -165,7 +169,7 @@ impl Run {
             (Exchange::Inspection, Rule::Ticket(it)) => Inspection::with_ticket(it.clone()),
             _ => Inspection::anybody(),
         };
-        let provider = Node::start(&mut world, 0, trust, move |builder| {
+        let provider = Node::start(&mut cluster, 0, trust, move |builder| {
             cell.configure(builder, Enforcer::Provider, node_rule.clone())
                 .with_inspection(inspection.clone())
         });
@@ -178,13 +182,13 @@ impl Run {
                 .with_relay_mode(mode)
         };
         let join_user = join.clone();
-        let user = Node::start(&mut world, 1, trust, move |it| join_user(it, node_rule.clone()));
+        let user = Node::start(&mut cluster, 1, trust, move |it| join_user(it, node_rule.clone()));
         let mut names = vec![NAME.to_owned()];
         if let Rule::Zone(zone) = &provider_rule {
             names.push(zone.id_of(&NAME.into()).to_string());
         }
         if exchange == Exchange::Relaying {
-            let third = Node::start(&mut world, 2, Trust::new(), move |builder| {
+            let third = Node::start(&mut cluster, 2, Trust::new(), move |builder| {
                 let builder = join(builder, Rule::None);
                 if cell.loss == Loss::RemovedSecret {
                     builder.with_secret(NEW_SECRET)
@@ -198,31 +202,31 @@ impl Run {
         }
         if exchange == Exchange::SnapshotTransfer {
             let link = Bottleneck { bits_per_second: 400_000, queue: Duration::from_millis(100) };
-            world.limit_link(provider.id, user.id, link);
+            cluster.world().limit_link(provider.id, user.id, link);
             // The provider compacts its log before the user joins.
-            world.run_for(5 * SECOND).expect("no violation");
+            cluster.run_for(5 * SECOND).expect("no violation");
         }
         Part::new(&user, user_rule, &probe).start_user(exchange);
         let (enforcer, loser) = match cell.enforcer {
             Enforcer::Provider => (provider, user),
             Enforcer::User => (user, provider),
         };
-        Self { cell, world, enforcer, loser, probe, names }
+        Self { cell, cluster, enforcer, loser, probe, names }
     }
 
     /// Runs for a second, and returns whether the exchange was active.
     fn is_active(&mut self) -> bool {
         let (before, bytes) = (self.probe.activity(), self.wire_bytes());
-        self.world.run_for(SECOND).expect("no violation");
+        self.cluster.run_for(SECOND).expect("no violation");
         // The application does not see a snapshot arrive, but nothing else is this large.
         self.probe.activity() > before || self.wire_bytes() > bytes + 20_000
     }
 
     /// Returns the bytes that the provider of a snapshot has sent.
-    fn wire_bytes(&self) -> u64 {
+    fn wire_bytes(&mut self) -> u64 {
         let measured = self.cell.exchange == Exchange::SnapshotTransfer;
-        let provider = self.world.hosts().next().filter(|_| measured);
-        provider.map_or(0, |host| self.world.wire_bytes(host))
+        let provider = self.cluster.world().hosts().next().filter(|_| measured);
+        provider.map_or(0, |host| self.cluster.world().wire_bytes(host))
     }
 
     /// Returns what the side that loses access is being told.
@@ -235,17 +239,17 @@ impl Run {
             let answers = futures::future::join_all(names.iter().map(|name| network.why(name)));
             answers.await.iter().map(ToString::to_string).collect()
         };
-        self.world.block_on(self.world.now() + SECOND, ask).expect("an answer")
+        self.cluster.within(SECOND, ask).expect("an answer")
     }
 
     /// Runs for `time`, or until the side that loses access is told `words`.
     fn is_told_within(&mut self, time: Duration, words: &str) -> bool {
-        let end = self.world.now() + time;
+        let end = self.cluster.now() + time;
         while !self.told().contains(words) {
-            if self.world.now() >= end {
+            if self.cluster.now() >= end {
                 return false;
             }
-            self.world.run_until(end.min(self.world.now() + POLL)).expect("no violation");
+            self.cluster.run_for(POLL.min(end.since(self.cluster.now()))).expect("no violation");
         }
         true
     }
@@ -253,12 +257,12 @@ impl Run {
     /// Renews a ticket that is about to expire, and runs until the new one expires.
     fn renew_once(&mut self) -> Result<(), String> {
         self.loser.renew(2 * SECOND);
-        self.world.run_for(SECOND / 2).expect("no violation");
-        let expiry = self.world.now() + self.loser.renew(4 * SECOND);
+        self.cluster.run_for(SECOND / 2).expect("no violation");
+        let expiry = self.cluster.now() + self.loser.renew(4 * SECOND);
         if self.is_told_within(2 * SECOND, "expired") || !self.is_active() {
             return Err("a renewal interrupted the exchange".into());
         }
-        self.world.run_until(expiry).map_err(|failure| failure.to_string())
+        self.cluster.world().run_until(expiry).map_err(|failure| failure.to_string())
     }
 
     fn open(&mut self) -> Result<(), String> {
@@ -277,9 +281,9 @@ impl Run {
         }
         self.enforcer.take_access(loss, &self.loser);
         let bound = if loss == Loss::RemovedSecret { SECRET_GRACE + BOUND } else { BOUND };
-        let end = self.world.now() + bound;
+        let end = self.cluster.now() + bound;
         let told = self.cell.untold().is_some() || self.is_told_within(bound, cause);
-        self.world.run_until(end).expect("no violation");
+        self.cluster.world().run_until(end).expect("no violation");
         if self.is_active() || self.is_active() {
             return Err(format!("the exchange is still active after {bound:?}"));
         }
@@ -345,7 +349,7 @@ fn tkt_22_a_peer_without_a_record_is_checked_against_its_last_one() {
             let lapsed = |_| run.is_active() && network.discovery().catalog().get(&loser).is_none();
             assert!((0..20).any(lapsed), "{cell:?}: the exchange outlives the record");
             run.enforcer.take_access(loss, &run.loser);
-            run.world.run_for(BOUND).expect("no violation");
+            run.cluster.run_for(BOUND).expect("no violation");
             assert!(!run.is_active(), "{cell:?}");
         }
     }
