@@ -8,13 +8,14 @@ use super::site::Site;
 fn append(site: &mut Site, log: &Log<String>, count: usize, bytes: usize) -> Vec<(u64, String)> {
     let entry = |number: usize| {
         let value = format!("{number:bytes$}");
-        (site.wait(log.append(value.clone())).expect("committed"), value)
+        (site.cluster.wait(log.append(value.clone())).expect("committed"), value)
     };
     (0..count).map(entry).collect()
 }
 
 fn entries(site: &mut Site, log: &Log<String>) -> Vec<(u64, String)> {
-    site.wait(log.read_after(None).take(log.len()).map(|entry| entry.expect("no gap")).collect())
+    site.cluster
+        .wait(log.read_after(None).take(log.len()).map(|entry| entry.expect("no gap")).collect())
 }
 
 /// Jepsen on NATS 2.12.1.
@@ -25,7 +26,7 @@ fn entries_survive_power_loss_and_a_corrupt_minority() {
         let hosts = site.leader_first(hosts);
         let log = site.log(hosts[1]);
         let mut appended = append(&mut site, &log, 20, 100);
-        site.wait(site.store(hosts[1]).compact()).expect("compacted");
+        site.cluster.wait(site.store(hosts[1]).compact()).expect("compacted");
         appended.extend(append(&mut site, &log, 20, 100));
         site.kill(&hosts);
         site.corrupt(hosts[damaged]);
@@ -44,10 +45,10 @@ fn a_stalled_reader_is_told_of_its_gap_and_retains_nothing() {
     const ENTRY: usize = 32 << 10;
     let (mut site, [host]) = Site::new(1);
     let log = site.log(host);
-    site.wait(log.set_max_bytes(LIMIT)).expect("committed");
+    site.cluster.wait(log.set_max_bytes(LIMIT)).expect("committed");
     let mut appended = append(&mut site, &log, 1, ENTRY);
     let mut reader = log.read_after(None);
-    assert_eq!(site.wait(reader.next()).expect("an item").expect("an entry"), appended[0]);
+    assert_eq!(site.cluster.wait(reader.next()).expect("an item").expect("an entry"), appended[0]);
     let sizes = [(); 2].map(|()| {
         let sizes = (0..10 * LIMIT as usize / ENTRY).map(|_| {
             appended.extend(append(&mut site, &log, 1, ENTRY));
@@ -58,11 +59,11 @@ fn a_stalled_reader_is_told_of_its_gap_and_retains_nothing() {
     });
     assert!(sizes[1] < sizes[0] + 2 * LIMIT, "{sizes:?}");
     let (trimmed, kept) = appended.split_at(appended.len() - log.len());
-    let gap = site.wait(reader.next());
+    let gap = site.cluster.wait(reader.next());
     let last = trimmed[trimmed.len() - 1].0;
     assert!(matches!(gap, Some(Err(LogError::Trimmed { through })) if through == last), "{gap:?}");
     for entry in kept {
-        assert_eq!(site.wait(reader.next()).expect("an item").expect("an entry"), *entry);
+        assert_eq!(site.cluster.wait(reader.next()).expect("an item").expect("an entry"), *entry);
     }
 }
 
@@ -74,12 +75,12 @@ fn offsets_keep_rising_after_an_emptied_log_restarts_or_is_restored() {
     for restores in [false, true, false] {
         let log = site.log(host);
         // A batch takes the offsets beyond the indexes of the Raft log.
-        let offsets = site.wait(log.extend(vec![String::new(); 100])).expect("committed");
+        let offsets = site.cluster.wait(log.extend(vec![String::new(); 100])).expect("committed");
         assert!(offsets.start >= end, "{offsets:?} after {end}");
         end = offsets.end;
-        site.wait(log.trim(end - 1)).expect("trimmed");
+        site.cluster.wait(log.trim(end - 1)).expect("trimmed");
         assert!(log.is_empty());
-        site.wait(site.store(host).compact()).expect("compacted");
+        site.cluster.wait(site.store(host).compact()).expect("compacted");
         site.kill(&[host]);
         if restores {
             host = site.restore(host);

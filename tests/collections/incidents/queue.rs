@@ -7,14 +7,15 @@ use mosaik::collections::{JobFailure, NewJob, Queue};
 use mosaik_sim::Fault;
 
 use super::site::Site;
+use crate::common::simulated_nodes::Nodes as _;
 
 /// Longer than every timeout and backoff of a queue.
 const LONG: Duration = Duration::from_mins(20);
 
 fn push(site: &mut Site, queue: &Queue<String>, count: usize) -> Vec<String> {
-    let jobs: Vec<_> = (0..count).map(|n| format!("{n} at {:?}", site.world.now())).collect();
+    let jobs: Vec<_> = (0..count).map(|n| format!("{n} at {:?}", site.cluster.now())).collect();
     for job in &jobs {
-        site.wait(queue.push(job.clone())).expect("committed");
+        site.cluster.wait(queue.push(job.clone())).expect("committed");
     }
     jobs
 }
@@ -24,9 +25,9 @@ fn drain(site: &mut Site, queue: &Queue<String>) -> Vec<String> {
     let mut worker = queue.worker(1);
     let mut jobs = Vec::new();
     while !queue.is_empty() {
-        let job = site.wait(worker.next()).expect("a job");
+        let job = site.cluster.wait(worker.next()).expect("a job");
         jobs.push(String::clone(&job));
-        site.wait(job.confirm()).expect("confirmed");
+        site.cluster.wait(job.confirm()).expect("confirmed");
     }
     jobs
 }
@@ -39,7 +40,7 @@ fn jobs_survive_power_loss_and_a_corrupt_minority() {
         let hosts = site.leader_first(hosts);
         let queue = site.queue(hosts[1]);
         let mut jobs = push(&mut site, &queue, 20);
-        site.wait(queue.compact()).expect("compacted");
+        site.cluster.wait(queue.compact()).expect("compacted");
         jobs.extend(push(&mut site, &queue, 20));
         site.kill(&hosts);
         site.corrupt(hosts[damaged]);
@@ -57,18 +58,18 @@ fn jobs_survive_the_replacement_of_every_voter() {
     for turn in 0..3 {
         let old = hosts[turn];
         let survivor = hosts[(turn + 1) % 3];
-        let heal = site.isolate(old);
-        site.sleep(Duration::from_secs(5));
+        let heal = site.cluster.isolate(old);
+        site.cluster.pass(Duration::from_secs(5));
         let queue = site.queue(survivor);
         jobs.extend(push(&mut site, &queue, 5));
         hosts[turn] = site.add_host();
         site.kill(&[old, survivor]);
-        site.world.inject(heal);
+        site.cluster.world().inject(heal);
         site.start(&[hosts[turn], survivor]);
         let queue = site.queue(hosts[turn]);
         jobs.extend(push(&mut site, &queue, 5));
         site.await_voters(&hosts);
-        site.wait(queue.admin().redundant());
+        site.cluster.wait(queue.admin().redundant());
     }
     let queue = site.queue(hosts[0]);
     assert_eq!(drain(&mut site, &queue), jobs);
@@ -83,9 +84,9 @@ fn dead_letters_survive_failover_and_restart() {
     let jobs = push(&mut site, &queue, 3);
     let mut worker = queue.worker(1);
     for _ in 0..2 * jobs.len() {
-        drop(site.wait(worker.next()));
+        drop(site.cluster.wait(worker.next()));
     }
-    site.until(|| queue.stats().dead == 3);
+    site.cluster.wait_until(|| queue.stats().dead == 3);
     let check = |site: &mut Site| {
         let letters = site.queue(follower).dead_letters();
         assert!(letters.iter().all(|it| it.deliveries == 2 && it.cause == JobFailure::Dropped));
@@ -93,9 +94,9 @@ fn dead_letters_survive_failover_and_restart() {
         assert_eq!(dead, jobs);
     };
     site.kill(&[leader]);
-    site.sleep(Duration::from_secs(10));
+    site.cluster.pass(Duration::from_secs(10));
     check(&mut site);
-    site.wait(site.store(follower).compact()).expect("compacted");
+    site.cluster.wait(site.store(follower).compact()).expect("compacted");
     site.kill(&hosts);
     site.start(&hosts);
     check(&mut site);
@@ -109,16 +110,19 @@ fn ids_keep_rising_after_a_drained_queue_restarts_or_is_restored() {
     for restores in [false, true, false] {
         let queue = site.queue(host);
         // A batch takes the ids beyond the indexes of the log.
-        let ids = site.wait(queue.push_many(vec![String::new(); 100])).expect("committed");
+        let ids = site.cluster.wait(queue.push_many(vec![String::new(); 100])).expect("committed");
         assert!(ids.first().copied() > last, "{ids:?} after {last:?}");
         last = ids.last().copied();
         let mut worker = queue.worker(100);
-        let jobs = ids.iter().map(|_| site.wait(worker.next()).expect("a job")).collect::<Vec<_>>();
+        let jobs = ids
+            .iter()
+            .map(|_| site.cluster.wait(worker.next()).expect("a job"))
+            .collect::<Vec<_>>();
         let all = jobs.iter().fold(site.store(host).transact(), |all, job| all.confirming(job));
-        site.wait(all).expect("confirmed");
+        site.cluster.wait(all).expect("confirmed");
         drop((jobs, worker));
-        site.until(|| queue.stats().workers == 0);
-        site.wait(queue.compact()).expect("compacted");
+        site.cluster.wait_until(|| queue.stats().workers == 0);
+        site.cluster.wait(queue.compact()).expect("compacted");
         site.kill(&[host]);
         if restores {
             host = site.restore(host);
@@ -134,13 +138,13 @@ fn jobs_that_are_dropped_without_a_quorum_are_delivered_again() {
     let queue = site.queue(hosts[0]);
     let jobs = push(&mut site, &queue, 3);
     let mut worker = queue.worker(2);
-    let job = site.wait(worker.next()).expect("a job");
+    let job = site.cluster.wait(worker.next()).expect("a job");
     site.kill(&hosts[1..]);
     drop((job, worker));
-    site.sleep(Duration::from_secs(60));
+    site.cluster.pass(Duration::from_secs(60));
     site.start(&hosts[1..]);
     let other = site.queue(hosts[1]);
-    site.until(|| other.stats().workers == 0 && other.stats().ready == 3);
+    site.cluster.wait_until(|| other.stats().workers == 0 && other.stats().ready == 3);
     assert_eq!(drain(&mut site, &other), jobs);
 }
 
@@ -151,20 +155,20 @@ fn a_failing_job_does_not_pin_the_log() {
     const JOBS: usize = 200;
     let (mut site, [host]) = Site::new(1);
     let queue = site.queue(host);
-    site.wait(queue.push(String::new())).expect("committed");
+    site.cluster.wait(queue.push(String::new())).expect("committed");
     let mut worker = queue.worker(2);
-    let mut failing = site.wait(worker.next()).expect("a job");
+    let mut failing = site.cluster.wait(worker.next()).expect("a job");
     let mut peaks = Vec::new();
     for _ in 0..2 {
         let sizes = (0..JOBS).map(|_| {
-            site.wait(queue.push("x".repeat(JOB_BYTES))).expect("committed");
-            let job = site.wait(worker.next()).expect("a job");
-            site.wait(job.confirm()).expect("confirmed");
+            site.cluster.wait(queue.push("x".repeat(JOB_BYTES))).expect("committed");
+            let job = site.cluster.wait(worker.next()).expect("a job");
+            site.cluster.wait(job.confirm()).expect("confirmed");
             site.disk_bytes(host)
         });
         peaks.extend(sizes.max());
-        site.wait(failing.retry_after(Duration::ZERO)).expect("released");
-        failing = site.wait(worker.next()).expect("the job again");
+        site.cluster.wait(failing.retry_after(Duration::ZERO)).expect("released");
+        failing = site.cluster.wait(worker.next()).expect("the job again");
     }
     assert_eq!((failing.as_str(), failing.deliveries()), ("", 3));
     assert!(peaks[1] < peaks[0] + (JOBS * JOB_BYTES / 10) as u64, "{peaks:?}");
@@ -176,16 +180,16 @@ fn a_long_delay_and_a_long_job_are_delivered_once() {
     let (mut site, [host]) = Site::new(1);
     let queue = site.queue(host);
     let mut workers = [queue.worker(1), queue.worker(1)];
-    site.wait(queue.push(NewJob::new(String::new()).after(LONG))).expect("committed");
+    site.cluster.wait(queue.push(NewJob::new(String::new()).after(LONG))).expect("committed");
     assert!(workers[0].next().now_or_never().is_none());
-    site.sleep(LONG - Duration::from_secs(1));
+    site.cluster.pass(LONG - Duration::from_secs(1));
     assert_eq!(queue.stats().delayed, 1);
-    let job = site.wait(workers[0].next()).expect("a job");
+    let job = site.cluster.wait(workers[0].next()).expect("a job");
     assert!(workers[1].next().now_or_never().is_none());
-    site.sleep(LONG);
+    site.cluster.pass(LONG);
     assert!(workers[1].next().now_or_never().is_none());
     assert_eq!(job.deliveries(), 1);
-    site.wait(job.confirm()).expect("the job is still held");
+    site.cluster.wait(job.confirm()).expect("the job is still held");
     assert!(queue.is_empty());
 }
 
@@ -198,11 +202,11 @@ fn a_paused_leader_takes_no_jobs_from_other_workers() {
         let queue = site.queue(host);
         push(&mut site, &queue, 1);
         let mut worker = queue.worker(1);
-        (site.wait(worker.next()).expect("a job"), worker)
+        (site.cluster.wait(worker.next()).expect("a job"), worker)
     });
-    site.world.inject(Fault::Freeze(leader, Duration::from_secs(10)));
-    site.sleep(Duration::from_secs(20));
+    site.cluster.world().inject(Fault::Freeze(leader, Duration::from_secs(10)));
+    site.cluster.pass(Duration::from_secs(20));
     for (job, _worker) in held {
-        site.wait(job.confirm()).expect("the job is still held");
+        site.cluster.wait(job.confirm()).expect("the job is still held");
     }
 }
