@@ -15,13 +15,8 @@ use futures_util::{
     future::{Either, join, join3, join5, select},
 };
 use mosaik_collections::{StoreId, Version};
-use mosaik_driver::{
-    conformance::Stores,
-    discovery::ConfigBuilder,
-    groups::{Admin, GroupFuture, SyncError},
-    storage::{LogStore, Wal},
-};
-use mosaik_proto::{Digest, groups::Index, ids::GroupId, rng::Rng, time::Instant};
+use mosaik_driver::groups::{Admin, GroupFuture, SyncError};
+use mosaik_proto::{Digest, groups::Index, rng::Rng, time::Instant};
 
 use super::{
     Host, Network, Options, World,
@@ -208,23 +203,6 @@ impl Ledger {
     }
 }
 
-/// The disks of a host, one for each group.
-#[derive(Debug)]
-pub(super) struct Disks {
-    pub(super) host: Host,
-    pub(super) log_bytes: (u64, u64),
-}
-
-impl Stores for Disks {
-    fn store(&self, group: &GroupId) -> Box<dyn LogStore> {
-        Box::new(Wal::on(Box::new(self.host.disk(&group.to_string()))))
-    }
-
-    fn log_bytes(&self) -> (u64, u64) {
-        self.log_bytes
-    }
-}
-
 /// The environment of a writer or watcher on a simulated host.
 struct Place {
     host: Host,
@@ -257,15 +235,23 @@ impl Site for Place {
     }
 }
 
-/// The program of a member.
-async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
+/// Starts the node, and tries again like a supervisor while the volume is full.
+async fn start_node(host: &Host) -> Network {
     // The seeds include the node itself, so a bootstrap needs a majority of them.
     let seeds: Vec<_> = (0..MEMBERS).map(|member| host.endpoint_of(HostId(member))).collect();
-    let discovery = ConfigBuilder::default().with_bootstrap(seeds);
-    let network = host.network("collections").with_discovery(discovery);
-    let network =
-        network.with_stores(Arc::new(Disks { host: host.clone(), log_bytes: LOG })).build().await;
-    let network = network.expect("no other node is running");
+    loop {
+        let builder = host.network("collections").with_bootstrap(seeds.clone());
+        match builder.with_data_dir(DATA_DIR).with_log_bytes(LOG.0, LOG.1).build().await {
+            Ok(network) => return network,
+            Err(error) => host.note(format_args!("cannot start: {error}")),
+        }
+        host.sleep(Duration::from_millis(500)).await;
+    }
+}
+
+/// The program of a member.
+async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
+    let network = start_node(&host).await;
     let place = Place { host: host.clone(), ledger: Arc::clone(&ledger) };
     // Hosts open the collection late. The first two writers do so only after a restart, because
     // without founders, writers that have never met in the group may each create a cluster.

@@ -4,7 +4,12 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::select;
 use mosaik_collections::{CollectionConfig, Store};
-use mosaik_driver::discovery::ConfigBuilder;
+use mosaik_driver::{
+    conformance::Stores,
+    discovery::ConfigBuilder,
+    storage::{LogStore, Wal},
+};
+use mosaik_proto::ids::GroupId;
 
 use super::{
     locking, readers,
@@ -12,10 +17,7 @@ use super::{
     workload,
 };
 use crate::{
-    level2::{
-        Host, Network,
-        collections::{Disks, LOG},
-    },
+    level2::{Host, Network, collections::LOG},
     net::HostId,
 };
 
@@ -39,7 +41,7 @@ async fn run(host: Host, shared: Arc<Shared>, config: CollectionConfig, durable:
     let discovery = ConfigBuilder::default().with_bootstrap(seeds);
     let mut builder = host.network("orders").with_discovery(discovery);
     if durable {
-        builder = builder.with_stores(Arc::new(Disks { host: host.clone(), log_bytes: LOG }));
+        builder = builder.with_stores(Arc::new(Disks(host.clone())));
     }
     let network = builder.build().await.expect("no other node is running");
     let store = <Store>::writer_with_config(&network, "shop", config.with_founders(VOTERS));
@@ -72,4 +74,18 @@ async fn serve(host: &Host, shared: &Arc<Shared>, network: &Network, store: &Sto
         }
     }
     std::future::pending().await
+}
+
+/// The disks of a host, one for each group.
+#[derive(Debug)]
+struct Disks(Host);
+
+impl Stores for Disks {
+    fn store(&self, group: &GroupId) -> Box<dyn LogStore> {
+        Box::new(Wal::on(Box::new(self.0.disk(&group.to_string()))))
+    }
+
+    fn log_bytes(&self) -> (u64, u64) {
+        LOG
+    }
 }
