@@ -41,6 +41,8 @@ const LATE_PPM: u32 = 300_000;
 /// The log size that triggers a snapshot and the size retained, in bytes. Both are small so that
 /// lagging members must fetch snapshots.
 pub(super) const LOG: (u64, u64) = (2_048, 512);
+/// The data directory of every node that has one.
+pub(super) const DATA_DIR: &str = "/data";
 /// The maximum pause of a writer between two writes.
 const PAUSE: Duration = Duration::from_millis(120);
 /// The time for all members to be online after the faults.

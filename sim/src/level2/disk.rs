@@ -94,13 +94,6 @@ impl Directory {
         }
     }
 
-    /// Copies the directory atomically, as a volume snapshot does.
-    pub(super) fn copy(&mut self) -> Self {
-        let copy = |number: &u64| (*number, self.files[number].copy());
-        let (names, files) = (self.names.clone(), self.names.values().map(copy).collect());
-        Self { names, files, next: self.next, ..Self::new(Rng::new(self.rng.bytes())) }
-    }
-
     fn of(&mut self, file: u64) -> io::Result<&mut Contents> {
         self.files.get_mut(&file).ok_or_else(|| io::ErrorKind::NotFound.into())
     }

@@ -195,20 +195,6 @@ impl World {
         self.kernel.with(|state| state.hosts[host.0].alive)
     }
 
-    /// Copies all directories of a host, whether it runs or not.
-    pub(super) fn copy_disks(&self, host: HostId) -> Vec<(String, Directory)> {
-        let disks = self.kernel.with(|state| state.hosts[host.0].disks.clone());
-        let copy =
-            |disk: &Mutex<Directory>| disk.lock().unwrap_or_else(PoisonError::into_inner).copy();
-        disks.into_iter().map(|(name, disk)| (name, copy(&disk))).collect()
-    }
-
-    /// Replaces all directories of a stopped host.
-    pub(super) fn restore_disks(&self, host: HostId, copy: Vec<(String, Directory)>) {
-        let disks = copy.into_iter().map(|(name, disk)| (name, Arc::new(Mutex::new(disk))));
-        self.kernel.with(|state| state.hosts[host.0].disks = disks.collect());
-    }
-
     /// Gives a stopped host a new key and empty directories. It keeps its address.
     pub(crate) fn reinstall(&self, id: HostId) {
         Volume::of(&self.kernel, id).wipe();

@@ -7,19 +7,13 @@ use std::{
 };
 
 use mosaik_collections::{Changes, CollectionConfig, Map, MapReader, Version};
-use mosaik_driver::{
-    book::Books,
-    conformance::Stores,
-    groups::Admin,
-    storage::{LogStore, disk::Disk},
-};
-use mosaik_proto::{ids::GroupId, limits};
+use mosaik_driver::{book::Books, groups::Admin};
 
 use super::write_history::Ledger;
 use crate::{
     level2::{
         Host, Network,
-        collections::{Disks, LOG},
+        collections::{DATA_DIR, LOG},
     },
     net::HostId,
     swarm::millis,
@@ -66,8 +60,6 @@ pub(super) struct State {
     pub(super) snapshots: bool,
     /// How hosts open the map at their next start, unless at once and with default settings.
     pub(super) openings: BTreeMap<HostId, Opening>,
-    /// The id of the map's group, once a node has opened it.
-    group: Option<GroupId>,
     last_key: u64,
 }
 
@@ -79,28 +71,6 @@ pub(super) struct Opening {
     pub(super) founders: Option<usize>,
 }
 
-/// The disks of a host, which list the map's store as a data directory does.
-#[derive(Debug)]
-struct DataDir {
-    disks: Disks,
-    group: Option<GroupId>,
-}
-
-impl Stores for DataDir {
-    fn store(&self, group: &GroupId) -> Box<dyn LogStore> {
-        self.disks.store(group)
-    }
-
-    fn stored(&self) -> Vec<GroupId> {
-        let files = |group: &GroupId| self.disks.host.disk(&group.to_string()).list();
-        self.group.into_iter().filter(|it| files(it).is_ok_and(|files| !files.is_empty())).collect()
-    }
-
-    fn log_bytes(&self) -> (u64, u64) {
-        self.disks.log_bytes()
-    }
-}
-
 impl Node {
     pub(super) async fn run(host: Host, role: Role, durable: bool, shared: Shared) {
         let seeds = shared.lock().seeds.clone();
@@ -109,10 +79,10 @@ impl Node {
             builder = builder.with_books(Books::isolated());
         }
         if durable {
-            let default = (limits::SNAPSHOT_AFTER_BYTES, limits::LOG_TAIL_BYTES);
-            let log_bytes = if shared.lock().snapshots { LOG } else { default };
-            let (disks, group) = (Disks { host: host.clone(), log_bytes }, shared.lock().group);
-            builder = builder.with_stores(Arc::new(DataDir { disks, group }));
+            builder = builder.with_data_dir(DATA_DIR);
+            if shared.lock().snapshots {
+                builder = builder.with_log_bytes(LOG.0, LOG.1);
+            }
         }
         let network = builder.build().await.expect("nothing else runs on this host");
         let opening = shared.lock().openings.remove(&host.id());
@@ -120,7 +90,6 @@ impl Node {
             host.sleep(opening.delay).await;
         }
         let node = Arc::new(Self::open(network, role, opening.unwrap_or_default().founders));
-        shared.lock().group = Some(*node.admin.id());
         let previous = shared.lock().nodes.insert(host.id(), Arc::clone(&node));
         drop(previous);
         if matches!(role, Role::Voter | Role::NonVoting) {

@@ -1,11 +1,15 @@
 //! Steps that restore storage, lose the quorum or resolve a split brain.
 
 use futures_util::future::try_join_all;
-use mosaik_driver::{backup::restore_disk, storage::Wal};
+use mosaik_driver::backup::{self, RestoreOptions};
 use mosaik_proto::groups::Blocked;
 
 use super::{cluster::Cluster, node::Role};
-use crate::{failure::Failure, net::HostId};
+use crate::{
+    failure::Failure,
+    level2::{Fault, World, collections::DATA_DIR},
+    net::HostId,
+};
 
 pub(super) fn newcomers(cluster: &mut Cluster) -> Result<(), Failure> {
     let count = 1 + cluster.rng.below(3);
@@ -44,11 +48,11 @@ pub(super) fn newcomers(cluster: &mut Cluster) -> Result<(), Failure> {
 
 pub(super) fn hot_copy(cluster: &mut Cluster) -> Result<(), Failure> {
     let follower = cluster.roles(&cluster.voters)?.1[0];
-    let copy = cluster.world.copy_disks(follower);
+    let copy = cluster.world.volume(follower).snapshot();
     cluster.idle(500, 10_000)?;
     cluster.stop(follower)?;
     cluster.idle(0, 8_000)?;
-    cluster.world.restore_disks(follower, copy);
+    cluster.world.volume(follower).restore(&copy);
     cluster.start(&[follower])
 }
 
@@ -60,7 +64,7 @@ pub(super) fn restore(cluster: &mut Cluster) -> Result<(), Failure> {
     cluster.resize(count)?;
     let voters = cluster.voters.clone();
     voters.iter().try_for_each(|host| cluster.stop(*host))?;
-    let copies: Vec<_> = voters.iter().map(|host| cluster.world.copy_disks(*host)).collect();
+    let copies: Vec<_> = voters.iter().map(|host| cluster.world.volume(*host).snapshot()).collect();
     let backup = cluster.shared.ledger();
 
     cluster.start(&voters)?;
@@ -70,7 +74,7 @@ pub(super) fn restore(cluster: &mut Cluster) -> Result<(), Failure> {
     voters.iter().try_for_each(|host| cluster.stop(*host))?;
 
     cluster.idle(0, 8_000)?;
-    voters.iter().zip(copies).for_each(|(host, copy)| cluster.world.restore_disks(*host, copy));
+    voters.iter().zip(copies).for_each(|(host, copy)| cluster.world.volume(*host).restore(&copy));
     cluster.shared.lock().ledger.roll_back(&backup);
     cluster.start(&voters)?;
     // A reader notices killed writers only when its connections time out.
@@ -94,21 +98,33 @@ pub(super) fn backup(cluster: &mut Cluster) -> Result<(), Failure> {
 pub(super) fn restore_backup(cluster: &mut Cluster) -> Result<HostId, Failure> {
     let (source, saved) = (cluster.voters[0], cluster.shared.ledger());
     cluster.idle(1_000, 1_000)?;
-    let copy = cluster.world.copy_disks(source);
+    let copy = cluster.world.volume(source).snapshot();
     cluster.idle(0, 5_000)?;
-    let group = cluster.node(source).admin.id().to_string();
     cluster.discarded = Some(cluster.node(source).writer().version());
     std::mem::take(&mut cluster.voters).into_iter().try_for_each(|host| cluster.stop(host))?;
     cluster.idle(0, 8_000)?;
 
-    cluster.world.restore_disks(source, copy);
+    cluster.world.volume(source).restore(&copy);
     let target = cluster.spawn(Role::Voter, true);
-    let (from, to) = (cluster.world.host(source).disk(&group), cluster.world.host(target));
-    restore_disk(&from, &mut Wal::on(Box::new(to.disk(&group))), to.peer_id(), to.now().wall)
-        .map_err(Failure::safety)?;
+    copy_by_backup(&mut cluster.world, source, target)?;
     cluster.shared.lock().ledger = saved;
     cluster.add_voter(target);
     Ok(target)
+}
+
+/// Backs up a stopped host, and restores the file on a host whose program has yet to run.
+fn copy_by_backup(world: &mut World, source: HostId, target: HostId) -> Result<(), Failure> {
+    const FILE: &str = "/backup/map";
+    world.kill(target);
+    let save = async { backup::save(DATA_DIR, FILE, |_| {}) };
+    world.run_on(source, save)?.map_err(Failure::safety)?;
+    let bytes = world.volume(source).read(FILE).map_err(Failure::safety)?;
+    world.volume(target).write(FILE, bytes).map_err(Failure::safety)?;
+    let options = RestoreOptions::default().with_peer(world.host(target).peer_id());
+    let restore = async move { backup::restore(FILE, DATA_DIR, &options, |_| {}) };
+    world.run_on(target, restore)?.map_err(Failure::safety)?;
+    world.inject(Fault::Start(target));
+    Ok(())
 }
 
 /// Introduces `target` to the readers, whose seeds are gone.
