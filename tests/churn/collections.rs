@@ -1,117 +1,119 @@
 //! Collections, their handles and watchers, and singletons.
 
 use futures::{FutureExt as _, StreamExt as _};
+use mosaik::driver::Network;
 use mosaik::{
     GroupKey,
     collections::{CollectionConfig, Map, Store, eventual},
 };
-use mosaik_sim::level2::Network;
 
-use super::{cluster::Cluster, row::Operation};
+use super::{row::Operation, site::Site};
+use crate::common::simulated_nodes::Nodes as _;
 
 /// Watchers and conditions that are dropped while they wait.
-pub(super) fn watchers(cluster: &mut Cluster) -> Operation {
-    let node = cluster.node();
+pub(super) fn watchers(site: &mut Site) -> Operation {
+    let node = site.node();
     let (map, merged) = (Map::new(&node, "map"), eventual::Map::<u8, u8>::new(&node, "map"));
-    cluster.wait(map.insert(0_u8, 0_u8)).expect("committed");
-    Box::new(move |cluster, _| {
+    site.cluster.wait(map.insert(0_u8, 0_u8)).expect("committed");
+    site.cluster.wait(map.when().online());
+    Box::new(move |site, _| {
         let (mut changes, mut merges) = (map.changes(), merged.changes());
         while changes.next().now_or_never().is_some() || merges.next().now_or_never().is_some() {}
         assert!(map.when().offline().now_or_never().is_none());
         assert!(merged.when().updated().now_or_never().is_none());
         assert!(node.discovery().catalog_changed().now_or_never().is_none());
-        cluster.wait(map.sync()).expect("online");
+        site.cluster.wait(map.sync()).expect("online");
     })
 }
 
-pub(super) fn replicated(cluster: &mut Cluster) -> Operation {
-    let nodes = [cluster.node(), cluster.node()];
-    Box::new(move |cluster, number| {
+pub(super) fn replicated(site: &mut Site) -> Operation {
+    let nodes = [site.node(), site.node()];
+    Box::new(move |site, number| {
         let [one, other] = nodes.each_ref().map(|node| Map::new(node, format!("map {number}")));
-        cluster.wait(one.insert(0_u8, 0_u8)).expect("committed");
-        cluster.until(|| other.get(&0));
+        site.cluster.wait(one.insert(0_u8, 0_u8)).expect("committed");
+        site.cluster.wait_until(|| other.get(&0).is_some());
     })
 }
 
-pub(super) fn eventual(cluster: &mut Cluster) -> Operation {
-    let nodes = [cluster.node(), cluster.node()];
-    Box::new(move |cluster, number| {
+pub(super) fn eventual(site: &mut Site) -> Operation {
+    let nodes = [site.node(), site.node()];
+    Box::new(move |site, number| {
         let [one, other] = nodes
             .each_ref()
             .map(|node| eventual::Map::<u8, u8>::new(node, format!("map {number}")));
-        cluster.wait(one.insert(0, 0)).expect("written");
-        cluster.until(|| other.get(&0));
+        site.cluster.wait(one.insert(0, 0)).expect("written");
+        site.cluster.wait_until(|| other.get(&0).is_some());
     })
 }
 
 /// A durable member that leaves and rejoins as a reader, beside one that stays.
-pub(super) fn reopened(cluster: &mut Cluster) -> Operation {
-    let nodes = [cluster.durable_node(), cluster.durable_node()];
+pub(super) fn reopened(site: &mut Site) -> Operation {
+    let nodes = [site.durable_node(), site.durable_node()];
     let map = Map::<u8, u8>::new(&nodes[0], "map");
-    cluster.wait(map.insert(0, 0)).expect("committed");
-    Box::new(move |cluster, _| {
+    site.cluster.wait(map.insert(0, 0)).expect("committed");
+    Box::new(move |site, _| {
         let reader = Map::<u8, u8>::reader(&nodes[1], "map");
-        cluster.wait(reader.when().online());
+        site.cluster.wait(reader.when().online());
         assert_eq!(reader.get(&0), map.get(&0));
         drop(reader);
-        cluster.sleep(std::time::Duration::from_millis(500));
+        site.cluster.pass(std::time::Duration::from_millis(500));
     })
 }
 
-pub(super) fn singletons(cluster: &mut Cluster) -> Operation {
-    let nodes = [cluster.node(), cluster.node()];
-    Box::new(move |cluster, number| {
+pub(super) fn singletons(site: &mut Site) -> Operation {
+    let nodes = [site.node(), site.node()];
+    Box::new(move |site, number| {
         let key = GroupKey::from_secret(format!("task {number}"));
         let runs = nodes.each_ref().map(|node| node.groups().singleton(key, async |_| ()));
-        assert_eq!(cluster.wait(futures::future::join_all(runs)), [Some(()); 2]);
+        assert_eq!(site.cluster.wait(futures::future::join_all(runs)), [Some(()); 2]);
     })
 }
 
 /// Parts that are read but never written.
-pub(super) fn store_parts(cluster: &mut Cluster) -> Operation {
-    let node = cluster.node();
+pub(super) fn store_parts(site: &mut Site) -> Operation {
+    let node = site.node();
     let store = <Store>::new(&node, "store");
-    Box::new(move |cluster, number| {
+    Box::new(move |site, number| {
         let _node = &node;
         let map = store.map::<u8, u8>(format!("map {number}"));
-        cluster.wait(map.sync()).expect("online");
+        site.cluster.wait(map.sync()).expect("online");
         assert_eq!(map.get(&0), None);
     })
 }
 
-pub(super) fn emptied_parts(cluster: &mut Cluster) -> Operation {
-    let node = cluster.node();
+pub(super) fn emptied_parts(site: &mut Site) -> Operation {
+    let node = site.node();
     let store = <Store>::new(&node, "store");
-    Box::new(move |cluster, number| {
+    Box::new(move |site, number| {
         let _node = &node;
         let map = store.map::<u8, String>(format!("map {number}"));
-        cluster.wait(map.insert(0, "x".repeat(20_000))).expect("committed");
-        cluster.wait(map.clear()).expect("committed");
+        site.cluster.wait(map.insert(0, "x".repeat(20_000))).expect("committed");
+        site.cluster.wait(map.clear()).expect("committed");
     })
 }
 
-pub(super) fn deleted_parts(cluster: &mut Cluster) -> Operation {
-    let node = cluster.durable_node();
+pub(super) fn deleted_parts(site: &mut Site) -> Operation {
+    let node = site.durable_node();
     let store = <Store>::new(&node, "store");
-    Box::new(move |cluster, number| {
+    Box::new(move |site, number| {
         let _node = &node;
         let map = store.map::<u8, String>(format!("map {number}"));
-        cluster.wait(map.insert(0, "x".repeat(4_000))).expect("committed");
-        cluster.wait(map.delete()).expect("deleted");
+        site.cluster.wait(map.insert(0, "x".repeat(4_000))).expect("committed");
+        site.cluster.wait(map.delete()).expect("deleted");
     })
 }
 
 /// The nodes are in memory, because a deletion removes files only from a real data directory.
-pub(super) fn deleted(cluster: &mut Cluster) -> Operation {
-    let nodes = [cluster.node(), cluster.node()];
-    Box::new(move |cluster, number| {
+pub(super) fn deleted(site: &mut Site) -> Operation {
+    let nodes = [site.node(), site.node()];
+    Box::new(move |site, number| {
         let open = |node: &Network| {
             let config = CollectionConfig::default().with_founders(2);
             Map::<u8, u8>::new_with_config(node, format!("map {number}"), config)
         };
         let [one, other] = nodes.each_ref().map(open);
-        cluster.wait(one.insert(0, 0)).expect("committed");
-        cluster.wait(one.delete()).expect("deleted");
-        cluster.wait(other.when().deleted());
+        site.cluster.wait(one.insert(0, 0)).expect("committed");
+        site.cluster.wait(one.delete()).expect("deleted");
+        site.cluster.wait(other.when().deleted());
     })
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use mosaik::driver::Network;
 use mosaik::functions::{Caller, Handler};
-use mosaik_sim::level2::Network;
 
-use super::{cluster::Cluster, row::Operation};
+use super::{row::Operation, site::Site};
 
 /// The argument of a call that never returns.
 const HANG: u64 = 0;
@@ -26,32 +26,32 @@ pub(super) fn caller(node: &Network, name: &str) -> Caller<u64, u64, ()> {
     node.functions().caller().with_function_id(name).with_call_timeout(day).build()
 }
 
-pub(super) fn functions(cluster: &mut Cluster) -> Operation {
-    let [a, b] = [cluster.node(), cluster.node()];
-    Box::new(move |cluster, number| {
+pub(super) fn functions(site: &mut Site) -> Operation {
+    let [a, b] = [site.node(), site.node()];
+    Box::new(move |site, number| {
         let name = format!("function {number}");
         let (_handler, caller) = (serve(&a, &name), caller(&b, &name));
-        cluster.wait(caller.call(number)).expect("answered");
+        site.cluster.wait(caller.call(number)).expect("answered");
     })
 }
 
 /// One call returns and one is cancelled, both long before their timeout.
-pub(super) fn long_timeouts(cluster: &mut Cluster) -> Operation {
-    let [a, b] = [cluster.node(), cluster.node()];
+pub(super) fn long_timeouts(site: &mut Site) -> Operation {
+    let [a, b] = [site.node(), site.node()];
     let (handler, caller) = (serve(&a, "echo"), caller(&b, "echo"));
-    Box::new(move |cluster, number| {
+    Box::new(move |site, number| {
         let _open = (&a, &b, &handler);
         let mut cancelled = Box::pin(caller.call(HANG));
         assert!((&mut cancelled).now_or_never().is_none());
-        cluster.wait(caller.call(number)).expect("answered");
+        site.cluster.wait(caller.call(number)).expect("answered");
     })
 }
 
-pub(super) fn idempotency_keys(cluster: &mut Cluster) -> Operation {
-    let [a, b] = [cluster.node(), cluster.node()];
+pub(super) fn idempotency_keys(site: &mut Site) -> Operation {
+    let [a, b] = [site.node(), site.node()];
     let (handler, caller) = (serve(&a, "echo"), caller(&b, "echo"));
-    Box::new(move |cluster, number| {
+    Box::new(move |site, number| {
         let _open = (&a, &b, &handler);
-        cluster.wait(caller.call_once(format!("key {number}"), number)).expect("answered");
+        site.cluster.wait(caller.call_once(format!("key {number}"), number)).expect("answered");
     })
 }

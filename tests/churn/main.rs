@@ -7,12 +7,12 @@
 #![cfg(unix)]
 
 mod clients;
-mod cluster;
 mod collections;
 mod functions;
 mod keys;
 mod queues;
 mod row;
+mod site;
 mod streams;
 mod usage;
 
@@ -101,26 +101,26 @@ fn small_leaks_are_detected() {
     if !in_own_process(module_path!(), "small_leaks_are_detected") {
         return;
     }
-    let row = Row::new("a leak of 8 bytes", |cluster| {
-        let mut call = functions::long_timeouts(cluster);
-        Box::new(move |cluster, number| {
-            call(cluster, number);
+    let row = Row::new("a leak of 8 bytes", |site| {
+        let mut call = functions::long_timeouts(site);
+        Box::new(move |site, number| {
+            call(site, number);
             Box::leak(Box::new(number));
         })
     });
     assert_eq!(row.operations(200).run(), ["heap"]);
-    let row = Row::new("a leak of everything", |cluster| {
+    let row = Row::new("a leak of everything", |site| {
         let mut open = Vec::new();
-        let node = cluster.node();
-        Box::new(move |cluster, number| {
-            let file = std::fs::File::create(cluster.dir.join(number.to_string())).expect("a file");
+        let node = site.node();
+        Box::new(move |site, number| {
+            let file = std::fs::File::create(site.dir.join(number.to_string())).expect("a file");
             file.set_len(20_000).expect("there is space");
             open.push((
                 file,
                 node.streams().consumer::<u8>().with_stream_id(number.to_string()).build(),
             ));
             for _ in &open {
-                cluster.wait(node.why("anything"));
+                site.cluster.wait(node.why("anything"));
             }
         })
     });

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::{
-    cluster::Cluster,
+    site::Site,
     usage::{Series, Usage, Work},
 };
+use crate::common::simulated_nodes::Nodes as _;
 
 /// The samples of each of the two periods that are compared.
 const SAMPLES: u64 = 4;
@@ -17,13 +18,13 @@ const DISK_SLACK: usize = 640 * 1_024;
 const FILES_SLACK: usize = 4;
 
 /// Creates and discards one thing. The argument is different each time.
-pub(super) type Operation = Box<dyn FnMut(&mut Cluster, u64)>;
+pub(super) type Operation = Box<dyn FnMut(&mut Site, u64)>;
 
 #[derive(Clone, Copy)]
 pub(super) struct Row {
     pub(super) name: &'static str,
     /// Starts the nodes, and opens what outlives the operations.
-    setup: fn(&mut Cluster) -> Operation,
+    setup: fn(&mut Site) -> Operation,
     /// The operations before the first period.
     warm_up: u64,
     /// The operations in each period.
@@ -35,7 +36,7 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) const fn new(name: &'static str, setup: fn(&mut Cluster) -> Operation) -> Self {
+    pub(super) const fn new(name: &'static str, setup: fn(&mut Site) -> Operation) -> Self {
         let settle = Duration::from_secs(3);
         Self { name, setup, warm_up: 24, operations: 48, settle, history: 0 }
     }
@@ -81,21 +82,21 @@ impl Row {
     }
 
     fn measure(&self, series: &Series) -> [(Usage, Work); 2] {
-        let mut cluster = Cluster::new();
-        let mut operation = (self.setup)(&mut cluster);
+        let mut site = Site::new();
+        let mut operation = (self.setup)(&mut site);
         // The numbers have the same length in every encoding.
         let mut numbers = 3_000_000..;
-        let mut run = |cluster: &mut Cluster, count: u64| {
-            numbers.by_ref().take(count as usize).for_each(|number| operation(cluster, number));
-            cluster.sleep(self.settle);
-            Usage::of(cluster, series)
+        let mut run = |site: &mut Site, count: u64| {
+            numbers.by_ref().take(count as usize).for_each(|number| operation(site, number));
+            site.cluster.pass(self.settle);
+            Usage::of(site, series)
         };
-        run(&mut cluster, self.warm_up);
+        run(&mut site, self.warm_up);
         [(); 2].map(|()| {
-            let start = Work::of(&cluster);
-            let samples = (0..SAMPLES).map(|_| run(&mut cluster, self.operations / SAMPLES));
+            let start = Work::of(&mut site);
+            let samples = (0..SAMPLES).map(|_| run(&mut site, self.operations / SAMPLES));
             let floor = samples.reduce(Usage::min).expect("there are samples");
-            (floor, Work::of(&cluster).since(start))
+            (floor, Work::of(&mut site).since(start))
         })
     }
 }

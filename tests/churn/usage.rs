@@ -11,7 +11,7 @@ use metrics::{
 };
 use mosaik_testkit::memory::{self, Memory};
 
-use super::cluster::Cluster;
+use super::site::Site;
 use crate::support::files_below;
 
 /// The resources in use at one moment.
@@ -33,10 +33,11 @@ pub(super) struct Work {
 }
 
 impl Usage {
-    pub(super) fn of(cluster: &Cluster, series: &Series) -> Self {
-        let (series, world) = (series.sweep(), &cluster.world);
+    pub(super) fn of(site: &mut Site, series: &Series) -> Self {
+        let series = series.sweep();
+        let world = site.cluster.world();
         let heap = Memory::now().heap;
-        let files = files_below(&cluster.dir);
+        let files = files_below(&site.dir);
         let disk = files.iter().map(|file| fs::metadata(file).expect("a file").len() as usize);
         let descriptors = fs::read_dir("/dev/fd").map_or(0, Iterator::count);
         let tasks: usize = world.hosts().map(|host| world.tasks(host)).sum();
@@ -57,8 +58,8 @@ impl Usage {
 }
 
 impl Work {
-    pub(super) fn of(cluster: &Cluster) -> Self {
-        Self { allocations: memory::allocations(), polls: cluster.world.polls() as usize }
+    pub(super) fn of(site: &mut Site) -> Self {
+        Self { allocations: memory::allocations(), polls: site.cluster.world().polls() as usize }
     }
 
     pub(super) const fn since(self, start: Self) -> Self {
