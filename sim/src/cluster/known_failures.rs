@@ -87,14 +87,19 @@ const LIST: &[KnownFailure] = &[
         description: "a new member whose zone ticket is late serves linearizable reads of an empty \
                       group",
         effect: Effect::None,
-        matches: |run| run.has(Factor::Zone) && run.breaks(Durability) && run.says("found 0 items"),
+        matches: |run| {
+            run.is_in_zone()
+                && run.breaks(Durability)
+                && run.says("found 0 items")
+                && !run.is_final()
+        },
     },
     KnownFailure {
         name: "second-cluster-outside-zone",
         description: "without founders, a new member whose zone ticket is late starts a second cluster",
         effect: Effect::Run,
         matches: |run| {
-            run.has(Factor::Zone) && run.has(Factor::NoFounders) && run.suggests_split_brain()
+            run.is_in_zone() && run.has(Factor::NoFounders) && run.suggests_split_brain()
         },
     },
     KnownFailure {

@@ -80,7 +80,9 @@ impl Node {
     /// Returns the zone, if the environment has one.
     #[must_use]
     pub fn zone(&self) -> Option<Zone> {
-        self.shared.lock().settings.has_zone.then(zone)
+        let mut shared = self.shared.lock();
+        shared.in_zone.insert(self.workload);
+        shared.settings.has_zone.then(zone)
     }
 
     /// Returns the settings of a collection on this host: in the zone, and voting only on servers.
@@ -233,7 +235,8 @@ impl Write {
         self.id
     }
 
-    /// Records the outcome, such as `&map.insert(..).await`.
+    /// Records the outcome, such as `&map.insert(..).await`. `Ok` counts as acknowledged, so pass
+    /// [`Outcome::Refused`] for a conditional write that did not match.
     pub fn finish(self, outcome: impl Into<Outcome>) {
         let outcome = outcome.into();
         let now = self.node.moment();
