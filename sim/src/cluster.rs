@@ -140,7 +140,7 @@ impl Cluster {
     ///
     /// 1. It heals only a quorum, and requires progress of the workloads and the operator's commands.
     /// 2. It heals the rest, opens every collection again, and requires progress on all hosts. Volumes
-    ///    keep their size, and firewalls stay.
+    ///    keep their size, and firewalls stay. No program may exit any more.
     /// 3. It stops the load, and runs each [`Workload::check`] on each host.
     ///
     /// # Errors
@@ -220,6 +220,9 @@ impl Cluster {
         match run(&mut self.deployment, &mut self.backup) {
             Ok(()) => Ok(()),
             Err(Stop::Known) => {
+                let known = &self.deployment.known;
+                let seed = self.deployment.world.seed();
+                eprintln!("seed {seed} ends early, after known failures of mosaik: {known:?}");
                 self.has_ended = true;
                 Ok(())
             }

@@ -51,7 +51,14 @@ impl ClusterBuilder {
     }
 
     /// Sets the number of [servers](Role::Server). Default: 3.
+    ///
+    /// # Panics
+    /// Panics if it is zero.
     pub const fn with_hosts(mut self, servers: usize) -> Self {
+        assert!(
+            servers > 0,
+            "a cluster needs a server; to add hosts yourself, use `Cluster::empty`"
+        );
         self.servers = servers;
         self
     }

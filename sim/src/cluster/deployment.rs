@@ -249,7 +249,9 @@ impl Deployment {
         for (kind, host) in faults.advance(&mut site) {
             self.record(Event::Incident(kind, host));
         }
-        self.hosts.supervise(&mut self.world, &self.workloads);
+        for event in self.hosts.supervise(&mut self.world, &self.workloads) {
+            self.record(event);
+        }
         self.world.run_until_done(limit.min(self.now() + TICK), is_done)?;
         let violations = std::mem::take(&mut self.shared.lock().ledger.violations);
         for violation in violations {

@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, OnceLock, Weak},
+    sync::{
+        Arc, Mutex, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -10,6 +13,7 @@ use mosaik_driver::Network;
 use mosaik_proto::time::Instant;
 
 use super::{
+    journal::Event,
     node::Node,
     program::Program,
     role::Role,
@@ -24,6 +28,8 @@ use crate::{level2::World, net::HostId, world::Fault};
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// The time after which a process that was asked to stop is killed, as in Kubernetes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RETURNED: &str = "the program has returned without being asked to stop";
 
 pub(super) struct Hosts {
     shared: Shared,
@@ -40,6 +46,8 @@ struct Machine {
     /// The error with which the program last exited.
     error: Arc<Mutex<Option<String>>>,
     restart_at: Option<Instant>,
+    /// True until the supervisor has seen that the program has returned.
+    has_exited: Arc<AtomicBool>,
 }
 
 /// What the supervisor was told.
@@ -76,9 +84,11 @@ impl Hosts {
             process: Arc::default(),
             error: Arc::default(),
             restart_at: None,
+            has_exited: Arc::default(),
         };
         let current = Arc::clone(&machine.process);
         let error = Arc::clone(&machine.error);
+        let has_exited = Arc::clone(&machine.has_exited);
         let shared = self.shared.clone();
         let host = world.add_node(&format!("{role:?}"), move |host| {
             let process = Arc::new(Process::default());
@@ -92,12 +102,14 @@ impl Hosts {
             let settings = shared.lock().settings.clone();
             let main = program(host.clone(), settings.builder(&host, role));
             let error = Arc::clone(&error);
+            let has_exited = Arc::clone(&has_exited);
             async move {
                 let result = main.await;
                 if let Err(why) = &result {
                     host.note(format_args!("fails: {why}"));
                 }
                 *lock(&error) = result.err();
+                has_exited.store(true, Relaxed);
                 drop(process);
             }
         });
@@ -109,10 +121,16 @@ impl Hosts {
     }
 
     /// Restarts and kills processes that are due, and starts the workloads of new ones.
-    pub(super) fn supervise(&mut self, world: &mut World, workloads: &[Slot]) {
+    /// Returns what the journal should say about them.
+    pub(super) fn supervise(&mut self, world: &mut World, workloads: &[Slot]) -> Vec<Event> {
         let now = world.now();
+        let mut events = Vec::new();
         for (host, machine) in &mut self.machines {
             let is_running = world.is_running(*host);
+            if machine.has_exited.swap(false, Relaxed) && machine.goal == Goal::Run {
+                let why = lock(&machine.error).get_or_insert_with(|| RETURNED.into()).clone();
+                events.push(Event::Exit(*host, why));
+            }
             match machine.goal {
                 Goal::Run if !is_running && machine.has_power => {
                     if now >= *machine.restart_at.get_or_insert(now + RESTART_DELAY) {
@@ -120,7 +138,11 @@ impl Hosts {
                         world.inject(Fault::Start(*host));
                     }
                 }
-                Goal::Stop { kill_at } if is_running && now >= kill_at => world.kill(*host),
+                Goal::Stop { kill_at } if is_running && now >= kill_at => {
+                    events
+                        .push(Event::Note(format!("{host} is killed, because it has not stopped")));
+                    world.kill(*host);
+                }
                 Goal::Run | Goal::Stop { .. } | Goal::None => {}
             }
         }
@@ -129,6 +151,7 @@ impl Hosts {
                 self.start_workloads(world, *host, workloads);
             }
         }
+        events
     }
 
     /// Leaves a host to a script permanently.

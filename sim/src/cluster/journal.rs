@@ -28,6 +28,8 @@ pub(crate) enum Event {
     State(usize, State),
     /// All members but this one have been healed.
     Minority(HostId),
+    /// A program has exited by itself, for this reason.
+    Exit(HostId, String),
     /// A rolling restart has begun.
     Rollout,
     /// A command of the operator, or another remark.
@@ -79,6 +81,7 @@ impl fmt::Display for Journal {
                 Event::Done => f.write_str("  done")?,
                 Event::Deletion(workload) => write!(f, "  delete workload {workload}")?,
                 Event::Minority(host) => write!(f, "all but {host} are healed")?,
+                Event::Exit(host, why) => write!(f, "{host} exits: {why}")?,
                 Event::Rollout => f.write_str("  rolling restart")?,
                 Event::Note(note) => write!(f, "  {note}")?,
             }

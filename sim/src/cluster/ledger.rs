@@ -144,7 +144,9 @@ impl<T, I> From<&Result<T, Error<I>>> for Outcome {
         match result {
             Ok(_) => Self::Acknowledged,
             // A command whose result went unheard may have been refused by the state machine.
-            Err(Error::Unknown(_) | Error::Unheard(_) | Error::NetworkDown) => Self::Unknown,
+            Err(
+                Error::Unknown(_) | Error::Unheard(_) | Error::Undecodable(..) | Error::NetworkDown,
+            ) => Self::Unknown,
             Err(Error::Refused(_, Rejection::DiskFull)) => Self::DiskFull,
             Err(_) => Self::Refused,
         }

@@ -35,9 +35,10 @@ pub fn sweep<T>(seeds: impl IntoIterator<Item = u64>, test: impl Fn(u64) -> Resu
         let thread = thread::current();
         let name = thread.name().filter(|name| *name != "main").unwrap_or_default();
         let kept = plan.kept_list();
+        let profile = if cfg!(debug_assertions) { "" } else { "--release " };
         panic!(
             "seed {seed}: {failure}\nplan:\n{plan}\
-             replay: MOSAIK_SIM_SEED={seed} MOSAIK_SIM_KEEP={kept} cargo test {name}"
+             replay: MOSAIK_SIM_SEED={seed} MOSAIK_SIM_KEEP={kept} cargo test {profile}{name}"
         );
     }
 }

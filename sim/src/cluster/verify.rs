@@ -29,6 +29,8 @@ use crate::net::HostId;
 const SETTLE: Duration = Duration::from_secs(5);
 /// The time in which each workload has to make progress. It covers `dead_voter_timeout`.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
+/// The time for which programs that have exited before are watched.
+const PROBATION: Duration = Duration::from_secs(60);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn verify(deployment: &mut Deployment, rng: Rng) -> Flow {
@@ -48,6 +50,8 @@ pub(super) fn verify(deployment: &mut Deployment, rng: Rng) -> Flow {
     let closed = operator.deployment.workloads_in(&[State::Closed, State::Deleted]);
     runbook::open_everywhere(operator, &closed)?;
     require_progress(deployment, None)?;
+    require_activity(deployment)?;
+    require_stable_programs(deployment)?;
 
     deployment.record(Event::Note("the load stops".into()));
     deployment.shared.lock().is_quiet = true;
@@ -144,6 +148,43 @@ fn require_answers(operator: &mut Operator<'_>, victim: Option<HostId>) -> Flow 
         operator.deployment.raise(violation.on(victim))?;
     }
     Ok(())
+}
+
+/// Requires that each open workload has completed something, so that its checks mean something.
+fn require_activity(deployment: &mut Deployment) -> Flow {
+    let idle = |deployment: &Deployment| {
+        let mut workloads = deployment.workloads_in(&[State::Open]);
+        let progress = &deployment.shared.lock().ledger.progress;
+        workloads.retain(|workload| progress.keys().all(|(active, _)| active != workload));
+        workloads
+    };
+    let limit = deployment.now() + PROGRESS_TIMEOUT;
+    deployment.run_until(limit, |deployment| idle(deployment).is_empty())?;
+    for workload in idle(deployment) {
+        let what = "it has never had a write acknowledged, or called `Node::note_progress`";
+        deployment
+            .raise(Violation::new(Rule::Progress, deployment.now(), what).of(Some(workload)))?;
+    }
+    Ok(())
+}
+
+/// A program may exit during the faults. If one did, requires that none does in a healthy cluster.
+fn require_stable_programs(deployment: &mut Deployment) -> Flow {
+    let last_exit = |deployment: &Deployment| {
+        let exits = deployment.journal.events().filter(|event| matches!(event, Event::Exit(..)));
+        exits.cloned().enumerate().last()
+    };
+    let before = last_exit(deployment);
+    if before.is_some() {
+        deployment.run_for(PROBATION)?;
+    }
+    match last_exit(deployment).filter(|exit| Some(exit) != before.as_ref()) {
+        Some((_, Event::Exit(host, why))) => {
+            let what = format!("the program exits although all hosts are healthy: {why}");
+            deployment.raise(Violation::new(Rule::Progress, deployment.now(), what).on(host))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the workloads and hosts that have made no progress after `since`.

@@ -5,8 +5,11 @@ use std::{fs, future::pending, panic::catch_unwind, path::Path, time::Duration};
 use mosaik_collections::Map;
 use mosaik_sim::{
     Action, CheckError, Cluster, ClusterReport, Collection, Environment, Excuse, Factor, Failure,
-    Node, Outcome, Rule, Workload, sweep,
+    Node, Outcome, Rule, Workload,
+    level2::{Host, NetworkBuilder},
+    sweep,
 };
+use mosaik_testkit::size;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -24,6 +27,10 @@ enum Bug {
     VolatileTokens,
     /// It leaves its data outside of the zone.
     NoZone,
+    /// It acknowledges writes that it never makes.
+    StoresNothing,
+    /// It hangs before its first write.
+    NeverBegins,
 }
 
 struct Shop(Bug);
@@ -40,12 +47,19 @@ impl Shop {
 impl Workload for Shop {
     async fn run(&self, node: Node) {
         let orders = self.orders(&node);
+        if self.0 == Bug::NeverBegins {
+            pending::<()>().await;
+        }
         for count in 0.. {
             node.next_operation(SECOND).await;
             if self.0 == Bug::NeedsAllServers {
                 orders.admin().redundant().await;
             }
             let write = node.begin_write();
+            if self.0 == Bug::StoresNothing {
+                write.finish(Outcome::Acknowledged);
+                continue;
+            }
             let insert = orders.insert(write.id(), ());
             match self.0 {
                 Bug::EarlyAcknowledgement => write.finish(Outcome::Acknowledged),
@@ -159,6 +173,35 @@ fn an_outsider_gets_only_data_outside_of_the_zone() {
 }
 
 #[test]
+fn no_known_failure_hides_that_a_service_stores_nothing() {
+    for seed in 1..=size::pick(4, 60) {
+        let builder =
+            Cluster::builder(seed).with_environment(Environment::swarm().with(Factor::Zone));
+        let cluster = builder.with_workload(Shop(Bug::StoresNothing)).start_nodes();
+        let failure = cluster.and_then(|mut cluster| cluster.verify()).unwrap_err().to_string();
+        assert!(failure.contains("acknowledged writes are missing"), "seed {seed}: {failure}");
+    }
+}
+
+#[test]
+fn a_workload_that_does_nothing_fails() {
+    let failure = first_failure(Bug::NeverBegins, &Environment::default(), &[]);
+    assert!(failure.contains("it has never had a write acknowledged"), "{failure}");
+}
+
+#[test]
+fn a_program_that_keeps_exiting_fails_with_its_error() {
+    let program = |host: Host, builder: NetworkBuilder| async move {
+        let _network = builder.build().await.map_err(|_| "no node")?;
+        host.sleep(7 * SECOND).await;
+        Err("a corrupt order")
+    };
+    let mut cluster = Cluster::builder(1).with_hosts(1).start(program).unwrap();
+    let failure = cluster.verify().unwrap_err().to_string();
+    assert!(failure.contains("all hosts are healthy: a corrupt order"), "{failure}");
+}
+
+#[test]
 fn a_program_that_cannot_start_fails_with_its_error() {
     let failure = Cluster::builder(1).start(|_, _| async { Err("no such setting") }).unwrap_err();
     assert!(failure.to_string().contains("the start fails: no such setting"), "{failure}");
@@ -166,7 +209,7 @@ fn a_program_that_cannot_start_fails_with_its_error() {
 
 #[test]
 fn a_program_that_ignores_the_request_to_stop_is_killed() {
-    let program = |_, builder: mosaik_sim::level2::NetworkBuilder| async move {
+    let program = |_, builder: NetworkBuilder| async move {
         let _network = builder.build().await?;
         pending::<Result<(), mosaik_driver::Error>>().await
     };
