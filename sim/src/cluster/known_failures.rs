@@ -17,7 +17,7 @@ use super::{
     workload::State::{Closed, Deleted, Unused},
 };
 
-/// The first entry that matches applies.
+/// Of the entries that match, the first with the least effect applies.
 const LIST: &[KnownFailure] = &[
     // --- stored data ---
     KnownFailure {
@@ -196,7 +196,7 @@ pub struct KnownFailure {
 }
 
 /// What can no longer be checked after a known failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     None,
     Workload,
@@ -214,7 +214,7 @@ impl KnownFailure {
     }
 
     pub(super) fn find(evidence: &Evidence<'_>) -> Option<&'static Self> {
-        Self::ALL.iter().find(|known| (known.matches)(evidence))
+        Self::ALL.iter().filter(|known| (known.matches)(evidence)).min_by_key(|known| known.effect)
     }
 }
 
