@@ -52,7 +52,7 @@ impl Workload for Shop {
         }
         for count in 0.. {
             node.next_operation(SECOND).await;
-            if self.0 == Bug::NeedsAllServers {
+            if self.0 == Bug::NeedsAllServers && count > 0 {
                 orders.admin().redundant().await;
             }
             let write = node.begin_write();
@@ -155,7 +155,7 @@ fn a_refused_write_is_found_present() {
 fn a_service_must_make_progress_with_only_a_quorum() {
     let environment = Environment::default().with(Factor::Freezes);
     let failure = first_failure(Bug::NeedsAllServers, &environment, &[]);
-    assert!(failure.starts_with("liveness: Progress of Shop orders"), "{failure}");
+    assert!(failure.contains("no operation has completed"), "{failure}");
 }
 
 #[test]
