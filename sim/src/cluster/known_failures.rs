@@ -25,8 +25,8 @@ const LIST: &[KnownFailure] = &[
         description: "a group that no program has open does not move to new hosts",
         effect: Effect::Workload,
         matches: |run| {
-            let is_closed = run.was_during(Closed, &[Replace, Recover])
-                || run.is_in_store() && run.was_during(Deleted, &[Replace, Recover]);
+            let is_closed = run.was_during(Closed, &[Replace, Recover, Restore])
+                || run.is_in_store() && run.was_during(Deleted, &[Replace, Recover, Restore]);
             is_closed && !run.breaks(Isolation)
         },
     },
@@ -167,6 +167,15 @@ const LIST: &[KnownFailure] = &[
         description: "where UDP is blocked, restarted members find each other only through a seed",
         effect: Effect::Run,
         matches: |run| run.breaks(Progress) && run.has(Factor::BlockedUdp) && run.seed_is_down(),
+    },
+    KnownFailure {
+        name: "relay-is-kept",
+        description: "where UDP is blocked, a link stays on its relay when the direct path returns",
+        effect: Effect::None,
+        matches: |run| {
+            let has_relay = run.has(Factor::BlockedUdp) && run.has_had(Factor::Partitions);
+            run.breaks(IdleCost) && run.says("bytes") && !run.says("on disk") && has_relay
+        },
     },
     // --- embedding ---
     KnownFailure {
