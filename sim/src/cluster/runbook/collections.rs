@@ -38,6 +38,8 @@ pub(super) fn recreate(operator: &mut Operator<'_>, server: HostId, workload: us
     for _ in 0..rounds {
         run_delete(operator, server, workload)?;
         operator.deployment.set_state(workload, State::Deleted);
+        // A member that has yet to hear of the deletion would get a handle of the old collection.
+        operator.deployment.run_for(Duration::from_secs(1))?;
         open_everywhere(operator, &[workload])?;
         wait_for_servers(operator)?;
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik_driver::{
-    groups::control::Condition,
+    groups::control::{Condition, GroupState},
     operator::{Failure, Goal},
 };
 
@@ -127,9 +127,11 @@ fn recover_running(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
         // An attempt that was interrupted may have succeeded.
         operator.wait_until_up(survivor)?;
         let groups = operator.run(survivor, &Command::Groups(None))?;
-        let is_stuck = |condition| matches!(condition, Condition::NoQuorum | Condition::Offline);
-        let is_done =
-            groups.is_ok_and(|groups| !groups.iter().any(|group| is_stuck(group.condition)));
+        // A group without writes has nothing to recover, and waits for the new hosts.
+        let is_stuck = |group: &GroupState| {
+            group.last > 0 && matches!(group.condition, Condition::NoQuorum | Condition::Offline)
+        };
+        let is_done = groups.is_ok_and(|groups| !groups.iter().any(is_stuck));
         if is_done && describe(&failure).contains("no group to recover") {
             return Ok(());
         }
