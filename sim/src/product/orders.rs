@@ -67,17 +67,25 @@ impl Draw for Orders {
     const KIND: &str = "queue";
 
     fn draw(name: String, pause: Duration, rng: &mut Rng) -> Self {
-        let is_understaffed = rng.chance(350_000);
-        Self {
+        let mut orders = Self {
             name,
             pause: 2 * pause,
-            job_bytes: if is_understaffed || rng.chance(300_000) { 20_000 } else { 10 },
-            capacity: if rng.chance(350_000) { 3 } else { 50 },
-            retries: if rng.chance(400_000) { rng.below(2) as u32 } else { ENDLESS },
-            has_deadline: !is_understaffed && rng.chance(600_000),
-            longest_work: if is_understaffed { 2 * ACK_TIMEOUT } else { ACK_TIMEOUT / 10 },
+            job_bytes: 50_000,
+            capacity: 50,
+            retries: ENDLESS,
+            has_deadline: false,
+            longest_work: 2 * ACK_TIMEOUT,
             started: Arc::default(),
+        };
+        // With the settings above, a backlog builds up. With the others, workers keep up.
+        if rng.chance(650_000) {
+            orders.job_bytes = if rng.chance(400_000) { 20_000 } else { 10 };
+            orders.capacity = if rng.chance(400_000) { 3 } else { 50 };
+            orders.retries = if rng.chance(500_000) { rng.below(2) as u32 } else { ENDLESS };
+            orders.has_deadline = rng.chance(600_000);
+            orders.longest_work = ACK_TIMEOUT / 10;
         }
+        orders
     }
 }
 
