@@ -170,6 +170,7 @@ impl Hosts {
         let machine = self.machine_mut(host);
         machine.goal = if machine.is_supervised { Goal::Run } else { Goal::None };
         machine.restart_at = None;
+        machine.has_exited.store(false, Relaxed);
         world.inject(Fault::Start(host));
     }
 
@@ -178,6 +179,8 @@ impl Hosts {
         let machine = self.machine_mut(host);
         machine.goal = Goal::Run;
         machine.restart_at = Some(time);
+        // The previous process was asked to stop.
+        machine.has_exited.store(false, Relaxed);
     }
 
     /// Asks the process to stop, and kills it if it does not.
