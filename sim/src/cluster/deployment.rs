@@ -139,6 +139,22 @@ impl Deployment {
         }
     }
 
+    /// Opens a workload again where it got a handle of a collection that had been deleted, as on a
+    /// member that was cut off. During a rolling restart, programs do not do that.
+    pub(super) fn reopen_deleted(&self) {
+        if self.journal.is_in_rollout() {
+            return;
+        }
+        let mut errors = self.shared.lock().ledger.errors.clone();
+        errors.retain(|_, error| error.contains("was deleted"));
+        for (workload, host) in errors.into_keys() {
+            if self.workloads[workload].state == State::Open {
+                self.shared.lock().ledger.errors.remove(&(workload, host));
+                self.open(host, workload);
+            }
+        }
+    }
+
     /// Returns the numbers of the workloads that are in one of these states.
     pub(super) fn workloads_in(&self, states: &[State]) -> Vec<usize> {
         let numbers = 0..self.workloads.len();

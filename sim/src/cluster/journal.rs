@@ -58,6 +58,13 @@ impl Journal {
         self.action
     }
 
+    /// Returns true if the action in progress has begun a rolling restart.
+    pub(super) fn is_in_rollout(&self) -> bool {
+        let is_phase =
+            |event: &&Event| matches!(event, Event::Action(_) | Event::Rollout | Event::Done);
+        self.events().rfind(is_phase) == Some(&Event::Rollout)
+    }
+
     pub(crate) fn events(&self) -> impl DoubleEndedIterator<Item = &Event> + Clone {
         self.entries.iter().map(|(_, event)| event)
     }

@@ -129,7 +129,7 @@ const LIST: &[KnownFailure] = &[
         description: "if a full queue refuses a push whose future was dropped, a later one still \
                       succeeds",
         effect: Effect::None,
-        matches: |run| run.says("writes are missing") && run.has_had_error("the job queue is full"),
+        matches: |run| run.breaks(Durability) && run.misses_unawaited_push(),
     },
     KnownFailure {
         name: "session-outlives-progress",

@@ -24,8 +24,10 @@ pub(crate) struct Ledger {
     pub(super) progress: BTreeMap<(usize, HostId), Instant>,
     /// The last error of a workload on a host since then, which explains a lack of progress.
     pub(super) errors: BTreeMap<(usize, HostId), String>,
-    /// All errors that each workload has had.
-    pub(super) past_errors: BTreeSet<(usize, String)>,
+    /// The ids of the pushes whose futures were dropped.
+    pub(super) unawaited: BTreeSet<u64>,
+    /// The time at which the quorum was last lost for good.
+    pub(super) last_recovery: Option<Instant>,
     /// Violations that the cluster has yet to look at.
     pub(super) violations: Vec<Violation>,
     pub(super) excused: BTreeMap<Excuse, u64>,

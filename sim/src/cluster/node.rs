@@ -152,7 +152,11 @@ impl Node {
     pub fn check_online_content(&self, ids: impl IntoIterator<Item = u64>) {
         let now = self.host.world_now();
         let frozen_until = self.shared.lock().frozen_until.get(&self.host.id()).copied();
-        if frozen_until.is_some_and(|until| now < until + THAW) {
+        // A process that has slept through a recovery first hears from its old cluster, and the
+        // signal speaks only of that cluster's writes.
+        let recovery = self.shared.lock().ledger.last_recovery;
+        let thaw = if recovery.is_some() && recovery <= frozen_until { ONLINE_LAG } else { THAW };
+        if frozen_until.is_some_and(|until| now < until + thaw) {
             self.shared.lock().ledger.excuse(Excuse::Frozen, 1);
         } else if now > Instant::ZERO + ONLINE_LAG {
             self.check_content(Rule::Readiness, Moment::before(now - ONLINE_LAG), ids);
@@ -177,9 +181,7 @@ impl Node {
     pub fn note_error(&self, error: impl fmt::Display) {
         let error = error.to_string();
         self.host.note(format_args!("workload {}: {error}", self.workload));
-        let ledger = &mut self.shared.lock().ledger;
-        ledger.past_errors.insert((self.workload, error.clone()));
-        ledger.errors.insert((self.workload, self.host.id()), error);
+        self.shared.lock().ledger.errors.insert((self.workload, self.host.id()), error);
     }
 
     /// Records the outcome of an operation as progress, if it is any.
@@ -199,6 +201,11 @@ impl Node {
     #[must_use]
     pub fn restores(&self) -> Vec<Restore> {
         self.shared.lock().ledger.restores.clone()
+    }
+
+    /// Records that the future of a write was dropped, as evidence for the known failures.
+    pub(crate) fn note_unawaited(&self, write: &Write) {
+        self.shared.lock().ledger.unawaited.insert(write.id);
     }
 
     /// Fails the run.

@@ -155,6 +155,7 @@ impl<'a> Operator<'a> {
         let deployment = &mut *self.deployment;
         let now = deployment.now();
         let message = format!("{step} fails: {}", describe(failure));
+        deployment.reopen_deleted();
         if message != attempts.last {
             deployment.record(Event::Note(format!("{host}: {message}")));
             attempts.last.clone_from(&message);

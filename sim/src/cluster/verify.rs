@@ -71,6 +71,7 @@ pub(super) fn require_progress(deployment: &mut Deployment, victim: Option<HostI
     }
     let since = deployment.now() + SETTLE;
     deployment.run_for(SETTLE)?;
+    deployment.reopen_deleted();
     let is_done = |deployment: &Deployment| stuck(deployment, &hosts, since).is_empty();
     deployment.run_until(since + PROGRESS_TIMEOUT, is_done)?;
     for (workload, host) in stuck(deployment, &hosts, since) {

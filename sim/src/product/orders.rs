@@ -176,6 +176,7 @@ impl Orders {
         let earlier: Vec<_> = (1..count).map(|_| shop.node.begin_write()).collect();
         for write in &earlier {
             drop(shop.jobs.push(job(write.id())));
+            shop.node.note_unawaited(write);
         }
         let last = shop.node.begin_write();
         let result = shop.jobs.push(job(last.id())).await;

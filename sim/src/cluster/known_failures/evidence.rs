@@ -49,11 +49,9 @@ impl Evidence<'_> {
 
     /// Returns true if the rolling restart of this action waits in vain.
     pub(super) fn is_stalled_rollout(&self, action: Action) -> bool {
-        let mut events =
-            self.journal.events().rev().take_while(|event| **event != Event::Action(action));
         self.says("`mosaik groups --wait")
             && self.journal.action() == Some(action)
-            && events.any(|event| *event == Event::Rollout)
+            && self.journal.is_in_rollout()
     }
 
     pub(super) fn host_suffers(&self, kind: Kind) -> bool {
@@ -105,10 +103,10 @@ impl Evidence<'_> {
         })
     }
 
-    pub(super) fn has_had_error(&self, text: &str) -> bool {
-        let shared = self.shared.lock();
-        let mut errors = shared.ledger.past_errors.iter();
-        errors.any(|(of, error)| Some(*of) == self.violation.workload && error.contains(text))
+    /// Returns true if the first missing item is a push whose future was dropped.
+    pub(super) fn misses_unawaited_push(&self) -> bool {
+        let unawaited = &self.shared.lock().ledger.unawaited;
+        unawaited.iter().any(|id| self.says(&format!("such as item {id} of")))
     }
 
     // --- the cluster -----------------------------------------------------------------------

@@ -55,6 +55,7 @@ pub(super) fn recover(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
         operator.destroy(*server);
     }
     operator.deployment.shared.lock().ledger.recover(synced);
+    operator.deployment.shared.lock().ledger.last_recovery = Some(operator.deployment.now());
     operator.deployment.allow_for_clocks();
     if operator.rng.chance(500_000) {
         recover_running(operator, survivor)?;
