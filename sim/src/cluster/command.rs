@@ -96,7 +96,8 @@ impl fmt::Display for Command {
 
 impl Console for Terminal {
     fn now(&self) -> Duration {
-        self.host.now().mono.since(Instant::ZERO)
+        // The host's monotonic clock starts again with each run of its program.
+        self.host.world_now().since(Instant::ZERO)
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {

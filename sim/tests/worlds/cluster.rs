@@ -192,8 +192,7 @@ fn a_workload_that_does_nothing_fails() {
 #[test]
 fn a_program_that_keeps_exiting_fails_with_its_error() {
     let program = |host: Host, builder: NetworkBuilder| async move {
-        let network = builder.build().await.map_err(|_| "no node")?;
-        let _orders = Map::<u64, ()>::new(&network, "orders");
+        let _network = builder.build().await.map_err(|_| "no node")?;
         host.sleep(7 * SECOND).await;
         Err("a corrupt order")
     };
