@@ -26,7 +26,7 @@ pub(crate) struct Ledger {
     pub(super) errors: BTreeMap<(usize, HostId), String>,
     /// The ids of the pushes whose futures were dropped.
     pub(super) unawaited: BTreeSet<u64>,
-    /// The time at which the quorum was last lost for good.
+    /// The time at which the quorum was last lost permanently.
     pub(super) last_recovery: Option<Instant>,
     /// Violations that the cluster has yet to look at.
     pub(super) violations: Vec<Violation>,
