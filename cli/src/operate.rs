@@ -5,6 +5,7 @@ mod backup;
 mod compact;
 mod console;
 mod delete;
+mod forget;
 mod list;
 mod membership;
 mod outcome;
@@ -39,6 +40,8 @@ pub(crate) enum Command {
     Yield(recovery::Yield),
     /// Deletes a group, a collection or a store with its data, on every member
     Delete(delete::Delete),
+    /// Sets aside this node's copy of a closed group that is no longer needed
+    Forget(forget::Forget),
 }
 
 pub(crate) fn run(command: &Command) -> Outcome {
@@ -54,5 +57,6 @@ pub(crate) fn run(command: &Command) -> Outcome {
         Command::Recover(command) => command.run(),
         Command::Yield(command) => command.run(),
         Command::Delete(command) => command.run(),
+        Command::Forget(command) => command.run(),
     }
 }

@@ -143,6 +143,11 @@ impl Declaration {
     }
 }
 
+/// Returns the part of a catalog key that identifies the name.
+pub(crate) fn name(key: &[u8]) -> Blob {
+    key.get(..NAME).unwrap_or(key).into()
+}
+
 /// Returns the part of a catalog key that identifies the name and the type names.
 pub(crate) fn family(key: &[u8]) -> Blob {
     key.get(..FAMILY).unwrap_or(key).into()

@@ -333,6 +333,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         let group = join(network, store, config, StoreMachine::new(IS_WRITER, session(network)));
         group.read(|machine| _ = machine.handles().when.set(group.when().clone()));
         group.on_delete_collection(delete_for_cli);
+        group.on_find_hidden(StoreMachine::hiding_collections);
         let (peer, when) = (network.local().id(), When::new(group.when()));
         Self { peer, group, when, renames, bindings: Arc::default() }
     }

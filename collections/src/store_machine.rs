@@ -5,6 +5,7 @@
 
 mod admission;
 mod deletion;
+mod hidden;
 mod inspect;
 mod snapshot;
 #[cfg(test)]

@@ -37,6 +37,7 @@
 
 mod admin;
 mod apply;
+pub(crate) mod audit;
 pub(crate) mod builder;
 mod client;
 mod config;
@@ -75,6 +76,7 @@ pub(crate) use self::client::{
 };
 pub use self::{
     admin::{Admin, RetireNodeError},
+    audit::DataAtRisk,
     builder::{FoundersArg, GroupBuilder, Groups},
     client::{
         call::{Call, CallError, CallFuture},

@@ -11,10 +11,12 @@ mod connection;
 mod console;
 mod deletion;
 mod failure;
+mod forgetting;
 pub mod format;
 mod listing;
 mod membership;
 mod recovery;
+mod redundancy;
 mod select;
 mod session;
 mod target;
@@ -25,6 +27,7 @@ pub use self::{
     console::Console,
     deletion::delete,
     failure::Failure,
+    forgetting::forget,
     listing::{Goal, groups},
     membership::{remove_member, retire, transfer},
     recovery::{recover, yield_to},
@@ -43,6 +46,7 @@ fn _commands_are_send(console: &dyn Console, target: &Target) -> impl Send {
         retire(console, target).await?;
         transfer(console, target, None).await?;
         compact(console, target).await?;
+        forget(console, target).await?;
         recover(console, target).await?;
         yield_to(console, target, None).await?;
         delete(console, target, None).await

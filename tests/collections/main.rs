@@ -4,6 +4,8 @@ mod accessors;
 mod backup;
 mod basic_operations;
 mod clones;
+#[cfg(unix)]
+mod closed;
 mod cluster;
 mod config;
 mod deletion;

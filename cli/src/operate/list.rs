@@ -52,7 +52,7 @@ pub(crate) struct Members {
 enum Goal {
     /// Up to date and accepting writes
     Online,
-    /// Online, and able to lose any one voter: each that counts has just stored a write
+    /// Online, and able to lose any one voter: each that counts has just stored a write. Closed groups are checked too
     Redundant,
 }
 

@@ -96,8 +96,7 @@ async fn a_survivor_is_backed_up_and_recovered_while_stopped() {
         .host
         .expect_output("groups a --wait redundant --timeout 1s", 1, &["no-quorum", &b])
         .await;
-    // If b led the group without writes, the command would wait for that one until its timeout.
-    cluster.host.assert_refused(&format!("remove-member a {b} -g orders --yes"), "no quorum").await;
+    cluster.host.assert_refused(&format!("remove-member a {b} --yes"), "no quorum").await;
     cluster.host.assert_times_out("recover a", 2, &["--yes"]);
 
     cluster.kill("a");

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use mosaik_proto::ids::GroupId;
+use mosaik_proto::{PeerId, ids::GroupId};
 
 use super::{error::Error, manifest::Manifest, saving::save};
 use crate::network::Network;
@@ -18,6 +18,9 @@ pub struct Saved {
     pub unconfirmed: Vec<GroupId>,
     /// Open groups that are not in the backup, because they are kept in memory or outside the data directory.
     pub skipped: Vec<GroupId>,
+    /// Fellow voters that store closed groups which this node does not have, so that the backup lacks
+    /// them. `mosaik groups` on such a node names them. Back it up too, or open them here.
+    pub elsewhere: Vec<PeerId>,
 }
 
 impl Network {
@@ -61,6 +64,10 @@ impl Network {
         let skipped =
             open.iter().map(|(id, _)| *id).filter(|id| !unconfirmed.contains(id)).collect();
         unconfirmed.retain(|id| failed.contains(id) || !open.contains(&(*id, true)));
-        Ok(Saved { manifest, unconfirmed, skipped })
+        let elsewhere = self.audit().await.elsewhere();
+        if !elsewhere.is_empty() {
+            tracing::warn!(voters = ?elsewhere, "the backup lacks closed groups that other voters store; back those up too");
+        }
+        Ok(Saved { manifest, unconfirmed, skipped, elsewhere })
     }
 }

@@ -81,7 +81,7 @@ fn first_entry(
         entry.set_access(&advert.access);
         let extra =
             [traverses.then_some(Abilities::REACH), trace::ENABLED.then_some(Abilities::SPANS)];
-        let ours = Abilities::OURS.and(Abilities::DELETION);
+        let ours = Abilities::OURS.and(Abilities::DELETION).and(Abilities::STORE_LIST);
         entry.set_abilities(extra.into_iter().flatten().fold(ours, Abilities::and));
     })?;
     Ok(entry)
@@ -283,7 +283,7 @@ impl<R: Runtime, T: Transport> PendingLoop<R, T> {
             groups: groups::loop_handler::LoopHandler::new(
                 &runtime,
                 self.groups,
-                self.eventual.compactor(),
+                Arc::clone(&self.eventual) as _,
             ),
             eventual: eventual::loop_handler::LoopHandler::new(self.eventual),
             books: bootstrap::loop_handler::Handler::new(&shared, books),

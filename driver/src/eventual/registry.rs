@@ -17,15 +17,15 @@ use mosaik_proto::{
 
 use super::{
     conflicts,
-    member::{Lease, Member, Settings},
+    member::{Lease, Member, Settings, View},
     replica::Replica,
     store_dir::StoreDir,
     write_queue::Failure,
 };
 use crate::{
     groups::{
-        self, Versioned,
-        control::CompactEventual,
+        self, GroupFuture, OperatorError, Versioned,
+        audit::{Eventual, OpenGroup},
         persist::store_label::{About, Label, StoreKind},
     },
     shared::{
@@ -185,7 +185,13 @@ impl Registry {
     pub(super) fn remove_first(&self, id: &GroupId) {
         let mut open = lock(&self.open);
         let Some(slot) = open.get_mut(id) else { return };
-        slot.members.pop_front();
+        if let Some(member) = slot.members.pop_front()
+            && member.settings.config.durable
+            && member.settings.zone.is_none()
+            && member.read(|view| !view.content.seen().is_empty())
+        {
+            self.groups.change_stored(|stored| stored.on_eventual_closed(*id, key(&member)));
+        }
         if let Some(next) = slot.members.front() {
             let _ = self.advertise(&next.settings);
             self.shared.inbox.push(Source::Eventual(*id));
@@ -220,15 +226,6 @@ impl Registry {
             all.push((member.settings.id, flushed));
         }
         all
-    }
-
-    /// Returns the function with which the control channel compacts a collection.
-    pub(crate) fn compactor(self: &Arc<Self>) -> CompactEventual {
-        let registry = Arc::clone(self);
-        Box::new(move |id| {
-            let member = registry.first(id)?;
-            Some(Box::pin(async move { member.compact().await }))
-        })
     }
 
     /// Returns the open collections that have this key or declared name.
@@ -269,4 +266,40 @@ impl Registry {
         };
         members.map(topic).collect()
     }
+}
+
+impl Eventual for Registry {
+    fn list(&self) -> Vec<OpenGroup> {
+        let groups = self.running().into_iter().map(|member| OpenGroup {
+            id: member.settings.id,
+            name: member.settings.name.clone(),
+            key: key(&member),
+            is_durable: member.settings.config.durable,
+            is_blank: member.read(|view| view.is_online() && view.content.seen().is_empty()),
+        });
+        groups.collect()
+    }
+
+    fn replicated(&self, id: &GroupId) -> GroupFuture<()> {
+        let member = self.first(id);
+        Box::pin(async move {
+            let Some(member) = member else { return std::future::pending().await };
+            let seen =
+                member.until(|view| view.is_online().then(|| view.content.seen().clone())).await;
+            let has_all =
+                |view: &View| view.status.neighbours.iter().any(|peer| peer.has.covers(&seen));
+            member.until(|view| (seen.is_empty() || has_all(view)).then_some(())).await;
+        })
+    }
+
+    fn compact(&self, id: &GroupId) -> Option<GroupFuture<Result<(), OperatorError>>> {
+        let member = self.first(id)?;
+        Some(Box::pin(async move { member.compact().await }))
+    }
+}
+
+/// Returns the id that all eventual collections with this one's key share.
+fn key(member: &Member) -> GroupId {
+    let Settings { id, config, types, .. } = &member.settings;
+    Label::eventual(*id, &config.key, types.family()).key()
 }

@@ -13,6 +13,7 @@ use mosaik_proto::{
 };
 
 use super::{
+    audit::DataAtRisk,
     client::read_barrier::{self, SyncError},
     member::{LocalMember, outbox::Message},
     retire::{RetireError, Retirement},
@@ -314,14 +315,18 @@ impl fmt::Debug for Admin {
 
 /// A node could not retire from some of its groups. It has retired from all others.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{}", describe(failed))]
+#[error("{}", describe(failed, closed))]
 #[non_exhaustive]
 pub struct RetireNodeError {
     /// The groups that still have this node as a member, with the reasons.
     pub failed: Vec<(Admin, RetireError)>,
+    /// The stored groups that need this node but are not open, and the eventual collections whose
+    /// writes no other member has.
+    pub closed: Vec<DataAtRisk>,
 }
 
-fn describe(failed: &[(Admin, RetireError)]) -> String {
-    let lines = failed.iter().map(|(admin, error)| format!("group {admin}: {error}"));
-    lines.collect::<Vec<_>>().join("\n")
+fn describe(failed: &[(Admin, RetireError)], closed: &[DataAtRisk]) -> String {
+    let failed = failed.iter().map(|(admin, error)| format!("group {admin}: {error}"));
+    let closed = closed.iter().map(|group| format!("group {group}"));
+    failed.chain(closed).collect::<Vec<_>>().join("\n")
 }

@@ -22,6 +22,6 @@ mod server;
 pub(super) use self::server::spawn;
 pub use self::{
     client::Client,
-    message::{Condition, GroupState, MemberState, Operation, Response},
+    message::{Condition, Findings, GroupState, MemberState, Operation, Response},
 };
-pub(crate) use self::{clock::Clock, server::CompactEventual};
+pub(crate) use self::{clock::Clock, message::Scope};

@@ -227,6 +227,13 @@ impl<M: StateMachine> Group<M> {
         }));
     }
 
+    /// Lets redundancy checks find the empty collections of a store that hide data of other types.
+    #[doc(hidden)]
+    pub fn on_find_hidden(&self, find: fn(&M) -> Vec<String>) {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let _ = self.member.find_hidden.set(Box::new(move || find(&machine_lock.read().machine)));
+    }
+
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
         ExecuteFuture::new(&self.member, self.writes(), until, command)
     }

@@ -15,8 +15,8 @@ use mosaik_proto::{
 };
 
 use super::{
+    audit::Eventual,
     client::command_queue::NextPoll,
-    control::CompactEventual,
     member::{
         LocalMember, health_metrics::HealthGauges, metrics::group_of, outbox::Message, view::Health,
     },
@@ -61,7 +61,7 @@ impl<R: Runtime> LoopHandler<R> {
     pub(crate) fn new(
         runtime: &Arc<R>,
         registry: Arc<Registry>,
-        eventual: CompactEventual,
+        eventual: Arc<dyn Eventual>,
     ) -> Self {
         super::control::spawn(runtime, &registry, eventual);
         registry.finish_deletions().into_iter().for_each(|task| runtime.spawn(task));

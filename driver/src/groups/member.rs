@@ -73,6 +73,8 @@ struct Idle {
 
 /// Deletes the collections of a name in a store. Returns `None` if the node has left the store.
 type DeleteCollection = Box<dyn Fn(&str) -> Option<DeleteFuture> + Send + Sync>;
+/// Returns the names of a store's empty collections that hide data of other types.
+type FindHidden = Box<dyn Fn() -> Vec<String> + Send + Sync>;
 type DeleteFuture = std::pin::Pin<Box<dyn Future<Output = Result<(), String>> + Send + Sync>>;
 
 /// This node's member of one group, shared by its handles and the event loop.
@@ -93,6 +95,8 @@ pub(crate) struct LocalMember {
     pub(super) status_log: Arc<StatusLog>,
     /// Set if the group is a store, for the CLI.
     pub(super) delete_collection: OnceLock<DeleteCollection>,
+    /// Set if the group is a store, for redundancy checks.
+    pub(super) find_hidden: OnceLock<FindHidden>,
     pub(super) me: PeerId,
     pub(super) background: Background,
     pub(super) clock: Clock,
@@ -150,6 +154,7 @@ impl LocalMember {
             idle: Mutex::new(Some(Idle { runner, env, store })),
             handles: Mutex::default(),
             delete_collection: OnceLock::new(),
+            find_hidden: OnceLock::new(),
             serials: AtomicU64::new(0),
         }
     }

@@ -1,5 +1,6 @@
 //! Connects a group to its storage: log writes, snapshots and the store directory.
 
+pub(crate) mod closed_store;
 pub(super) mod legacy_id;
 pub(crate) mod schema;
 pub(super) mod snapshot_chunks;
@@ -8,7 +9,7 @@ mod staging;
 pub(super) mod store;
 pub(crate) mod store_dir;
 pub(crate) mod store_label;
-pub(super) mod store_removal;
+pub(crate) mod store_removal;
 pub(super) mod store_reports;
 pub(crate) mod stored_groups;
 pub(crate) mod tombstone_file;

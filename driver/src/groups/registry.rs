@@ -5,6 +5,7 @@ mod inspect;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     path::Path,
     sync::{
         Arc, Mutex,
@@ -27,7 +28,8 @@ use super::{
     member::{LocalMember, Start, handle_counts::Access, problem::Problem},
     persist::{
         store_label::{Labels, store_id},
-        stored_groups::StoredGroups,
+        store_removal,
+        stored_groups::{Remains, StoredGroups},
     },
     state_machine::StateMachine,
 };
@@ -157,14 +159,16 @@ impl Registry {
         if groups.get(member.id()).is_some_and(|known| Arc::ptr_eq(known, member)) {
             groups.remove(member.id());
             shared.metrics.groups.set(groups.len() as f64);
-            self.change_stored(|stored| stored.set_listed(&member.settings, keeps_data(member)));
+            self.change_stored(|stored| {
+                member.settings.durable && stored.on_closed(&member.settings, remains(member))
+            });
             unlist(&groups, member, shared);
         }
     }
 
     /// Stops advertising a member that cannot participate, so that the others do not wait for it.
     pub(super) fn withdraw(&self, member: &LocalMember) {
-        self.change_stored(|stored| stored.set_listed(&member.settings, false));
+        self.change_stored(|stored| stored.on_withdrawn(&member.settings));
         unlist(&lock(&self.groups), member, &self.shared);
     }
 
@@ -175,8 +179,29 @@ impl Registry {
         self.change_stored(|stored| store_id(name).is_some_and(|id| stored.on_removed(&id)));
     }
 
+    /// Sets the store of a closed group aside, under a name with this time.
+    pub(super) async fn forget(&self, group: GroupId, time_ms: u64) -> io::Result<()> {
+        let dir = self.shared.data_dir.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let store = dir.dir().join(group.to_string());
+        let set_aside = move || store_removal::set_aside(&store, time_ms).map(|()| store);
+        self.forget_store(&self.shared.background.run_and_wait(set_aside).await?);
+        tracing::info!(%group, "set the files of a closed group aside, on an operator's request");
+        Ok(())
+    }
+
+    /// Lends out the list of stored groups, for uses that do not change what is advertised.
+    pub(super) fn stored<T>(&self, read: impl FnOnce(&mut StoredGroups) -> T) -> T {
+        read(&mut lock(&self.stored))
+    }
+
+    /// Returns true while the program is expected to open more groups after its start.
+    pub(super) fn is_starting(&self) -> bool {
+        self.shared.clock.mono().since(self.started) < limits::OPEN_GRACE
+            && self.stored(|stored| !stored.has_opened || !stored.unopened().is_empty())
+    }
+
     /// Updates the list of stored groups, and advertises it if `change` returns true.
-    fn change_stored(&self, change: impl FnOnce(&mut StoredGroups) -> bool) {
+    pub(crate) fn change_stored(&self, change: impl FnOnce(&mut StoredGroups) -> bool) {
         let stored = &mut *lock(&self.stored);
         if change(stored) {
             advertise_stored(stored, &self.shared);
@@ -271,12 +296,24 @@ fn advertise_stored(stored: &StoredGroups, shared: &Shared) {
     }
 }
 
-/// Returns true if a member that has left is still a voter with commands on its disk.
-fn keeps_data(member: &LocalMember) -> bool {
-    let (status, deleted) = member.published.view.read(|it| (Arc::clone(&it.status), it.deleted));
-    let votes = !deleted && status.voters.iter().any(|voter| Some(voter.seat) == status.seat);
-    let written = !member.published.log.read(|log| log.index().is_zero());
-    member.settings.durable && !member.settings.retires_on_leave && votes && written
+/// Returns what a member that has left has on its disk.
+fn remains(member: &LocalMember) -> Remains {
+    let (status, deleted) =
+        member.published.view.read(|view| (Arc::clone(&view.status), view.deleted));
+    let votes = status.voters.iter().any(|voter| Some(voter.seat) == status.seat);
+    if deleted {
+        Remains::Released
+    } else if status.seat.is_none() {
+        Remains::Unchanged
+    } else if member.published.log.read(|log| log.index().is_zero()) {
+        Remains::Blank
+    } else if votes && !member.settings.retires_on_leave {
+        let mut voters: Vec<_> = status.voters.iter().map(|voter| voter.seat.peer).collect();
+        voters.dedup();
+        Remains::Data(voters)
+    } else {
+        Remains::Released
+    }
 }
 
 /// Removes a group from this node's discovery record or its zone. The id that versions of a

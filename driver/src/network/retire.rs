@@ -1,4 +1,4 @@
-//! `network.retire()`: removes a node from all its groups.
+//! `network.retire()`: removes a node from all its groups, and checks what else it stores.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use super::Network;
 use crate::{
     functions::suspension::Suspension,
-    groups::{Admin, RetireNodeError},
+    groups::{Admin, DataAtRisk, RetireNodeError, audit::Audit},
 };
 
 impl Network {
@@ -19,14 +19,15 @@ impl Network {
     /// To keep serving, call [`Admin::retire`] on each group instead.
     ///
     /// Call it before [`shutdown`](Self::shutdown) when the node will not return. Keep the handles
-    /// until then, because a group that is not open is not affected.
+    /// until then, because only an open group can move to other nodes.
     ///
     /// # Cancel safety
     /// If the future is dropped, the node may have been removed from some groups only. Call it
     /// again to finish.
     ///
     /// # Errors
-    /// [`RetireNodeError`] lists the groups that still need this node. The call can be retried.
+    /// [`RetireNodeError`] lists the groups that still need this node, including those in its data
+    /// directory that are not open. Keep the directory, follow the remedy in the message, and retry.
     ///
     /// # Examples
     /// ```no_run
@@ -44,10 +45,34 @@ impl Network {
         let results = admins.into_iter().zip(results);
         let failed: Vec<_> =
             results.filter_map(|(admin, result)| Some((admin, result.err()?))).collect();
-        if !failed.is_empty() {
-            return Err(RetireNodeError { failed });
+        let closed = self.audit().await.of_retirement().await;
+        if !failed.is_empty() || !closed.is_empty() {
+            return Err(RetireNodeError { failed, closed });
         }
         suspension.keep();
         Ok(())
+    }
+
+    /// Checks the data that [`Admin::redundant`] cannot see, as `mosaik groups --wait redundant` does.
+    /// Call it on every host before you stop or replace one, and continue only if the result is empty.
+    ///
+    /// It returns the stored groups that are not open, if they have fewer than three voters or one
+    /// that is unreachable or no longer stores them. It also returns the open collections that are
+    /// empty while other types have data under their name. Cancel safe.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) {
+    /// for group in network.data_at_risk().await {
+    ///     eprintln!("{group}");
+    /// }
+    /// # }
+    /// ```
+    pub async fn data_at_risk(&self) -> Vec<DataAtRisk> {
+        self.audit().await.of_redundancy().await
+    }
+
+    pub(crate) async fn audit(&self) -> Audit<'_> {
+        Audit::begin(&self.groups.registry, &**self.eventual()).await
     }
 }

@@ -3,17 +3,19 @@
 use std::{path::Path, time::Duration};
 
 use chrono::{DateTime, Utc};
+use mosaik_proto::PeerId;
 
 use super::{
     console::{Console, ask},
     failure::{Failure, Fallible},
     format::{self, title},
+    redundancy::warn_of_missing_stores,
     session::{Session, plan},
     target::{self, Target},
 };
 use crate::{
     backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
-    groups::control::{GroupState, Operation},
+    groups::control::{GroupState, Operation, Response, Scope},
 };
 
 /// Saves a running or stopped member to `file`. Unless `allow_stale` is set, a running member first
@@ -27,38 +29,50 @@ pub async fn backup(
 ) -> Result<Manifest, Failure> {
     let target = &Target { dir: dir.to_owned(), group: None, timeout };
     let session = Session { console, target };
-    let synced = if allow_stale { Vec::new() } else { barrier(&session).await? };
+    let (synced, elsewhere) =
+        if allow_stale { Default::default() } else { barrier(&session).await? };
     let manifest = backup::save(dir, file, console.progress())?;
     for group in &manifest.groups {
         let confirmed = synced.iter().any(|synced| synced.id == group.id);
         let caveat = if confirmed { "" } else { " (other members may have later writes)" };
         console.out(&format!("{}{caveat}", describe(group)));
+        if !confirmed && !synced.is_empty() && !group.eventual && !group.last.is_zero() {
+            let name = title(&target::closed(group));
+            console.err(&format!(
+                "{name}: warning: it is not open, so no quorum has confirmed this copy. To be sure \
+                 of its last writes, open it on its voters and repeat the backup"
+            ));
+        }
     }
     for group in &synced {
         if !manifest.groups.iter().any(|saved| saved.id == group.id) {
             console.err(&format!("{}: not saved: it has no data in this directory", title(group)));
         }
     }
+    warn_of_missing_stores(console, &elsewhere);
     console.out(&format!("Saved {} to {file:?}.", format::bytes(manifest.bytes as f64)));
     Ok(manifest)
 }
 
-/// Waits until a running node has every acknowledged write on disk, and returns its open groups.
-async fn barrier(session: &Session<'_>) -> Fallible<Vec<GroupState>> {
+/// Waits until a running node has every acknowledged write on disk, and returns its open groups
+/// and the fellow voters that store others.
+async fn barrier(session: &Session<'_>) -> Fallible<(Vec<GroupState>, Vec<PeerId>)> {
     const ADVICE: &str = "No backup was written. Pass --allow-stale to save what this member has";
     let Some(node) = session.connect()? else {
         session.target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
-        return Ok(Vec::new());
+        return Ok(Default::default());
     };
     let groups = {
         let _waiting = session.console.waiting("the node");
         node.groups().await.map_err(|why| format!("{why}. {ADVICE}"))?
     };
-    let results = session.call(&node, &plan(groups.clone(), &Operation::Sync)).await?;
+    let node = node.auditing(Scope::Backup);
+    let Response { results, findings, .. } =
+        session.request(&node, &plan(groups.clone(), &Operation::Sync)).await?;
     for (group, result) in groups.iter().zip(results) {
         result.map_err(|why| format!("{}: {}. {ADVICE}", title(group), format::clean(&why)))?;
     }
-    Ok(groups)
+    Ok((groups, findings.unwrap_or_default().elsewhere))
 }
 
 /// Verifies a backup and lists its contents. With a `dir`, also checks that it can be restored there.

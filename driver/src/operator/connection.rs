@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use mosaik_proto::{host::fs, ids::GroupId};
 
 use super::{console::Console, failure::Fallible, target::Target};
-use crate::groups::control::{Client, Clock, GroupState, Operation, Response};
+use crate::groups::control::{Client, Clock, GroupState, Operation, Response, Scope};
 
 /// A connection to the node of a [`Target`].
 pub(super) struct Connection<'a> {
@@ -31,6 +31,11 @@ impl<'a> Connection<'a> {
     /// See [`Client::retiring_node`].
     pub(super) fn retiring_node(self) -> Self {
         Self { client: self.client.retiring_node(), ..self }
+    }
+
+    /// See [`Client::auditing`].
+    pub(super) fn auditing(self, scope: Scope) -> Self {
+        Self { client: self.client.auditing(scope), ..self }
     }
 
     /// Returns all groups that the node has open.

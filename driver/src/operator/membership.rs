@@ -3,14 +3,18 @@
 use mosaik_proto::PeerId;
 
 use super::{
+    connection::Connection,
     console::{Console, ask},
-    failure::{Failure, Problems},
+    failure::{Failure, Fallible, Problems},
     format::{self, join, title},
     select,
     session::{Session, plan},
-    target::Target,
+    target::{self, Target, is_stored},
 };
-use crate::groups::control::{Condition, GroupState, Operation};
+use crate::groups::{
+    audit::{DataAtRisk, closed_reason, unreadable},
+    control::{Condition, GroupState, Operation, Response, Scope},
+};
 
 /// Removes a voter that is permanently lost. `peer` is its id, or a unique prefix.
 pub async fn remove_member(
@@ -20,65 +24,104 @@ pub async fn remove_member(
 ) -> Result<(), Failure> {
     let session = Session { console, target };
     let node = session.running()?;
-    let peer = select::voter(&session.open(&node).await?, peer)?;
+    let groups = selected(&node, target).await?;
+    let peer = select::voter(&groups, peer)?;
     if Some(peer) == target.peer() {
         return Err(format!("{peer} is this node; use `mosaik retire`").into());
     }
-    // It takes a few seconds to notice a crash, and to elect a new leader.
-    let lost = |group: &GroupState| group.missing().contains(&peer);
-    let settled = |group: &GroupState| {
-        !votes(group, peer)
-            || lost(group) && (group.is_online() || group.condition == Condition::NoQuorum)
-    };
-    let mut groups = session.wait("the voter to be seen as unreachable", settled).await?;
-    groups.retain(|group| votes(group, peer));
-    if groups.is_empty() {
-        console.out(&format!("{peer} is no longer a voter."));
-        return Ok(());
+    let (stored, open): (Vec<_>, Vec<_>) = groups.into_iter().partition(is_stored);
+    let open = if open.is_empty() { open } else { without_voter(&session, peer).await? };
+    let is_removed = open.is_empty();
+    let mut problems = Problems::default();
+    if !is_removed {
+        let steps: Vec<_> = open.iter().map(|group| remaining(group, Some(peer))).collect();
+        ask(console, &format!("This removes the voter {peer} from:"), &steps).await?;
+        let plan = plan(open, &Operation::RemoveMember(peer));
+        problems = session.execute(&node, &plan, "removed").await?;
     }
-    for group in &groups {
-        let (why, advice) = match group.condition {
-            _ if !lost(group) => ("can reach that voter", "Run `mosaik retire` on it instead"),
-            Condition::NoQuorum => ("has no quorum", "See `mosaik recover`"),
-            _ => continue,
+    for group in &stored {
+        let why = match &group.blocked {
+            Some(error) => unreadable(error),
+            None if votes(group, peer) && needs_this_node(group, target) => {
+                "its storage lists that voter".into()
+            }
+            None => continue,
         };
-        return Err(format!("{} {why}; nothing was changed. {advice}", title(group)).into());
+        let why = format::clean(&closed_reason(&group.id, &why));
+        problems.report(console, format!("{}: failed: {why}", title(group)));
     }
-    let steps: Vec<_> = groups.iter().map(|group| remaining(group, Some(peer))).collect();
-    ask(console, &format!("This removes the voter {peer} from:"), &steps).await?;
-    let plan = plan(groups, &Operation::RemoveMember(peer));
-    session.execute(&node, &plan, "removed").await?.into_result()
+    problems.into_result()?;
+    if is_removed {
+        console.out(&format!("{peer} is no longer a voter."));
+    }
+    Ok(())
+}
+
+/// Returns the open groups that have lost this voter. Fails if one of them cannot remove it.
+async fn without_voter(session: &Session<'_>, peer: PeerId) -> Fallible<Vec<GroupState>> {
+    let lost = |group: &GroupState| group.missing().contains(&peer);
+    // A group without writes starts again without its only voter.
+    let is_concerned =
+        |group: &GroupState| is_needed(group, peer) || votes(group, peer) && !lost(group);
+    let is_stuck = |group: &GroupState| lost(group) && group.condition == Condition::NoQuorum;
+    let list = |node| async move {
+        let mut groups = session.open(&node).await?;
+        groups.retain(is_concerned);
+        Ok(groups)
+    };
+    // It takes a few seconds to notice a crash, and to elect a new leader.
+    let is_settled = |groups: &Vec<GroupState>| {
+        groups.iter().any(is_stuck) || groups.iter().all(|group| lost(group) && group.is_online())
+    };
+    let groups = session.poll("the voter to be seen as unreachable", list, is_settled).await?;
+    if let Some(name) = groups.iter().find(|group| is_stuck(group)).map(title) {
+        return Err(
+            format!("{name} has no quorum; nothing was changed. See `mosaik recover`").into()
+        );
+    }
+    if let Some(name) = groups.iter().find(|group| !lost(group)).map(title) {
+        let advice = "Run `mosaik retire` on it instead";
+        return Err(format!("{name} can reach that voter; nothing was changed. {advice}").into());
+    }
+    Ok(groups)
 }
 
 /// Takes a running node out of its groups.
 pub async fn retire(console: &dyn Console, target: &Target) -> Result<(), Failure> {
     let session = Session { console, target };
     let node = session.running()?;
-    let me = target.peer();
-    let (closed, open): (Vec<_>, _) =
-        session.all().await?.into_iter().partition(|group| group.condition == Condition::Closed);
-    let mut problems = if open.is_empty() {
+    let (stored, open): (Vec<_>, Vec<_>) =
+        selected(&node, target).await?.into_iter().partition(is_stored);
+    let mut node = node.auditing(Scope::Retirement);
+    if open.is_empty() {
         console.out("No open group to retire from.");
-        Problems::default()
     } else {
-        let (node, functions) = match target.group {
-            None => (node.retiring_node(), ", stops serving functions,"),
-            Some(_) => (node, ""),
-        };
+        let mut functions = "";
+        if target.group.is_none() {
+            node = node.retiring_node();
+            functions = ", stops serving functions,";
+        }
         let text = format!(
             "This node gives up its vote{functions} and closes these groups. Its files stay on disk."
         );
-        let steps: Vec<_> = open.iter().map(|group| remaining(group, me)).collect();
+        let steps: Vec<_> = open.iter().map(|group| remaining(group, target.peer())).collect();
         ask(console, &text, &steps).await?;
-        session.execute(&node, &plan(open, &Operation::Retire), "retired").await?
+    }
+    let plan = plan(open, &Operation::Retire);
+    let Response { results, findings, .. } = session.request(&node, &plan).await?;
+    let mut problems = session.print(&plan, results, "retired");
+    let risks = match findings {
+        Some(findings) => findings.risks,
+        None => {
+            let needed = stored.iter().filter(|group| needs_this_node(group, target));
+            needed.map(|group| DataAtRisk::of_voter(group.id, group.name.clone())).collect()
+        }
     };
-    for group in closed.iter().filter(|group| me.is_some_and(|me| is_needed(group, me))) {
-        let line = format!(
-            "{}: failed: the group is not open, and its storage lists this node as a voter; run \
-             `mosaik remove-member` on another member",
-            title(group)
-        );
-        problems.report(console, line);
+    for DataAtRisk { id, name, reason } in risks {
+        if target.group.is_none() || stored.iter().any(|group| group.id == id) {
+            let name = title(&target::named(id, name, false));
+            problems.report(console, format!("{name}: failed: {}", format::clean(&reason)));
+        }
     }
     problems.into_result()
 }
@@ -113,6 +156,13 @@ pub async fn transfer(
     problems.and(session.execute(&node, &plan, "transferred").await?).into_result()
 }
 
+/// Returns the selected groups. A corrupt closed store does not keep the others from changing.
+async fn selected(node: &Connection<'_>, target: &Target) -> Fallible<Vec<GroupState>> {
+    let open = node.groups().await?;
+    let stored = target.readable_except(&open)?;
+    target.select_among(open, stored)
+}
+
 fn votes(group: &GroupState, peer: PeerId) -> bool {
     group.voters().any(|voter| voter.id == peer)
 }
@@ -121,6 +171,10 @@ fn votes(group: &GroupState, peer: PeerId) -> bool {
 /// retires without a membership change, so its storage still lists it.
 fn is_needed(group: &GroupState, peer: PeerId) -> bool {
     votes(group, peer) && (group.last > 0 || group.voters().count() > 1)
+}
+
+fn needs_this_node(group: &GroupState, target: &Target) -> bool {
+    target.peer().is_some_and(|me| is_needed(group, me))
 }
 
 fn remaining(group: &GroupState, leaving: Option<PeerId>) -> String {

@@ -9,7 +9,7 @@ use super::{
     format::{self, title},
     target::Target,
 };
-use crate::groups::control::{GroupState, Operation};
+use crate::groups::control::{GroupState, Operation, Response};
 
 /// The time between two checks of a state that a command waits for.
 const POLL: Duration = Duration::from_millis(100);
@@ -102,10 +102,15 @@ impl<'a> Session<'a> {
         node: &Connection<'_>,
         plan: &Plan,
     ) -> Fallible<Vec<Result<(), String>>> {
+        Ok(self.request(node, plan).await?.results)
+    }
+
+    /// Runs a plan, and returns the node's whole response.
+    pub(super) async fn request(&self, node: &Connection<'_>, plan: &Plan) -> Fallible<Response> {
         let operations =
             plan.iter().map(|(group, operation)| (group.id, operation.clone())).collect();
         let _waiting = self.console.waiting("the cluster");
-        Ok(node.call(operations).await?.results)
+        node.call(operations).await
     }
 
     /// Runs a plan, and prints `done` or the error for each group.
@@ -116,6 +121,16 @@ impl<'a> Session<'a> {
         done: &str,
     ) -> Fallible<Problems> {
         let results = self.call(node, plan).await?;
+        Ok(self.print(plan, results, done))
+    }
+
+    /// Prints `done` or the error for each group of a plan that has run.
+    pub(super) fn print(
+        &self,
+        plan: &Plan,
+        results: Vec<Result<(), String>>,
+        done: &str,
+    ) -> Problems {
         let mut problems = Problems::default();
         for ((group, _), result) in plan.iter().zip(results) {
             match result {
@@ -126,6 +141,6 @@ impl<'a> Session<'a> {
                 }
             }
         }
-        Ok(problems)
+        problems
     }
 }

@@ -2,12 +2,16 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use mosaik_proto::{PeerId, host::fs};
+use mosaik_proto::{PeerId, host::fs, ids::GroupId};
 
 use super::{failure::Fallible, format, select};
 use crate::{
     backup::{self, GroupInfo},
-    groups::control::{Condition, GroupState, MemberState},
+    groups::{
+        control::{Condition, GroupState, MemberState},
+        persist::{closed_store, store_label::About, tombstone_file},
+    },
+    storage::directory::Directory,
 };
 
 /// The node and the groups that a command applies to.
@@ -49,14 +53,60 @@ impl Target {
 
     /// The groups that have storage in the directory, and are not among the `open` ones.
     pub(super) fn stored_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
-        let open: BTreeSet<_> = open.iter().map(|group| group.id).collect();
-        // Reading the logs takes long, so it is done only if there is storage of another group.
-        let names = fs::read_dir(&self.dir)?.flatten().map(|entry| entry.file_name());
-        let mut ids = names.filter_map(|name| name.to_str()?.parse().ok());
-        if ids.all(|id| open.contains(&id)) {
-            return Ok(Vec::new());
+        let mut groups = Vec::new();
+        for group in self.named_except(open)? {
+            groups.extend(self.read(&group)?);
         }
-        Ok(self.stored()?.into_iter().filter(|group| !open.contains(&group.id)).collect())
+        Ok(groups)
+    }
+
+    /// Like [`stored_except`](Self::stored_except), with only ids and names. It reads no log, so it
+    /// is fast and works on corrupt stores.
+    pub(super) fn named_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
+        let open: BTreeSet<_> = open.iter().map(|group| group.id).collect();
+        let mut stores = closed_store::all(&self.dir)?;
+        stores.retain(|(id, _)| !open.contains(id));
+        let groups = stores.into_iter().map(|(id, path)| {
+            let about = About::read(&path);
+            named(id, about.name().map(str::to_owned), about.is_eventual())
+        });
+        Ok(groups.collect())
+    }
+
+    /// Like [`stored_except`](Self::stored_except), but a corrupt store is only marked as blocked.
+    pub(super) fn readable_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
+        let read = |group: GroupState| match self.read(&group) {
+            Ok(stored) => stored,
+            Err(why) => Some(GroupState { blocked: Some(why.to_string()), ..group }),
+        };
+        Ok(self.named_except(open)?.into_iter().filter_map(read).collect())
+    }
+
+    /// Reads the log of a group. Returns `None` if it has none.
+    pub(super) fn read(&self, group: &GroupState) -> Fallible<Option<GroupState>> {
+        let path = self.dir.join(group.id.to_string());
+        Ok(backup::describe(group.id, &path)?.as_ref().map(closed))
+    }
+
+    /// Returns true if the node has taken part in the deletion of a group.
+    pub(super) fn has_tombstones(&self) -> bool {
+        !tombstone_file::load(&Directory::read_only(&self.dir)).is_empty()
+    }
+
+    /// Like [`select`](Self::select), for open and other groups. A name selects an open group first,
+    /// because a closed one with other types may share it.
+    pub(super) fn select_among(
+        &self,
+        mut open: Vec<GroupState>,
+        stored: Vec<GroupState>,
+    ) -> Fallible<Vec<GroupState>> {
+        if self.group.is_some()
+            && let Ok(found) = self.select(open.clone())
+        {
+            return Ok(found);
+        }
+        open.extend(stored);
+        self.select(open)
     }
 
     /// Sorts the groups, and keeps the selected ones. Fails if no group is left.
@@ -70,18 +120,34 @@ impl Target {
     }
 }
 
+/// Returns true if the state of a group comes from its files.
+pub(super) const fn is_stored(group: &GroupState) -> bool {
+    matches!(group.condition, Condition::Closed | Condition::Eventual)
+}
+
 /// Converts the stored or backed-up metadata of a group to the state of a closed group.
 pub(super) fn closed(group: &GroupInfo) -> GroupState {
     let voters = group.voters.iter().map(|&id| MemberState { id, voter: true, reachable: None });
     GroupState {
-        id: group.id,
-        name: group.name.clone(),
         lineage: group.lineage,
-        leader: None,
         committed: group.committed.0,
         last: group.last.0,
         members: voters.collect(),
-        condition: if group.eventual { Condition::Eventual } else { Condition::Closed },
+        ..named(group.id, group.name.clone(), group.eventual)
+    }
+}
+
+/// Returns the state of a group that is known only by its id and name.
+pub(super) const fn named(id: GroupId, name: Option<String>, is_eventual: bool) -> GroupState {
+    GroupState {
+        id,
+        name,
+        lineage: None,
+        leader: None,
+        committed: 0,
+        last: 0,
+        members: Vec::new(),
+        condition: if is_eventual { Condition::Eventual } else { Condition::Closed },
         other_cluster: None,
         blocked: None,
         warning: None,

@@ -186,6 +186,20 @@ impl PeerEntry {
         self.0.functions.stored_groups.contains(id)
     }
 
+    /// Returns true if the peer's list of stores has this item.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lists_store(&self, item: super::StoredGroup) -> bool {
+        self.stores(&item.id())
+    }
+
+    /// Counts the items in the peer's list of stores, except the `known` ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stores_besides(&self, known: impl IntoIterator<Item = super::StoredGroup>) -> usize {
+        self.0.functions.stored_groups.count_besides(known.into_iter().map(super::StoredGroup::id))
+    }
+
     /// Returns true if the peer advertises any store.
     pub(crate) fn has_stores(&self) -> bool {
         !self.0.functions.stored_groups.is_empty()

@@ -50,7 +50,7 @@ macro_rules! abilities {
             /// The protocol features that this version supports with any driver.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("DELETION", Self::DELETION)];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST)];
         }
     };
 }
@@ -127,6 +127,11 @@ impl Abilities {
     /// support from the driver, which adds it to [`OURS`](Self::OURS).
     pub const DELETION: Self = Self(1 << 24);
 
+    /// Accounts for every closed store in its record (GRP-90). The driver adds it to
+    /// [`OURS`](Self::OURS).
+    #[doc(hidden)]
+    pub const STORE_LIST: Self = Self(1 << 30);
+
     /// Returns true if all features in `others` are set.
     #[must_use]
     pub const fn has(self, others: Self) -> bool {
@@ -153,7 +158,11 @@ impl fmt::Debug for Abilities {
         for (name, _) in Self::NAMED.iter().filter(|(_, ability)| self.has(*ability)) {
             list.entry(&format_args!("{name}"));
         }
-        let unknown = self.without(Self::OURS).without(Self::REACH).without(Self::DELETION);
+        let unknown = self
+            .without(Self::OURS)
+            .without(Self::REACH)
+            .without(Self::DELETION)
+            .without(Self::STORE_LIST);
         if unknown != Self::NONE {
             list.entry(&format_args!("{:#x}", unknown.0));
         }
@@ -320,6 +329,12 @@ impl<const KIND: u8, const N: usize> Prefixes<KIND, N> {
 
     pub(super) fn contains(&self, id: &Digest) -> bool {
         !self.is_empty() && self.0.contains(&Self::prefix(id))
+    }
+
+    /// Counts the prefixes that belong to none of these ids.
+    pub(super) fn count_besides(&self, ids: impl Iterator<Item = Digest>) -> usize {
+        let known: BTreeSet<_> = ids.map(|id| Self::prefix(&id)).collect();
+        self.0.difference(&known).count()
     }
 
     fn note_count(&self) -> usize {

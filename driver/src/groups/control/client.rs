@@ -11,7 +11,7 @@ use mosaik_proto::{ids::GroupId, limits};
 use super::{
     clock::{Clock, block_on},
     mailbox::{Mailbox, REQUEST, RESPONSE},
-    message::{Operation, Request, Response},
+    message::{Operation, Request, Response, Scope},
 };
 
 /// Time for the node to pick up a request and to respond, on top of the timeout of the operations.
@@ -23,6 +23,7 @@ pub struct Client {
     requests: PathBuf,
     responses: Mailbox,
     retires_node: bool,
+    audit: Option<Scope>,
 }
 
 impl Client {
@@ -39,6 +40,7 @@ impl Client {
             requests: dir.join(REQUEST),
             responses,
             retires_node: false,
+            audit: None,
         }))
     }
 
@@ -47,6 +49,11 @@ impl Client {
     #[must_use]
     pub fn retiring_node(self) -> Self {
         Self { retires_node: true, ..self }
+    }
+
+    /// Makes the node check its closed stores with each of the following calls.
+    pub(crate) fn auditing(self, scope: Scope) -> Self {
+        Self { audit: Some(scope), ..self }
     }
 
     /// Runs the operations concurrently, and returns their results and the state of all groups.
@@ -93,7 +100,13 @@ impl Client {
         let id = clock.entropy();
         requests.write(
             &id,
-            &Request { operations, timeout, checks, retires_node: self.retires_node },
+            &Request {
+                operations,
+                timeout,
+                checks,
+                retires_node: self.retires_node,
+                audit: self.audit,
+            },
         )?;
         let response = || Ok(self.responses.read(|found| *found == id));
         let (_, body) =

@@ -11,7 +11,7 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::groups::{admin::Admin, member::view::View};
+use crate::groups::{admin::Admin, audit::DataAtRisk, member::view::View};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Request {
@@ -23,6 +23,28 @@ pub(super) struct Request {
     /// True if the operations retire the whole node, which then stops serving its functions.
     #[serde(default)]
     pub(super) retires_node: bool,
+    /// The check of the node's closed stores, which runs last.
+    #[serde(default)]
+    pub(super) audit: Option<Scope>,
+}
+
+/// The command for which a node checks its closed stores.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Scope {
+    Retirement,
+    Redundancy,
+    Backup,
+}
+
+/// The result of a check of a node's closed stores.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Findings {
+    /// The groups for which the command has to fail.
+    pub risks: Vec<DataAtRisk>,
+    /// The fellow voters that have closed stores which this node lacks.
+    pub elsewhere: Vec<PeerId>,
+    /// True while the program is expected to open more groups after its start.
+    pub is_starting: bool,
 }
 
 /// An operation on one group.
@@ -47,6 +69,8 @@ pub enum Operation {
     Delete(Option<Lineage>),
     /// Deletes the collections of this name in a store.
     DeleteCollection(String),
+    /// Sets the storage of a closed group aside, under a name with this time in milliseconds.
+    Forget(u64),
 }
 
 /// The response to a request.
@@ -56,6 +80,9 @@ pub struct Response {
     pub results: Vec<Result<(), String>>,
     /// The groups that are open after the operations.
     pub groups: Vec<GroupState>,
+    /// Set if the closed stores were checked, which an older node does not do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub findings: Option<Findings>,
 }
 
 /// A member's view of its group.

@@ -4,7 +4,6 @@ use std::{future::poll_fn, io, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{
-    groups::OperatorError,
     ids::GroupId,
     inspect::{Membership, Role, Topic},
     limits,
@@ -13,27 +12,27 @@ use mosaik_proto::{
 
 use super::{
     mailbox::{Mailbox, MessageId, REQUEST, RESPONSE},
-    message::{GroupState, Operation, Request, Response},
+    message::{Findings, GroupState, Operation, Request, Response, Scope},
 };
 use crate::{
     functions::suspension::Suspension,
-    groups::{admin::Admin, registry::Registry, wait_conditions::GroupFuture},
+    groups::{
+        admin::Admin,
+        audit::{Audit, Eventual},
+        registry::Registry,
+    },
     runtime::{Runtime, Timer},
     shared::Lifecycle,
 };
 
 const NOT_OPEN: &str = "the group is not open on this node";
 
-/// Starts the compaction of the eventual collection with this id, if it is open.
-pub(crate) type CompactEventual =
-    Box<dyn Fn(&GroupId) -> Option<GroupFuture<Result<(), OperatorError>>> + Send + Sync>;
-
 /// Serves the control channel until the node shuts down. Does nothing without a data directory, or on
 /// systems other than Unix, where file locks block reads.
 pub(in crate::groups) fn spawn<R: Runtime>(
     runtime: &Arc<R>,
     registry: &Arc<Registry>,
-    eventual: CompactEventual,
+    eventual: Arc<dyn Eventual>,
 ) {
     let Some(data_dir) = registry.shared.data_dir.as_ref().filter(|_| cfg!(unix)) else { return };
     let (dir, registry) = (data_dir.dir().into(), Arc::clone(registry));
@@ -44,7 +43,7 @@ struct Server<R> {
     runtime: Arc<R>,
     registry: Arc<Registry>,
     dir: Arc<Path>,
-    eventual: CompactEventual,
+    eventual: Arc<dyn Eventual>,
 }
 
 impl<R: Runtime> Server<R> {
@@ -91,7 +90,7 @@ impl<R: Runtime> Server<R> {
     }
 
     async fn respond(&self, request: Request) -> Response {
-        let Request { operations, timeout, checks, retires_node } = request;
+        let Request { operations, timeout, checks, retires_node, audit } = request;
         let functions = self.registry.functions.get().filter(|_| retires_node);
         let suspension = match functions.and_then(std::sync::Weak::upgrade) {
             Some(functions) => Some(Suspension::begin(functions, |time| self.pause(time)).await),
@@ -109,12 +108,29 @@ impl<R: Runtime> Server<R> {
             }
         });
         let mut results = join_all(results).await;
-        if let Some(suspension) = suspension.filter(|_| results.iter().all(Result::is_ok)) {
+        let is_done = results.iter().all(Result::is_ok);
+        results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);
+        let findings = match audit {
+            Some(scope) => Some(self.audit(scope).await),
+            None => None,
+        };
+        let is_safe = findings.as_ref().is_none_or(|findings| findings.risks.is_empty());
+        if let Some(suspension) = suspension.filter(|_| is_done && is_safe) {
             suspension.keep();
         }
-        results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);
         let groups = self.registry.members().into_iter().map(|member| self.state(Admin { member }));
-        Response { results, groups: join_all(groups).await }
+        Response { results, groups: join_all(groups).await, findings }
+    }
+
+    async fn audit(&self, scope: Scope) -> Findings {
+        let is_starting = self.registry.is_starting();
+        let audit = Audit::begin(&self.registry, &*self.eventual).await;
+        let risks = match scope {
+            Scope::Retirement => audit.of_retirement().await,
+            Scope::Redundancy => audit.of_redundancy().await,
+            Scope::Backup => Vec::new(),
+        };
+        Findings { risks, elsewhere: audit.elsewhere(), is_starting }
     }
 
     async fn state(&self, admin: Admin) -> GroupState {
@@ -139,9 +155,14 @@ impl<R: Runtime> Server<R> {
 
     async fn execute(&self, group: GroupId, operation: Operation) -> Result<(), String> {
         if operation == Operation::Compact
-            && let Some(done) = (self.eventual)(&group)
+            && let Some(done) = self.eventual.compact(&group)
         {
             return done.await.map_err(|error| error.to_string());
+        }
+        if let Operation::Forget(time_ms) = operation
+            && self.registry.find(&group).is_none()
+        {
+            return self.registry.forget(group, time_ms).await.map_err(|error| error.to_string());
         }
         let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
         let admin = Admin { member };
@@ -167,6 +188,7 @@ impl<R: Runtime> Server<R> {
                 let deleted = admin.member.delete_collection.get().and_then(|delete| delete(&name));
                 return deleted.ok_or("the group is not a store; nothing was changed")?.await;
             }
+            Operation::Forget(_) => return Err("the group is open; nothing was changed".into()),
             Operation::RemoveMember(peer) => admin.remove_member(peer),
             Operation::Recover(gone) => admin.recover(gone),
             Operation::Yield(lineage) => admin.yield_to(lineage),
@@ -241,6 +263,7 @@ mod tests {
             timeout: Duration::ZERO,
             checks: Vec::new(),
             retires_node: false,
+            audit: None,
         };
         client.write(&[1; 32], &request).unwrap();
         assert_eq!(accepted(0), Some(false), "abandoned");

@@ -239,6 +239,10 @@ impl About {
         kinds.into_iter().find(|it| name.ends_with(it.suffix()))
     }
 
+    pub(crate) fn is_eventual(&self) -> bool {
+        matches!(self.kind(), Some(StoreKind::Eventual | StoreKind::ListedEventual))
+    }
+
     pub(crate) fn read(path: &Path) -> Self {
         let text = fs::read_to_string(path.join(ABOUT)).unwrap_or_default();
         let (network, rest) = text.split_once('\n').unwrap_or_default();

@@ -1,13 +1,17 @@
-//! Removes the directory of a deleted group (STORE-57). All functions block.
+//! Removes the directory of a deleted group (STORE-57), or sets that of a forgotten one aside.
+//! All functions block.
 //!
 //! A store that has lost some of its files would count as corrupt, so the directory is first renamed
 //! durably. After a power failure there is either the whole store, or a leftover that nothing reads.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use mosaik_proto::{Fsync, host::fs};
 
-use super::store_label::store_id;
+use super::{store_dir, store_label::store_id};
 use crate::storage::file_lock::FileLock;
 
 /// The extension of a directory that is being removed.
@@ -25,6 +29,21 @@ pub(crate) fn remove(store: &Path, lock: FileLock) -> io::Result<()> {
     drop(lock);
     store.parent().map_or(Ok(()), Fsync::directory)?;
     fs::remove_dir_all(removed)
+}
+
+/// Renames a store that is not open, so that it is no longer found.
+pub(crate) fn set_aside(store: &Path, time_ms: u64) -> io::Result<()> {
+    let in_use = || io::Error::other("the group is open; nothing was changed. Close it first");
+    let lock = store_dir::lock(store)?.ok_or_else(in_use)?;
+    // Systems other than Unix cannot rename a directory with open files.
+    let _lock = cfg!(unix).then_some(lock);
+    fs::rename(store, aside(store, time_ms))?;
+    store.parent().map_or(Ok(()), Fsync::directory)
+}
+
+/// Returns the path to which [`set_aside`] moves a store.
+pub(crate) fn aside(store: &Path, time_ms: u64) -> PathBuf {
+    store.with_extension(format!("forgotten-{time_ms}"))
 }
 
 /// Finishes the removals in a data directory that a crash has interrupted.

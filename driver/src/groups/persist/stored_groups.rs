@@ -4,9 +4,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     panic::catch_unwind,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use mosaik_proto::{
+    PeerId,
     discovery::StoredGroup,
     groups::Tombstone,
     host::fs,
@@ -15,7 +17,7 @@ use mosaik_proto::{
 };
 
 use super::{
-    schema::has_commands,
+    schema::{Record, has_commands},
     store_label::{About, Label, StoreKind, store_id},
     store_removal, tombstone_file,
 };
@@ -26,18 +28,61 @@ use crate::{
 /// The size from which a store is assumed to have commands, so that the start need not read it.
 const LARGE_STORE_BYTES: u64 = 4 * 1024 * 1024;
 
-/// The stores with commands that this node found at its start, or has closed since.
+/// The stores with commands that this node found at its start, and those that it has opened since.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredGroups {
-    /// The stores that have not been opened, by directory name.
-    unopened: BTreeMap<GroupId, StoredGroup>,
-    /// Groups stay listed while they are open, because loading a store and connecting take time.
-    /// At most [`limits::STORED_GROUPS`].
-    opened: BTreeSet<GroupId>,
-    /// The eventual collections that were found, which get the room that groups leave.
-    eventual: Vec<GroupId>,
+    /// The stores of Raft groups, by directory name. Only the advertised list is truncated.
+    stores: BTreeMap<GroupId, Store>,
+    /// The items of eventual collections, which get the room that groups leave. At most
+    /// [`limits::STORED_GROUPS`].
+    eventual: BTreeMap<GroupId, StoredGroup>,
+    /// True once the program has opened a durable group.
+    pub(crate) has_opened: bool,
     /// The tombstones that were found, until the registry takes them.
     pub(crate) tombstones: Vec<Tombstone>,
+}
+
+#[derive(Clone, Debug)]
+struct Store {
+    item: StoredGroup,
+    state: State,
+    /// Set if it is known without reading the log.
+    summary: Option<Arc<Summary>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// Found at the start, with the family of its types if that is recorded.
+    Unopened(Option<UniqueId>),
+    /// Open, and still listed, because loading a store and connecting take time.
+    Reopened,
+    /// Open, and not listed.
+    Open,
+    Closed,
+    /// The group was deleted, or no longer needs this node. Its files may not show that yet.
+    Released,
+}
+
+/// What the checks of a closed store need to know of it.
+#[derive(Clone, Debug)]
+pub(crate) struct Summary {
+    pub(crate) name: Option<String>,
+    /// The id that all groups of its key share.
+    pub(crate) key: GroupId,
+    pub(crate) is_zoned: bool,
+    pub(crate) voters: Vec<PeerId>,
+}
+
+/// What a durable member leaves on the disk when it closes.
+pub(crate) enum Remains {
+    /// The member has not loaded its store.
+    Unchanged,
+    /// A store without commands.
+    Blank,
+    /// The commands of a group with these voters, which include this node.
+    Data(Vec<PeerId>),
+    /// Nothing that the group needs.
+    Released,
 }
 
 impl StoredGroups {
@@ -48,18 +93,31 @@ impl StoredGroups {
     }
 
     /// Lists simulated stores.
-    #[cfg(feature = "conformance")]
+    #[cfg(any(test, feature = "conformance"))]
     pub(crate) fn of(groups: Vec<GroupId>) -> Self {
-        let unopened = groups.into_iter().map(|id| (id, StoredGroup::Id(id))).collect();
-        Self { unopened, ..Self::default() }
+        let store = |id| Store::new(StoredGroup::Id(id), State::Unopened(None));
+        Self { stores: groups.into_iter().map(|id| (id, store(id))).collect(), ..Self::default() }
     }
 
-    /// Returns what to advertise. Stores that have not been opened come first.
+    /// Returns what to advertise. Closed stores come first, because nothing else reveals them.
     pub(crate) fn advertised(&self) -> BTreeSet<StoredGroup> {
-        let opened = self.opened.iter().chain(&self.eventual).copied().map(StoredGroup::Id);
-        let all = self.unopened.values().copied().chain(opened);
-        let mut listed: BTreeSet<_> = all.take(limits::STORED_GROUPS).collect();
-        if self.unopened.len() > limits::STORED_GROUPS {
+        let mut listed = BTreeSet::new();
+        let mut list = |item| {
+            let fits = listed.len() < limits::STORED_GROUPS || listed.contains(&item);
+            if fits {
+                listed.insert(item);
+            }
+            fits
+        };
+        let mut closed = self.stores.values().filter(|store| store.is_closed());
+        let is_complete = closed.all(|store| list(store.item));
+        let reopened = self.stores.values().filter(|store| store.state == State::Reopened);
+        // An open group in a zone is advertised in that zone.
+        let reopened = reopened.map(|store| store.item).filter(|item| *item != StoredGroup::InZone);
+        for item in reopened.chain(self.eventual.values().copied()) {
+            list(item);
+        }
+        if !is_complete {
             listed.insert(StoredGroup::Unlisted);
         }
         listed
@@ -67,32 +125,107 @@ impl StoredGroups {
 
     /// Returns the directory names of the stores that have not been opened.
     pub(crate) fn unopened(&self) -> Vec<GroupId> {
-        self.unopened.keys().copied().collect()
+        let unopened =
+            self.stores.iter().filter(|(_, store)| matches!(store.state, State::Unopened(_)));
+        unopened.map(|(name, _)| *name).collect()
     }
 
-    /// Records that a durable member was opened. Returns true if a known store is its own.
-    pub(crate) fn on_opened(&mut self, group: &GroupConfig) -> bool {
-        let key = StoredGroup::Id(group.key.group_of(&UniqueId::zero()));
-        let named = [group.id, group.former].into_iter().find(|id| self.unopened.contains_key(id));
-        // The store of another version of the types is about to be renamed.
-        let adopted = || self.unopened.iter().find(|(_, it)| **it == key).map(|(name, _)| *name);
-        let Some(name) = named.or_else(adopted) else { return false };
-        self.unopened.remove(&name);
-        self.set_listed(group, true);
-        true
+    /// Returns the stores that need not be read: with their summaries, or `None` if they are released.
+    pub(crate) fn known(&self) -> BTreeMap<GroupId, Option<Arc<Summary>>> {
+        let known = self.stores.iter().filter(|(_, store)| {
+            store.state == State::Released || store.is_closed() && store.summary.is_some()
+        });
+        known.map(|(name, store)| (*name, store.summary.clone())).collect()
     }
 
-    /// Sets whether a group that has been opened is listed. Returns true if that changed.
-    pub(crate) fn set_listed(&mut self, group: &GroupConfig, listed: bool) -> bool {
-        if !listed || group.is_zoned() {
-            return self.opened.remove(&group.id);
+    /// Keeps a summary that was read from the disk, unless the store has been opened meanwhile.
+    pub(crate) fn on_read(&mut self, name: &GroupId, summary: &Arc<Summary>) {
+        if let Some(store) = self.stores.get_mut(name)
+            && matches!(store.state, State::Unopened(_))
+        {
+            store.summary = Some(Arc::clone(summary));
         }
-        self.opened.len() < limits::STORED_GROUPS && self.opened.insert(group.id)
     }
 
-    /// Records that a store was removed. Returns true if it was listed.
+    /// Records that a durable member was opened. Returns true if a listed store is its own.
+    pub(crate) fn on_opened(&mut self, group: &GroupConfig) -> bool {
+        self.has_opened = true;
+        let own = [group.id, group.former].iter().find_map(|id| self.stores.remove(id));
+        let is_listed = match &own {
+            Some(store) => store.is_closed() || store.state == State::Reopened,
+            None => self.adopt(group),
+        };
+        let state = if is_listed { State::Reopened } else { State::Open };
+        let summary = own.and_then(|store| store.summary);
+        self.stores.insert(group.id, Store { item: item(group), state, summary });
+        is_listed
+    }
+
+    /// Stops listing an open group. Returns true if it was listed.
+    pub(crate) fn on_withdrawn(&mut self, group: &GroupConfig) -> bool {
+        let Some(store) = self.stores.get_mut(&group.id) else { return false };
+        std::mem::replace(&mut store.state, State::Open) == State::Reopened
+    }
+
+    /// Records that a durable member has closed. Returns true if the list may have changed.
+    pub(crate) fn on_closed(&mut self, group: &GroupConfig, remains: Remains) -> bool {
+        let before = self.stores.remove(&group.id);
+        let was_listed = before.as_ref().is_some_and(|store| store.state == State::Reopened);
+        let after = match remains {
+            Remains::Unchanged if was_listed => {
+                before.map(|store| Store { state: State::Closed, ..store })
+            }
+            Remains::Data(voters) => {
+                let name = group.name.as_deref().map(str::to_owned);
+                let summary = Summary { name, key: key(group), is_zoned: group.is_zoned(), voters };
+                let summary = Some(Arc::new(summary));
+                Some(Store { item: item(group), state: State::Closed, summary })
+            }
+            // Without an entry, the files are already gone.
+            Remains::Released if before.is_some() && group.store_dir.is_some() => {
+                Some(Store::new(item(group), State::Released))
+            }
+            Remains::Unchanged | Remains::Blank | Remains::Released => None,
+        };
+        let is_listed = after.as_ref().is_some_and(Store::is_closed);
+        self.stores.extend(after.map(|store| (group.id, store)));
+        was_listed || is_listed
+    }
+
+    /// Lists an eventual collection that has closed, and returns true if it was not listed. The item
+    /// is the id of its key, because a replica that joins would wait for its own id (EVT-23).
+    pub(crate) fn on_eventual_closed(&mut self, name: GroupId, key: GroupId) -> bool {
+        let is_new =
+            self.eventual.len() < limits::STORED_GROUPS && !self.eventual.contains_key(&name);
+        if is_new {
+            self.eventual.insert(name, StoredGroup::Id(key));
+        }
+        is_new
+    }
+
+    /// Records that a store was removed. Returns true if it was known.
     pub(crate) fn on_removed(&mut self, name: &GroupId) -> bool {
-        self.unopened.remove(name).is_some() | self.opened.remove(name)
+        self.stores.remove(name).is_some() | self.eventual.remove(name).is_some()
+    }
+
+    /// Handles an unopened store with the key of a group that has none of its own. Returns true if
+    /// there is one.
+    fn adopt(&mut self, group: &GroupConfig) -> bool {
+        let listed = StoredGroup::Id(key(group));
+        let found = self.stores.iter_mut().find_map(|(name, store)| match store.state {
+            State::Unopened(family) if store.item == listed => Some((*name, family, store)),
+            _ => None,
+        });
+        let Some((name, family, store)) = found else { return false };
+        if family.is_none_or(|family| group.family() == Some(group.key.group_of(&family))) {
+            // The store of another version of the types is about to be renamed.
+            self.stores.remove(&name);
+        } else {
+            // The store of other types stays, and the program is no longer expected to open it.
+            store.item = StoredGroup::Id(name);
+            store.state = State::Closed;
+        }
+        true
     }
 
     fn scan(dir: &Path) -> Self {
@@ -107,23 +240,41 @@ impl StoredGroups {
             let item = match About::read(&path).kind() {
                 Some(StoreKind::Eventual) => continue,
                 Some(StoreKind::ListedEventual) => {
-                    found
-                        .eventual
-                        .extend((found.eventual.len() < limits::STORED_GROUPS).then_some(name));
+                    if found.eventual.len() < limits::STORED_GROUPS {
+                        found.eventual.insert(name, StoredGroup::Id(name));
+                    }
                     continue;
                 }
                 Some(StoreKind::Zoned) => StoredGroup::InZone,
                 None => StoredGroup::Id(Label::read(&path).map_or(name, |label| label.key())),
             };
-            if found.unopened.len() > limits::STORED_GROUPS
-                || is_large(&path)
-                || has_commands(&path)
+            if found.stores.len() > limits::STORED_GROUPS || is_large(&path) || has_commands(&path)
             {
-                found.unopened.insert(name, item);
+                let family = Record::read(&path).map(|record| record.family);
+                found.stores.insert(name, Store::new(item, State::Unopened(family)));
             }
         }
         found
     }
+}
+
+impl Store {
+    const fn new(item: StoredGroup, state: State) -> Self {
+        Self { item, state, summary: None }
+    }
+
+    const fn is_closed(&self) -> bool {
+        matches!(self.state, State::Unopened(_) | State::Closed)
+    }
+}
+
+/// Returns the id that all groups with this group's key share.
+pub(crate) fn key(group: &GroupConfig) -> GroupId {
+    group.key.group_of(&UniqueId::zero())
+}
+
+const fn item(group: &GroupConfig) -> StoredGroup {
+    if group.is_zoned() { StoredGroup::InZone } else { StoredGroup::Id(group.id) }
 }
 
 fn is_large(store: &Path) -> bool {
@@ -137,11 +288,8 @@ mod tests {
 
     #[test]
     fn grp_90_the_list_is_bounded() {
-        let advertised = |count| {
-            let ids = (0..count).map(GroupId::from_usize);
-            let unopened = ids.map(|id| (id, StoredGroup::Id(id))).collect();
-            StoredGroups { unopened, ..StoredGroups::default() }.advertised()
-        };
+        let advertised =
+            |count| StoredGroups::of((0..count).map(GroupId::from_usize).collect()).advertised();
         assert!(!advertised(limits::STORED_GROUPS).contains(&StoredGroup::Unlisted));
         let full = advertised(limits::GROUPS);
         assert!(full.len() == limits::STORED_GROUPS + 1 && full.contains(&StoredGroup::Unlisted));

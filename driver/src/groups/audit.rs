@@ -1,0 +1,363 @@
+//! Checks of the data that operations on open Raft groups do not cover (GRP-120).
+//!
+//! Only a program can open a group, so a closed store never moves to a new host. A node therefore
+//! refuses to retire, and is not redundant, while that could lose one.
+
+use std::{collections::BTreeSet, fmt, pin::pin, sync::Arc, time::Duration};
+
+use futures_util::future::{Either, join_all, select};
+use mosaik_proto::{
+    PeerId, Short,
+    discovery::{Abilities, PeerEntry, StoredGroup},
+    groups::OperatorError,
+    ids::GroupId,
+    limits,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    member::problem::list,
+    noop::NoOp,
+    persist::{
+        closed_store::{self, ClosedStore, Content},
+        store_label::Label,
+        stored_groups,
+    },
+    registry::Registry,
+    state_machine::StateMachine as _,
+    wait_conditions::GroupFuture,
+};
+use crate::discovery::Discovery;
+
+/// The time in which a node that is said to hold a store has to respond.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of holders of an eventual collection that are asked. One response is enough.
+const EVENTUAL_PROBES: usize = 3;
+
+/// A group or collection whose stored data could be lost or overlooked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DataAtRisk {
+    /// The id of the group.
+    pub id: GroupId,
+    /// The declared name, if it was recorded. May contain any character.
+    pub name: Option<String>,
+    /// What is wrong, and the remedy.
+    pub reason: String,
+}
+
+/// The eventual collections of a node, for the checks and the control channel.
+pub(crate) trait Eventual: Send + Sync {
+    /// Returns the collections that are open.
+    fn list(&self) -> Vec<OpenGroup>;
+
+    /// Resolves when another member has all that this replica has now.
+    fn replicated(&self, id: &GroupId) -> GroupFuture<()>;
+
+    /// Starts the compaction of a collection, if it is open.
+    fn compact(&self, id: &GroupId) -> Option<GroupFuture<Result<(), OperatorError>>>;
+}
+
+/// An open group or eventual collection.
+pub(crate) struct OpenGroup {
+    pub(crate) id: GroupId,
+    pub(crate) name: Option<String>,
+    /// The id that all groups of its key share.
+    pub(crate) key: GroupId,
+    pub(crate) is_durable: bool,
+    /// True if it is online and was never written.
+    pub(crate) is_blank: bool,
+}
+
+/// The open and the closed groups of a node at one moment.
+pub(crate) struct Audit<'a> {
+    registry: &'a Registry,
+    eventual: &'a dyn Eventual,
+    open: Vec<OpenGroup>,
+    closed: Vec<ClosedStore>,
+    /// The names and keys of all stores in the data directory.
+    on_disk: Vec<GroupId>,
+    /// Set if the data directory cannot be listed.
+    failure: Option<DataAtRisk>,
+}
+
+impl<'a> Audit<'a> {
+    /// Reads the closed stores.
+    pub(crate) async fn begin(registry: &'a Registry, eventual: &'a dyn Eventual) -> Self {
+        let mut open = open_groups(registry);
+        open.extend(eventual.list());
+        let mut known = registry.stored(|stored| stored.known());
+        known.extend(open.iter().map(|group| (group.id, None)));
+        let mut closed = Vec::new();
+        for (id, summary) in &known {
+            if let Some(summary) = summary.clone() {
+                closed.push(ClosedStore { id: *id, summary, content: Content::Raft });
+            }
+        }
+        let mut this =
+            Self { registry, eventual, open, closed, on_disk: Vec::new(), failure: None };
+        this.read_stores(known.into_keys().collect()).await;
+        this
+    }
+
+    /// Returns the data that would be lost with this node, apart from its open Raft groups.
+    pub(crate) async fn of_retirement(&self) -> Vec<DataAtRisk> {
+        let mut risks = Vec::from_iter(self.failure.clone());
+        for store in self.closed.iter().filter(|store| self.is_needed(store)) {
+            let why = match &store.content {
+                Content::Raft => IS_VOTER.into(),
+                Content::Eventual => "other members may lack some of its writes".into(),
+                Content::Unreadable(error) => unreadable(error),
+            };
+            risks.push(at_risk(store, &why));
+        }
+        let mut eventual = self.eventual.list();
+        eventual.retain(|group| group.is_durable && !group.is_blank);
+        let waits = eventual
+            .iter()
+            .map(|group| self.within(limits::RETIRE_WAIT, self.eventual.replicated(&group.id)));
+        let results = join_all(waits).await;
+        for (group, _) in eventual.iter().zip(results).filter(|(_, result)| result.is_none()) {
+            let reason = format!(
+                "no other member has all writes of this eventual collection. Open it on a host \
+                 that stays, and retry. If it is no longer needed, close it and run {}",
+                forget(&group.id)
+            );
+            risks.push(group.at_risk(reason));
+        }
+        risks
+    }
+
+    /// Returns the closed stores that one more lost host could lose or leave without a quorum, and
+    /// the empty collections that hide data.
+    pub(crate) async fn of_redundancy(&self) -> Vec<DataAtRisk> {
+        let mut risks = Vec::from_iter(self.failure.clone());
+        let needed: Vec<_> = self.closed.iter().filter(|store| self.is_needed(store)).collect();
+        let peers = self.probe(needed.iter().flat_map(|store| self.holders(store)).collect()).await;
+        for store in needed {
+            let holds = |peer: &PeerEntry| may_hold(peer, store);
+            let why = match &store.content {
+                Content::Raft => self.missing_voters(store, &peers),
+                // Such a store is not advertised, so there is nothing to compare it with.
+                Content::Eventual if store.summary.is_zoned => None,
+                Content::Eventual if peers.iter().any(holds) => None,
+                Content::Eventual => Some("no other reachable node stores it".into()),
+                Content::Unreadable(error) => Some(unreadable(error)),
+            };
+            risks.extend(why.map(|why| at_risk(store, &why)));
+        }
+        risks.extend(self.hidden_data());
+        risks
+    }
+
+    /// Returns the fellow voters that advertise closed stores which this node does not have.
+    pub(crate) fn elsewhere(&self) -> Vec<PeerId> {
+        let mut voters = BTreeSet::new();
+        let mut own = self.registry.stored(|stored| stored.advertised());
+        own.extend(self.on_disk.iter().copied().map(StoredGroup::Id));
+        for member in self.registry.members() {
+            let status = member.published.view.read(|view| Arc::clone(&view.status));
+            voters.extend(status.voters.iter().map(|voter| voter.seat.peer));
+            // A group has only one voter before its first write.
+            voters.extend(status.bonds.iter().filter(|_| status.log.index().is_zero()));
+        }
+        voters.extend(self.closed.iter().flat_map(|store| &store.summary.voters));
+        own.extend(self.open.iter().flat_map(|group| [group.id, group.key]).map(StoredGroup::Id));
+        let catalog = self.registry.shared.catalog();
+        let has_more = |peer: &PeerEntry| {
+            let open = peer.groups().iter().copied().map(StoredGroup::Id);
+            peer.stores_besides(own.iter().copied().chain(open)) > 0
+        };
+        voters.remove(&self.registry.shared.me);
+        voters.into_iter().filter(|voter| catalog.get(voter).is_some_and(has_more)).collect()
+    }
+
+    /// Reads the stores of the data directory, except the `known` ones.
+    async fn read_stores(&mut self, known: BTreeSet<GroupId>) {
+        let shared = &self.registry.shared;
+        let Some(dir) = shared.data_dir.as_ref().map(|dir| dir.dir().to_owned()) else { return };
+        let read = move || {
+            let mut on_disk = Vec::new();
+            let mut closed = Vec::new();
+            for (id, path) in closed_store::all(&dir)? {
+                let label = Label::read(&path);
+                on_disk.extend([id, label.map_or(id, |label| label.key())]);
+                // Singletons and other groups that only elect a leader have no data.
+                let is_stateless = label.is_some_and(|label| label.machine() == NoOp.signature());
+                if !known.contains(&id) && !is_stateless {
+                    closed.extend(ClosedStore::read(id, &path));
+                }
+            }
+            std::io::Result::Ok((on_disk, closed))
+        };
+        match shared.background.run_and_wait(read).await {
+            Ok((on_disk, closed)) => {
+                for store in closed.iter().filter(|store| store.content == Content::Raft) {
+                    self.registry.stored(|stored| stored.on_read(&store.id, &store.summary));
+                }
+                self.on_disk = on_disk;
+                self.closed.extend(closed);
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => {
+                let reason = format!("cannot list the data directory: {error}");
+                self.failure = Some(DataAtRisk { id: GroupId::zero(), name: None, reason });
+            }
+        }
+    }
+
+    fn is_needed(&self, store: &ClosedStore) -> bool {
+        store.content != Content::Raft || store.summary.voters.contains(&self.registry.shared.me)
+    }
+
+    /// Returns the other nodes that should have a copy of a store.
+    fn holders(&self, store: &ClosedStore) -> Vec<PeerId> {
+        let shared = &self.registry.shared;
+        let is_other = |peer: &PeerId| *peer != shared.me;
+        if store.content != Content::Eventual {
+            return store.summary.voters.iter().copied().filter(is_other).collect();
+        }
+        let catalog = shared.catalog();
+        let holders = catalog.peers().filter(|peer| may_hold(peer, store));
+        holders.map(PeerEntry::id).filter(is_other).take(EVENTUAL_PROBES).collect()
+    }
+
+    /// Returns the current records of the peers that respond. The catalog alone is not enough,
+    /// because it keeps a crashed node for a while.
+    async fn probe(&self, peers: BTreeSet<PeerId>) -> Vec<PeerEntry> {
+        let discovery = Discovery { shared: Arc::clone(&self.registry.shared) };
+        let probes =
+            peers.iter().map(|peer| self.within(PROBE_TIMEOUT, discovery.sync_with(*peer)));
+        let results = join_all(probes).await;
+        let catalog = discovery.catalog();
+        let responded =
+            peers.iter().zip(results).filter(|(_, result)| matches!(result, Some(Ok(_))));
+        responded.filter_map(|(peer, _)| catalog.get(peer).cloned()).collect()
+    }
+
+    /// Says why the voters of a closed store cannot lose one of them.
+    fn missing_voters(&self, store: &ClosedStore, peers: &[PeerEntry]) -> Option<String> {
+        let voters = store.summary.voters.len();
+        let mut missing = self.holders(store);
+        missing.retain(|id| !peers.iter().any(|peer| peer.id() == *id && may_hold(peer, store)));
+        if missing.is_empty() {
+            return (voters < 3)
+                .then(|| format!("it is on {voters} of the 3 voters that it needs"));
+        }
+        let quorum = if 2 * missing.len() >= voters {
+            " (if they are permanently lost, it needs `mosaik recover` once it is open)"
+        } else {
+            ""
+        };
+        Some(format!(
+            "these voters are unreachable or no longer store it: {}{quorum}",
+            list(&missing)
+        ))
+    }
+
+    /// Returns the open collections that are empty, while other types have data under their name.
+    fn hidden_data(&self) -> Vec<DataAtRisk> {
+        const GUIDE: &str = "Migrate it as docs/guides/changing-types.md describes";
+        let mut risks = Vec::new();
+        for group in self.open.iter().filter(|group| group.is_blank) {
+            for store in self.closed.iter().filter(|store| store.summary.key == group.key) {
+                risks.push(group.at_risk(format!(
+                    "it is empty, and hides data that other types have stored under the same name. \
+                     {GUIDE}, or discard it with {} on each host",
+                    forget(&store.id)
+                )));
+            }
+        }
+        for member in self.registry.members() {
+            for name in member.find_hidden.get().map(|find| find()).unwrap_or_default() {
+                let reason = format!(
+                    "its collection {name:?} is empty, and hides data that other types have stored \
+                     under the same name. {GUIDE}, or delete the collection of the old types"
+                );
+                let name = member.settings.name.as_deref().map(str::to_owned);
+                risks.push(DataAtRisk { id: *member.id(), name, reason });
+            }
+        }
+        risks
+    }
+
+    async fn within<T>(&self, time: Duration, future: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(future), pin!(self.registry.shared.background.sleep(time))).await {
+            Either::Left((output, _)) => Some(output),
+            Either::Right(_) => None,
+        }
+    }
+}
+
+impl DataAtRisk {
+    /// Describes a closed store that lists this node as a voter.
+    pub(crate) fn of_voter(id: GroupId, name: Option<String>) -> Self {
+        Self { id, name, reason: closed_reason(&id, IS_VOTER) }
+    }
+}
+
+impl fmt::Display for DataAtRisk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(name) = &self.name {
+            write!(f, "{name:?}#")?;
+        }
+        write!(f, "{}: {}", Short(&self.id), self.reason)
+    }
+}
+
+impl OpenGroup {
+    fn at_risk(&self, reason: String) -> DataAtRisk {
+        DataAtRisk { id: self.id, name: self.name.clone(), reason }
+    }
+}
+
+const IS_VOTER: &str = "its storage lists this node as a voter";
+
+/// Returns the problem of a closed store, followed by the remedies.
+pub(crate) fn closed_reason(id: &GroupId, why: &str) -> String {
+    format!(
+        "the group is not open, and {why}. Have the program open it on this host and on all that \
+         are to keep it, and retry. If it is no longer needed, run {} on each host",
+        forget(id)
+    )
+}
+
+fn forget(id: &GroupId) -> String {
+    format!("`mosaik forget DIR --group {}`", Short(id))
+}
+
+pub(crate) fn unreadable(error: &str) -> String {
+    format!("its storage cannot be read ({error})")
+}
+
+fn at_risk(store: &ClosedStore, why: &str) -> DataAtRisk {
+    let name = store.summary.name.clone();
+    DataAtRisk { id: store.id, name, reason: closed_reason(&store.id, why) }
+}
+
+fn open_groups(registry: &Registry) -> Vec<OpenGroup> {
+    let groups = registry.members().into_iter().map(|member| OpenGroup {
+        id: *member.id(),
+        name: member.settings.name.as_deref().map(str::to_owned),
+        key: stored_groups::key(&member.settings),
+        is_durable: member.settings.durable,
+        is_blank: member.published.view.read(|view| view.is_online())
+            && member.published.log.read(|log| log.index().is_zero()),
+    });
+    groups.collect()
+}
+
+/// Returns false if a peer's record shows that it does not have this store.
+fn may_hold(peer: &PeerEntry, store: &ClosedStore) -> bool {
+    let is_unnamed = match store.content {
+        // Eventual collections are left out of a full list without a mark.
+        Content::Eventual => peer.stores_besides([]) >= limits::STORED_GROUPS,
+        _ if store.summary.is_zoned && peer.lists_store(StoredGroup::InZone) => true,
+        _ => peer.lists_store(StoredGroup::Unlisted),
+    };
+    is_unnamed
+        || !peer.abilities().has(Abilities::STORE_LIST)
+        || peer.is_in(&store.id)
+        || peer.lists_store(StoredGroup::Id(store.id))
+        || peer.lists_store(StoredGroup::Id(store.summary.key))
+}

@@ -1,0 +1,67 @@
+//! Reads the stores of a data directory that are not open. All functions block.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use mosaik_proto::{host::fs, ids::GroupId};
+
+use super::{
+    schema::has_commands,
+    store_label::{About, Label, StoreKind, store_id},
+    stored_groups::Summary,
+};
+use crate::backup;
+
+/// A store with writes whose group is not open.
+pub(crate) struct ClosedStore {
+    pub(crate) id: GroupId,
+    pub(crate) summary: Arc<Summary>,
+    pub(crate) content: Content,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    Raft,
+    Eventual,
+    /// The log cannot be read for this reason, so its voters are unknown.
+    Unreadable(String),
+}
+
+/// Returns the names and paths of the stores in a data directory.
+pub(crate) fn all(dir: &Path) -> io::Result<Vec<(GroupId, PathBuf)>> {
+    let mut stores = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        stores.extend(store_id(&entry.file_name()).map(|id| (id, entry.path())));
+    }
+    stores.sort_unstable();
+    Ok(stores)
+}
+
+impl ClosedStore {
+    /// Reads a store. Returns `None` if it has no writes, or is gone.
+    pub(crate) fn read(id: GroupId, path: &Path) -> Option<Self> {
+        let about = About::read(path);
+        let mut summary = Summary {
+            name: about.name().map(str::to_owned),
+            key: Label::read(path).map_or(id, |label| label.key()),
+            is_zoned: matches!(about.kind(), Some(StoreKind::Zoned | StoreKind::Eventual)),
+            voters: Vec::new(),
+        };
+        let content = if about.is_eventual() {
+            has_commands(path).then_some(Content::Eventual)?
+        } else {
+            match backup::describe(id, path) {
+                Ok(group) => {
+                    summary.voters = group.filter(|group| !group.last.is_zero())?.voters;
+                    Content::Raft
+                }
+                Err(error) => Content::Unreadable(error.to_string()),
+            }
+        };
+        fs::is_present(path).then(|| Self { id, summary: Arc::new(summary), content })
+    }
+}

@@ -1,0 +1,138 @@
+//! `mosaik groups --wait redundant`.
+
+use mosaik_proto::PeerId;
+
+use super::{
+    connection::Connection,
+    console::Console,
+    failure::Fallible,
+    format::{self, title},
+    session::Session,
+    target::{self, Target, is_stored},
+};
+use crate::groups::control::{Condition, Findings, GroupState, Response, Scope};
+
+/// The result of one check of the selected groups.
+#[derive(Default)]
+struct Report {
+    groups: Vec<Checked>,
+    elsewhere: Vec<PeerId>,
+}
+
+struct Checked {
+    group: GroupState,
+    /// The reasons why the group is not redundant.
+    reasons: Vec<String>,
+}
+
+/// Returns the last state of the groups, and the titles of those that are not redundant.
+pub(super) async fn wait(session: &Session<'_>) -> Fallible<(Vec<GroupState>, Vec<String>)> {
+    let Session { console, target } = *session;
+    let passed = |report: &Report| report.groups.iter().all(|checked| checked.reasons.is_empty());
+    let report = session.poll("redundancy", |node| check(target, node), passed).await?;
+    let mut groups = Vec::new();
+    let mut late = Vec::new();
+    for Checked { mut group, reasons } in report.groups {
+        if is_stored(&group) {
+            // The reasons already say so if the store cannot be read.
+            group = target.read(&group).ok().flatten().unwrap_or(group);
+        }
+        if !reasons.is_empty() {
+            late.push(title(&group));
+            if group.is_online() {
+                group.condition = Condition::Online;
+            }
+        }
+        // The state of an offline group has a better reason.
+        if group.is_online() || is_stored(&group) {
+            for why in reasons {
+                console.err(&format!("{}: {}", title(&group), format::clean(&why)));
+            }
+        }
+        groups.push(group);
+    }
+    warn_of_missing_stores(console, &report.elsewhere);
+    Ok((groups, late))
+}
+
+/// Only warns, because the stores may belong to another role. Their names are not advertised.
+pub(super) fn warn_of_missing_stores(console: &dyn Console, voters: &[PeerId]) {
+    for voter in voters {
+        console.err(&format!(
+            "warning: the voter {voter} stores closed groups that this node and its backups lack. \
+             `mosaik groups` there names them. Check and back up that host too, or open them on all \
+             hosts"
+        ));
+    }
+}
+
+async fn check(target: &Target, node: Connection<'_>) -> Fallible<Report> {
+    let open = node.groups().await?;
+    let stored = target.named_except(&open)?;
+    let is_unused =
+        open.is_empty() && stored.iter().all(|group| group.condition == Condition::Eventual);
+    if is_unused && !target.has_tombstones() {
+        return Err(format!("found no groups in {:?}", target.dir).into());
+    }
+    let selected = select(target, open, stored)?;
+    let ids: Vec<_> =
+        selected.iter().filter(|group| !is_stored(group)).map(|group| group.id).collect();
+    let Response { results, groups, findings } =
+        node.auditing(Scope::Redundancy).check_redundancy(ids.clone()).await?;
+    let can_audit = findings.is_some();
+    let Findings { risks, elsewhere, is_starting } = findings.unwrap_or_default();
+    // A group that was opened or closed meanwhile has not been checked.
+    let was_stored =
+        |group: &GroupState| selected.iter().any(|old| old.id == group.id && is_stored(old));
+    let stored = target.named_except(&groups)?;
+    let mut report = Report { groups: Vec::new(), elsewhere };
+    for group in select(target, groups, stored)? {
+        let result = match ids.iter().position(|id| *id == group.id) {
+            _ if group.condition == Condition::Eventual => Ok(()),
+            Some(at) if at < results.len() => results[at].clone(),
+            Some(_) if seems_redundant(&group) => Ok(()),
+            _ if !is_stored(&group) || !was_stored(&group) => Err("not redundant".into()),
+            _ if ids.is_empty() && (is_starting || !can_audit) => {
+                Err("the program has not opened it yet".into())
+            }
+            _ => Ok(()),
+        };
+        report.groups.push(Checked { group, reasons: Vec::from_iter(result.err()) });
+    }
+    for risk in risks {
+        match report.groups.iter_mut().find(|checked| checked.group.id == risk.id) {
+            Some(checked) => checked.reasons.push(risk.reason),
+            // Its storage is outside the data directory.
+            None if target.group.is_none() => {
+                let group = target::named(risk.id, risk.name, false);
+                report.groups.push(Checked { group, reasons: vec![risk.reason] });
+            }
+            None => {}
+        }
+    }
+    report.groups.retain(|checked| {
+        checked.group.condition != Condition::Eventual || !checked.reasons.is_empty()
+    });
+    Ok(report)
+}
+
+/// Returns the selected groups, which are none on a host whose groups were all deleted.
+fn select(
+    target: &Target,
+    open: Vec<GroupState>,
+    mut stored: Vec<GroupState>,
+) -> Fallible<Vec<GroupState>> {
+    if target.group.is_some() {
+        stored.retain(|group| group.condition == Condition::Closed);
+    } else if open.is_empty() && stored.is_empty() {
+        return Ok(Vec::new());
+    }
+    target.select_among(open, stored)
+}
+
+/// Judges a group of an older node, which cannot check. Before the first write, its members are not
+/// voters yet.
+fn seems_redundant(group: &GroupState) -> bool {
+    group.condition == Condition::Redundant
+        || group.last == 0 && group.is_online() && group.members.len() >= 3
+}

@@ -1,0 +1,234 @@
+//! Simulated servers with the runbook's settings, and the CLI on each.
+
+use std::{
+    path::Path,
+    sync::{Arc, Mutex, mpsc},
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use mosaik::{
+    backup::{Progress, RestoreOptions},
+    collections::Map,
+    driver::{
+        Network,
+        operator::{self, Console, Failure, Goal, Target},
+    },
+    proto::{Digest, time::Instant},
+};
+use mosaik_sim::{Cluster, HostId, Role, level2::Host};
+
+use crate::common::simulated_nodes::{Nodes, modelled};
+
+pub(super) type Numbers = Map<u32, u32>;
+
+/// The time in which a closed collection has left, and the other hosts know it.
+pub(super) const SETTLE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(15);
+const BACKUP: &str = "/backup/app.backup";
+
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
+    commands: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Command {
+    WaitRedundant,
+    Retire,
+    RemoveMember(String),
+    Forget(&'static str),
+    Backup,
+    RestoreInPlace,
+    Recover,
+}
+
+/// The exit code of a command, all that it has printed, and how long it took.
+#[derive(Debug)]
+pub(super) struct Output {
+    pub(super) code: u8,
+    pub(super) text: String,
+    pub(super) elapsed: Duration,
+}
+
+struct Terminal {
+    host: Host,
+    entropy: Mutex<Digest>,
+    text: Arc<Mutex<String>>,
+}
+
+impl Site {
+    /// Starts the hosts 0, 1 and 2.
+    pub(super) fn new(seed: u64) -> Self {
+        let mut site = Self { cluster: modelled(seed), commands: 0 };
+        for _ in 0..3 {
+            site.add();
+        }
+        site
+    }
+
+    /// Starts another host, whose number is the next one.
+    pub(super) fn add(&mut self) {
+        let host = self.cluster.add_node(Role::Server, |builder| builder.with_founders(2));
+        self.cluster.start(host);
+        self.cluster.pass(Duration::from_millis(500));
+    }
+
+    pub(super) fn node(&self, host: usize) -> Network {
+        self.cluster.network(HostId(host)).expect("the host runs")
+    }
+
+    pub(super) fn id(&self, host: usize) -> String {
+        self.node(host).local().id().to_string()
+    }
+
+    pub(super) fn restart(&mut self, host: usize) {
+        self.cluster.stop(HostId(host));
+        self.cluster.start(HostId(host));
+    }
+
+    pub(super) fn open(&self, name: &str, hosts: &[usize]) -> Vec<Numbers> {
+        hosts.iter().map(|host| Map::new(&self.node(*host), name)).collect()
+    }
+
+    /// Opens a map on the first three hosts, and writes `1 => 100` to all of them.
+    pub(super) fn filled(&mut self, name: &str) -> Vec<Numbers> {
+        let maps = self.open(name, &[0, 1, 2]);
+        self.fill(&maps);
+        maps
+    }
+
+    pub(super) fn fill(&mut self, maps: &[Numbers]) {
+        self.cluster.wait(maps[0].when().online());
+        self.cluster.wait(maps[0].insert(1, 100)).expect("committed");
+        for map in maps {
+            self.cluster.wait(map.admin().redundant());
+        }
+    }
+
+    pub(super) fn close<T>(&mut self, handles: T) {
+        drop(handles);
+        self.cluster.pass(SETTLE);
+    }
+
+    #[track_caller]
+    pub(super) fn assert_filled(&mut self, map: &Numbers) {
+        self.cluster.wait(map.when().online());
+        while self.cluster.wait(map.sync()).is_err() {}
+        assert_eq!(map.get(&1), Some(100));
+    }
+
+    /// Runs a command, and checks its exit code and parts of its output.
+    #[track_caller]
+    pub(super) fn expect(
+        &mut self,
+        host: usize,
+        command: Command,
+        code: u8,
+        parts: &[&str],
+    ) -> Output {
+        let output = self.run(host, command);
+        assert_eq!(output.code, code, "{output:?}");
+        for part in parts {
+            assert!(output.text.contains(part), "{part:?} is missing: {output:?}");
+        }
+        output
+    }
+
+    fn run(&mut self, host: usize, command: Command) -> Output {
+        self.commands += 1;
+        let text = Arc::<Mutex<String>>::default();
+        let terminal = Terminal {
+            host: self.cluster.world().host(HostId(host)),
+            entropy: Mutex::new(Digest::hash(&self.commands.to_le_bytes())),
+            text: Arc::clone(&text),
+        };
+        let (done, results) = mpsc::channel();
+        self.cluster.world().spawn_on(HostId(host), async move {
+            let begun = terminal.now();
+            let result = command.run(&terminal).await;
+            if let Err(failure) = &result {
+                terminal.err(&failure.to_string());
+            }
+            let code = match result {
+                Ok(()) => 0,
+                Err(Failure::Problems(_) | Failure::TimedOut { .. }) => 1,
+                Err(Failure::Aborted(_)) => 2,
+            };
+            done.send((code, terminal.now().saturating_sub(begun))).expect("the test waits");
+        });
+        let mut result = None;
+        self.cluster.wait_until(|| {
+            result = result.or(results.try_recv().ok());
+            result.is_some()
+        });
+        let (code, elapsed) = result.expect("the command has ended");
+        let text = text.lock().unwrap().clone();
+        Output { code, text, elapsed }
+    }
+}
+
+impl Command {
+    async fn run(self, console: &Terminal) -> Result<(), Failure> {
+        let mut target = Target { dir: "/data".into(), group: None, timeout: TIMEOUT };
+        let file = Path::new(BACKUP);
+        match self {
+            Self::WaitRedundant => {
+                for group in operator::groups(console, &target, Some(Goal::Redundant)).await? {
+                    console.out(&format!("{:?} is {:?}", group.name.unwrap(), group.condition));
+                }
+                Ok(())
+            }
+            Self::Retire => operator::retire(console, &target).await,
+            Self::RemoveMember(peer) => operator::remove_member(console, &target, &peer).await,
+            Self::Forget(name) => {
+                target.group = Some(name.into());
+                operator::forget(console, &target).await
+            }
+            Self::Backup => {
+                operator::backup(console, &target.dir, file, false, TIMEOUT).await.map(drop)
+            }
+            Self::RestoreInPlace => {
+                let options = RestoreOptions::default().with_replace(true);
+                operator::restore(console, file, &target.dir, &options).await.map(drop)
+            }
+            Self::Recover => operator::recover(console, &target).await,
+        }
+    }
+}
+
+impl Console for Terminal {
+    fn now(&self) -> Duration {
+        self.host.world_now().since(Instant::ZERO)
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(self.host.sleep(duration))
+    }
+
+    fn entropy(&self) -> [u8; 32] {
+        let entropy = &mut *self.entropy.lock().unwrap();
+        *entropy = entropy.derive("next");
+        *entropy.as_bytes()
+    }
+
+    fn out(&self, line: &str) {
+        self.text.lock().unwrap().extend([line, "\n"]);
+    }
+
+    fn err(&self, line: &str) {
+        self.out(line);
+    }
+
+    fn confirm(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn waiting(&self, _: &str) -> Box<dyn Send + '_> {
+        Box::new(())
+    }
+
+    fn progress(&self) -> Box<dyn FnMut(Progress) + '_> {
+        Box::new(drop)
+    }
+}
