@@ -13,23 +13,13 @@ use super::{
     action::Action::{Add, Recover, Recreate, Replace, Restore},
     environment::Factor,
     incident::Kind,
-    ledger::Rule::{Durability, IdleCost, Isolation, NoSilentGap, Progress, Readiness},
-    workload::State::{Closed, Deleted, Unused},
+    ledger::Rule::{Durability, IdleCost, NoSilentGap, Progress, Readiness},
+    workload::State::{Closed, Unused},
 };
 
 /// Of the entries that match, the first with the least effect applies.
 const LIST: &[KnownFailure] = &[
     // --- stored data ---
-    KnownFailure {
-        name: "closed-collection-lost",
-        description: "a group that no program has open does not move to new hosts",
-        effect: Effect::Workload,
-        matches: |run| {
-            let is_closed = run.was_during(Closed, &[Replace, Recover, Restore])
-                || run.is_in_store() && run.was_during(Deleted, &[Replace, Recover, Restore]);
-            is_closed && !run.breaks(Isolation)
-        },
-    },
     KnownFailure {
         name: "closed-collection-undeletable",
         description: "a collection cannot be deleted while the other members have it closed",

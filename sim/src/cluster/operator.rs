@@ -7,7 +7,7 @@ use std::{
 
 use mosaik_driver::{
     groups::control::{Condition, GroupState},
-    operator::{Failure, Goal},
+    operator::{Failure, Goal, format::title},
 };
 use mosaik_proto::{rng::Rng, time::Instant};
 
@@ -16,6 +16,7 @@ use super::{
     deployment::{Deployment, Flow, Stop},
     journal::Event,
     ledger::{Moment, Rule, Violation},
+    runbook,
     shared::lock,
     workload::State,
 };
@@ -170,6 +171,9 @@ impl<'a> Operator<'a> {
             self.give_up(host, &message)?;
             attempts.since = now;
         }
+        if runbook::follow_remedy(self, host, failure)? {
+            attempts.since = self.deployment.now();
+        }
         self.deployment.run_for(RETRY_DELAY)
     }
 
@@ -210,12 +214,21 @@ impl Attempts {
     }
 }
 
+/// Returns true if a group is not open, and is among the `late` titles of a timeout.
+pub(super) fn is_late_and_stored(group: &GroupState, late: &str) -> bool {
+    matches!(group.condition, Condition::Closed | Condition::Eventual)
+        && late.contains(&title(group))
+}
+
 /// Returns the message of a failure in one line, with the state of the groups that were late.
 pub(super) fn describe(failure: &Failure) -> String {
-    let Failure::TimedOut { groups, .. } = failure else {
+    let Failure::TimedOut { groups, late } = failure else {
         return failure.to_string().replace('\n', "; ");
     };
-    let late = groups.iter().filter(|group| group.condition != Condition::Redundant);
+    let late = groups.iter().filter(|group| match group.condition {
+        Condition::Closed | Condition::Eventual => is_late_and_stored(group, late),
+        condition => condition != Condition::Redundant,
+    });
     let is_online = late.clone().all(GroupState::is_online);
     let late = late.filter(|group| is_online || !group.is_online()).map(|group| {
         let name = group.name.as_deref().unwrap_or_default();

@@ -1,6 +1,7 @@
 //! The procedures of `docs/operations/runbook.md`.
 
 mod backups;
+mod closed;
 mod collections;
 mod hosts;
 mod secrets;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 pub(super) use self::{
     backups::{Backup, back_up},
+    closed::follow_remedy,
     collections::open_everywhere,
 };
 use super::{

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use mosaik_driver::operator::Goal;
 
-use super::hosts::start_empty;
+use super::{closed, hosts::start_empty};
 use crate::{
     cluster::{
         command::Command,
@@ -32,6 +32,8 @@ pub(in crate::cluster) fn back_up(
     operator: &mut Operator<'_>,
     server: HostId,
 ) -> Flow<Option<Backup>> {
+    // The copy of a closed collection may lack its last writes, or be on other hosts.
+    let closed = closed::open_all(operator)?;
     let mut attempts = operator.attempts();
     loop {
         operator.wait_until_up(server)?;
@@ -42,6 +44,7 @@ pub(in crate::cluster) fn back_up(
             Err(failure) if operator.has_nothing_to_do(&failure) => return Ok(None),
             Err(failure) => operator.retry(&mut attempts, server, &command, &failure)?,
             Ok(_) => {
+                closed::close_again(operator, &closed);
                 let deployment = &mut *operator.deployment;
                 deployment.record(Event::Note(format!("backup of {server}")));
                 let bytes = deployment.world.volume(server).read(&file);

@@ -7,7 +7,7 @@ use mosaik_driver::{
     operator::{Failure, Goal},
 };
 
-use super::{restart_clients, wait_for_servers};
+use super::{closed, open_everywhere, restart_clients, wait_for_servers};
 use crate::{
     cluster::{
         command::Command,
@@ -30,7 +30,8 @@ pub(super) fn replace(operator: &mut Operator<'_>) -> Flow {
         let members = &operator.deployment.members;
         let old = members.servers[position];
         let survivor = members.servers[other];
-        operator.wait_until_redundant(survivor)?;
+        // Only a host that stores a closed collection can check it.
+        wait_for_servers(operator)?;
         take_out(operator, old, survivor)?;
         if operator.deployment.members.seed == position {
             operator.deployment.members.seed = other;
@@ -39,17 +40,21 @@ pub(super) fn replace(operator: &mut Operator<'_>) -> Flow {
         operator.start(new);
         operator.wait_until_redundant(new)?;
     }
+    wait_for_servers(operator)?;
     restart_clients(operator)
 }
 
 /// Loses all servers but one, and forces a new cluster from it.
 pub(super) fn recover(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
     let servers = operator.deployment.members.servers.clone();
+    // The ledger has to know which writes the survivor has, and only an open collection tells.
+    let closed = closed::open_all(operator)?;
     let mut synced = operator.wait_until_redundant(survivor)?;
     // Of more than three voters, the check may not have counted the survivor.
     if servers.len() > 3 {
         synced = Moment::before(synced.time - ONLINE_LAG);
     }
+    closed::close_again(operator, &closed);
     operator.pause_up_to(Duration::from_secs(3))?;
     for server in servers.iter().filter(|server| **server != survivor) {
         operator.destroy(*server);
@@ -58,6 +63,8 @@ pub(super) fn recover(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
     operator.deployment.shared.lock().ledger.last_recovery = Some(operator.deployment.now());
     operator.deployment.allow_for_clocks();
     if operator.rng.chance(500_000) {
+        // A running node recovers only what is open.
+        open_everywhere(operator, &closed)?;
         recover_running(operator, survivor)?;
     } else {
         recover_stopped(operator, survivor)?;
@@ -89,7 +96,7 @@ pub(super) fn start_empty(operator: &mut Operator<'_>, servers: &[HostId]) -> Fl
 fn take_out(operator: &mut Operator<'_>, old: HostId, survivor: HostId) -> Flow {
     operator.wait_until_up(old)?;
     let peer = operator.deployment.hosts.network(old).map(|network| network.local().id());
-    if operator.rng.chance(500_000) && operator.run(old, &Command::Retire)?.is_ok() {
+    if operator.rng.chance(500_000) && retire(operator, old)? {
         operator.stop(&[old])?;
         operator.destroy(old);
         return Ok(());
@@ -107,6 +114,15 @@ fn take_out(operator: &mut Operator<'_>, old: HostId, survivor: HostId) -> Flow 
             Ok(_) => return Ok(()),
         }
     }
+}
+
+/// Returns true if a server has retired, if necessary after its closed collections were opened.
+fn retire(operator: &mut Operator<'_>, server: HostId) -> Flow<bool> {
+    let Err(failure) = operator.run(server, &Command::Retire)? else { return Ok(true) };
+    if !closed::follow_remedy(operator, server, &failure)? {
+        return Ok(false);
+    }
+    Ok(operator.run(server, &Command::Retire)?.is_ok())
 }
 
 fn add_server(operator: &mut Operator<'_>, position: usize) -> HostId {
