@@ -15,8 +15,8 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeleteError {
-    /// The group refused the request, for example because a member runs an older version or there is
-    /// no quorum. After [`OperatorError::TimedOut`] the deletion may still take effect.
+    /// The group refused the request, for example because a member runs an older version, other nodes
+    /// have it closed, or there is no quorum. After [`OperatorError::TimedOut`] the deletion may still take effect.
     #[error("deleting the collection failed: {0}")]
     Group(OperatorError),
     /// The store has no quorum, or the types of the collection are incompatible with its data.
@@ -34,6 +34,7 @@ impl<C: Content> Handle<C> {
             return self.admin().delete_group().await.map_err(DeleteError::Group);
         };
         let deleted = async {
+            check_open(&binding.group).await?;
             self.sync().await.map_err(DeleteError::Unavailable)?;
             delete_bound(binding).await
         };
@@ -57,6 +58,7 @@ pub(crate) async fn delete_named(
     group: &Group<StoreMachine>,
     name: StoreId,
 ) -> Result<bool, DeleteError> {
+    check_open(group).await?;
     group.admin().sync().await.map_err(DeleteError::Unavailable)?;
     let prefix = Blob::from(&name.as_bytes()[..]);
     if group.read(|machine| machine.catalog(|it| catalog::entries(it, &prefix).is_empty())) {
@@ -76,6 +78,15 @@ pub(crate) fn delete_for_cli(
         let missing = "the store has no collection of this name; nothing was changed";
         if found { Ok(()) } else { Err(missing.into()) }
     })
+}
+
+/// GRP-132: fails if the store's data is on nodes that have it closed. The read that follows reports
+/// any other problem.
+async fn check_open(group: &Group<StoreMachine>) -> Result<(), DeleteError> {
+    match group.admin().check_open().await {
+        Err(error @ OperatorError::NotOpen { .. }) => Err(DeleteError::Group(error)),
+        _ => Ok(()),
+    }
 }
 
 /// COL-15: commits a deletion, unless a member could not apply it.

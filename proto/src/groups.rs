@@ -76,6 +76,7 @@ mod freshness;
 mod group;
 mod health;
 mod index;
+mod index_floors;
 mod invariants;
 mod leader_probes;
 mod member;
@@ -94,6 +95,7 @@ mod step_context;
 mod tombstone;
 mod tombstone_delivery;
 mod tombstones;
+mod write_history;
 
 use alloc::{
     boxed::Box,
@@ -105,6 +107,8 @@ use bytes::Bytes;
 
 #[doc(hidden)]
 pub use self::compat::{Action, Event, Groups};
+#[doc(hidden)]
+pub use self::write_history::WriteHistory;
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     cluster::LOST_STORE,
@@ -278,6 +282,7 @@ impl GroupsCore {
             }
             Fact::Refusals => self.on_search(env, out),
             Fact::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
+            Fact::IndexFloors(floors) => self.on_stored_floors(&floors),
             Fact::Options { group, .. }
             | Fact::Committed { group, .. }
             | Fact::RemoveVoter { group, .. }
@@ -408,8 +413,8 @@ impl GroupsCore {
         out: &mut Outbox<CoreOutput>,
     ) {
         match self.shared.channels.first_frame(channel, &mut chunk, frames::opening_limit) {
-            Some(Ok(opened)) if opened.frame.kind == frames::TOMBSTONES => {
-                return self.on_claims(&opened, out);
+            Some(Ok(opened)) if opened.frame.kind != frames::OPEN => {
+                return self.on_claims(env, &opened, out);
             }
             Some(Ok(opened)) => {
                 self.on_opened(env, opened, out);

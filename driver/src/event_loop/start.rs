@@ -81,7 +81,10 @@ fn first_entry(
         entry.set_access(&advert.access);
         let extra =
             [traverses.then_some(Abilities::REACH), trace::ENABLED.then_some(Abilities::SPANS)];
-        let ours = Abilities::OURS.and(Abilities::DELETION).and(Abilities::STORE_LIST);
+        let ours = Abilities::OURS
+            .and(Abilities::DELETION)
+            .and(Abilities::STORE_LIST)
+            .and(Abilities::LOG_ENDS);
         entry.set_abilities(extra.into_iter().flatten().fold(ours, Abilities::and));
     })?;
     Ok(entry)

@@ -199,6 +199,7 @@ impl Admin {
     /// The request is sent before this method returns. Dropping the future does not cancel it.
     ///
     /// # Errors
+    /// [`OperatorError::NotOpen`] after 5 s if the data is on nodes that have the group closed,
     /// [`OperatorError::Outdated`] while a member runs a version without deletion,
     /// [`OperatorError::ReadOnly`], [`OperatorError::SplitBrain`], or [`OperatorError::NoQuorum`]. After
     /// [`OperatorError::TimedOut`] the group may still be deleted. Succeeds if it already is.
@@ -219,6 +220,12 @@ impl Admin {
     #[doc(hidden)]
     pub fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
         self.deletion(DeletionInput::Check)
+    }
+
+    /// Fails with [`OperatorError::NotOpen`] if the group's data is on nodes that have it closed.
+    #[doc(hidden)]
+    pub fn check_open(&self) -> GroupFuture<Result<(), OperatorError>> {
+        self.deletion(DeletionInput::CheckOpen)
     }
 
     /// Removes an unreachable voter without waiting for `dead_voter_timeout`. Works on any member
@@ -288,7 +295,17 @@ impl Admin {
         input: fn(RequestId) -> DeletionInput,
     ) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();
-        self.request(|request| Message::Fact(Fact::Deletion { group, input: input(request) }))
+        let reply =
+            self.request(|request| Message::Fact(Fact::Deletion { group, input: input(request) }));
+        let title = self.to_string();
+        Box::pin(async move {
+            let mut result = reply.await;
+            // The core knows only the id.
+            if let Err(OperatorError::NotOpen { group, .. }) = &mut result {
+                *group = title;
+            }
+            result
+        })
     }
 
     pub(super) fn request(

@@ -82,7 +82,7 @@ impl<R: Runtime> LoopHandler<R> {
     /// Begins the turn of a group that was joined or left, or has commands, reads or reports.
     pub(crate) fn turn(&mut self, group: GroupId) -> Option<Turn> {
         let first = match group {
-            NO_GROUP => [Event::Groups(self.registry.take_tombstones())].into(),
+            NO_GROUP => self.registry.take_tombstones().map(Event::Groups).into(),
             _ if self.groups.contains_key(&group) => VecDeque::new(),
             _ => self.open(group)?,
         };
@@ -259,6 +259,8 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             self.registry.on_deleted(member, tombstone, closes);
+        } else if let Report::IndexFloors(floors) = report {
+            self.registry.on_floors(floors);
         } else if let Report::DeletionClaims { peer, claims } = report {
             let task = self.registry.on_claims(peer, claims);
             task.into_iter().for_each(|task| self.runtime.spawn(task));

@@ -2,6 +2,7 @@
 
 pub(crate) mod closed_store;
 pub(super) mod legacy_id;
+pub(crate) mod log_end_file;
 pub(crate) mod schema;
 pub(super) mod snapshot_chunks;
 pub(super) mod snapshots;

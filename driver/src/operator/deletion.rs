@@ -24,7 +24,9 @@ pub async fn delete(
     let name = title(&group);
     let refusal = match group.condition {
         Condition::Eventual => Some("is an eventual collection, which cannot be deleted"),
-        Condition::Closed => Some("is not open on this node; use a writer that has it open"),
+        Condition::Closed => Some(
+            "is not open on this node; open it in the program, here and on a majority of its voters",
+        ),
         _ => None,
     };
     if let Some(why) = refusal {

@@ -7,6 +7,7 @@
 //! ├── incarnation   the number of the node's last run
 //! ├── lock, holder  the lock, and the process that holds it
 //! ├── tombstones    the groups that were deleted
+//! ├── log-ends      the indexes that deleted groups have used
 //! └── <group>/      the store of a group
 //! ```
 //!
@@ -262,6 +263,7 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         lock::HOLDER,
         atomic_swap::STAGING,
         crate::groups::persist::tombstone_file::FILE,
+        crate::groups::persist::log_end_file::FILE,
         "lost+found",
     ];
     for entry in fs::read_dir(dir)? {

@@ -92,6 +92,11 @@ impl Scan {
         Ok(Some(Self { base, term: hard.term, committed, snapshot, outline, segments, runs: 0 }))
     }
 
+    /// Returns the boot numbers that the store has recorded.
+    pub(crate) fn boots(&self) -> &[(mosaik_proto::raft::Seat, u64)] {
+        &self.outline.state.boots
+    }
+
     /// Reads all entries.
     pub(super) fn load(mut self, disk: &dyn Disk) -> Result<ReadOnly, StoreError> {
         let runs = std::iter::from_fn(|| self.next_run().transpose()).collect::<Result<_, _>>()?;

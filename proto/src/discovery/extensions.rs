@@ -50,7 +50,7 @@ macro_rules! abilities {
             /// The protocol features that this version supports with any driver.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST)];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS)];
         }
     };
 }
@@ -127,6 +127,11 @@ impl Abilities {
     /// support from the driver, which adds it to [`OURS`](Self::OURS).
     pub const DELETION: Self = Self(1 << 24);
 
+    /// Reads tombstones that say where the deleted log ended, and index floors (GRP-129, GRP-131).
+    /// The driver adds it together with [`DELETION`](Self::DELETION).
+    #[doc(hidden)]
+    pub const LOG_ENDS: Self = Self(1 << 28);
+
     /// Accounts for every closed store in its record (GRP-90). The driver adds it to
     /// [`OURS`](Self::OURS).
     #[doc(hidden)]
@@ -162,7 +167,8 @@ impl fmt::Debug for Abilities {
             .without(Self::OURS)
             .without(Self::REACH)
             .without(Self::DELETION)
-            .without(Self::STORE_LIST);
+            .without(Self::STORE_LIST)
+            .without(Self::LOG_ENDS);
         if unknown != Self::NONE {
             list.entry(&format_args!("{:#x}", unknown.0));
         }

@@ -473,6 +473,15 @@ pub enum OperatorError {
          so free some or remove entries, and see the log for other causes"
     )]
     CompactionFailed,
+    /// A deletion would not reach the group's data, because other nodes have the group closed.
+    #[error("{}", super::health::not_open(group, peers))]
+    #[non_exhaustive]
+    NotOpen {
+        /// The name or the short id of the group.
+        group: String,
+        /// The nodes that have to open it. Empty if it lacks founders.
+        peers: Vec<PeerId>,
+    },
 }
 
 /// A metric update from a group.

@@ -203,6 +203,7 @@ impl Group {
         let (commands, _, mut step) = self.member.parts(cx);
         commands.settle(&mut step);
         self.member.announce(cx);
+        self.member.note_write_time(cx);
         // Leaving waits for those outcomes, and must be last to act: nothing follows `Closed`.
         self.advance_leave(cx);
         if !self.member.is_closed() {

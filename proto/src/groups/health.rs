@@ -192,6 +192,19 @@ pub enum Blocked {
     /// The group, or this collection of a store, was deleted.
     #[error("the group or collection was deleted; open it again to start an empty one")]
     Deleted,
+    /// A peer has deleted the group, but this replica has later writes: the voters were reverted to
+    /// copies from before the deletion. It keeps its files and does not lead. Call `recover`.
+    #[error(
+        "this group was deleted on peer {peer}, but this replica has writes that the deletion never \
+         saw, so it has stopped and keeps its files; to continue with this data, run `mosaik recover \
+         --group NAME` (or call `recover`) on the member with the most up-to-date log. To discard it, \
+         delete the group after that"
+    )]
+    #[non_exhaustive]
+    DeletedElsewhere {
+        /// The peer that has reported the deletion.
+        peer: PeerId,
+    },
     /// This member is leaving the group.
     #[error("this member is leaving the group")]
     Leaving,
@@ -267,6 +280,22 @@ pub(super) fn not_redundant(voters: usize, missing: &[PeerId]) -> String {
         format!("not redundant: that takes three voters, and there are {voters}")
     } else {
         "not redundant: this member is offline, or the voters are changing".into()
+    }
+}
+
+/// Formats the message of [`OperatorError::NotOpen`](super::OperatorError::NotOpen).
+pub(super) fn not_open(group: &str, peers: &[PeerId]) -> String {
+    if peers.is_empty() {
+        format!(
+            "{group} is empty here, but is not open on enough founders to rule out that other nodes \
+             have its data; nothing changed: open it on the other writers too, and retry"
+        )
+    } else {
+        format!(
+            "{group} is not open on nodes that may have it on disk as a closed store: {}; nothing \
+             changed: open it there too, and retry",
+            list(peers)
+        )
     }
 }
 

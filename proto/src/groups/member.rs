@@ -10,9 +10,11 @@ mod rollback;
 mod snapshots;
 mod split_brain;
 mod storage;
+mod write_time;
 
 use alloc::{string::String, vec::Vec};
 
+use self::write_time::WriteTime;
 use super::{
     CoreOutput, Counter, GroupConfig, MemberOptions, Notice, OperatorError, Output, Rejection,
     bonds::{
@@ -69,6 +71,7 @@ pub(super) struct LocalMember {
     pub(super) changes: Changes,
     operator: Operator,
     commit_reports: CommitReports,
+    write_time: WriteTime,
     /// A reusable buffer for Raft's actions, empty between steps.
     actions: Outbox<raft::Action>,
 }
@@ -93,6 +96,7 @@ impl LocalMember {
             changes: Changes::BONDS | Changes::CLUSTER,
             operator: Operator::default(),
             commit_reports: CommitReports::default(),
+            write_time: WriteTime::default(),
             actions: Outbox::new(),
             config,
         };

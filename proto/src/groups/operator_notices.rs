@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use super::{Index, StoreFault};
+use super::{Blocked, Index, StoreFault};
 use crate::{
     Short,
     ids::PeerId,
@@ -57,6 +57,9 @@ pub enum Notice {
     IndexesReused(PeerId),
     /// This lineage was deleted, and this member has discarded its replica.
     Deleted(Lineage),
+    /// This peer has deleted the lineage, but this replica has later writes and is kept; see
+    /// [`Blocked::DeletedElsewhere`].
+    DeletedElsewhere(PeerId),
 }
 
 impl fmt::Display for Notice {
@@ -115,6 +118,9 @@ impl fmt::Display for Notice {
             ),
             Self::Deleted(lineage) => {
                 write!(f, "cluster {lineage} was deleted, and this member discarded its replica")
+            }
+            Self::DeletedElsewhere(peer) => {
+                write!(f, "{}", Blocked::DeletedElsewhere { peer: *peer })
             }
             Self::RolledBack(peer) => {
                 write!(f, "member {} was started from an older copy of its storage", Short(peer))

@@ -127,6 +127,9 @@ pub enum Fact {
     /// Tombstones that the driver has stored. Report them before joining any group, and again
     /// whenever the driver has deleted a store that was not open (GRP-116).
     Tombstones(Vec<Tombstone>),
+    /// The [`Report::IndexFloors`] that the driver has stored. Report them before joining any group.
+    #[doc(hidden)]
+    IndexFloors(Vec<DeletionClaim>),
     /// This member's previous storage was quarantined because it was damaged or rolled back. Report
     /// this before each [`Input::Loaded`](super::Input::Loaded) while the files exist. The member
     /// then does not bootstrap a new cluster (GRP-55).
@@ -236,6 +239,10 @@ pub enum DeletionInput {
     Delete(RequestId),
     /// Asks whether this member may write, and no member is known to lack support for deletion.
     Check(RequestId),
+    /// Fails with [`NotOpen`](super::OperatorError::NotOpen) if closed stores keep this member from
+    /// the group's data (GRP-132).
+    #[doc(hidden)]
+    CheckOpen(RequestId),
     /// The log holds deletions of parts of the state. Until this member discards its replica, it does
     /// not replicate to members that do not support deletion (COL-15).
     Require,
@@ -337,6 +344,10 @@ pub enum Report {
         /// The claims for which this node has no tombstone.
         claims: Vec<DeletionClaim>,
     },
+    /// Peers have told of higher indexes that deleted groups have used. The driver stores each claim in
+    /// place of an earlier one with the same id (GRP-131).
+    #[doc(hidden)]
+    IndexFloors(Vec<DeletionClaim>),
     /// The commit index of a durable member advanced. A driver that stores it, which needs no
     /// fsync, can serve local reads after a restart without a quorum (GRP-64). Reports are
     /// rate-limited.

@@ -251,7 +251,8 @@ impl View<'_> {
         };
         let raft = replica.raft();
         if raft.leader().is_none() {
-            return Some(self.without_leader(raft));
+            let outlived = replica.deleted_on.map(|peer| Blocked::DeletedElsewhere { peer });
+            return outlived.or_else(|| Some(self.without_leader(raft)));
         }
         if raft.role() == Role::Leader {
             if raft.log().term_at(raft.commit()) != Some(raft.term()) {

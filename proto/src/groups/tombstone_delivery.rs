@@ -19,7 +19,7 @@ use crate::{
     ids::{ChannelId, GroupId, PeerId},
     limits,
     links::DownReason,
-    wire::{self, CloseCode},
+    wire::CloseCode,
 };
 
 /// The owner of the channels and connections on which tombstones are delivered.
@@ -39,6 +39,16 @@ impl Cx<'_> {
     /// True if the peer is known not to support deletion. A peer without a record does not count.
     pub(super) fn lacks_deletion(&self, peer: &PeerId) -> bool {
         self.lacks(peer, Abilities::DELETION)
+    }
+
+    /// True if both this node and the peer advertise [`Abilities::LOG_ENDS`].
+    pub(super) fn reads_log_ends(&self, peer: &PeerId) -> bool {
+        self.has_ability(peer, Abilities::LOG_ENDS)
+            && self
+                .env
+                .catalog
+                .local()
+                .is_some_and(|ours| ours.abilities().has(Abilities::LOG_ENDS))
     }
 
     /// Keeps tombstones, and sends the new ones to the peers that are connected or name their groups.
@@ -67,7 +77,13 @@ impl Cx<'_> {
             self.shared.tombstones.deliveries.remove(&peer);
             return self.unwant(peer, NO_GROUP);
         };
-        let (claims, named) = tombstones.due(entry, delivery);
+        let (mut claims, named) = tombstones.due(entry, delivery);
+        let with_ends = self.reads_log_ends(&peer);
+        // Only once per connection, so that floors cannot circulate.
+        if with_ends && !delivery.has_floors && self.shared.links.contains_key(&peer) {
+            claims.extend(tombstones.floors.to_pass_on());
+            delivery.has_floors = claims.iter().any(|claim| !claim.names_lineage());
+        }
         let added = tombstones.added;
         if named.is_some() && named != delivery.named {
             self.want(peer, NO_GROUP);
@@ -80,7 +96,9 @@ impl Cx<'_> {
             self.unwant(peer, NO_GROUP);
         } else {
             let channel = self.open(link.link, (NO_GROUP, peer));
-            frames::put_tombstones(&claims, &mut |head, body| self.write(channel, head, body));
+            frames::put_tombstones(&claims, with_ends, &mut |head, body| {
+                self.write(channel, head, body)
+            });
             delivery.channel = Some(channel);
         }
         self.shared.tombstones.deliveries.insert(peer, delivery);
@@ -90,6 +108,7 @@ impl Cx<'_> {
     pub(super) fn reset_tombstone_delivery(&mut self, peer: PeerId) {
         let Some(delivery) = self.shared.tombstones.deliveries.get_mut(&peer) else { return };
         delivery.sent = 0;
+        delivery.has_floors = false;
         if let Some(channel) = delivery.channel.take() {
             delivery.named = None;
             self.close(channel, CloseCode::UNEXPECTED);
@@ -120,15 +139,33 @@ impl GroupsCore {
         }
     }
 
-    /// Passes the claims that are new to this node to the driver, and acknowledges the delivery by
-    /// closing the channel.
-    pub(super) fn on_claims(&mut self, opened: &Opened, out: &mut Outbox<CoreOutput>) {
+    pub(super) fn on_stored_floors(&mut self, floors: &[DeletionClaim]) {
+        for floor in floors {
+            self.shared.tombstones.floors.raise(floor.tag, floor.floor(), floor.at);
+        }
+    }
+
+    /// Passes the claims and floors that are new to this node to the driver, and acknowledges the
+    /// delivery by closing the channel.
+    pub(super) fn on_claims(
+        &mut self,
+        env: Env<'_>,
+        opened: &Opened,
+        out: &mut Outbox<CoreOutput>,
+    ) {
         let Opened { peer, channel, .. } = *opened;
-        let Ok(mut claims) = wire::decode::<Vec<DeletionClaim>>(&opened.frame.payload) else {
+        let Ok(mut claims) = frames::read_tombstones(opened.frame.kind, &opened.frame.payload)
+        else {
             return out.push(CoreOutput::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
         };
-        let known: BTreeSet<_> = self.shared.tombstones.claims().map(|claim| claim.token).collect();
-        claims.retain(|claim| !known.contains(&claim.token));
+        let tombstones = &mut self.shared.tombstones;
+        let note = |claim| tombstones.floors.on_claim(peer, claim, env.now.wall);
+        let floors: Vec<_> = claims.iter().filter_map(note).collect();
+        if !floors.is_empty() {
+            self.shared.reports.push(Report::IndexFloors(floors));
+        }
+        let known: BTreeSet<_> = tombstones.claims().map(|claim| claim.token).collect();
+        claims.retain(|claim| claim.names_lineage() && !known.contains(&claim.token));
         if !claims.is_empty() {
             self.shared.reports.push(Report::DeletionClaims { peer, claims });
         }
@@ -144,15 +181,24 @@ impl GroupsCore {
     ) -> bool {
         let Some((NO_GROUP, peer)) = self.shared.channels.owner(channel) else { return false };
         self.shared.channels.end(channel);
-        let delivery = self.shared.tombstones.deliveries.entry(peer).or_default();
-        if reason == DownReason::Closed(CloseCode::GRACEFUL_SHUTDOWN) {
-            delivery.channel = None;
-            self.context(env, out).send_tombstones(peer);
-        } else {
+        let cx = &mut self.context(env, out);
+        // Older versions drop a claim whose sender they do not admit yet.
+        let may_forget = !cx.reads_log_ends(&peer);
+        let delivery = cx.shared.tombstones.deliveries.entry(peer).or_default();
+        delivery.channel = None;
+        // A transport reports a graceful close as the end of the stream.
+        if !matches!(
+            reason,
+            DownReason::Finished | DownReason::Closed(CloseCode::GRACEFUL_SHUTDOWN)
+        ) {
             *delivery = Delivery::default();
-            let retry = env.now.mono + limits::TOMBSTONE_RETRY;
-            self.shared.timers.set(Timer::Tombstones(peer), Some(retry));
+        } else if may_forget && delivery.named.is_some() {
+            delivery.named = None;
+        } else {
+            cx.send_tombstones(peer);
+            return true;
         }
+        cx.set_timer(Timer::Tombstones(peer), Some(env.now.mono + limits::TOMBSTONE_RETRY));
         true
     }
 }

@@ -2,7 +2,10 @@
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
-use super::tombstone::{DeletionClaim, Tombstone};
+use super::{
+    index_floors::IndexFloors,
+    tombstone::{DeletionClaim, Tombstone},
+};
 use crate::{
     Digest,
     discovery::{PeerEntry, StoredGroup},
@@ -19,6 +22,7 @@ pub(super) struct Tombstones {
     /// The number of tombstones that were ever added.
     pub(super) added: u64,
     pub(super) deliveries: BTreeMap<PeerId, Delivery>,
+    pub(super) floors: IndexFloors,
 }
 
 #[derive(Debug)]
@@ -35,17 +39,24 @@ pub(super) struct Delivery {
     pub(super) sent: u64,
     /// A hash of the tombstones that the peer's record named at the last delivery.
     pub(super) named: Option<Digest>,
+    /// True once the index floors were passed on, on the current connection.
+    pub(super) has_floors: bool,
     /// The channel of a delivery that the peer has not acknowledged.
     pub(super) channel: Option<ChannelId>,
 }
 
 impl Tombstones {
     pub(super) const fn new() -> Self {
-        Self { held: BTreeMap::new(), added: 0, deliveries: BTreeMap::new() }
+        Self {
+            held: BTreeMap::new(),
+            added: 0,
+            deliveries: BTreeMap::new(),
+            floors: IndexFloors::new(),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.held.is_empty() && self.floors.to_pass_on().next().is_none()
     }
 
     pub(super) fn claims(&self) -> impl Iterator<Item = DeletionClaim> {
@@ -75,7 +86,9 @@ impl Tombstones {
             self.held.remove(&oldest);
         }
         self.added += 1;
-        self.held.insert(id, Held { tombstone, claim: tombstone.claim(), serial: self.added });
+        let claim = tombstone.claim();
+        self.floors.on_tombstone(&claim);
+        self.held.insert(id, Held { tombstone, claim, serial: self.added });
     }
 
     /// Returns the claims to send to a peer, and the new value of [`Delivery::named`].

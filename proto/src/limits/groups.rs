@@ -120,8 +120,11 @@ pub const STORED_GROUPS: usize = 256;
 pub const STORED_GRACE: Duration = Duration::from_secs(2);
 /// The tombstones of deleted groups that a node keeps, and of deleted collections that a store keeps.
 pub const TOMBSTONES: usize = 1_024;
-/// Wait before tombstones are sent again to a peer that did not acknowledge them.
+/// Wait before tombstones are sent again to a peer that did not acknowledge them, and before the
+/// sender of a claim is checked again.
 pub const TOMBSTONE_RETRY: Duration = Duration::from_secs(2);
+/// How long a deletion waits for running nodes to open the group, before it is refused.
+pub(crate) const DELETION_GRACE: Duration = Duration::from_secs(5);
 /// The maximum claims of deletions that wait to be checked against a node's closed stores.
 pub const DELETION_CLAIMS: usize = 8 * TOMBSTONES;
 /// The maximum members of one group that a node connects to.

@@ -159,7 +159,11 @@ impl GroupState {
             }
         }
         let condition = match status.blocked {
-            Some(Blocked::NoQuorum { .. } | Blocked::NeedsRecovery { .. }) => Condition::NoQuorum,
+            Some(
+                Blocked::NoQuorum { .. }
+                | Blocked::NeedsRecovery { .. }
+                | Blocked::DeletedElsewhere { .. },
+            ) => Condition::NoQuorum,
             Some(
                 Blocked::HistoryAway { .. }
                 | Blocked::AwaitingSeeds(_)

@@ -10,7 +10,6 @@ use std::{
 use mosaik_proto::{
     PeerId,
     discovery::StoredGroup,
-    groups::Tombstone,
     host::fs,
     ids::{GroupId, UniqueId},
     limits,
@@ -19,7 +18,8 @@ use mosaik_proto::{
 use super::{
     schema::{Record, has_commands},
     store_label::{About, Label, StoreKind, store_id},
-    store_removal, tombstone_file,
+    store_removal,
+    tombstone_file::StoredTombstones,
 };
 use crate::{
     groups::config::GroupConfig, runtime::blocking::Background, storage::directory::Directory,
@@ -39,7 +39,7 @@ pub(crate) struct StoredGroups {
     /// True once the program has opened a durable group.
     pub(crate) has_opened: bool,
     /// The tombstones that were found, until the registry takes them.
-    pub(crate) tombstones: Vec<Tombstone>,
+    pub(crate) tombstones: StoredTombstones,
 }
 
 #[derive(Clone, Debug)]
@@ -232,7 +232,7 @@ impl StoredGroups {
         if let Err(error) = store_removal::finish_all(dir) {
             tracing::warn!(%error, "cannot remove the files of a deleted group; it is retried at the next start");
         }
-        let tombstones = tombstone_file::load(&Directory::read_only(dir));
+        let tombstones = StoredTombstones::load(&Directory::read_only(dir));
         let mut found = Self { tombstones, ..Self::default() };
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
             let Some(name) = store_id(&entry.file_name()) else { continue };

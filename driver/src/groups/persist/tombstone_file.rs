@@ -3,10 +3,17 @@
 //! It has up to [`limits::TOMBSTONES`] slots with a checksum each. A tombstone is written into one
 //! slot, which lies within one disk sector, so a power failure cannot damage the others.
 
-use std::io;
+use std::{collections::BTreeMap, io};
 
-use mosaik_proto::{Digest, groups::Tombstone, limits, raft::Lineage, time::UnixMillis};
+use mosaik_proto::{
+    Digest,
+    groups::{DeletionClaim, Tombstone},
+    limits,
+    raft::Lineage,
+    time::UnixMillis,
+};
 
+use super::log_end_file;
 use crate::storage::disk::{Disk, DiskFile, read_full, write_full};
 
 /// The name of the file in a data directory.
@@ -15,8 +22,30 @@ pub(crate) const FILE: &str = "tombstones";
 const SLOT_BYTES: usize = 128;
 const CHECKSUM_BYTES: usize = 8;
 
+/// What a node has stored about deleted groups.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StoredTombstones {
+    pub(crate) tombstones: Vec<Tombstone>,
+    /// The claims that set the index floors.
+    pub(crate) floors: Vec<DeletionClaim>,
+}
+
+impl StoredTombstones {
+    /// Reads the tombstones, and completes them with the ends of their logs.
+    pub(crate) fn load(disk: &dyn Disk) -> Self {
+        let floors = log_end_file::load(disk);
+        let ends: BTreeMap<_, _> = floors.iter().map(|claim| (claim.id(), claim)).collect();
+        let complete = |tombstone: Tombstone| {
+            let end = ends.get(&tombstone.claim().id());
+            end.map_or(tombstone, |claim| tombstone.with_end_of(claim, None))
+        };
+        let tombstones = load(disk).into_iter().map(complete).collect();
+        Self { tombstones, floors }
+    }
+}
+
 /// Reads all tombstones that are intact.
-pub(crate) fn load(disk: &dyn Disk) -> Vec<Tombstone> {
+fn load(disk: &dyn Disk) -> Vec<Tombstone> {
     match disk.open(FILE).and_then(|file| slots(&*file)) {
         Ok(slots) => slots.into_iter().flatten().collect(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

@@ -10,7 +10,9 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    groups::{DeletionClaim, DeletionInput, Fact, Rejection, Tombstone},
+    groups::{
+        DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone, WriteHistory,
+    },
     host::fs,
     ids::{GroupId, UniqueId},
     limits,
@@ -21,10 +23,15 @@ use crate::{
     backup,
     groups::{
         member::LocalMember,
-        persist::{store_dir, store_label::store_id, store_removal, tombstone_file},
+        persist::{
+            log_end_file, store_dir,
+            store_label::store_id,
+            store_removal,
+            tombstone_file::{self, StoredTombstones},
+        },
     },
     shared::Shared,
-    storage::{directory::Directory, disk::Disk},
+    storage::{directory::Directory, disk::Disk, scan::Scan},
     sync::{event_source::Source, watch::lock},
 };
 
@@ -43,7 +50,11 @@ pub(super) struct Deletions {
     /// The directory of the tombstone file. The lock serializes the writes.
     disk: Mutex<Option<Box<dyn Disk>>>,
     /// Tombstones that the core has not been given yet.
-    unreported: Mutex<Vec<Tombstone>>,
+    unreported: Mutex<StoredTombstones>,
+    /// The index floors to store, or `None` while no work stores any. At most [`limits::TOMBSTONES`].
+    unstored: Mutex<Option<BTreeMap<[u8; 8], DeletionClaim>>>,
+    /// The claims of voters that have not sufficed to delete a closed store (GRP-130).
+    declined: Mutex<BTreeMap<GroupId, BTreeMap<PeerId, DeletionClaim>>>,
     /// The claims to check against closed stores, or `None` while no task checks any. At most
     /// [`limits::DELETION_CLAIMS`].
     unchecked: Mutex<Option<Claims>>,
@@ -51,7 +62,7 @@ pub(super) struct Deletions {
 
 impl Deletions {
     /// Starts with the tombstones that were read from the node's data directory.
-    pub(super) fn new(shared: &Shared, tombstones: Vec<Tombstone>) -> Self {
+    pub(super) fn new(shared: &Shared, tombstones: StoredTombstones) -> Self {
         let disk = shared.data_dir.as_ref().map(|it| Box::new(Directory::new(it.dir())) as _);
         let this = Self { disk: Mutex::new(disk), ..Self::default() };
         this.report(tombstones, shared);
@@ -61,20 +72,44 @@ impl Deletions {
     /// Keeps the tombstones on a simulated disk.
     #[cfg(feature = "conformance")]
     pub(super) fn use_disk(&self, disk: Box<dyn Disk>, shared: &Shared) {
-        self.report(tombstone_file::load(&*disk), shared);
+        self.report(StoredTombstones::load(&*disk), shared);
         *lock(&self.disk) = Some(disk);
     }
 
-    fn report(&self, tombstones: Vec<Tombstone>, shared: &Shared) {
-        if !tombstones.is_empty() {
-            lock(&self.unreported).extend(tombstones);
+    fn report(&self, stored: StoredTombstones, shared: &Shared) {
+        if !stored.tombstones.is_empty() || !stored.floors.is_empty() {
+            let unreported = &mut *lock(&self.unreported);
+            unreported.tombstones.extend(stored.tombstones);
+            unreported.floors.extend(stored.floors);
             shared.inbox.push(Source::Group(NO_GROUP));
         }
     }
 
     /// Blocks until the tombstone is durable.
     fn store(&self, tombstone: &Tombstone) -> io::Result<()> {
-        lock(&self.disk).as_deref().map_or(Ok(()), |disk| tombstone_file::store(disk, tombstone))
+        let disk = lock(&self.disk);
+        let Some(disk) = disk.as_deref() else { return Ok(()) };
+        // The end goes first, so that a power failure leaves no tombstone without it.
+        let end = log_end_file::store(disk, &[tombstone.claim()]);
+        tombstone_file::store(disk, tombstone).and(end)
+    }
+
+    /// Blocks until no index floor is left to store.
+    fn store_floors(&self) {
+        while let Some(floors) = self.next_floors() {
+            if let Some(disk) = lock(&self.disk).as_deref()
+                && let Err(error) = log_end_file::store(disk, &floors)
+            {
+                tracing::debug!(%error, "cannot store the indexes that deleted groups have used; peers tell them again after a restart");
+            }
+        }
+    }
+
+    fn next_floors(&self) -> Option<Vec<DeletionClaim>> {
+        let unstored = &mut *lock(&self.unstored);
+        let floors = unstored.take().filter(|floors| !floors.is_empty())?;
+        *unstored = Some(BTreeMap::new());
+        Some(floors.into_values().collect())
     }
 
     /// Stores a tombstone once more after files were removed, because the disk may have been full.
@@ -87,8 +122,28 @@ impl Deletions {
 
 impl Registry {
     /// Takes the tombstones that the core has not been given yet.
-    pub(in crate::groups) fn take_tombstones(&self) -> Fact {
-        Fact::Tombstones(std::mem::take(&mut lock(&self.deletions.unreported)))
+    pub(in crate::groups) fn take_tombstones(&self) -> [Fact; 2] {
+        let stored = std::mem::take(&mut *lock(&self.deletions.unreported));
+        [Fact::IndexFloors(stored.floors), Fact::Tombstones(stored.tombstones)]
+    }
+
+    /// GRP-131: stores the index floors that peers have told.
+    pub(in crate::groups) fn on_floors(self: &Arc<Self>, floors: Vec<DeletionClaim>) {
+        if self.shared.data_dir.as_ref().is_some_and(|dir| !dir.is_held()) {
+            return;
+        }
+        let is_running = {
+            let unstored = &mut *lock(&self.deletions.unstored);
+            let is_running = unstored.is_some();
+            let queued = unstored.get_or_insert_default();
+            let room = limits::TOMBSTONES - queued.len();
+            queued.extend(floors.into_iter().take(room).map(|floor| (floor.tag(), floor)));
+            is_running
+        };
+        if !is_running {
+            let this = Arc::clone(self);
+            self.shared.background.run(move || this.deletions.store_floors());
+        }
     }
 
     /// GRP-115: stores the tombstone of a member's lineage before its store is wiped. If the member
@@ -138,7 +193,8 @@ impl Registry {
     pub(in crate::groups) fn finish_deletions(
         self: &Arc<Self>,
     ) -> Option<impl Future<Output = ()> + use<>> {
-        let own = lock(&self.deletions.unreported).iter().map(Tombstone::claim).collect();
+        let own =
+            lock(&self.deletions.unreported).tombstones.iter().map(Tombstone::claim).collect();
         self.queue_check(by_tag(None, own))
     }
 
@@ -220,17 +276,7 @@ impl Registry {
         (id, key): (GroupId, UniqueId),
         claims: &[(Option<PeerId>, DeletionClaim)],
     ) -> io::Result<()> {
-        let deleted = || -> io::Result<Option<Tombstone>> {
-            let group = backup::describe(id, path).map_err(io::Error::other)?;
-            let Some((lineage, group)) = group.and_then(|it| Some((it.lineage?, it))) else {
-                return Ok(None);
-            };
-            let entitled =
-                claims.iter().filter(|(peer, _)| peer.is_none_or(|it| group.voters.contains(&it)));
-            let at = entitled.filter_map(|(_, claim)| claim.verify(&key, lineage)).next();
-            let now = self.shared.clock.now().wall;
-            Ok(at.map(|at| Tombstone::new(key, [id; 2], lineage, at.min(now))))
-        };
+        let deleted = || self.judge_store(path, (id, key), claims);
         // The first check takes no lock, so that it cannot delay a store of the next generation.
         if deleted()?.is_none() {
             return Ok(());
@@ -238,14 +284,57 @@ impl Registry {
         let store_lock = store_dir::lock(path)?.ok_or(io::ErrorKind::WouldBlock)?;
         let Some(tombstone) = deleted()? else { return Ok(()) };
         let is_stored = self.deletions.store(&tombstone).is_ok();
-        self.deletions.report(vec![tombstone], &self.shared);
+        let stored = StoredTombstones { tombstones: vec![tombstone], floors: Vec::new() };
+        self.deletions.report(stored, &self.shared);
         store_removal::remove(path, store_lock)?;
         self.forget_store(path);
+        lock(&self.deletions.declined).remove(&id);
         if !is_stored {
             self.deletions.store_again(&tombstone);
         }
         tracing::info!(group = %id, "removed the files of a group that was deleted");
         Ok(())
+    }
+
+    /// Returns the tombstone of a closed store, if the claims delete it. Warns if it has later writes.
+    fn judge_store(
+        &self,
+        path: &Path,
+        (id, key): (GroupId, UniqueId),
+        claims: &[(Option<PeerId>, DeletionClaim)],
+    ) -> io::Result<Option<Tombstone>> {
+        let Some(group) = backup::describe(id, path).map_err(io::Error::other)? else {
+            return Ok(None);
+        };
+        let Some(lineage) = group.lineage else { return Ok(None) };
+        let tombstone = |claim: &DeletionClaim| {
+            let at = claim.time().min(self.shared.clock.now().wall);
+            let was_voter = group.voters.contains(&self.shared.me);
+            Tombstone::new(key, [id; 2], lineage, at).with_end_of(claim, Some(was_voter))
+        };
+        let is_about_store = |claim: &DeletionClaim| claim.verify(&key, lineage).is_some();
+        let mut of_voters = BTreeMap::new();
+        for (peer, claim) in claims.iter().filter(|(_, claim)| is_about_store(claim)) {
+            match peer {
+                None => return Ok(Some(tombstone(claim))),
+                Some(peer) if group.voters.contains(peer) => _ = of_voters.insert(*peer, *claim),
+                Some(_) => {}
+            }
+        }
+        let Some(peer) = of_voters.keys().next().copied() else { return Ok(None) };
+        let history = write_history(path, group.committed)?;
+        let declined = &mut *lock(&self.deletions.declined);
+        let known = declined.entry(id).or_default();
+        known.retain(|_, claim| is_about_store(claim));
+        let is_first = known.is_empty();
+        known.extend(of_voters);
+        let known: Vec<_> = known.iter().map(|(peer, claim)| (*peer, *claim)).collect();
+        let deleted = history.deleted_by(&known, &group.voters);
+        if deleted.is_none() && is_first {
+            let notice = Notice::DeletedElsewhere(peer);
+            tracing::warn!(group = %id, name = group.name, "a closed store is kept: {notice}");
+        }
+        Ok(deleted.as_ref().map(tombstone))
     }
 
     /// Removes the directory of a member that has closed.
@@ -258,6 +347,18 @@ impl Registry {
             }
         }
     }
+}
+
+/// Reads the log of a closed store.
+fn write_history(path: &Path, committed: Index) -> io::Result<WriteHistory> {
+    let scan = Scan::open(&Directory::read_only(path)).map_err(io::Error::other)?;
+    let mut scan = scan.ok_or(io::ErrorKind::NotFound)?;
+    let since = WriteHistory::stored_time(scan.boots());
+    let mut history = WriteHistory::new(scan.base.last, committed, since);
+    while let Some(run) = scan.next_run().map_err(io::Error::other)? {
+        history.append(&run);
+    }
+    Ok(history)
 }
 
 fn by_tag(peer: Option<PeerId>, claims: Vec<DeletionClaim>) -> Claims {

@@ -2,11 +2,15 @@
 
 use alloc::vec::Vec;
 
-use super::{Bonds, Refusal, frames::Announcement};
+use super::{
+    Bonds, Refusal,
+    frames::{Announcement, Signal},
+};
 use crate::{
     authorization::Stage,
-    groups::{Tombstone, context::Cx},
+    groups::{DeletionClaim, Report, Tombstone, context::Cx},
     ids::{PeerId, UniqueId},
+    limits,
     raft::Lineage,
     time::UnixMillis,
     wire::CloseCode,
@@ -25,9 +29,33 @@ impl Bonds {
     }
 
     /// Returns the time at which a lineage of this group was last deleted.
-    pub(in crate::groups) fn last_deletion(&self, cx: &Cx<'_>) -> Option<UnixMillis> {
+    fn last_deletion(&self, cx: &Cx<'_>) -> Option<UnixMillis> {
         let is_ours = |it: &&Tombstone| self.provers.iter().any(|own| it.ids.contains(&own.group));
         cx.shared.tombstones.of_key(self.key()).filter(is_ours).map(|it| it.at).max()
+    }
+
+    /// GRP-131: returns the highest index that a deleted group of this key is known to have used.
+    pub(in crate::groups) fn index_floor(&self, cx: &Cx<'_>) -> Option<u64> {
+        let tombstones = &cx.shared.tombstones;
+        // Peers can displace a floor, but not a tombstone.
+        let own = tombstones.of_key(self.key()).map(|tombstone| tombstone.claim().floor()).max();
+        own.max(tombstones.floors.last(DeletionClaim::tag_of(&self.key())))
+    }
+
+    /// Tells a new member the floor. The bond is ordered, so a leader has it before this member can
+    /// count as a founder.
+    pub(in crate::groups) fn send_floor(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        if let Some(floor) = self.index_floor(cx).filter(|_| cx.reads_log_ends(peer)) {
+            self.signal(peer, Signal::Floor(floor), cx);
+        }
+    }
+
+    pub(in crate::groups) fn on_floor(&self, last: u64, cx: &mut Cx<'_>) {
+        let tag = DeletionClaim::tag_of(&self.key());
+        let last = last.min(limits::RESTORE_INDEX);
+        if let Some(floor) = cx.shared.tombstones.floors.raise(tag, last, cx.env.now.wall) {
+            cx.shared.reports.push(Report::IndexFloors(alloc::vec![floor]));
+        }
     }
 
     /// True if a peer would be admitted as a member now (GRP-04).

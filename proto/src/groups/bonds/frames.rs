@@ -25,6 +25,7 @@
 //! | snapshot | 35 `CHUNK` | acceptor | number, then the bytes |
 //! | snapshot | 36 `NO_CHUNK` | acceptor | number |
 //! | none | 40 `TOMBSTONES` | opener, first and only | a list of [`DeletionClaim`]s; only to peers that read it |
+//! | none | 41 `TOMBSTONES_WITH_ENDS` | opener, first and only | a list of [`FullClaim`]s; only to peers that read it |
 
 mod raft;
 
@@ -37,7 +38,11 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use self::raft::{is_in_range, valid_number};
 use crate::{
     Digest,
-    groups::{DeletionClaim, Index, split_brain::Negotiation},
+    groups::{
+        DeletionClaim, Index,
+        split_brain::Negotiation,
+        tombstone::{FullClaim, LogEnd},
+    },
     ids::{GroupId, PeerId},
     limits,
     raft::{Lineage, LogIndex, Message, Position, Refused, SeatId, Snapshot, Term},
@@ -70,6 +75,7 @@ const FETCH_CHUNK: u8 = 34;
 const CHUNK: u8 = 35;
 const NO_CHUNK: u8 = 36;
 pub(in crate::groups) const TOMBSTONES: u8 = 40;
+pub(in crate::groups) const TOMBSTONES_WITH_ENDS: u8 = 41;
 
 /// The size in bytes of a membership proof.
 pub(super) const PROOF: usize = 32;
@@ -218,6 +224,10 @@ pub(in crate::groups) enum Signal {
     Compact(bool),
     /// The sender's room on its disk, or `None` if that limits no writer. Needs `COMPACTION` (GRP-113).
     Room(Option<u64>),
+    /// Like `Deleted`, with the end of the log. Needs the ability `LOG_ENDS`, like the next.
+    DeletedAt(Lineage, UnixMillis, LogEnd),
+    /// A deleted group of this key has used the indexes up to this one (GRP-131).
+    Floor(u64),
 }
 
 /// The description of a snapshot that can be fetched.
@@ -355,6 +365,8 @@ pub(in crate::groups) fn opening_limit(kind: u8) -> Option<u32> {
     match kind {
         OPEN => Some((64 + PROOF + 160) as u32),
         TOMBSTONES => Some((8 + 34 * limits::TOMBSTONES) as u32),
+        // As many index floors as tombstones.
+        TOMBSTONES_WITH_ENDS => Some((8 + 56 * 2 * limits::TOMBSTONES) as u32),
         _ => None,
     }
 }
@@ -421,8 +433,17 @@ pub(in crate::groups) fn put_ready(sink: &mut impl Sink) {
 }
 
 /// Writes the only frame of a channel that delivers tombstones.
-pub(in crate::groups) fn put_tombstones(claims: &[DeletionClaim], sink: &mut impl Sink) {
-    put(TOMBSTONES, &[], wire::encode(&claims), sink);
+pub(in crate::groups) fn put_tombstones(
+    claims: &[DeletionClaim],
+    with_ends: bool,
+    sink: &mut impl Sink,
+) {
+    if with_ends {
+        let claims: Vec<FullClaim> = claims.iter().map(|claim| (*claim, claim.end)).collect();
+        put(TOMBSTONES_WITH_ENDS, &[], wire::encode(&claims), sink);
+    } else {
+        put(TOMBSTONES, &[], wire::encode(&claims), sink);
+    }
 }
 
 /// Writes the sender's encoded schema.
@@ -516,6 +537,18 @@ pub(in crate::groups) enum Decoded {
 /// and the announcement.
 pub(in crate::groups) fn read_open(payload: &Bytes) -> Result<(Open, Bytes), DecodeError> {
     first(payload)
+}
+
+/// Decodes the frame of a channel that delivers tombstones.
+pub(in crate::groups) fn read_tombstones(
+    kind: u8,
+    payload: &[u8],
+) -> Result<Vec<DeletionClaim>, DecodeError> {
+    if kind == TOMBSTONES {
+        return wire::decode(payload);
+    }
+    let claims: Vec<FullClaim> = wire::decode(payload)?;
+    Ok(claims.into_iter().map(|(claim, end)| DeletionClaim { end, ..claim }).collect())
 }
 
 /// Splits an authenticated announcement into its proof and the bytes that the proof covers.

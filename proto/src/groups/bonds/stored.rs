@@ -1,6 +1,6 @@
 //! Tracks the peers that have the group on their disk but have not joined it yet (GRP-91).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 use super::Bonds;
@@ -67,6 +67,31 @@ impl Bonds {
     /// Returns true if a peer with a store did not join in time.
     pub(in crate::groups) fn gave_up_on_store(&self) -> bool {
         self.stored.waits.values().any(|wait| *wait == Wait::Expired)
+    }
+
+    /// GRP-132: returns the peers without a bond that may have a store of the group.
+    pub(in crate::groups) fn peers_with_stores(&self, cx: &mut Cx<'_>) -> BTreeSet<PeerId> {
+        let catalog = cx.env.catalog;
+        let expired = self.stored.waits.iter().filter(|(_, wait)| **wait == Wait::Expired);
+        let mut peers: BTreeSet<PeerId> = expired.map(|(peer, _)| *peer).collect();
+        for entry in catalog.peers() {
+            let peer = entry.id();
+            // The record of a connected peer is current, whatever its clock says.
+            let is_current =
+                || cx.shared.links.contains_key(&peer) || !self.predates_deletion(&peer, cx);
+            if peer == cx.me || self.get(&peer).is_some() || !self.may_store(entry, own_record(cx))
+            {
+                peers.remove(&peer);
+            } else if is_current() && self.would_admit(&peer, cx) {
+                peers.insert(peer);
+            }
+        }
+        peers
+    }
+
+    /// Returns true if a peer has shown what it stores, or an operator chose to continue without it.
+    pub(in crate::groups) fn is_store_settled(&self, peer: &PeerId) -> bool {
+        self.stored.waits.get(peer) == Some(&Wait::Over)
     }
 
     /// Returns true if this peer is not tracked yet, and may have a store of the group.

@@ -59,6 +59,8 @@ pub(in crate::groups) struct Replica {
     pub(in crate::groups) freshness: Freshness,
     /// The redundancy checks that this member answers.
     pub(in crate::groups) responses: Responses,
+    /// A peer that has deleted this lineage without seeing all writes of this replica (GRP-130).
+    pub(in crate::groups) deleted_on: Option<PeerId>,
 }
 
 /// Facts about the leader that Raft does not keep.
@@ -91,6 +93,7 @@ impl Replica {
             heard: LeaderProgress::default(),
             freshness: Freshness::default(),
             responses: Responses::default(),
+            deleted_on: None,
         }
     }
 

@@ -173,11 +173,6 @@ impl ClusterState {
         self.known_members = KnownMembers::new();
     }
 
-    /// GRP-119: makes the indexes of the next lineage exceed those of a deleted one.
-    pub(in crate::groups) const fn skip_deleted_indexes(&mut self) {
-        self.replaces_history = true;
-    }
-
     /// Records that storage can currently be neither opened nor recreated.
     pub(in crate::groups) const fn give_up_store(&mut self) {
         if let Phase::Loading { given_up, .. } = &mut self.phase {

@@ -1,22 +1,27 @@
 //! Deleting a group (GRP-114 to GRP-119), and the version check for deleting a part of one.
 
+mod claims;
+mod closed_stores;
+
 use alloc::{collections::BTreeSet, vec::Vec};
 
+use self::{claims::Claims, closed_stores::Patience};
 use super::eligibility::Eligibility;
 use crate::{
     discovery::Abilities,
     groups::{
-        DeletionClaim, DeletionInput, Notice, OperatorError, Rejection, Report,
+        DeletionInput, Notice, OperatorError, Rejection, Report, Tombstone,
         bonds::frames::{Announcement, Signal},
         cluster::{Leaving, Replica, Vote},
         commands::control::Control,
         context::Cx,
         member::LocalMember,
+        tombstone::LogEnd,
     },
     ids::{PeerId, RequestId},
     limits,
-    raft::{Lineage, Term},
-    time::{Instant, UnixMillis},
+    raft::{Lineage, RaftCore, Term},
+    time::{Instant, UnixMillis, earliest},
 };
 
 /// A member's state for deletions.
@@ -24,7 +29,11 @@ use crate::{
 pub(super) struct Deletion {
     /// The local requests and their deadlines. The driver limits their number.
     requests: Vec<(RequestId, Instant)>,
-    /// When the requests are next passed to the leader.
+    request_patience: Patience,
+    /// The pending [`DeletionInput::CheckOpen`] requests and their deadlines.
+    checks: Vec<(RequestId, Instant)>,
+    check_patience: Patience,
+    /// When the requests and checks are next advanced.
     retry: Option<Instant>,
     /// True once a leader was asked, so that the requests may take effect although they time out.
     asked: bool,
@@ -32,20 +41,26 @@ pub(super) struct Deletion {
     appended: Option<(Lineage, Term)>,
     /// The last lineage in which this member has known a leader since it joined.
     served: Option<Lineage>,
-    /// The claims that arrived while storage was loading. At most [`limits::TOMBSTONES`].
-    claims: Vec<(PeerId, DeletionClaim)>,
+    claims: Claims,
     /// The voters that did not support deletion when they were last connected.
     outdated: BTreeSet<PeerId>,
 }
 
 impl Deletion {
-    pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.retry
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        earliest([self.retry, self.claims.deadline()])
     }
 
     /// Removes and returns all requests.
     pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
-        (self.retry, self.asked) = (None, false);
+        self.retry = None;
+        let checks = core::mem::take(&mut self.checks).into_iter().map(|(request, _)| request);
+        self.take_requests().chain(checks)
+    }
+
+    fn take_requests(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+        self.asked = false;
+        self.request_patience = Patience::default();
         core::mem::take(&mut self.requests).into_iter().map(|(request, _)| request)
     }
 
@@ -55,9 +70,13 @@ impl Deletion {
         input: DeletionInput,
         cx: &mut Cx<'_>,
     ) {
+        let deadline = cx.now() + member.config.timing.command_timeout;
         match input {
+            DeletionInput::CheckOpen(request) => {
+                self.checks.push((request, deadline));
+                self.retry = Some(cx.now());
+            }
             DeletionInput::Delete(request) => {
-                let deadline = cx.now() + member.config.timing.command_timeout;
                 self.requests.push((request, deadline));
                 self.retry = Some(cx.now());
             }
@@ -69,11 +88,7 @@ impl Deletion {
             DeletionInput::Require => {
                 Eligibility::require(member, member.required.and(Abilities::DELETION), cx);
             }
-            DeletionInput::Claim(peer, claim) => {
-                if self.claims.len() < limits::TOMBSTONES {
-                    self.claims.push((peer, claim));
-                }
-            }
+            DeletionInput::Claim(peer, claim) => self.claims.push(peer, claim),
         }
     }
 
@@ -93,16 +108,17 @@ impl Deletion {
         if member.cluster.leader().is_some() {
             self.served = member.lineage();
         }
-        if let Some(lineage) = member.lineage()
-            && let Some(at) = self.deletion_time(member, lineage, cx)
-        {
-            self.on_deleted(member, at, cx);
-        }
-        if !member.cluster.is_loading() {
-            self.claims = Vec::new();
+        let key = member.bonds.key();
+        if let Some(known) = member.lineage().and_then(|own| cx.shared.tombstones.find(key, own)) {
+            self.on_deleted(member, known.at, known.end, cx);
+        } else if let Some(claim) = self.claims.settle(member, cx) {
+            self.on_deleted(member, claim.at, claim.end, cx);
         }
         if self.retry.is_some_and(|at| at <= cx.now()) {
             self.advance_deletion(member, cx);
+            self.advance_checks(member, cx);
+            let is_pending = !self.requests.is_empty() || !self.checks.is_empty();
+            self.retry = is_pending.then(|| cx.now() + limits::COMMAND_RETRY);
         }
     }
 
@@ -123,17 +139,37 @@ impl Deletion {
                 self.append_deletion(member, cx);
             }
             Signal::Deleted(lineage, at) if member.lineage() == Some(lineage) => {
-                self.on_deleted(member, at, cx);
+                self.claims.push(peer, member.bonds.tombstone(lineage, at).claim());
+            }
+            Signal::DeletedAt(lineage, at, end) if member.lineage() == Some(lineage) => {
+                let tombstone = Tombstone { end: Some(end), ..member.bonds.tombstone(lineage, at) };
+                self.claims.push(peer, tombstone.claim());
             }
             _ => {}
         }
     }
 
+    /// Applies the entry that deletes this member's lineage.
+    pub(super) fn on_applied(&mut self, member: &mut LocalMember, at: UnixMillis, cx: &mut Cx<'_>) {
+        let Some(term) = member.cluster.raft().map(RaftCore::term) else { return };
+        // A generation without commands has not skipped the indexes of the one before.
+        let last = member.commands.index().0.max(member.bonds.index_floor(cx).unwrap_or(0));
+        self.on_deleted(member, at, Some(LogEnd { term, last, was_voter: false }), cx);
+    }
+
     /// GRP-115: discards this member's replica, whose lineage was deleted at the time `at`.
-    pub(super) fn on_deleted(&mut self, member: &mut LocalMember, at: UnixMillis, cx: &mut Cx<'_>) {
+    fn on_deleted(
+        &mut self,
+        member: &mut LocalMember,
+        at: UnixMillis,
+        end: Option<LogEnd>,
+        cx: &mut Cx<'_>,
+    ) {
         let Some(lineage) = member.lineage() else { return };
+        let end = end.map(|end| LogEnd { was_voter: member.cluster.holds(), ..end });
         // A time in the future would keep the tombstone from ever being the oldest.
-        let tombstone = member.bonds.tombstone(lineage, at.min(cx.env.now.wall));
+        let tombstone =
+            Tombstone { end, ..member.bonds.tombstone(lineage, at.min(cx.env.now.wall)) };
         // Handles that have only seen the stored copy may have been opened after the deletion.
         let closes = self.served == Some(lineage)
             || !self.requests.is_empty()
@@ -142,7 +178,9 @@ impl Deletion {
         cx.shared.reports.push(Report::Deleted { group: member.config.id, tombstone, closes });
         cx.add_tombstones(&[tombstone]);
         for peer in member.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
-            if cx.supports_deletion(&peer) {
+            if let Some(end) = end.filter(|_| cx.reads_log_ends(&peer)) {
+                member.bonds.signal(&peer, Signal::DeletedAt(lineage, at, end), cx);
+            } else if cx.supports_deletion(&peer) {
                 member.bonds.signal(&peer, Signal::Deleted(lineage, at), cx);
             }
         }
@@ -159,22 +197,6 @@ impl Deletion {
         member.cluster.forget_history();
     }
 
-    /// Returns when a lineage was deleted, according to this node or to an entitled peer.
-    fn deletion_time(
-        &self,
-        member: &LocalMember,
-        lineage: Lineage,
-        cx: &mut Cx<'_>,
-    ) -> Option<UnixMillis> {
-        let key = member.bonds.key();
-        let known = cx.shared.tombstones.find(key, lineage).map(|tombstone| tombstone.at);
-        known.or_else(|| {
-            self.claims.iter().find_map(|(peer, claim)| {
-                claim.verify(&key, lineage).filter(|_| member.bonds.would_admit(peer, cx))
-            })
-        })
-    }
-
     fn advance_deletion(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         let (now, asked) = (cx.now(), self.asked);
         let late: Vec<_> = self.requests.extract_if(.., |it| it.1 <= now).collect();
@@ -185,10 +207,16 @@ impl Deletion {
         if self.requests.is_empty() {
             return self.end_deletion(member, Ok(()), cx);
         }
-        self.retry = Some(now + limits::COMMAND_RETRY);
-        let allowed = Self::check_writer(member).and_then(|()| self.check_deletable(member, cx));
+        let closed = closed_stores::closed_on(member, cx);
+        let closed = closed.or_else(|| closed_stores::lacks_founders(member, cx).then(Vec::new));
+        let is_held_back = closed.is_some();
+        let refusal = self.request_patience.refusal(member, closed, now);
+        let allowed = Self::check_writer(member)
+            .and_then(|()| self.check_deletable(member, cx))
+            .and(refusal.map_or(Ok(()), Err));
         match (allowed, member.cluster.leader().zip(member.lineage())) {
             (Err(why), _) if !asked => self.end_deletion(member, Err(why), cx),
+            _ if is_held_back => {}
             (Ok(()), Some((leader, _))) if leader == cx.me => {
                 self.asked |= self.append_deletion(member, cx);
             }
@@ -199,13 +227,28 @@ impl Deletion {
         }
     }
 
+    fn advance_checks(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
+        let Some((_, deadline)) = self.checks.first().copied() else { return };
+        let closed = closed_stores::closed_on(member, cx);
+        let is_loading = member.cluster.is_loading() && member.serves();
+        // Other obstacles are reported by the read and the write that follow the check.
+        let waits = (is_loading || closed.is_some()) && cx.now() < deadline;
+        let refusal = self.check_patience.refusal(member, closed, cx.now());
+        if refusal.is_some() || !waits {
+            self.check_patience = Patience::default();
+            for (request, _) in core::mem::take(&mut self.checks) {
+                member.reply(request, refusal.clone().map_or(Ok(()), Err), cx);
+            }
+        }
+    }
+
     fn end_deletion(
         &mut self,
         member: &LocalMember,
         result: Result<(), OperatorError>,
         cx: &mut Cx<'_>,
     ) {
-        for request in self.end() {
+        for request in self.take_requests() {
             member.reply(request, result.clone(), cx);
         }
     }
@@ -217,8 +260,10 @@ impl Deletion {
         };
         let term = Some((raft.lineage(), raft.term()));
         // Deleting an empty lineage would succeed while the group's data is elsewhere.
-        let waits = member.cluster.is_blank() && !raft.founders_are_here()
-            || member.cluster.delays_first_command(&member.bonds, cx);
+        let lacks_founders = member.cluster.is_blank() && !raft.founders_are_here();
+        let waits = lacks_founders && !closed_stores::is_gone(member, cx)
+            || member.cluster.delays_first_command(&member.bonds, cx)
+            || closed_stores::closed_on(member, cx).is_some();
         if self.appended != term && !waits {
             // A full log must not refuse the entry that frees it.
             member.limit_log(u64::MAX, cx);

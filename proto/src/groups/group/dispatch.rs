@@ -61,7 +61,7 @@ impl Group {
                 }
             }
             Control::Yield { to } => member.on_yield(to, cx),
-            Control::Delete { at } => self.deletion.on_deleted(member, at, cx),
+            Control::Delete { at } => self.deletion.on_applied(member, at, cx),
             Control::Decided(decision) => member.on_decided(decision, cx),
             Control::Mark => {
                 let Some(replica) = member.cluster.replica() else { return };

@@ -27,6 +27,9 @@ impl Group {
             BondEvent::Up(peer) => {
                 self.member.bonds.on_usable(&peer, !cx.reports_health(&peer));
                 self.member.declare_writes(&peer, cx);
+                if self.member.cluster.is_blank() {
+                    self.member.bonds.send_floor(&peer, cx);
+                }
                 self.eligibility.ping_in_memory_writers(&mut self.member, peer, cx);
                 Eligibility::warn_if_outdated(&self.member, &peer, cx);
                 self.member.on_announcement(peer, cx);
@@ -124,7 +127,8 @@ impl Group {
             }
             Signal::Check(id) => RedundancyChecks::on_check(member, peer, id),
             Signal::Checked(id) => self.checks.on_checked(peer, id),
-            Signal::Delete(_) | Signal::Deleted(..) => {
+            Signal::Floor(last) => member.bonds.on_floor(last, cx),
+            Signal::Delete(_) | Signal::Deleted(..) | Signal::DeletedAt(..) => {
                 self.deletion.on_signal(member, peer, signal, cx)
             }
             Signal::Compact(operator) => self.reclaim.on_asked(operator),

@@ -30,8 +30,11 @@ impl Group {
         if self.is_stalled() || kind == Kind::Commands && waits() {
             return Err(RefusalReason::NotLeader);
         }
-        if let Some(last) =
-            self.member.cluster.replaced_history().filter(|_| kind == Kind::Commands)
+        if let Some(last) = self
+            .member
+            .cluster
+            .replaced_history(&self.member.bonds, cx)
+            .filter(|_| kind == Kind::Commands)
             && !self.member.append_gap(last.0, cx)
         {
             return Err(RefusalReason::NotLeader);

@@ -25,7 +25,9 @@ impl LocalMember {
         }
         let own = self.cluster.last_stored_index().unwrap_or_default().0;
         let last = own.max(other.min(limits::RESTORE_INDEX));
-        next_index(last, cx.env.now.wall).max(last + limits::GAP_MIN) - own
+        // A floor is exact. A margin would add up if a name is deleted several times a second.
+        let floor = self.bonds.index_floor(cx).map_or(0, |floor| floor + 1);
+        next_index(last, cx.env.now.wall).max(last + limits::GAP_MIN).max(floor) - own
     }
 
     /// Appends a gap as the leader; see [`gap_after`](Self::gap_after). Returns false if Raft

@@ -1,6 +1,6 @@
 //! Entering and leaving lineages: bootstrap, join and fork.
 
-use super::LocalMember;
+use super::{LocalMember, write_time::WriteTime};
 use crate::{
     discovery::Abilities,
     groups::{
@@ -63,9 +63,11 @@ impl LocalMember {
     /// member must not lead.
     fn enforce_majority(&mut self, defers: bool, cx: &mut Cx<'_>) -> bool {
         let back = defers || self.cluster.must_not_lead(&self.bonds);
-        if self.cluster.raft().is_some_and(|raft| raft.leadership_blocked() != back) {
+        // GRP-130: a replica that outlived a deletion does not lead either, but stays in its lineage.
+        let blocks = back || self.cluster.replica().is_some_and(|own| own.deleted_on.is_some());
+        if self.cluster.raft().is_some_and(|raft| raft.leadership_blocked() != blocks) {
             self.changes |= Changes::STATUS;
-            self.raft(raft::Input::BlockLeadership(back), cx);
+            self.raft(raft::Input::BlockLeadership(blocks), cx);
         }
         back
     }
@@ -91,9 +93,6 @@ impl LocalMember {
     /// GRP-10: bootstraps a new lineage with this member as its only voter.
     pub(in crate::groups) fn found(&mut self, cx: &mut Cx<'_>) {
         self.leave_lineage(0, cx);
-        if self.bonds.last_deletion(cx).is_some() {
-            self.cluster.skip_deleted_indexes();
-        }
         if let Some(replica) = self.cluster.found(&self.config, &self.bonds, cx.env.now) {
             self.enter(replica, cx);
             self.raft(raft::Input::Timeout, cx);
@@ -137,6 +136,7 @@ impl LocalMember {
 
     /// Enters a lineage and announces it, which must precede any Raft message in that lineage.
     pub(super) fn enter(&mut self, replica: Replica, cx: &mut Cx<'_>) {
+        self.write_time.on_new_log(replica.raft().log().commands());
         self.cluster.enter(replica);
         self.changes |= Changes::NEW_LOG;
         let (_, snapshots, mut step) = self.parts(cx);
@@ -179,6 +179,7 @@ impl LocalMember {
     pub(in crate::groups) fn reset_replica(&mut self, cx: &mut Cx<'_>) {
         self.cluster.keep_loss();
         self.commit_reports = CommitReports::default();
+        self.write_time = WriteTime::default();
         self.required = Abilities::NONE;
         if !self.commands.index().is_zero() {
             self.output(Output::Reset, cx);

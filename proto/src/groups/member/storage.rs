@@ -1,6 +1,6 @@
 //! Loading a member's storage, and what follows when it fails.
 
-use super::LocalMember;
+use super::{LocalMember, write_time::WriteTime};
 use crate::{
     groups::{
         CommitPoint, Loaded, Notice, Output, Rejection, Report, SetAside, StoreFault,
@@ -31,6 +31,7 @@ impl LocalMember {
             return self.on_foreign_store(owner, cx);
         }
         let Loaded { seat, boot, boots, stored, snapshot } = loaded;
+        self.write_time = WriteTime::load(&boots);
         self.cluster.open(seat, boot, boots);
         let fault = self.faults.on_loaded();
         self.update_rejection();

@@ -1,0 +1,65 @@
+//! Records when the term of this member's latest writes began (GRP-130).
+
+use super::LocalMember;
+use crate::{
+    groups::{Index, Output, WriteHistory, context::Cx, write_history::WRITE_TIME},
+    raft::{Seat, Term},
+    time::UnixMillis,
+};
+
+/// The time that is stored under [`WRITE_TIME`], and the one that the next command would store.
+#[derive(Debug, Default)]
+pub(super) struct WriteTime {
+    stored: Option<UnixMillis>,
+    /// The latest term in which this member has known a leader.
+    term: Term,
+    /// When it first did, until it stores a command in that term.
+    pending: Option<UnixMillis>,
+    /// The number of commands in the log at the end of the last step.
+    commands: u64,
+}
+
+impl WriteTime {
+    pub(super) fn load(boots: &[(Seat, u64)]) -> Self {
+        Self { stored: WriteHistory::stored_time(boots), ..Self::default() }
+    }
+
+    /// Forgets the term, because another lineage counts its own.
+    pub(super) const fn on_new_log(&mut self, commands: u64) {
+        self.commands = commands;
+        self.term = Term(0);
+        self.pending = None;
+    }
+}
+
+impl LocalMember {
+    /// Stores the time with the first command that arrives in a term. The time of the command would not
+    /// do: a leader that is cut off still appends commands after the others have deleted the group.
+    pub(in crate::groups) fn note_write_time(&mut self, cx: &mut Cx<'_>) {
+        let Some(raft) = self.cluster.raft() else { return };
+        let time = &mut self.write_time;
+        if raft.leader().is_some() && raft.term() != time.term {
+            time.term = raft.term();
+            time.pending = Some(cx.env.now.wall);
+        }
+        let before = core::mem::replace(&mut time.commands, raft.log().commands());
+        if let Some(since) = time.pending.take_if(|_| time.commands != before) {
+            time.stored = Some(since);
+            if self.config.durable && cx.deletes() {
+                self.output(Output::RememberBoot { seat: WRITE_TIME, boot: since.0 }, cx);
+            }
+        }
+    }
+
+    /// Summarizes this member's log, which takes time in proportion to its length.
+    pub(in crate::groups) fn write_history(&self) -> Option<WriteHistory> {
+        let replica = self.cluster.replica()?;
+        let log = replica.raft().log();
+        let mut history =
+            WriteHistory::new(log.base(), Index(replica.committed()), self.write_time.stored);
+        for run in log.runs() {
+            history.append(run);
+        }
+        Some(history)
+    }
+}
