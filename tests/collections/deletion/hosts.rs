@@ -27,6 +27,33 @@ pub(crate) fn start_hosts(seed: u64, count: usize, role: Role) -> Cluster {
     cluster
 }
 
+/// Starts a server with the runbook's two founders.
+pub(crate) fn add_server(cluster: &mut Cluster) -> HostId {
+    let host = cluster.add_node(Role::Server, |builder| builder.with_founders(2));
+    cluster.start(host);
+    cluster.pass(Duration::from_millis(300));
+    host
+}
+
+pub(crate) fn three_servers(seed: u64) -> Cluster {
+    let mut cluster = modelled(seed);
+    for _ in 0..3 {
+        add_server(&mut cluster);
+    }
+    cluster
+}
+
+/// Opens the map "job" on the first three hosts.
+pub(crate) fn open_job(cluster: &Cluster) -> [Numbers; 3] {
+    [0, 1, 2].map(|at| Numbers::new(&cluster.node_at(at), "job"))
+}
+
+/// Returns the last index of each store in a host's data directory.
+pub(crate) fn stored(cluster: &mut Cluster, at: usize) -> Vec<u64> {
+    let list = cluster.world().run_on(HostId(at), async { mosaik::backup::list("/data") });
+    list.expect("the host runs").expect("readable").iter().map(|group| group.last.0).collect()
+}
+
 pub(crate) trait Hosts {
     fn node_at(&self, at: usize) -> Network;
 
