@@ -10,22 +10,16 @@ use std::fmt;
 
 pub(super) use self::evidence::Evidence;
 use super::{
-    action::Action::{Add, Recover, Recreate, Replace, Restore},
+    action::Action::{Add, Recover, Recreate, Restore},
     environment::Factor,
     incident::Kind,
     ledger::Rule::{Durability, IdleCost, NoSilentGap, Progress, Readiness},
-    workload::State::{Closed, Unused},
+    workload::State::Unused,
 };
 
 /// Of the entries that match, the first with the least effect applies.
 const LIST: &[KnownFailure] = &[
     // --- stored data ---
-    KnownFailure {
-        name: "closed-collection-undeletable",
-        description: "a collection cannot be deleted while the other members have it closed",
-        effect: Effect::Workload,
-        matches: |run| run.breaks(Progress) && run.says("`mosaik delete") && run.is(Closed),
-    },
     KnownFailure {
         name: "rollout-after-deletion",
         description: "a rolling restart stalls at the first host that opens a deleted name",
@@ -44,17 +38,6 @@ const LIST: &[KnownFailure] = &[
         effect: Effect::None,
         matches: |run| {
             run.is_repeated_offset() && run.is_kind("log") && run.is_in_store() && run.was_deleted()
-        },
-    },
-    KnownFailure {
-        name: "offsets-repeat-after-deletion",
-        description: "a recreated group reuses indexes if its founder lacks the tombstone, or its \
-                      clock is behind",
-        effect: Effect::None,
-        matches: |run| {
-            let may_forget =
-                run.has_done(&[Replace, Recover, Restore]) || run.has_had(Factor::ClockJumps);
-            run.is_repeated_offset() && !run.is_in_store() && run.was_deleted() && may_forget
         },
     },
     KnownFailure {
@@ -106,12 +89,6 @@ const LIST: &[KnownFailure] = &[
         description: "on a full volume, a node with many groups cannot answer the CLI",
         effect: Effect::None,
         matches: |run| run.says("does not respond") && run.host_suffers(Kind::FillVolume),
-    },
-    KnownFailure {
-        name: "tombstones-resent",
-        description: "all tombstones are sent to every peer again every 2 s",
-        effect: Effect::None,
-        matches: |run| run.breaks(IdleCost) && !run.says("on disk") && run.has_any_deletion(),
     },
     // --- jobs and locks ---
     KnownFailure {

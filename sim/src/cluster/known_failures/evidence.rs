@@ -61,10 +61,6 @@ impl Evidence<'_> {
 
     // --- its workload ----------------------------------------------------------------------
 
-    pub(super) fn is(&self, state: State) -> bool {
-        self.slot.is_some_and(|slot| slot.state == state)
-    }
-
     pub(super) fn is_kind(&self, kind: &str) -> bool {
         self.slot.is_some_and(|slot| slot.kind == kind)
     }
@@ -124,10 +120,6 @@ impl Evidence<'_> {
     /// Returns true if one of the actions has begun.
     pub(super) fn has_done(&self, actions: &[Action]) -> bool {
         actions.iter().any(|action| self.journal.has(&Event::Action(*action)))
-    }
-
-    pub(super) fn has_any_deletion(&self) -> bool {
-        self.journal.events().any(|event| matches!(event, Event::Deletion(_)))
     }
 
     /// Returns true if the only seed suffers from an incident now.

@@ -67,6 +67,15 @@ pub(in crate::cluster) fn open_everywhere(
     Ok(())
 }
 
+fn open_on_servers(operator: &Operator<'_>, workload: usize) {
+    let deployment = &*operator.deployment;
+    for server in &deployment.members.servers {
+        if !deployment.hosts.has_opened(*server, workload) {
+            deployment.open(*server, workload);
+        }
+    }
+}
+
 /// Repeats `mosaik delete` until the collection is gone. The ledger sees one deletion.
 fn run_delete(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
     let deployment = &mut *operator.deployment;
@@ -87,6 +96,10 @@ fn run_delete(operator: &mut Operator<'_>, server: HostId, workload: usize) -> F
             // An earlier attempt has deleted it.
             Err(failure) if attempts.have_failed() && failure.to_string().contains("no group") => {}
             Err(failure) => {
+                // The refusal says to open the collection on the other servers too.
+                if failure.to_string().contains("is not open on") {
+                    open_on_servers(operator, workload);
+                }
                 operator.retry(&mut attempts, server, &command, &failure)?;
                 continue;
             }
