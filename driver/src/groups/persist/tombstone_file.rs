@@ -45,7 +45,7 @@ impl StoredTombstones {
 }
 
 /// Reads all tombstones that are intact.
-fn load(disk: &dyn Disk) -> Vec<Tombstone> {
+pub(crate) fn load(disk: &dyn Disk) -> Vec<Tombstone> {
     match disk.open(FILE).and_then(|file| slots(&*file)) {
         Ok(slots) => slots.into_iter().flatten().collect(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
