@@ -52,6 +52,7 @@ mod network;
 #[doc(hidden)]
 pub mod operator;
 pub mod quic;
+mod repair;
 pub mod runtime;
 mod shared;
 pub mod storage;

@@ -43,6 +43,7 @@ use self::{
     zones::{ZoneResource, Zones},
 };
 use crate::{
+    repair::Repairs,
     runtime::{Machines, blocking::Background, clock::Clock},
     sync::{
         event_source::{Inbox, Source},
@@ -141,6 +142,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: NodeMetrics,
     /// The data directory, if the node has one.
     pub(crate) data_dir: Option<Arc<DataDirectory>>,
+    pub(crate) repairs: Arc<Repairs>,
     /// The default founders (initial members) for groups that do not set their own.
     pub(crate) founders: Founders,
     /// The timing of groups and the backoff of consumers that do not set their own.
@@ -183,7 +185,10 @@ impl Shared {
         data_dir: Option<Arc<DataDirectory>>,
         founders: Founders,
     ) -> Self {
+        let metrics = NodeMetrics::new(&network);
+        let dir = data_dir.as_ref().map(|data_dir| data_dir.dir().to_owned());
         Self {
+            repairs: Arc::new(Repairs::new(background.clone(), dir, metrics.repairs.clone())),
             network,
             me: entry.id(),
             clock,
@@ -192,7 +197,7 @@ impl Shared {
             inbox: Arc::default(),
             catalog,
             lifecycle: Watched::new(Lifecycle::Running),
-            metrics: NodeMetrics::new(&network),
+            metrics,
             data_dir,
             founders,
             timing: Default::default(),

@@ -41,6 +41,7 @@
 //! 6. `commit_file.rs`, `copy_detection.rs` and `scan.rs`: the commit point, copies and backups.
 //! 7. `log_index.rs` and `log_reader.rs`: reading the entries that a member does not keep in memory.
 //! 8. `space.rs` and `reserve.rs`: full disks.
+//! 9. `verifier.rs`, `wal/repair.rs` and `kept_files.rs`: finding and repairing damage.
 
 mod active_segment;
 mod commit_file;
@@ -53,6 +54,7 @@ mod error;
 pub(crate) mod file_lock;
 mod hash_chain;
 mod hint_file;
+pub(crate) mod kept_files;
 mod lock_holder;
 mod log_index;
 mod log_reader;
@@ -71,16 +73,20 @@ mod state;
 #[cfg(feature = "conformance")]
 pub(crate) mod store_factory;
 mod thread;
+pub(crate) mod verifier;
 mod wal;
 mod worker;
 
-use std::sync::Arc;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use mosaik_proto::{
     groups::{CommitPoint, Index},
     invariants::Check,
-    raft::{Kind, Position, Run, Seat, SeatId, Snapshot, Stored, Write},
+    raft::{Kind, Lineage, Position, Run, Seat, SeatId, Snapshot, Stored, Write},
 };
 
 pub(crate) use self::queue::{Hints, Request};
@@ -268,6 +274,24 @@ pub trait LogStore: Send + 'static {
     #[doc(hidden)]
     fn load_read_only(&mut self) -> Option<ReadOnly> {
         None
+    }
+
+    /// Returns the directory of a store whose files the node can check (STORE-83).
+    #[doc(hidden)]
+    fn directory(&self) -> Option<&Path> {
+        None
+    }
+
+    /// Rewrites the files that the store can repair by itself, and returns their paths (STORE-82).
+    #[doc(hidden)]
+    fn repair_files(&mut self) -> Vec<PathBuf> {
+        Vec::new()
+    }
+
+    /// Writes the log to new files, with the entries in `runs` instead of the stored ones (STORE-81).
+    #[doc(hidden)]
+    fn rewrite_log(&mut self, _lineage: Lineage, _runs: &[Run]) -> Result<(), StoreError> {
+        Ok(())
     }
 
     /// Performs deferred work, such as lazy syncs. Called when the store has been idle for a while.

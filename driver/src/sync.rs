@@ -8,6 +8,7 @@ pub(crate) mod event_source;
 pub(crate) mod framing;
 pub(crate) mod inbox;
 pub(crate) mod multipart_result;
+pub(crate) mod oneshot;
 pub(crate) mod peer_condition;
 pub(crate) mod primitives;
 pub(crate) mod ready_set;

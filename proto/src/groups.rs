@@ -302,6 +302,7 @@ impl GroupsCore {
             | Fact::LiveSize { group, .. }
             | Fact::Room { group, .. }
             | Fact::Compact { group, .. }
+            | Fact::Repair { group }
             | Fact::BootPending { group } => {
                 self.with_group(env, group, out, |group, cx| group.on_fact(fact, cx));
             }

@@ -7,7 +7,10 @@ use std::{
 
 use mosaik_proto::{NetworkId, ids::GroupId};
 
-use crate::storage::StoreError;
+use crate::{
+    groups::persist::store_label::store_id,
+    storage::{StoreError, verifier::Verifier},
+};
 
 /// Why a backup or restore failed. Existing data is unchanged, except after
 /// [`Interrupted`](Self::Interrupted) and [`NotDurable`](Self::NotDurable).
@@ -136,6 +139,16 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns the group whose files are corrupt or unreadable, if that is the cause.
+    pub(crate) fn damaged_group(&self) -> Option<GroupId> {
+        match self {
+            Self::Store { path, error } if Verifier::is_damage(error) => {
+                store_id(path.file_name()?)
+            }
+            _ => None,
+        }
+    }
+
     pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
         move |error| Self::Io { path: path.to_owned(), error }
     }

@@ -1,6 +1,6 @@
 //! Backups taken by a running node.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use mosaik_proto::{PeerId, ids::GroupId};
 
@@ -32,6 +32,8 @@ impl Network {
     /// is on this node, and listed in [`Saved::unconfirmed`]. An eventual collection is saved with
     /// every write that this node has seen.
     ///
+    /// If the backup meets a corrupt file of an open group, the node repairs it and starts over.
+    ///
     /// ```no_run
     /// # async fn example(network: &mosaik_driver::Network) -> Result<(), mosaik_driver::backup::Error> {
     /// let saved = network.backup("monday.backup").await?;
@@ -59,7 +61,7 @@ impl Network {
             open.push((id, flushed.is_some()));
             failed.extend((flushed == Some(false)).then_some(id));
         }
-        let manifest = self.local().blocking(move || save(dir, file, |_| {})).await?;
+        let manifest = self.save_repairing(&dir, &file).await?;
         let mut unconfirmed: Vec<_> = manifest.groups.iter().map(|group| group.id).collect();
         let skipped =
             open.iter().map(|(id, _)| *id).filter(|id| !unconfirmed.contains(id)).collect();
@@ -69,5 +71,21 @@ impl Network {
             tracing::warn!(voters = ?elsewhere, "the backup lacks closed groups that other voters store; back those up too");
         }
         Ok(Saved { manifest, unconfirmed, skipped, elsewhere })
+    }
+
+    /// STORE-84: saves the directory, and starts over after repairing each corrupt store that it meets.
+    async fn save_repairing(&self, dir: &Path, file: &Path) -> Result<Manifest, Error> {
+        let repairs = &self.groups().registry.shared.repairs;
+        let mut repaired = BTreeSet::new();
+        loop {
+            let (dir, file) = (dir.to_owned(), file.to_owned());
+            let saved = self.local().blocking(move || save(dir, file, |_| {})).await;
+            let Some(group) = saved.as_ref().err().and_then(Error::damaged_group) else {
+                return saved;
+            };
+            if !repaired.insert(group) || repairs.repair(group).await.is_err() {
+                return saved;
+            }
+        }
     }
 }

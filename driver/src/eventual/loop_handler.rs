@@ -249,7 +249,7 @@ impl LoopHandler {
 
 impl Running {
     fn start(member: Arc<Member>, registry: &Registry) -> Self {
-        member.start_store(&registry.shared.background);
+        member.start_store(&registry.shared.background, &registry.shared.repairs);
         Self {
             phase: if member.settings.config.durable { Phase::Loading } else { Phase::Open },
             metrics: Metrics::new(

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     groups::Versioned,
     journal::SharedJournal,
+    repair::{Registration, Repairs},
     runtime::blocking::Background,
     storage::LogStore,
     sync::{
@@ -138,7 +139,7 @@ impl Member {
     }
 
     /// Starts loading the store, if the member has one.
-    pub(super) fn start_store(&self, background: &Background) {
+    pub(super) fn start_store(&self, background: &Background, repairs: &Arc<Repairs>) {
         let Some(log) = lock(&self.log).take() else { return };
         // The queue holds the subscription, which must not keep it alive.
         let (writes, events) = (Arc::downgrade(&self.writes), Arc::clone(&self.events));
@@ -159,7 +160,9 @@ impl Member {
             lock(&events).push(event);
             writes.notify();
         };
-        self.store.get_or_init(|| Store::start(self.title(), log, background, report));
+        let registration = Registration::new(repairs, self.settings.id, &*log);
+        self.store
+            .get_or_init(|| Store::start(self.title(), log, registration, background, report));
     }
 
     /// EVT-45: stores a snapshot, and waits until it has replaced the log.

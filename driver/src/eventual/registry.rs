@@ -220,7 +220,10 @@ impl Registry {
         let mut all = Vec::new();
         for member in self.running() {
             let flushed = match member.store.get() {
-                Some(store) => Some(store.flushed().await),
+                Some(store) => {
+                    store.repair_files().await;
+                    Some(store.flushed().await)
+                }
                 None => member.settings.config.durable.then_some(true),
             };
             all.push((member.settings.id, flushed));

@@ -19,8 +19,11 @@ use mosaik_proto::{
 };
 
 use crate::{
+    repair::{self, OpenStore, Registration, Rewritten},
     runtime::blocking::Background,
-    storage::{Damage, Loaded, LogStore, Report, SnapshotReader, StoreError, StoreThread, Task},
+    storage::{
+        Damage, Loaded, LogStore, Report, Request, SnapshotReader, StoreError, StoreThread, Task,
+    },
     sync::watch::{Watched, lock},
 };
 
@@ -54,6 +57,7 @@ pub(super) struct Store {
     report: Box<dyn Fn(Event) + Send + Sync>,
     state: Mutex<State>,
     progress: Watched<Progress>,
+    registration: Option<Registration>,
 }
 
 #[derive(Default)]
@@ -64,6 +68,8 @@ struct State {
     last: u64,
     /// The jobs that wait for a snapshot. The core bounds the jobs that are not confirmed.
     backlog: VecDeque<Job>,
+    /// The repairs that wait for the next snapshot.
+    repairs: Vec<Rewritten>,
     /// The wait before the last retry.
     pause: Duration,
     /// True from a failure of the log until a write is durable.
@@ -101,6 +107,7 @@ impl Store {
     pub(super) fn start(
         title: String,
         log: Box<dyn LogStore>,
+        registration: Option<Registration>,
         background: &Background,
         report: impl Fn(Event) + Send + Sync + 'static,
     ) -> Arc<Self> {
@@ -110,6 +117,7 @@ impl Store {
             report: Box::new(report),
             state: Mutex::default(),
             progress: Watched::default(),
+            registration,
         });
         // Lock first, because a report may arrive at once and needs the thread's handle.
         let (mut state, store) = (lock(&this.state), Arc::clone(&this));
@@ -131,6 +139,13 @@ impl Store {
             is_snapshot
         });
         lock(&self.state).perform(job);
+    }
+
+    /// Repairs the files that a backup would copy or miss without noticing damage.
+    pub(super) async fn repair_files(&self) {
+        if let Some(registration) = &self.registration {
+            registration.repair_files().await;
+        }
     }
 
     /// Waits until all jobs so far are durable. Returns false if the store fails or closes first.
@@ -189,6 +204,10 @@ impl Store {
             Report::Loaded(Err(error)) | Report::Opened(Err(error)) => self.fail(&error),
             Report::Failed(error) => {
                 self.fail(&error);
+                if let (StoreError::Misplaced(_), Some(registration)) = (&error, &self.registration)
+                {
+                    registration.suspect();
+                }
                 // The confirmation of this write shows that the store works again.
                 let probe = Write { hard: Some(HardState::default()), ..Write::default() };
                 let mut state = lock(&self.state);
@@ -239,6 +258,9 @@ impl Store {
                 let stored = snapshot.map_or(0, |snapshot| snapshot.bytes());
                 let log_bytes = logged + stored.saturating_sub(state.content().encoded_bytes());
                 (self.report)(Event::Input(Input::Loaded { state, log_bytes }));
+                if let Some(registration) = &self.registration {
+                    registration.on_loaded(Arc::<Self>::downgrade(self));
+                }
             }
             Err(error @ StoreError::Damaged { .. }) => self.fail(&error),
             Err(error) => {
@@ -280,6 +302,7 @@ impl Store {
             }
             state.phase = Phase::Interrupted;
             state.backlog.clear();
+            state.repairs.clear();
         }
         self.fail(error);
         (self.report)(Event::Input(Input::StoreFailed));
@@ -346,6 +369,21 @@ impl Store {
     }
 }
 
+impl OpenStore for Store {
+    fn is_open(&self) -> bool {
+        !lock(&self.state).closing
+    }
+
+    fn submit(&self, request: Request) {
+        lock(&self.state).send(request);
+    }
+
+    fn rewrite(&self, done: Rewritten) {
+        lock(&self.state).repairs.push(done);
+        (self.report)(Event::Input(Input::Compact));
+    }
+}
+
 impl State {
     fn perform(&mut self, job: Job) {
         match (&self.phase, job) {
@@ -375,6 +413,11 @@ impl State {
         self.phase = Phase::Appending;
         let reset = Write { reset: Some(self.base()), ..Write::default() };
         self.send(Task::Write(Ticket(ticket), reset));
+        // The log is empty now, so a repair needs no entries.
+        if !self.repairs.is_empty() {
+            let waiting = std::mem::take(&mut self.repairs);
+            self.send(repair::rewrite_log(LINEAGE, Vec::new(), waiting));
+        }
         std::mem::take(&mut self.backlog).into_iter().for_each(|job| self.perform(job));
     }
 
@@ -386,9 +429,9 @@ impl State {
 
     /// Queues a task. The core keeps its unconfirmed jobs below half of the queue's limits, so only
     /// a closed store refuses it.
-    fn send(&self, task: Task) {
+    fn send(&self, task: impl Into<Request>) {
         if let Some(thread) = &self.thread {
-            let _ = thread.submit(task);
+            let _ = thread.request(task.into());
         }
     }
 }

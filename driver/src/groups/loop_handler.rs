@@ -64,6 +64,7 @@ impl<R: Runtime> LoopHandler<R> {
         eventual: Arc<dyn Eventual>,
     ) -> Self {
         super::control::spawn(runtime, &registry, eventual);
+        runtime.spawn(Arc::clone(&registry).check_files());
         registry.finish_deletions().into_iter().for_each(|task| runtime.spawn(task));
         Self {
             runtime: Arc::clone(runtime),
@@ -239,6 +240,10 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             member.store.release_log(through);
+        } else if let Report::RewriteLog { group, lineage, runs } = report {
+            if let Some(member) = self.groups.get(&group) {
+                member.store.rewrite_log(lineage, runs);
+            }
         } else if let Report::Barrier { group, barrier } = report
             && let Some(member) = self.groups.get(&group)
         {

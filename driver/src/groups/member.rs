@@ -46,6 +46,7 @@ use super::{
     persist::{snapshots::Snapshots, store::Store, store_reports},
 };
 use crate::{
+    repair::Registration,
     runtime::{blocking::Background, clock::Clock},
     shared::Shared,
     storage::{self, LogStore},
@@ -113,7 +114,9 @@ impl LocalMember {
         let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));
         let slow_syncs = health_metrics::slow_syncs(&shared.metrics, &settings);
         let space = store.as_ref().and_then(|store| store.space()).unwrap_or_default();
-        let log = Arc::new(Store::new(shared.background.clone(), slow_syncs, space));
+        let registration =
+            store.as_deref().and_then(|store| Registration::new(&shared.repairs, config.id, store));
+        let log = Arc::new(Store::new(shared.background.clone(), slow_syncs, space, registration));
         let jobs = Arc::<Jobs>::default();
         let snapshots = Snapshots::new(Arc::clone(&log), Arc::clone(&out), Arc::clone(&jobs));
         let snapshots = Arc::new(snapshots);

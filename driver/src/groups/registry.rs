@@ -1,6 +1,7 @@
 //! The registry of the groups that this node has joined.
 
 pub(super) mod deletion;
+mod file_checks;
 mod inspect;
 
 use std::{

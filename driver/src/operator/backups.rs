@@ -1,6 +1,6 @@
 //! `mosaik backup` and `mosaik restore`.
 
-use std::{path::Path, time::Duration};
+use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use chrono::{DateTime, Utc};
 use mosaik_proto::PeerId;
@@ -31,7 +31,7 @@ pub async fn backup(
     let session = Session { console, target };
     let (synced, elsewhere) =
         if allow_stale { Default::default() } else { barrier(&session).await? };
-    let manifest = backup::save(dir, file, console.progress())?;
+    let manifest = save_repairing(&session, file).await?;
     for group in &manifest.groups {
         let confirmed = synced.iter().any(|synced| synced.id == group.id);
         let caveat = if confirmed { "" } else { " (other members may have later writes)" };
@@ -52,6 +52,40 @@ pub async fn backup(
     warn_of_missing_stores(console, &elsewhere);
     console.out(&format!("Saved {} to {file:?}.", format::bytes(manifest.bytes as f64)));
     Ok(manifest)
+}
+
+/// STORE-84: saves the directory, and starts over after a running node has repaired a corrupt store.
+pub(super) async fn save_repairing(
+    session: &Session<'_>,
+    file: &Path,
+) -> Result<Manifest, backup::Error> {
+    let Session { console, target } = *session;
+    let mut repaired = BTreeSet::new();
+    loop {
+        let error = match backup::save(&target.dir, file, console.progress()) {
+            Ok(manifest) => return Ok(manifest),
+            Err(error) => error,
+        };
+        let Some(group) = error.damaged_group().filter(|group| repaired.insert(*group)) else {
+            return Err(error);
+        };
+        let Ok(Some(node)) = session.connect() else { return Err(error) };
+        let _waiting = console.waiting("the repair");
+        let response = node.call(vec![(group, Operation::Repair)]).await;
+        let results = response.map(|response| response.results).map_err(|why| why.to_string());
+        match results.and_then(|results| results.into_iter().collect()) {
+            Ok(()) => console.err(&format!(
+                "The node has repaired the corrupt files of group {group}; check the disk."
+            )),
+            Err(why) => {
+                console.err(&format!(
+                    "The node has not repaired group {group}: {}. Repeat the command once its log reports a repair.",
+                    format::clean(&why)
+                ));
+                return Err(error);
+            }
+        }
+    }
 }
 
 /// Waits until a running node has every acknowledged write on disk, and returns its open groups

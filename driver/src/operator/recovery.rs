@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 use mosaik_proto::{host::fs, raft::Lineage};
 
 use super::{
+    backups::save_repairing,
     connection::Connection,
     console::{Console, ask},
     failure::{Failure, Fallible, Problems},
@@ -198,7 +199,7 @@ async fn save_and_recheck(
     let Session { console, target } = *session;
     let millis = fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let file = target.dir.join(format!("before-{command}-{millis}.backup"));
-    let saved = match backup::save(&target.dir, &file, console.progress()) {
+    let saved = match save_repairing(session, &file).await {
         Ok(manifest) => {
             console.out(&format!("The old state is in {file:?}."));
             manifest.groups

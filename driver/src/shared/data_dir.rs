@@ -46,6 +46,7 @@ use self::{
 
 use crate::{
     runtime::blocking::{Background, pool},
+    storage::kept_files::KeptFiles,
     sync::watch::{self, Watched},
 };
 
@@ -71,6 +72,7 @@ type Opened = (Arc<DataDirectory>, SecretKey);
 pub(crate) struct DataDirectory {
     dir: PathBuf,
     lock_state: Watched<LockState>,
+    key_files: KeptFiles,
     /// The incarnation of this run; `None` if the directory was locked when it was opened.
     pub(crate) incarnation: Option<u64>,
 }
@@ -146,8 +148,11 @@ impl DataDirectory {
         let key = load_key(&path, given)?;
         let incarnation =
             matches!(lock_state, LockState::Held(_)).then(|| incarnation::advance(&path));
-        let directory =
-            Arc::new(Self { incarnation, dir: path, lock_state: Watched::new(lock_state) });
+        let mut key_files = KeptFiles::default();
+        key_files.keep(path.join(KEY));
+        key_files.keep(path.join(PEER));
+        let lock_state = Watched::new(lock_state);
+        let directory = Arc::new(Self { incarnation, dir: path, lock_state, key_files });
         {
             let directories = OPEN_DIRECTORIES.get();
             let mut directories = watch::lock(&directories);
@@ -177,6 +182,16 @@ impl DataDirectory {
     /// Returns true while this node has the lock and is not shutting down.
     pub(crate) fn is_held(&self) -> bool {
         self.lock_state.read(|lock_state| matches!(lock_state, LockState::Held(_)))
+    }
+
+    /// STORE-82: rewrites the files of the node's key if they have changed, and returns their paths.
+    /// Blocks.
+    pub(crate) fn repair_key(&self) -> Vec<PathBuf> {
+        if self.is_held() && check_in_place(&self.dir).is_ok() {
+            self.key_files.repair()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Resolves when this node has the lock or has stopped waiting for it.

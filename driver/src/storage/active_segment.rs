@@ -79,7 +79,7 @@ impl Open {
     pub(super) fn check_space(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         // More than any preallocation, which reopening the store may give back.
         let bytes = (self.active.length / 8).min(AHEAD) + 2 * limits::SEGMENT_STEP;
-        let name = format!("{}.tmp", segment::name(self.active.header.number + 1));
+        let name = temporary_name(self.active.header.number + 1);
         let checking = || StoreError::io("checking for free space");
         let file = disk.create(&name).map_err(checking())?;
         let written = write_full(&*file, &vec![0; bytes as usize], 0);
@@ -131,11 +131,11 @@ impl Active {
     }
 
     /// Returns the place of the next record.
-    const fn place(&self) -> Place {
+    pub(super) const fn place(&self) -> Place {
         Place { segment: self.header.number, at: self.end(), chain: self.chain }
     }
 
-    fn push(&mut self, record: &Record, end: bool) -> Result<(), StoreError> {
+    pub(super) fn push(&mut self, record: &Record, end: bool) -> Result<(), StoreError> {
         (self.dirty, self.boots) = (true, matches!(record, Record::Boot(_)));
         let rest = record.frame(end, &mut self.chain, &mut self.buffer)?;
         if let Record::Run(run) = record {
@@ -214,14 +214,35 @@ pub(super) fn initialize(
     number: u64,
     state: &State,
 ) -> Result<Active, StoreError> {
-    let seat = state.seat;
-    let header = Header { founding: true, number, seat, chain: Chain::founding(seat) };
-    create(disk, header, state)
+    create(disk, Header::first(number, state.seat), state)
 }
 
 /// STORE-10: creates a segment under a temporary name, and renames it once it is durable.
 fn create(disk: &dyn Disk, header: Header, state: &State) -> Result<Active, StoreError> {
-    let making = || StoreError::io("creating a log segment");
+    let number = header.number;
+    let active = create_temporary(disk, header, state)?;
+    publish(disk, number)?;
+    Ok(active)
+}
+
+/// Returns the name that a segment has until it is [published](publish).
+pub(super) fn temporary_name(number: u64) -> String {
+    format!("{}.tmp", segment::name(number))
+}
+
+/// Gives a durable segment its final name.
+pub(super) fn publish(disk: &dyn Disk, number: u64) -> Result<(), StoreError> {
+    let renamed = disk.rename(&temporary_name(number), &segment::name(number));
+    renamed.and_then(|()| disk.sync_names()).map_err(StoreError::io(CREATING))
+}
+
+/// Creates a durable segment with only a checkpoint, under its temporary name.
+pub(super) fn create_temporary(
+    disk: &dyn Disk,
+    header: Header,
+    state: &State,
+) -> Result<Active, StoreError> {
+    let making = || StoreError::io(CREATING);
     let mut records = Vec::new();
     let mut chain = header.chain;
     let checkpoint = Record::Checkpoint(Box::new(state.clone()));
@@ -230,13 +251,9 @@ fn create(disk: &dyn Disk, header: Header, state: &State) -> Result<Active, Stor
     let mark = SyncMark { count: 1, at: length, chain: chain.0 };
     let mut bytes = header.pages(mark);
     bytes.append(&mut records);
-    let name = segment::name(header.number);
-    let temporary = format!("{name}.tmp");
-    let file = disk.create(&temporary).map_err(making())?;
+    let file = disk.create(&temporary_name(header.number)).map_err(making())?;
     write_full(&*file, &bytes, 0).map_err(making())?;
     file.sync().map_err(making())?;
-    disk.rename(&temporary, &name).map_err(making())?;
-    disk.sync_names().map_err(making())?;
     Ok(Active {
         header,
         file,
@@ -260,3 +277,4 @@ const SPILL: usize = 1024 * 1024;
 const AHEAD: u64 = 1024 * 1024;
 
 const WRITING: &str = "writing the log";
+const CREATING: &str = "creating a log segment";

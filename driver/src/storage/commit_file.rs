@@ -9,7 +9,7 @@ use mosaik_proto::{groups::CommitPoint, limits, raft::SeatId};
 
 use super::{disk::Disk, hint_file};
 
-const NAME: &str = "commit";
+pub(super) const NAME: &str = "commit";
 /// The offset of the second slot, in another disk sector.
 const SECOND_SLOT: u64 = 4_096;
 

@@ -42,6 +42,10 @@ impl PinnedFile {
         Ok(Self { id: identify(&path)?, path, identify, checked: None })
     }
 
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Fails unless the path still names the file.
     pub(crate) fn check(&mut self) -> Result<(), StoreError> {
         // Names change only with their directory, whose state is much cheaper to read than its listing.

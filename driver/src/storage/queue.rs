@@ -17,7 +17,7 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use super::{Copied, Loaded, SnapshotReader, StoreError};
+use super::{Copied, Loaded, LogStore, SnapshotReader, StoreError};
 use crate::sync::watch::{Watched, lock};
 
 /// A request to a store. Requests are executed in order.
@@ -49,7 +49,12 @@ pub(crate) enum Request {
     DiscardSnapshot(Box<dyn FnOnce() + Send>),
     /// See [`LogStore::open_staged_snapshot`](super::LogStore::open_staged_snapshot).
     OpenStaged(Box<dyn FnOnce(Opened) + Send>),
+    /// Calls a function with the store, even one that has failed, after a sync of the earlier writes.
+    Call(StoreFn),
 }
+
+/// A function that runs on the store's thread. If it poisons the store, that is reopened.
+pub(crate) type StoreFn = Box<dyn FnOnce(&mut dyn LogStore) + Send>;
 
 /// The result of opening a snapshot.
 type Opened = Result<Option<Box<dyn SnapshotReader>>, StoreError>;
@@ -308,6 +313,7 @@ impl fmt::Debug for Request {
             Self::Task(task) => task.fmt(f),
             Self::DiscardSnapshot(_) => f.write_str("DiscardSnapshot"),
             Self::OpenStaged(_) => f.write_str("OpenStaged"),
+            Self::Call(_) => f.write_str("Call"),
         }
     }
 }

@@ -293,7 +293,7 @@ fn rewrite(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), StoreError> {
     })
 }
 
-fn copy(
+pub(super) fn copy(
     file: &dyn DiskFile,
     from: u64,
     to: u64,

@@ -76,9 +76,7 @@ impl Scan {
         }
         let Some(Replay { contents: outline, .. }) = replay else { return Ok(None) };
         let State { seat, base, file, hard, .. } = outline.state.clone();
-        if outline.missing > base.last.index {
-            return Err(StoreError::damaged("the log", 0, Damage::Entries));
-        }
+        outline.check_complete()?;
         let snapshot = file.map(|file| {
             let (reader, _) = match snapshots.into_iter().find(|(name, _)| **name == file.name()) {
                 Some((_, opened)) => Reader::of(opened.into(), seat, &base, &file)?,
@@ -136,7 +134,7 @@ pub(super) fn clip(run: Run, from: LogIndex, to: LogIndex) -> Option<Run> {
 }
 
 /// The result of the first pass: everything except the entries.
-struct Outline {
+pub(super) struct Outline {
     state: State,
     /// The last log index whose entry was in a segment that has been removed.
     missing: LogIndex,
@@ -147,6 +145,14 @@ struct Outline {
 }
 
 impl Outline {
+    /// Fails unless the segments have all entries after the snapshot.
+    pub(super) fn check_complete(&self) -> Result<(), StoreError> {
+        if self.missing > self.state.base.last.index {
+            return Err(StoreError::damaged("the log", 0, Damage::Entries));
+        }
+        Ok(())
+    }
+
     /// The last entry that survived all truncations after run record `number`, counted from 1.
     fn kept_through(&self, number: u64) -> LogIndex {
         let next = self.cuts.partition_point(|(runs, _)| *runs < number);

@@ -63,6 +63,11 @@ pub(super) struct SyncMark {
 }
 
 impl Header {
+    /// Creates the header of a segment that replaces all earlier ones.
+    pub(super) fn first(number: u64, seat: SeatId) -> Self {
+        Self { founding: true, number, seat, chain: Chain::founding(seat) }
+    }
+
     /// Encodes the header and both sync marks of a new segment, which point to `mark.at`.
     pub(super) fn pages(&self, mark: SyncMark) -> Vec<u8> {
         let mut pages = Vec::with_capacity(RECORDS_AT as usize);

@@ -127,7 +127,7 @@ impl State {
     }
 
     /// Returns the term of an entry in the log, or of the snapshot's last entry.
-    fn term_at(&self, index: LogIndex) -> Option<Term> {
+    pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.base.last.index {
             return Some(self.base.last.term);
         }

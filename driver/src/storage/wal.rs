@@ -3,6 +3,7 @@
 //! `docs/spec/store.md` has the format and rules. Crash recovery is in `recovery.rs`.
 
 mod invariants;
+mod repair;
 
 use std::{
     mem::take,
@@ -15,7 +16,7 @@ use mosaik_proto::{
     host::fs,
     invariants::{Check, Invariants},
     limits,
-    raft::{Position, Seat, Snapshot, Write},
+    raft::{Lineage, Position, Run, Seat, Snapshot, Write},
 };
 
 use super::{
@@ -25,6 +26,7 @@ use super::{
     copy_detection::{self, Copied},
     directory::{Directory, Owner},
     disk::{Disk, DiskFile, remove},
+    kept_files::KeptFiles,
     memory::seat_of,
     pinned_file::PinnedFile,
     quarantine,
@@ -54,6 +56,9 @@ pub struct Wal {
     /// reopened, and `failed` keeps it open meanwhile.
     pinned: Option<PinnedFile>,
     failed: Option<Box<dyn DiskFile>>,
+    /// The lock file, which shows that `path` is still this store's directory when other files are gone.
+    pinned_lock: Option<PinnedFile>,
+    kept: KeptFiles,
     /// A durable snapshot that the log does not use yet. It is kept when the log is reopened.
     staged: Option<Staged>,
     /// True if a record that may not be durable yet refers to the staged snapshot.
@@ -98,6 +103,8 @@ impl Wal {
             open: None,
             pinned: None,
             failed: None,
+            pinned_lock: None,
+            kept: KeptFiles::default(),
             staged: None,
             spent: false,
             commit: CommitFile::default(),
@@ -292,6 +299,7 @@ impl LogStore for Wal {
         self.spent = false;
         open.sweep(&*self.disk);
         self.disk.note_begun();
+        self.keep_files();
         self.copied = self.detect_copy(&loaded);
         self.open = Some(open);
         self.pin()?;
@@ -450,6 +458,18 @@ impl LogStore for Wal {
         let mut found = Scan::open(&*self.disk).ok()??.load(&*self.disk).ok()?;
         found.copied = self.copied.or_else(|| self.detect_copy(&found.loaded));
         Some(found)
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        self.path.as_deref()
+    }
+
+    fn repair_files(&mut self) -> Vec<PathBuf> {
+        self.restore_files()
+    }
+
+    fn rewrite_log(&mut self, lineage: Lineage, runs: &[Run]) -> Result<(), StoreError> {
+        self.replace_segments(lineage, runs)
     }
 
     fn wipe(&mut self) -> Result<(), StoreError> {

@@ -29,7 +29,7 @@ use mosaik_proto::{
 
 use super::{
     Damage, Loaded, LogStore, ReadOnly, SnapshotReader, Space, StoreError,
-    queue::{Hints, Queue, Report, Request, Task},
+    queue::{Hints, Queue, Report, Request, StoreFn, Task},
 };
 use crate::{runtime::blocking::Background, sync::watch::lock};
 
@@ -412,7 +412,17 @@ impl Worker {
                 None => self.call(LogStore::open_staged_snapshot),
                 Some(failure) => Err(failure.error.clone()),
             }),
+            Request::Call(function) => self.run_function(function),
         }
+    }
+
+    fn run_function(&mut self, function: StoreFn) {
+        self.commit();
+        let called = self.call(|store| {
+            function(store);
+            Ok(())
+        });
+        self.record_result(called);
     }
 
     fn perform(&mut self, task: Task) {

@@ -10,6 +10,7 @@
 //! | [`Removals`], [`Recovery`], [`Deletion`], [`RedundancyChecks`] | an operator's requests |
 //! | [`Reclaim`] | the reasons for a snapshot that frees space |
 //! | [`LogOnDisk`] | the read of unloaded entries |
+//! | [`Repair`] | the replacement of corrupt files |
 //! | [`Readiness`] | the published status |
 //!
 //! A handler only records what happened and sets [`Changes`]. Whatever follows from that belongs in
@@ -28,6 +29,7 @@ mod reclaim;
 mod recovery;
 mod redundancy_checks;
 mod removals;
+mod repair;
 mod schemas;
 
 use alloc::vec::Vec;
@@ -35,7 +37,7 @@ use alloc::vec::Vec;
 use self::{
     deletion::Deletion, eligibility::Eligibility, failover::Failover, log_on_disk::LogOnDisk,
     readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
-    redundancy_checks::RedundancyChecks, removals::Removals,
+    redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
 };
 use super::{
     Fact, GroupConfig, Input, Rejection, context::Cx, dirty_flags::Changes, member::LocalMember,
@@ -60,6 +62,7 @@ pub(super) struct Group {
     checks: RedundancyChecks,
     reclaim: Reclaim,
     log_on_disk: LogOnDisk,
+    repair: Repair,
     readiness: Readiness,
     /// A reusable buffer for committed entries, empty between steps.
     runs: Vec<Run>,
@@ -77,6 +80,7 @@ impl Group {
             checks: RedundancyChecks::default(),
             reclaim: Reclaim::default(),
             log_on_disk: LogOnDisk::default(),
+            repair: Repair::default(),
             readiness: Readiness::new(),
             runs: Vec::new(),
         }
@@ -90,11 +94,13 @@ impl Group {
             self.checks.deadline(),
             self.reclaim.deadline(),
             self.log_on_disk.deadline(),
+            self.repair.deadline(),
             self.readiness.deadline(&self.member),
         ])
     }
 
     pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>) {
+        self.repair.on_timeout(&mut self.member, cx);
         self.member.on_timeout(cx);
         Readiness::step_down_if_stalled(&mut self.member);
         self.leaving_timeout(cx);
@@ -174,6 +180,7 @@ impl Group {
             }
             Fact::Room { bytes, .. } => self.reclaim.on_room(bytes),
             Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
+            Fact::Repair { .. } => self.repair.begin(member, &self.recovery, cx),
             _ => debug_assert!(false, "the groups core handles the other facts"),
         }
     }
@@ -244,6 +251,7 @@ impl Group {
         let (commands, snapshots, mut step) = member.parts(cx);
         snapshots.passed(commands.dispatched(), &mut step);
         self.recovery.poll(member, cx);
+        self.repair.poll(member, cx);
         self.log_on_disk.page_log(member, &self.recovery, cx);
         self.reclaim.throttle_entries(member, cx);
         if member.changes.take(Changes::STEP_DOWN) {

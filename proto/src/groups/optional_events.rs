@@ -214,6 +214,12 @@ pub enum Fact {
         /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
         request: RequestId,
     },
+    /// A file of this member's storage is corrupt. The member takes a snapshot by itself if it can,
+    /// and then emits [`Report::RewriteLog`] (STORE-80).
+    Repair {
+        /// The id of the group.
+        group: GroupId,
+    },
     /// The boot number of the next [`Input::Loaded`](super::Input::Loaded) is not durable, because
     /// the disk is full. Report that failure too. The member serves local reads, and connects to
     /// no other until a write is durable, which the boot number must precede (GRP-112).
@@ -280,6 +286,16 @@ pub enum Report {
         group: GroupId,
         /// The last entry that will not be read again.
         through: LogIndex,
+    },
+    /// The response to a [`Fact::Repair`]. The driver replaces the files of the log after all earlier
+    /// outputs. It need not keep the entries that the snapshot covers.
+    RewriteLog {
+        /// The id of the group.
+        group: GroupId,
+        /// The lineage of the log.
+        lineage: Lineage,
+        /// The entries that are in memory, in order. Any others have to be read from the old files.
+        runs: Vec<Run>,
     },
     /// The response to a [`Fact::Probe`].
     Silence {

@@ -71,6 +71,8 @@ pub enum Operation {
     DeleteCollection(String),
     /// Sets the storage of a closed group aside, under a name with this time in milliseconds.
     Forget(u64),
+    /// Checks the files of a group or an eventual collection, and repairs them from memory.
+    Repair,
 }
 
 /// The response to a request.

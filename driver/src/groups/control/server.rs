@@ -154,6 +154,9 @@ impl<R: Runtime> Server<R> {
     }
 
     async fn execute(&self, group: GroupId, operation: Operation) -> Result<(), String> {
+        if operation == Operation::Repair {
+            return self.registry.shared.repairs.repair(group).await;
+        }
         if operation == Operation::Compact
             && let Some(done) = self.eventual.compact(&group)
         {
@@ -194,6 +197,7 @@ impl<R: Runtime> Server<R> {
             Operation::Yield(lineage) => admin.yield_to(lineage),
             Operation::Transfer(to) => admin.transfer(to),
             Operation::Compact => admin.compact(),
+            Operation::Repair => unreachable!("a repair needs no member"),
         };
         done.await.map_err(|error| error.to_string())
     }

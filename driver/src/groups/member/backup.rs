@@ -25,6 +25,9 @@ impl LocalMember {
 
     /// Waits until every write acknowledged so far, by any member, is on this member's disk.
     pub(crate) async fn flush(self: &Arc<Self>) -> bool {
+        if let Some(registration) = &self.store.registration {
+            registration.repair_files().await;
+        }
         // A member may apply entries that only the others have written yet.
         Admin { member: Arc::clone(self) }.sync().await.is_ok() && self.store.flushed().await
     }

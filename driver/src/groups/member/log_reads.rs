@@ -24,9 +24,10 @@ impl LocalMember {
     /// Reads entries on a blocking thread, and passes them to the core.
     pub(crate) fn read_log(&self, read: u64, from: LogIndex, to: LogIndex, bytes: u64) {
         let (reader, out) = (self.store.log_reader(), Arc::clone(&self.out));
+        let store = Arc::clone(&self.store);
         self.background.run(move || {
             let runs = reader.ok_or(StoreError::Poisoned).and_then(|it| it.read(from, to, bytes));
-            let result = runs.map_err(|error| fault_of(&error));
+            let result = runs.inspect_err(|_| store.suspect()).map_err(|error| fault_of(&error));
             out.fact(Fact::LogRead { group: out.group, read, result });
         });
     }

@@ -486,6 +486,6 @@ impl Snapshots {
             let mut readers = state.staged.iter().chain(&state.servable);
             Arc::clone(readers.find(|reader| reader.snapshot().last.index == last)?)
         };
-        reader.chunk(number).ok().flatten()
+        reader.chunk(number).inspect_err(|_| self.store.suspect()).ok().flatten()
     }
 }

@@ -10,10 +10,11 @@ use metrics::Counter;
 use mosaik_proto::{
     groups::{CommitPoint, Index},
     limits,
-    raft::{LogIndex, Position, Seat, Ticket, Write},
+    raft::{Lineage, LogIndex, Position, Run, Seat, Ticket, Write},
 };
 
 use crate::{
+    repair::{self, Registration, Rewritten},
     runtime::blocking::{Background, Work},
     storage::{Hints, Loaded, LogReader, LogStore, Report, Request, Space, StoreThread, Task},
     sync::watch::{Watched, lock},
@@ -34,6 +35,8 @@ struct State {
     closing: bool,
     cleanup: Cleanup,
     reader: Option<LogReader>,
+    /// The repairs that wait for the core to report its log.
+    repairs: Vec<Rewritten>,
     /// The last commit point that was saved.
     commit: Option<CommitPoint>,
     /// The last command of a store that was just restored, until that is reported.
@@ -73,10 +76,16 @@ pub(crate) struct Store {
     open: Watched<bool>,
     writes: Watched<Writes>,
     pub(crate) space: Arc<Space>,
+    pub(crate) registration: Option<Registration>,
 }
 
 impl Store {
-    pub(crate) fn new(background: Background, slow_syncs: Counter, space: Arc<Space>) -> Self {
+    pub(crate) fn new(
+        background: Background,
+        slow_syncs: Counter,
+        space: Arc<Space>,
+        registration: Option<Registration>,
+    ) -> Self {
         Self {
             background,
             slow_syncs,
@@ -84,6 +93,7 @@ impl Store {
             open: Watched::default(),
             writes: Watched::default(),
             space,
+            registration,
         }
     }
 
@@ -221,6 +231,7 @@ impl Store {
     pub(crate) fn close_now(self: &Arc<Self>) {
         let (thread, Cleanup(cleanup)) = {
             let state = &mut *lock(&self.state);
+            state.repairs.clear();
             (state.thread.take(), std::mem::take(&mut state.cleanup))
         };
         let Some(thread) = thread else { return };
@@ -267,6 +278,31 @@ impl Store {
     /// Resolves when the store is closed.
     pub(crate) async fn closed(&self) {
         self.open.until(|open| (!*open).then_some(())).await;
+    }
+
+    // --- repairs ---------------------------------------------------------------------------
+
+    /// Has the files checked soon, because a read has failed or one of them is missing.
+    pub(crate) fn suspect(&self) {
+        if let Some(registration) = &self.registration {
+            registration.suspect();
+        }
+    }
+
+    /// Returns true while the store accepts tasks.
+    pub(super) fn is_running(&self) -> bool {
+        let state = lock(&self.state);
+        state.thread.is_some() && !state.closing
+    }
+
+    pub(super) fn await_rewrite(&self, done: Rewritten) {
+        lock(&self.state).repairs.push(done);
+    }
+
+    /// Writes the log to new files, from the entries that the core has in memory.
+    pub(crate) fn rewrite_log(&self, lineage: Lineage, runs: Vec<Run>) {
+        let waiting = std::mem::take(&mut lock(&self.state).repairs);
+        self.submit(repair::rewrite_log(lineage, runs, waiting));
     }
 
     // --- restores --------------------------------------------------------------------------

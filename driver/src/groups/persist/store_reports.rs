@@ -5,7 +5,10 @@ use std::sync::Arc;
 use mosaik_proto::groups::{Fact, Input, StoreFault};
 
 use super::snapshots::Snapshots;
-use crate::storage::{LogStore, Report, StoreError};
+use crate::{
+    repair::{OpenStore, Rewritten},
+    storage::{LogStore, Report, Request, StoreError},
+};
 
 /// Opens a store on a blocking thread, and subscribes to its reports.
 pub(crate) fn open(store: Box<dyn LogStore>, snapshots: &Arc<Snapshots>) {
@@ -32,6 +35,9 @@ fn route_report(report: Report, snapshots: &Arc<Snapshots>) {
         }
         Report::Loaded(Ok(loaded)) => {
             store.opened(&loaded);
+            if let Some(registration) = &store.registration {
+                registration.on_loaded(Arc::<Snapshots>::downgrade(snapshots));
+            }
             if let Some(reader) = store.log_reader() {
                 let (tail, weights) = (reader.tail(), reader.take_weights());
                 out.fact(Fact::LogOnDisk { group: out.group, tail, weights });
@@ -44,6 +50,9 @@ fn route_report(report: Report, snapshots: &Arc<Snapshots>) {
         Report::Loaded(Err(error)) | Report::Failed(error) => {
             tracing::error!(group = %out.group, %error, "the group's storage failed");
             out.report(Input::StoreFailed(fault_of(&error)));
+            if matches!(error, StoreError::Misplaced(_)) {
+                store.suspect();
+            }
         }
         // A failed write needs no report, because the core already knows that the store is corrupt.
         Report::PersistFailed { .. } => {}
@@ -59,6 +68,21 @@ fn route_report(report: Report, snapshots: &Arc<Snapshots>) {
         Report::Opened(opened) => snapshots.on_opened(opened),
     }
     store.flush_backlog();
+}
+
+impl OpenStore for Snapshots {
+    fn is_open(&self) -> bool {
+        self.store.is_running()
+    }
+
+    fn submit(&self, request: Request) {
+        self.store.submit(request);
+    }
+
+    fn rewrite(&self, done: Rewritten) {
+        self.store.await_rewrite(done);
+        self.out.fact(Fact::Repair { group: self.out.group });
+    }
 }
 
 /// Converts a store's error to the fault that the core handles.

@@ -62,6 +62,10 @@ const COUNTERS: &[(&str, &str)] = &[
     ("mosaik.relay.dropped", "Packets of other nodes that the relay dropped."),
     ("mosaik.rounds.lost", "Hole punching attempts that failed."),
     ("mosaik.rounds.won", "Hole punching attempts that succeeded."),
+    (
+        "mosaik.storage.repairs",
+        "Corrupt or missing stores and files that were rewritten from memory.",
+    ),
     ("mosaik.streams.bytes.total", "Bytes of items, sent and received."),
     ("mosaik.streams.connections.accepted", "Subscriptions accepted, over all streams."),
     ("mosaik.streams.connections.rejected", "Subscriptions refused, over all streams."),

@@ -179,11 +179,11 @@ impl Replica {
         self.raft.commit().max(self.heard.commit)
     }
 
-    /// Returns the metadata for a snapshot taken after the entries in `run`.
-    pub(in crate::groups) fn snapshot(&self, run: &Run, commands: Index) -> Snapshot {
+    /// Returns the metadata for a snapshot taken after the entry `last`.
+    pub(in crate::groups) fn snapshot(&self, last: Position, commands: Index) -> Snapshot {
         Snapshot {
             lineage: self.lineage(),
-            last: run.end(),
+            last,
             membership: self.voters.clone(),
             commands: commands.0,
         }

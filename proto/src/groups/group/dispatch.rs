@@ -66,7 +66,7 @@ impl Group {
             Control::Mark => {
                 let Some(replica) = member.cluster.replica() else { return };
                 self.reclaim.on_marker(run.first);
-                let snapshot = replica.snapshot(run, index);
+                let snapshot = replica.snapshot(run.end(), index);
                 let sessions = member.commands.encoded_sessions(run.first);
                 let (_, snapshots, mut step) = member.parts(cx);
                 snapshots.freeze(snapshot, &sessions, &mut step);

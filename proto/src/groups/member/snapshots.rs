@@ -55,8 +55,8 @@ impl LocalMember {
         if self.faults.is_fenced() {
             return;
         }
-        let unreadable = unreadable > self.snapshots.last();
-        let urgent = unreadable || self.cluster.gap_excludes_member;
+        // An entry that the current snapshot covers is still there if that ends within its run.
+        let urgent = unreadable.is_some() || self.cluster.gap_excludes_member;
         if reclaims || self.snapshots.wants_marker(raft, urgent) {
             // A full log must not refuse the entry that compacts it.
             self.limit_log(u64::MAX, cx);

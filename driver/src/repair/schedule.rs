@@ -1,0 +1,93 @@
+//! Decides when a node checks its files (STORE-83).
+
+use std::{
+    collections::BTreeSet,
+    mem::take,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::future::join;
+use mosaik_proto::{host::fs, ids::GroupId};
+
+use super::{Pace, Repairs};
+use crate::sync::watch::lock;
+
+/// The pause before the first pass, and the shortest one between two.
+const PAUSE_MIN: Duration = Duration::from_secs(60);
+const PAUSE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// The longest pause while an open store is corrupt.
+const PAUSE_MAX_UNREPAIRED: Duration = Duration::from_secs(600);
+/// The bytes of a pass for which the next one waits a second. This bounds the average cost.
+const AVERAGE_RATE: u64 = 64 * 1024;
+/// The least that a store counts as, for the cost of opening its files.
+const STORE_LEAST_BYTES: u64 = 256 * 1024;
+/// The wait before a store is checked in which a read has failed. A directory that is being deleted is
+/// gone by then.
+const SUSPECT_DELAY: Duration = Duration::from_secs(1);
+/// The pause after such a check has not helped, because the read keeps failing.
+const SUSPECT_PAUSE: Duration = Duration::from_secs(60);
+
+impl Repairs {
+    /// Checks the node's files for as long as the future is polled. `node_files` blocks, repairs the
+    /// files that belong to no store, and returns their paths.
+    pub(crate) async fn run(&self, node_files: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static) {
+        join(self.check_periodically(Arc::new(node_files)), self.check_suspects()).await;
+    }
+
+    async fn check_periodically(&self, node_files: Arc<dyn Fn() -> Vec<PathBuf> + Send + Sync>) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            self.sleep(pause).await;
+            lock(&self.open).retain(|_, entry| entry.store.strong_count() > 0);
+            let mut stores: BTreeSet<_> = lock(&self.open).keys().copied().collect();
+            if let Some(dir) = self.data_dir.clone() {
+                let node_files = Arc::clone(&node_files);
+                let list = move || (node_files(), stores_in(&dir));
+                let (repaired, stored) = self.background.run_and_wait(list).await;
+                self.on_files_repaired(&repaired);
+                stores.extend(stored);
+            }
+            lock(&self.unrepaired).retain(|id| stores.contains(id));
+            pause = self.check_all(stores).await;
+        }
+    }
+
+    /// Makes one pass, and returns the pause before the next.
+    async fn check_all(&self, stores: BTreeSet<GroupId>) -> Duration {
+        let mut total = 0;
+        let mut longest = PAUSE_MAX;
+        for id in stores {
+            let (bytes, result) = self.check(id, Pace::Background).await;
+            total += bytes.max(STORE_LEAST_BYTES);
+            if result.is_err() && self.find(&id).is_some() {
+                longest = PAUSE_MAX_UNREPAIRED;
+            }
+        }
+        Duration::from_secs(total / AVERAGE_RATE).clamp(PAUSE_MIN, longest)
+    }
+
+    async fn check_suspects(&self) {
+        loop {
+            self.suspects.until(|suspects| (!suspects.is_empty()).then_some(())).await;
+            self.sleep(SUSPECT_DELAY).await;
+            let mut failed = false;
+            for id in self.suspects.change(take) {
+                failed |= self.repair(id).await.is_err();
+            }
+            if failed {
+                self.sleep(SUSPECT_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Lists the stores of a data directory, which are named after their groups.
+fn stores_in(dir: &Path) -> Vec<GroupId> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names
+        .filter_map(|name| name.parse().ok().filter(|id: &GroupId| id.to_string() == name))
+        .collect()
+}

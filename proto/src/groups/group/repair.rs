@@ -1,0 +1,77 @@
+//! Gives the driver what it needs to replace corrupt files of a running member (STORE-80).
+//!
+//! A repair needs no leader and no quorum: the snapshot is taken where this member has applied the
+//! log, not at a marker.
+
+use alloc::vec::Vec;
+
+use super::recovery::Recovery;
+use crate::{
+    groups::{Report, context::Cx, member::LocalMember},
+    raft::{Lineage, LogIndex, Position, Run},
+    time::Instant,
+};
+
+/// The progress of a repair.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Repair {
+    #[default]
+    Idle,
+    /// The state machine is writing a snapshot.
+    Snapshot,
+    /// The log is reported at this time. That has to be a later step than the snapshot's, because
+    /// reports precede the outputs of their step.
+    Log(Instant),
+}
+
+impl Repair {
+    pub(super) const fn deadline(self) -> Option<Instant> {
+        if let Self::Log(at) = self { Some(at) } else { None }
+    }
+
+    /// Begins a repair. A snapshot that is already being taken or fetched serves as well as a new one.
+    pub(super) fn begin(&mut self, member: &mut LocalMember, recovery: &Recovery, cx: &mut Cx<'_>) {
+        *self = Self::Snapshot;
+        if !recovery.is_pending() {
+            Self::take_snapshot(member, cx);
+        }
+    }
+
+    /// Continues once the snapshot is done or has failed. A failure does not end the repair, because
+    /// the damage may be only in the log.
+    pub(super) fn poll(&mut self, member: &LocalMember, cx: &Cx<'_>) {
+        if *self == Self::Snapshot && !member.snapshots.is_busy() {
+            *self = Self::Log(cx.now());
+        }
+    }
+
+    pub(super) fn on_timeout(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        if self.deadline().is_none() {
+            return;
+        }
+        *self = Self::Idle;
+        // The new log will not have the entries that were kept for members that catch up.
+        let snapshot = member.snapshots.last();
+        member.compact_log(snapshot, cx);
+        let (lineage, runs) = match member.cluster.raft() {
+            Some(raft) => {
+                let loaded = raft.log().runs().filter(|run| !run.is_unloaded());
+                (raft.lineage(), loaded.cloned().collect::<Vec<Run>>())
+            }
+            None => (Lineage::default(), Vec::new()),
+        };
+        cx.shared.reports.push(Report::RewriteLog { group: member.config.id, lineage, runs });
+    }
+
+    fn take_snapshot(member: &mut LocalMember, cx: &mut Cx<'_>) {
+        let index = member.commands.dispatched();
+        let Some(replica) = member.cluster.replica().filter(|_| index > LogIndex(0)) else {
+            return;
+        };
+        let Some(term) = replica.raft().log().term_at(index) else { return };
+        let snapshot = replica.snapshot(Position { term, index }, member.commands.index());
+        let sessions = member.commands.encoded_sessions(index);
+        let (_, snapshots, mut step) = member.parts(cx);
+        snapshots.freeze(snapshot, &sessions, &mut step);
+    }
+}
