@@ -12,9 +12,10 @@
 //! | show the groups of a directory | [`list`] | running or stopped |
 //! | create a new cluster from a backup | [`restore`] | stopped |
 //! | continue without the other voters | [`force_new_cluster`] | stopped |
+//! | show what is left of corrupt stores | [`prefixes`] | running or stopped |
 //!
 //! The functions of this module block. They stream the data, so memory use does not depend on its size,
-//! except with [`RestoreOptions::with_reinsert`].
+//! except with [`RestoreOptions::with_reinsert`] and for the log of a corrupt store.
 //!
 //! # Restoring a cluster
 //!
@@ -50,6 +51,7 @@ mod file;
 mod item;
 mod manifest;
 mod online;
+pub(crate) mod prefix;
 mod rebuild;
 mod reinsert;
 mod restoring;
@@ -62,6 +64,7 @@ pub use self::{
     error::Error,
     manifest::{GroupInfo, Manifest, Phase, Progress},
     online::Saved,
+    prefix::{Prefix, prefixes},
     restoring::{RestoreOptions, Restored, check_restore, force_new_cluster, holder, restore},
     saving::{list, save, verify},
 };

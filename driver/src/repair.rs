@@ -96,6 +96,11 @@ impl Registration {
         Some(Self { repairs: Arc::clone(repairs), id, path: store.directory()?.to_owned() })
     }
 
+    /// Returns the directory of the store.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Makes a store that has been loaded available for repairs.
     pub(crate) fn on_loaded(&self, store: Weak<dyn OpenStore>) {
         lock(&self.repairs.open).insert(self.id, Entry { path: self.path.clone(), store });

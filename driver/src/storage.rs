@@ -42,6 +42,7 @@
 //! 7. `log_index.rs` and `log_reader.rs`: reading the entries that a member does not keep in memory.
 //! 8. `space.rs` and `reserve.rs`: full disks.
 //! 9. `verifier.rs`, `wal/repair.rs` and `kept_files.rs`: finding and repairing damage.
+//! 10. `quarantine.rs` and `salvage.rs`: what is left of a corrupt store.
 
 mod active_segment;
 mod commit_file;
@@ -65,6 +66,7 @@ mod queue;
 mod record;
 mod recovery;
 mod reserve;
+pub(crate) mod salvage;
 pub(crate) mod scan;
 mod segment;
 mod snapshot_file;

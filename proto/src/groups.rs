@@ -303,6 +303,7 @@ impl GroupsCore {
             | Fact::Room { group, .. }
             | Fact::Compact { group, .. }
             | Fact::Repair { group }
+            | Fact::Salvage { group, .. }
             | Fact::BootPending { group } => {
                 self.with_group(env, group, out, |group, cx| group.on_fact(fact, cx));
             }

@@ -6,7 +6,7 @@ use mosaik_proto::{
     PeerId,
     groups::{CommitPoint, Restore, head_length},
     limits,
-    raft::{Lineage, Seat, Snapshot, Term, Write},
+    raft::{Lineage, Run, Seat, Snapshot, Term, Write},
     time::UnixMillis,
 };
 
@@ -27,6 +27,8 @@ pub(super) struct Rebuild {
     now: UnixMillis,
     stage: Stage,
     unsynced: u64,
+    /// The whole log so far, if it is to be stored with one atomic write.
+    held: Option<Write>,
 }
 
 enum Stage {
@@ -50,7 +52,15 @@ impl Rebuild {
         let restore = (base.lineage != eventual::store::LINEAGE)
             .then(|| Restore::new(base, Seat { peer, id }, Lineage::new(id.0, now)));
         let base = restore.as_ref().map_or(base, Restore::base).clone();
-        Ok(Self { restore, base, term, now, stage: Stage::Head(BytesMut::new()), unsynced: 0 })
+        Ok(Self {
+            restore,
+            base,
+            term,
+            now,
+            stage: Stage::Head(BytesMut::new()),
+            unsynced: 0,
+            held: None,
+        })
     }
 
     /// Marks the new cluster as the successor of the old one. See [`Restore::into_successor`].
@@ -58,6 +68,11 @@ impl Rebuild {
         let restore = self.restore.map(Restore::into_successor);
         let base = restore.as_ref().map_or(&self.base, Restore::base).clone();
         Self { restore, base, ..self }
+    }
+
+    /// Keeps the log in memory until it is complete, for a store that a crash must not leave with a part.
+    pub(super) fn into_atomic(self) -> Self {
+        Self { held: Some(Write::default()), ..self }
     }
 
     pub(super) fn add(&mut self, to: &mut dyn LogStore, item: Item) -> Result<(), StoreError> {
@@ -76,7 +91,7 @@ impl Rebuild {
                     Some(restore) => restore.entry(run),
                     None => run,
                 };
-                to.write(&Write { runs: vec![run], ..Write::default() })
+                self.write(to, Write { runs: vec![run], ..Write::default() })
             }
         }
     }
@@ -85,10 +100,14 @@ impl Rebuild {
         self.begin_entries(to)?;
         let Some(restore) = &mut self.restore else { return to.sync() };
         let write = restore.finish(self.term, self.now);
-        to.write(&write)?;
+        let last = write.runs.last().map(Run::end);
+        self.write(to, write)?;
+        if let Some(held) = &self.held {
+            to.write(held)?;
+        }
         to.sync()?;
-        if let Some(last) = write.runs.last() {
-            to.save_commit(CommitPoint { lineage: self.base.lineage, position: last.end() });
+        if let Some(position) = last {
+            to.save_commit(CommitPoint { lineage: self.base.lineage, position });
         }
         Ok(())
     }
@@ -118,7 +137,15 @@ impl Rebuild {
             // The store refuses the reset if the base needs a snapshot.
             Stage::Head(_) => {}
         }
-        to.write(&Write { reset: Some(self.base.clone()), ..Write::default() })
+        self.write(to, Write { reset: Some(self.base.clone()), ..Write::default() })
+    }
+
+    fn write(&mut self, to: &mut dyn LogStore, write: Write) -> Result<(), StoreError> {
+        let Some(held) = &mut self.held else { return to.write(&write) };
+        held.reset = held.reset.take().or(write.reset);
+        held.runs.extend(write.runs);
+        held.hard = write.hard;
+        Ok(())
     }
 }
 

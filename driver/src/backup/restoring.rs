@@ -13,6 +13,7 @@ use super::{
     file,
     item::Item,
     manifest::{GroupInfo, Manifest, Phase, Progress},
+    prefix::{Prefix, Salvaged},
     rebuild::Rebuild,
     reinsert::Reinsert,
     saving::{now, verify},
@@ -83,6 +84,8 @@ pub struct Restored {
     pub groups: Vec<GroupInfo>,
     /// The directory with the replaced groups, if there were any. It is never deleted automatically.
     pub kept: Option<PathBuf>,
+    /// The corrupt stores of which a recovery has kept only a part.
+    pub prefixes: Vec<Prefix>,
 }
 
 /// Creates a new cluster in the data directory `dir` from a backup, with this node as the only
@@ -156,6 +159,9 @@ pub fn check_restore(
 /// Writes that this member had not received are lost, so choose the survivor with the most up-to-date
 /// log ([`list`](super::list)). Other survivors follow the new cluster unless they have a quorum of their own.
 ///
+/// Of a corrupt store, also that of an eventual collection, **only the intact prefix is kept**.
+/// [`prefixes`](super::prefixes) says in advance what is lost, and [`Restored::prefixes`] afterwards.
+///
 /// # Errors
 /// [`Error::InUse`], [`Error::NoGroups`], [`Error::NoSuchGroup`], [`Error::Identity`], or an error of
 /// the storage.
@@ -178,13 +184,25 @@ pub fn force_new_cluster(
         data_dir::peer(dir).ok_or_else(|| Error::Identity { dir: dir.to_owned(), reason })?;
     let mut target =
         Target { swap: lock(dir)?, peer, now: now(), mode: Mode::Recover, group: None };
-    let sources: Vec<_> = Source::all(dir)?.into_iter().filter(chosen).collect();
-    let groups =
-        dir_reader::read(&sources, Phase::Restoring, &mut progress, &mut |item| target.add(item))?;
-    if groups.iter().all(|group| group.lineage.is_none()) {
+    let (mut intact, mut prefixes) = (Vec::new(), Vec::new());
+    for source in Source::all(dir)?.into_iter().filter(chosen) {
+        match Salvaged::find(source.id, &source.path) {
+            Some(salvaged) => prefixes.push(target.add_prefix(salvaged, &source.path)?),
+            None => intact.push(source),
+        }
+    }
+    let mut groups =
+        dir_reader::read(&intact, Phase::Restoring, &mut progress, &mut |item| target.add(item))?;
+    if prefixes.is_empty() && groups.iter().all(|group| group.lineage.is_none()) {
         return Err(no_data());
     }
-    target.commit(dir, groups)
+    groups.extend(prefixes.iter().map(|prefix| prefix.group.clone()));
+    groups.sort_by_key(|group| group.id);
+    let recovered = target.commit(dir, groups)?;
+    for prefix in &prefixes {
+        prefix.warn();
+    }
+    Ok(Restored { prefixes, ..recovered })
 }
 
 /// Describes the process that is using a data directory, if there is one.
@@ -289,6 +307,19 @@ impl Target {
         Ok(())
     }
 
+    /// Stages the prefix of the corrupt store at `path`.
+    fn add_prefix(&mut self, salvaged: Salvaged, path: &Path) -> Result<Prefix, Error> {
+        let prefix = salvaged.prefix.clone();
+        // A recovery would leave an eventual collection in place.
+        let mode = if prefix.group.eventual { Mode::Restore } else { self.mode };
+        let before = std::mem::replace(&mut self.mode, mode);
+        for item in salvaged.into_items() {
+            self.add(item.map_err(Error::store(path))?)?;
+        }
+        self.mode = before;
+        Ok(prefix)
+    }
+
     fn finish_group(&mut self) -> Result<(), Error> {
         self.group.take().map_or(Ok(()), |group| group.finish(self.now))
     }
@@ -301,7 +332,7 @@ impl Target {
         groups.retain(|group| {
             group.lineage.is_some() || group.eventual && self.mode != Mode::Recover
         });
-        Ok(Restored { peer: self.peer, groups, kept })
+        Ok(Restored { peer: self.peer, groups, kept, prefixes: Vec::new() })
     }
 }
 

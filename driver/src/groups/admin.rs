@@ -264,7 +264,7 @@ impl Admin {
     /// list.
     ///
     /// # Cancel safety
-    /// The request is sent before this method returns. Dropping the future does not cancel it.
+    /// Dropping the future does not cancel the request.
     ///
     /// # Errors
     /// [`OperatorError`] if a listed voter is reachable, an unlisted one is not, or a survivor is
@@ -273,8 +273,7 @@ impl Admin {
         &self,
         gone: impl IntoIterator<Item = PeerId>,
     ) -> GroupFuture<Result<(), OperatorError>> {
-        let gone = gone.into_iter().collect();
-        self.request(|request| Message::Input(Input::Recover { request, gone }))
+        self.member.recover(gone.into_iter().collect())
     }
 
     /// Resolves a split brain: this member's cluster **discards its writes** and joins the cluster

@@ -395,7 +395,8 @@ impl<M: StateMachine> Group<M> {
     /// An empty list has two other uses:
     ///
     /// - A member that waits for a cluster which no longer exists ([`Blocked::HistoryAway`])
-    ///   bootstraps a new one.
+    ///   bootstraps a new one. If its store was corrupt, that continues from the intact
+    ///   [prefix](crate::backup::Prefix), and a warning says what is lost.
     /// - After a split brain, the leader of the stopped cluster ([`Blocked::Stopped`]) makes its
     ///   own cluster continue, and the other one stops.
     ///

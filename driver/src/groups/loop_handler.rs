@@ -244,6 +244,10 @@ impl<R: Runtime> LoopHandler<R> {
             if let Some(member) = self.groups.get(&group) {
                 member.store.rewrite_log(lineage, runs);
             }
+        } else if let Report::Salvage { group } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.on_salvage();
         } else if let Report::Barrier { group, barrier } = report
             && let Some(member) = self.groups.get(&group)
         {

@@ -9,6 +9,7 @@ pub(super) mod metrics;
 pub(super) mod outbox;
 mod probes;
 pub(super) mod problem;
+mod salvage;
 pub(super) mod status_log;
 pub(super) mod view;
 

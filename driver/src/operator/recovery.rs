@@ -9,14 +9,17 @@ use super::{
     connection::Connection,
     console::{Console, ask},
     failure::{Failure, Fallible, Problems},
-    format::{join, state, title},
+    format::{clean, join, state, title},
     select,
     session::{Plan, Session, plan},
-    target::Target,
+    target::{self, Target},
 };
 use crate::{
-    backup,
-    groups::control::{Condition, GroupState, Operation},
+    backup::{self, Prefix, prefix::Salvaged},
+    groups::{
+        control::{Condition, GroupState, Operation},
+        persist::store_label::store_id,
+    },
 };
 
 const WARNING: &str = "This forces a new cluster. Writes that this member does not have are lost. If the dropped \
@@ -37,7 +40,14 @@ async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallibl
     let mut steps = Vec::new();
     let mut problems = Problems::default();
     for group in settled(session, node).await? {
-        match step(&group, target.group.is_some()) {
+        let salvaged = (group.condition == Condition::Waiting)
+            .then(|| Salvaged::find(group.id, &target.dir.join(group.id.to_string())));
+        let prefix = salvaged.flatten().map(|salvaged| salvaged.prefix);
+        let step = match &prefix {
+            Some(prefix) => salvage_step(prefix, target),
+            None => step(&group, target.group.is_some()),
+        };
+        match step {
             Ok(step) => {
                 steps.push(format!("{}: {step}", title(&group)));
                 let operation = Operation::Recover(group.missing());
@@ -100,20 +110,41 @@ fn step(group: &GroupState, named: bool) -> Result<String, &'static str> {
     }
 }
 
+/// Like [`step`], for a running member that has set a corrupt store aside.
+fn salvage_step(prefix: &Prefix, target: &Target) -> Result<String, &'static str> {
+    let was_alone = prefix.group.voters.iter().all(|voter| Some(*voter) == target.peer());
+    if was_alone || target.group.is_some() {
+        Ok(clean(&prefix.to_string()))
+    } else {
+        Err(
+            "its store was corrupt, and other voters may have its data; name it with --group to continue from the intact part",
+        )
+    }
+}
+
 async fn recover_offline(console: &dyn Console, target: &Target) -> Fallible<()> {
     let me = target.peer();
     target.stopped()?;
-    let mut groups = {
+    let (mut groups, prefixes) = {
         let _waiting = console.waiting("the disk");
-        target.select(target.stored()?)?
+        let prefixes = backup::prefixes(&target.dir)?;
+        (recoverable(target, &prefixes)?, prefixes)
     };
-    groups.retain(|group| group.condition != Condition::Eventual);
+    let prefix = |group: &GroupState| prefixes.iter().find(|prefix| prefix.group.id == group.id);
+    groups.retain(|group| group.condition != Condition::Eventual || prefix(group).is_some());
     if groups.is_empty() {
         return Err("eventual collections need no quorum; nothing was changed".into());
     }
     let step = |group: &GroupState| {
         let others = group.voters().map(|voter| voter.id).filter(|id| Some(*id) != me);
-        format!("{}: {}", title(group), forced(group, &join(others)))
+        let step = match prefix(group) {
+            None => forced(group, &join(others)),
+            Some(prefix) if prefix.group.eventual => clean(&prefix.to_string()),
+            Some(prefix) => {
+                format!("{}; drop voters: {}", clean(&prefix.to_string()), join(others))
+            }
+        };
+        format!("{}: {step}", title(group))
     };
     let steps: Vec<_> = groups.iter().map(step).collect();
     let text = format!("{WARNING}\nThe node is stopped, so the other voters were not checked.");
@@ -125,6 +156,31 @@ async fn recover_offline(console: &dyn Console, target: &Target) -> Fallible<()>
     }
     console.out("Recovered. Start this node, then add members with empty data directories.");
     Ok(())
+}
+
+/// Returns the selected groups of a stopped node, with corrupt ones as they are at the end of their prefix.
+fn recoverable(target: &Target, prefixes: &[Prefix]) -> Fallible<Vec<GroupState>> {
+    let mut groups = Vec::new();
+    let mut unreadable = None;
+    for entry in fs::read_dir(&target.dir)?.flatten() {
+        let Some(id) = store_id(&entry.file_name()) else { continue };
+        let prefix = prefixes.iter().find(|prefix| prefix.group.id == id);
+        match prefix.map_or_else(
+            || backup::describe(id, &entry.path()),
+            |prefix| Ok(Some(prefix.group.clone())),
+        ) {
+            Ok(group) => groups.extend(group.as_ref().map(target::closed)),
+            Err(error) => unreadable = Some(error),
+        }
+    }
+    match (target.select(groups), unreadable) {
+        (Ok(selected), Some(_)) if target.group.is_some() => Ok(selected),
+        (_, Some(error)) => Err(format!(
+            "{error}. No write of that group is left: restore a backup, or name another group with --group"
+        )
+        .into()),
+        (selected, None) => selected,
+    }
 }
 
 fn forced(group: &GroupState, dropped: &str) -> String {

@@ -1,11 +1,11 @@
-//! Keeps the files of a corrupt or rolled-back store under new names, for inspection.
+//! Keeps the files of a corrupt or rolled-back store under new names, for inspection and recovery.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, io};
 
 use mosaik_proto::limits;
 
 use super::{
-    disk::{Disk, remove},
+    disk::{Disk, DiskFile, remove},
     segment::is_ours,
 };
 
@@ -20,7 +20,7 @@ pub(super) fn set_aside<'a>(disk: &dyn Disk, names: impl Iterator<Item = &'a Str
             remove(disk, name);
             continue;
         }
-        let aside = format!("{name}.before-{next:016x}{ENDING}");
+        let aside = name_aside(name, next);
         match disk.rename(name, &aside) {
             Ok(()) => kept.push(aside),
             Err(error) => {
@@ -29,7 +29,7 @@ pub(super) fn set_aside<'a>(disk: &dyn Disk, names: impl Iterator<Item = &'a Str
         }
     }
     if !kept.is_empty() {
-        tracing::warn!(files = ?kept, "the store was corrupt or rolled back; its files were renamed and kept for inspection");
+        tracing::warn!(files = ?kept, "the store was corrupt or rolled back; its files were renamed and kept. If no other member has its data, `mosaik recover` keeps the intact part of a corrupt one");
         bound(disk);
     }
     if let Err(error) = disk.sync_names() {
@@ -40,10 +40,7 @@ pub(super) fn set_aside<'a>(disk: &dyn Disk, names: impl Iterator<Item = &'a Str
 /// Deletes the oldest quarantined stores, keeping [`limits::STORES_SET_ASIDE`].
 fn bound(disk: &dyn Disk) {
     let Ok(names) = disk.list() else { return };
-    let store_of = |name: &str| {
-        let (_, store) = name.strip_suffix(ENDING)?.rsplit_once(".before-")?;
-        u64::from_str_radix(store, 16).ok()
-    };
+    let store_of = |name: &str| parse(name).map(|(_, store)| store);
     let stores: BTreeSet<u64> = names.iter().filter_map(|name| store_of(name)).collect();
     let kept: BTreeSet<u64> = stores.into_iter().rev().take(limits::STORES_SET_ASIDE).collect();
     for name in &names {
@@ -54,5 +51,69 @@ fn bound(disk: &dyn Disk) {
             );
             remove(disk, name);
         }
+    }
+}
+
+fn name_aside(name: &str, next: u64) -> String {
+    format!("{name}.before-{next:016x}{ENDING}")
+}
+
+/// Returns the original name of a file that was set aside, and the number of its store.
+fn parse(name: &str) -> Option<(&str, u64)> {
+    let (original, store) = name.strip_suffix(ENDING)?.rsplit_once(".before-")?;
+    Some((original, u64::from_str_radix(store, 16).ok()?))
+}
+
+/// A read-only view of a store that was set aside, with the original names of its files.
+#[derive(Debug)]
+pub(super) struct SetAside<'a> {
+    disk: &'a dyn Disk,
+    store: u64,
+}
+
+impl<'a> SetAside<'a> {
+    /// Returns the store that was set aside last.
+    pub(super) fn latest(disk: &'a dyn Disk) -> Option<Self> {
+        let names = disk.list().ok()?;
+        let store = names.iter().filter_map(|name| parse(name)).map(|(_, store)| store).max()?;
+        Some(Self { disk, store })
+    }
+}
+
+impl Disk for SetAside<'_> {
+    fn list(&self) -> io::Result<Vec<String>> {
+        let names = self.disk.list()?;
+        let own =
+            names.iter().filter_map(|name| parse(name)).filter(|(_, store)| *store == self.store);
+        Ok(own.map(|(name, _)| name.to_owned()).collect())
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        // Hints are not renamed. Their checksums show which store they belong to.
+        if is_ours(name) {
+            self.disk.open(&name_aside(name, self.store))
+        } else {
+            self.disk.open(name)
+        }
+    }
+
+    fn lock(&mut self) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn create(&self, _: &str) -> io::Result<Box<dyn DiskFile>> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn rename(&self, _: &str, _: &str) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn remove(&self, _: &str) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn sync_names(&self) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
 }

@@ -51,6 +51,9 @@ pub(crate) enum Request {
     OpenStaged(Box<dyn FnOnce(Opened) + Send>),
     /// Calls a function with the store, even one that has failed, after a sync of the earlier writes.
     Call(StoreFn),
+    /// Like [`Call`](Self::Call), for a function that replaces the log. The store is then opened and
+    /// reported again, as after [`Task::Wipe`].
+    Replace(StoreFn),
 }
 
 /// A function that runs on the store's thread. If it poisons the store, that is reopened.
@@ -314,6 +317,7 @@ impl fmt::Debug for Request {
             Self::DiscardSnapshot(_) => f.write_str("DiscardSnapshot"),
             Self::OpenStaged(_) => f.write_str("OpenStaged"),
             Self::Call(_) => f.write_str("Call"),
+            Self::Replace(_) => f.write_str("Replace"),
         }
     }
 }

@@ -95,6 +95,20 @@ impl Scan {
         &self.outline.state.boots
     }
 
+    /// Returns true if the store has replaced a corrupt or rolled-back one.
+    pub(super) fn is_replacement(&self) -> bool {
+        self.outline.state.is_replacement()
+    }
+
+    /// Reads entries until it finds a command, unless the snapshot has one.
+    pub(crate) fn has_commands(&mut self) -> Result<bool, StoreError> {
+        let mut found = self.base.commands > 0;
+        while !found && let Some(run) = self.next_run()? {
+            found = run.commands() > 0;
+        }
+        Ok(found)
+    }
+
     /// Reads all entries.
     pub(super) fn load(mut self, disk: &dyn Disk) -> Result<ReadOnly, StoreError> {
         let runs = std::iter::from_fn(|| self.next_run().transpose()).collect::<Result<_, _>>()?;

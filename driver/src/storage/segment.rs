@@ -13,11 +13,12 @@ use bytes::Bytes;
 use mosaik_proto::raft::SeatId;
 
 use super::{
-    disk::{DiskFile, read_full, write_full},
+    disk::{Disk, DiskFile, read_full, write_full},
     error::{Damage, StoreError},
     hash_chain::{CHECK, Chain},
     log_index::Place,
     record::{FRAME, HEAD, Record},
+    state::State,
 };
 
 const MAGIC: [u8; 8] = *b"mosaik-L";
@@ -170,6 +171,40 @@ impl Segment {
         let (at, chain) = (RECORDS_AT, header.chain);
         let (buffer, buffer_at) = (Vec::new(), at);
         Ok(Self { name, file, header, marks, length, at, chain, buffer, buffer_at })
+    }
+
+    /// Opens a segment whose header may be corrupt, and reads its checkpoint. `before` is the hash
+    /// chain at the end of the previous segment.
+    pub(super) fn salvage(
+        disk: &dyn Disk,
+        number: u64,
+        before: Option<Chain>,
+    ) -> Option<(Self, State)> {
+        let file = disk.open(&name(number)).ok()?;
+        let length = file.length().ok()?;
+        // A checkpoint begins with the replica id, from which a store's first chain derives.
+        let (mut seat, mut chain) = (SeatId([0; 16]), Chain([0; 32]));
+        read_full(&*file, &mut seat.0, RECORDS_AT + FRAME as u64).ok()?;
+        let stated = read_full(&*file, &mut chain.0, (HEADER - 32) as u64).ok().map(|_| chain);
+        let mut segment = Self {
+            name: name(number),
+            file,
+            header: Header::first(number, seat),
+            marks: [None; 2],
+            length,
+            at: RECORDS_AT,
+            chain,
+            buffer: Vec::new(),
+            buffer_at: RECORDS_AT,
+        };
+        for chain in [stated, before, Some(Chain::founding(seat))].into_iter().flatten() {
+            segment.header.chain = chain;
+            segment.rewind();
+            if let Ok(Some((Record::Checkpoint(state), _))) = segment.next() {
+                return Some((segment, *state));
+            }
+        }
+        None
     }
 
     /// Returns to the first record.

@@ -254,6 +254,26 @@ impl Reader {
         Ok((Self { snapshot, file, name, key, bytes: at.bytes, chunks_at }, root))
     }
 
+    /// Opens a snapshot without the log's reference to it. Returns `None` unless all chunks are intact.
+    pub(super) fn salvage(disk: &dyn Disk, number: u64) -> Option<Self> {
+        let file = disk.open(&name(number)).ok()?;
+        let mut header = [0; HEADER];
+        read_full(&*file, &mut header, 0).ok()?;
+        let (rest, meta_bytes) = header.split_last_chunk()?;
+        let seat = SeatId(*rest.last_chunk()?);
+        let meta_bytes = u32::from_le_bytes(*meta_bytes) as usize;
+        let meta_at = (HEADER + CHECK) as u64;
+        let stored = file.length().ok()?.checked_sub(meta_at + meta_bytes as u64 + CHECK as u64)?;
+        let mut meta = vec![0; meta_bytes];
+        read_full(&*file, &mut meta, meta_at).ok()?;
+        let snapshot: Snapshot = wire::decode(&meta).ok()?;
+        let chunks = stored.div_ceil((limits::SNAPSHOT_CHUNK + CHECK) as u64);
+        let bytes = stored.checked_sub(chunks * CHECK as u64).filter(|bytes| *bytes > 0)?;
+        let found = SnapshotFile { number, bytes, root: [0; 32] };
+        let (reader, _) = Self::of(file.into(), seat, &snapshot, &found).ok()?;
+        (0..chunks).all(|chunk| reader.read(chunk).is_ok()).then_some(reader)
+    }
+
     /// STORE-13: verifies every chunk and the root hash.
     pub(super) fn verify(&self, mut root: Chain, at: &SnapshotFile) -> Result<(), StoreError> {
         let mut number = 0;

@@ -40,6 +40,13 @@ impl Verifier {
         Self { is_open, segments: None, log: None, at: None, chunk: 0 }
     }
 
+    /// Checks a store that nothing writes to, without a pause.
+    pub(super) fn find_damage(disk: &dyn Disk) -> Option<StoreError> {
+        let mut verifier = Self::new(false);
+        let mut steps = std::iter::from_fn(|| verifier.step(disk).transpose());
+        steps.find_map(Result::err).filter(Self::is_damage)
+    }
+
     /// Returns true for the errors of [`step`](Self::step) that a new file would cure.
     pub(crate) fn is_damage(error: &StoreError) -> bool {
         match error {

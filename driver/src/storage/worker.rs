@@ -413,6 +413,10 @@ impl Worker {
                 Some(failure) => Err(failure.error.clone()),
             }),
             Request::Call(function) => self.run_function(function),
+            Request::Replace(function) => {
+                self.run_function(function);
+                self.start_over();
+            }
         }
     }
 
@@ -477,13 +481,18 @@ impl Worker {
             Task::OpenSnapshot => self.open_snapshot(),
             Task::Wipe => {
                 self.commit();
-                self.unsynced.clear();
-                (self.seat, self.failure, self.reported) = (None, None, None);
-                (self.staging, self.unwritable) = (Staging::None, None);
                 self.wipe = Some(self.queue.keeps_what_is_wiped());
-                self.open();
+                self.start_over();
             }
         }
+    }
+
+    /// Forgets the old log, and opens the store as if for the first time.
+    fn start_over(&mut self) {
+        self.unsynced.clear();
+        (self.seat, self.failure, self.reported) = (None, None, None);
+        (self.staging, self.unwritable) = (Staging::None, None);
+        self.open();
     }
 
     fn record_result(&mut self, result: Result<(), StoreError>) {

@@ -180,6 +180,7 @@ impl Group {
             }
             Fact::Room { bytes, .. } => self.reclaim.on_room(bytes),
             Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
+            Fact::Salvage { request, .. } => Recovery::salvage(member, request, cx),
             Fact::Repair { .. } => self.repair.begin(member, &self.recovery, cx),
             _ => debug_assert!(false, "the groups core handles the other facts"),
         }

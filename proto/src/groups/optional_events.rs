@@ -220,6 +220,14 @@ pub enum Fact {
         /// The id of the group.
         group: GroupId,
     },
+    /// Like [`Input::Recover`](super::Input::Recover) on a member that waits for lost data, but the
+    /// driver has a part of that data. If the request succeeds, [`Report::Salvage`] follows (STORE-86).
+    Salvage {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+    },
     /// The boot number of the next [`Input::Loaded`](super::Input::Loaded) is not durable, because
     /// the disk is full. Report that failure too. The member serves local reads, and connects to
     /// no other until a write is durable, which the boot number must precede (GRP-112).
@@ -296,6 +304,13 @@ pub enum Report {
         lineage: Lineage,
         /// The entries that are in memory, in order. Any others have to be read from the old files.
         runs: Vec<Run>,
+    },
+    /// The response to a [`Fact::Salvage`]. Instead of the [`Output::Wipe`](super::Output::Wipe) of the
+    /// same step, the driver stores a [successor](super::Restore::into_successor) of the lost log, and
+    /// loads that.
+    Salvage {
+        /// The id of the group.
+        group: GroupId,
     },
     /// The response to a [`Fact::Probe`].
     Silence {

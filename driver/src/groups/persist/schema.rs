@@ -93,11 +93,7 @@ impl Record {
 pub(crate) fn has_commands(store: &Path) -> bool {
     let scan = || -> Result<bool, StoreError> {
         let Some(mut scan) = Scan::open(&Directory::read_only(store))? else { return Ok(false) };
-        let mut found = scan.base.commands > 0;
-        while !found && let Some(run) = scan.next_run()? {
-            found = run.commands() > 0;
-        }
-        Ok(found)
+        scan.has_commands()
     };
     scan().unwrap_or(true)
 }

@@ -8,7 +8,7 @@ use std::{
 
 use metrics::Counter;
 use mosaik_proto::{
-    groups::{CommitPoint, Index},
+    groups::{CommitPoint, Index, LOST_STORE},
     limits,
     raft::{Lineage, LogIndex, Position, Run, Seat, Ticket, Write},
 };
@@ -17,7 +17,10 @@ use crate::{
     repair::{self, Registration, Rewritten},
     runtime::blocking::{Background, Work},
     storage::{Hints, Loaded, LogReader, LogStore, Report, Request, Space, StoreThread, Task},
-    sync::watch::{Watched, lock},
+    sync::{
+        oneshot::Sender,
+        watch::{Watched, lock},
+    },
 };
 
 #[derive(Debug, Default)]
@@ -37,6 +40,14 @@ struct State {
     reader: Option<LogReader>,
     /// The repairs that wait for the core to report its log.
     repairs: Vec<Rewritten>,
+    /// True if the store that was opened last replaced a lost one, and had no commands.
+    is_empty_replacement: bool,
+    /// What the next wipe does instead.
+    replacement: Option<Request>,
+    /// True from such a wipe until the store is open.
+    is_replaced: bool,
+    /// The recoveries that wait for the outcome of a salvage.
+    salvages: Vec<Sender<bool>>,
     /// The last commit point that was saved.
     commit: Option<CommitPoint>,
     /// The last command of a store that was just restored, until that is reported.
@@ -184,18 +195,20 @@ impl Store {
         }
     }
 
-    /// Discards all data and creates a new, empty store.
+    /// Discards all data and creates a new, empty store, unless a replacement is waiting.
     pub(crate) fn wipe(&self) {
-        {
+        let replacement = {
             let state = &mut *lock(&self.state);
             state.backlog.clear();
             state.wiping = true;
             state.commit = None;
-        }
+            state.is_replaced = state.replacement.is_some();
+            state.replacement.take()
+        };
         self.writes
             .change(|writes| (writes.durable, writes.wipes) = (writes.submitted, writes.wipes + 1));
         self.end_compaction(None);
-        self.submit(Task::Wipe);
+        self.submit(replacement.unwrap_or(Task::Wipe.into()));
     }
 
     /// Like [`submit`](Self::submit), after [`limits::STORE_RETRY_MIN`].
@@ -232,6 +245,7 @@ impl Store {
         let (thread, Cleanup(cleanup)) = {
             let state = &mut *lock(&self.state);
             state.repairs.clear();
+            state.salvages.clear();
             (state.thread.take(), std::mem::take(&mut state.cleanup))
         };
         let Some(thread) = thread else { return };
@@ -305,6 +319,31 @@ impl Store {
         self.submit(repair::rewrite_log(lineage, runs, waiting));
     }
 
+    /// Returns true if the store had lost its data when it was opened.
+    pub(crate) fn is_empty_replacement(&self) -> bool {
+        lock(&self.state).is_empty_replacement
+    }
+
+    /// Registers a recovery that waits for the outcome of the next salvage.
+    pub(crate) fn await_salvage(&self, done: Sender<bool>) {
+        lock(&self.state).salvages.push(done);
+    }
+
+    /// Makes the next wipe call `salvage` instead, which returns true if it has replaced the log.
+    pub(crate) fn salvage_instead_of_wipe(
+        &self,
+        salvage: impl FnOnce(&mut dyn LogStore) -> bool + Send + 'static,
+    ) {
+        let state = &mut *lock(&self.state);
+        let waiting = std::mem::take(&mut state.salvages);
+        state.replacement = Some(Request::Replace(Box::new(move |store| {
+            let is_replaced = salvage(store);
+            for done in waiting {
+                done.send(is_replaced);
+            }
+        })));
+    }
+
     // --- restores --------------------------------------------------------------------------
 
     /// Returns the index at which the log continued after the last restore, and the last command of
@@ -346,7 +385,10 @@ impl Store {
         state.wiping = false;
         state.hints = state.thread.as_ref().map(StoreThread::hints).unwrap_or_default();
         // Only a restore puts entries into a store before its first start.
-        let restored = loaded.fresh && !loaded.stored.runs.is_empty();
+        let is_new = loaded.fresh | std::mem::take(&mut state.is_replaced);
+        let restored = is_new && !loaded.stored.runs.is_empty();
+        let is_replacement = loaded.boots.iter().any(|(seat, _)| *seat == LOST_STORE);
+        state.is_empty_replacement = is_replacement && loaded.last_command().is_zero();
         let copied = state.hints.copied.is_some_and(|copied| copied.first_start);
         state.restored = (restored || copied).then(|| loaded.last_command());
     }

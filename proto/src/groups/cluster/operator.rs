@@ -197,6 +197,22 @@ impl ClusterState {
         bonds: &Bonds,
         cx: &Cx<'_>,
     ) -> Option<Result<(), OperatorError>> {
+        let result = self.check_release(config, bonds, cx)?;
+        if result.is_ok() {
+            self.replaces_history = self.must_wait_for_voter(config) || bonds.awaits_store();
+            self.guard.release();
+            self.forced = true;
+        }
+        Some(result)
+    }
+
+    /// Returns what [`release`](Self::release) would, and changes nothing.
+    pub(in crate::groups) fn check_release(
+        &self,
+        config: &GroupConfig,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) -> Option<Result<(), OperatorError>> {
         let stuck = self.leader().is_none() || self.leads() && self.delays_first_command(bonds, cx);
         let empty = !self.is_loading() && self.raft().is_none_or(|raft| raft.log().commands() == 0);
         let waits = self.must_wait_for_voter(config)
@@ -214,9 +230,6 @@ impl ClusterState {
         if let Some(peer) = bonds.peers().find_map(knows) {
             return Some(Err(OperatorError::BehindAnother(peer)));
         }
-        self.replaces_history = self.must_wait_for_voter(config) || bonds.awaits_store();
-        self.guard.release();
-        self.forced = true;
         Some(Ok(()))
     }
 }

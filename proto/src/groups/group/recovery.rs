@@ -5,7 +5,8 @@ use alloc::{boxed::Box, collections::BTreeSet};
 use crate::{
     Digest,
     groups::{
-        FrozenHead, OperatorError, Output, context::Cx, member::LocalMember, snapshots::header,
+        FrozenHead, OperatorError, Output, Report, context::Cx, member::LocalMember,
+        snapshots::header,
     },
     ids::{PeerId, RequestId},
     raft::{LogIndex, Snapshot},
@@ -66,6 +67,19 @@ impl Recovery {
             Some(snapshot) => self.freezing = Some((request, snapshot)),
             None => member.reply(request, Err(OperatorError::TimedOut), cx),
         }
+    }
+
+    /// STORE-86: has the driver replace the empty storage of a member that waits for lost data.
+    pub(super) fn salvage(member: &mut LocalMember, request: RequestId, cx: &mut Cx<'_>) {
+        let result = member.cluster.check_release(&member.config, &member.bonds, cx);
+        let result = result.filter(|_| member.config.durable);
+        let result = result.unwrap_or(Err(OperatorError::NothingToRecover));
+        if result.is_ok() {
+            member.bonds.clear_awaited();
+            cx.shared.reports.push(Report::Salvage { group: member.config.id });
+            member.reset_replica(cx);
+        }
+        member.reply(request, result, cx);
     }
 
     fn freeze_for_fork(&self, member: &mut LocalMember, cx: &mut Cx<'_>) -> Option<Snapshot> {
