@@ -8,6 +8,7 @@ mod clones;
 mod closed;
 mod cluster;
 mod config;
+mod damage;
 mod deletion;
 mod deployment_helpers;
 mod error_causes;

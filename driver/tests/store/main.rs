@@ -8,6 +8,7 @@ mod files;
 mod log_reads;
 mod model;
 mod random_steps;
+mod repairs;
 mod sim_disk;
 mod snapshots;
 mod space;

@@ -1,0 +1,5 @@
+//! Corrupt, truncated and missing files: their repair from memory, and recovery from an intact prefix.
+
+mod prefixes;
+mod repairs;
+mod server;
