@@ -59,6 +59,7 @@ pub use self::{
 use self::{
     action::Step,
     deployment::{Deployment, Flow, Stop},
+    incident::{Incident, Kind},
     operator::Operator,
     runbook::Backup,
 };
@@ -200,6 +201,10 @@ impl Cluster {
     fn step(&mut self, step: Step) -> Result<(), Failure> {
         self.proceed(|deployment, backup| match step {
             Step::Wait(time) => deployment.run_for(time),
+            Step::Incident(incident @ Incident { kind: Kind::Corrupt { seed }, .. }) => {
+                let operator = &mut Operator::new(deployment, seeded(seed, "corruption"));
+                runbook::corrupt(operator, incident)
+            }
             Step::Incident(incident) => {
                 deployment.schedule(incident);
                 Ok(())

@@ -57,6 +57,9 @@ pub enum Factor {
     /// There is a zone, and an outsider without a ticket. Members get short-lived tickets from an
     /// issuer that is slow, and at times unreachable.
     Zone,
+    /// A bit flips or a block is overwritten in a file of one server, which runs or is stopped. It
+    /// happens between two procedures, and only while all groups can lose a voter.
+    Corruption,
 }
 
 impl Environment {
@@ -92,7 +95,8 @@ impl Environment {
     pub(super) fn draw(&self, rng: &mut Rng) -> Factors {
         let mut all = self.fixed.clone();
         let mut candidates: Vec<_> = Factor::ALL.to_vec();
-        rng.shuffle(&mut candidates);
+        // The last factor is drawn last, so that seeds without it keep the plans that tests rely on.
+        rng.shuffle(&mut candidates[..Factor::ALL.len() - 1]);
         for factor in candidates {
             let fits = all.iter().all(|other| factor.goes_with(*other));
             if rng.chance(factor.ppm()) && fits && self.drawn.contains(&factor) {
@@ -130,6 +134,7 @@ impl Factor {
         Self::NoFounders,
         Self::Secret,
         Self::Zone,
+        Self::Corruption,
     ];
 
     /// Returns true if the factor configures the hosts. The others only cause incidents.
@@ -145,7 +150,11 @@ impl Factor {
     const fn ppm(self) -> u32 {
         match self {
             Self::Balancer => 100_000,
-            Self::SmallVolumes | Self::BlockedUdp | Self::SeedByName | Self::OneSeed => 250_000,
+            Self::SmallVolumes
+            | Self::BlockedUdp
+            | Self::SeedByName
+            | Self::OneSeed
+            | Self::Corruption => 250_000,
             _ => 400_000,
         }
     }

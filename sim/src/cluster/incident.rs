@@ -50,6 +50,10 @@ pub(crate) enum Kind {
         kib: u64,
     },
     IssuerDown,
+    /// A file of a server is damaged. The number seeds the choice of the file and the damage.
+    Corrupt {
+        seed: u64,
+    },
 }
 
 impl Incident {
@@ -59,7 +63,10 @@ impl Incident {
             factors.drawn.iter().filter_map(|factor| Kind::draw(rng, *factor)).collect();
         let kind = *kinds.get(rng.below(kinds.len().max(1) as u64) as usize)?;
         let duration = match kind {
-            Kind::Kill | Kind::ResetConnections | Kind::ShrinkVolumes { .. } => Duration::ZERO,
+            Kind::Kill
+            | Kind::ResetConnections
+            | Kind::ShrinkVolumes { .. }
+            | Kind::Corrupt { .. } => Duration::ZERO,
             // The ticket has to expire.
             Kind::IssuerDown => millis(rng, 1_000, 70_000),
             _ if rng.chance(500_000) => millis(rng, 100, 4_000),
@@ -69,9 +76,10 @@ impl Incident {
         Some(Self { kind, member, delay: millis(rng, 0, 8_000), duration })
     }
 
-    /// Returns false for small volumes, on which an operator would not start a cluster.
+    /// Returns false for small volumes, on which an operator would not start a cluster, and for
+    /// corruption, which needs files.
     pub(super) const fn may_precede_start(&self) -> bool {
-        !matches!(self.kind, Kind::ShrinkVolumes { .. })
+        !matches!(self.kind, Kind::ShrinkVolumes { .. } | Kind::Corrupt { .. })
     }
 }
 
@@ -93,6 +101,7 @@ impl Kind {
             Factor::FullVolumes => Self::FillVolume,
             Factor::SmallVolumes => Self::ShrinkVolumes { kib: 256 << rng.below(4) },
             Factor::Zone => Self::IssuerDown,
+            Factor::Corruption => Self::Corrupt { seed: rng.below(u64::MAX) },
             _ => return None,
         })
     }
@@ -113,6 +122,7 @@ impl Kind {
             Self::FillVolume => Factor::FullVolumes,
             Self::ShrinkVolumes { .. } => Factor::SmallVolumes,
             Self::IssuerDown => Factor::Zone,
+            Self::Corrupt { .. } => Factor::Corruption,
         }
     }
 

@@ -32,6 +32,8 @@ pub(crate) struct Ledger {
     pub(super) violations: Vec<Violation>,
     pub(super) excused: BTreeMap<Excuse, u64>,
     pub(super) restores: Vec<Restore>,
+    /// The server and the name of a store that its next start may find corrupt.
+    pub(super) corrupt_store: Option<(HostId, String)>,
     /// The source of the ids of writes, and of the order of moments.
     counter: u64,
 }
@@ -89,6 +91,8 @@ pub enum Excuse {
     Redial,
     /// Tokens can fall if a restore or recovery follows another, on a host whose clock is behind.
     Clock,
+    /// An eventual collection whose store is corrupt at a start loses the writes that no peer had.
+    CorruptStore,
 }
 
 impl Ledger {
@@ -165,6 +169,7 @@ impl Excuse {
         Self::SeedDown,
         Self::Redial,
         Self::Clock,
+        Self::CorruptStore,
     ];
 
     /// Returns the section of the manual that states the exception.
@@ -174,6 +179,7 @@ impl Excuse {
             Self::Restore | Self::Recover => "docs/reference/guarantees.md#durability",
             Self::DiskFull => "docs/reference/guarantees.md#collections",
             Self::Clock => "docs/operations/operating-groups.md#leader-election-and-fencing",
+            Self::CorruptStore => "docs/reference/guarantees.md#eventual-collections",
             Self::Frozen => "docs/reference/signals.md#signals",
             Self::SeedDown | Self::Redial => "docs/reference/guarantees.md#discovery",
         }

@@ -203,6 +203,16 @@ impl Node {
         self.shared.lock().ledger.restores.clone()
     }
 
+    /// Returns true if this process may have found the store of this name corrupt when it started.
+    pub(crate) fn may_have_lost_store(&self, name: &str) -> bool {
+        let ledger = &mut self.shared.lock().ledger;
+        let corrupt = ledger.corrupt_store.as_ref();
+        let is_corrupt =
+            corrupt.is_some_and(|(host, store)| *host == self.host.id() && store == name);
+        ledger.excuse(Excuse::CorruptStore, u64::from(is_corrupt));
+        is_corrupt
+    }
+
     /// Records that the future of a write was dropped, as evidence for the known failures.
     pub(crate) fn note_unawaited(&self, write: &Write) {
         self.shared.lock().ledger.unawaited.insert(write.id);

@@ -3,6 +3,7 @@
 mod backups;
 mod closed;
 mod collections;
+mod corruption;
 mod hosts;
 mod secrets;
 
@@ -12,6 +13,7 @@ pub(super) use self::{
     backups::{Backup, back_up},
     closed::follow_remedy,
     collections::open_everywhere,
+    corruption::corrupt,
 };
 use super::{
     action::Action, command::Command, deployment::Flow, environment::Factor, journal::Event,

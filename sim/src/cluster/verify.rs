@@ -99,9 +99,9 @@ fn heal_quorum(operator: &mut Operator<'_>, victim: Option<HostId>) -> Flow {
     let member = members.iter().position(|host| *host == victim).unwrap_or_default();
     for _ in 0..3 {
         let incident = Incident::draw(&mut operator.rng, &deployment.factors, 1);
-        let Some(incident) = incident.filter(|incident| !incident.kind.is_global()) else {
-            continue;
-        };
+        // Corruption needs a procedure of the operator, which waits for the victim.
+        let can_last = |kind: Kind| !kind.is_global() && !matches!(kind, Kind::Corrupt { .. });
+        let Some(incident) = incident.filter(|incident| can_last(incident.kind)) else { continue };
         let incident = Incident { member, duration: Duration::ZERO, ..incident };
         if plan::includes(format_args!("incident {incident} of the end, not healed")) {
             deployment.schedule(Incident { duration: PROGRESS_TIMEOUT, ..incident });

@@ -58,7 +58,7 @@ impl Workload for EventualUsers {
             self.name.as_str(),
             node.config(),
         );
-        let known = Mutex::new(lock(&self.records).on_start(&node));
+        let known = Mutex::new(lock(&self.records).on_start(&node, &self.name));
         let replica = self.replicas.add(&node, Replica { map, known });
         let mut rng = node.rng();
         loop {

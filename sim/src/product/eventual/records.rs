@@ -39,7 +39,7 @@ struct Item {
 
 impl Records {
     /// Returns what a process that starts must find on its volume.
-    pub(super) fn on_start(&mut self, node: &Node) -> Knowledge {
+    pub(super) fn on_start(&mut self, node: &Node, name: &str) -> Knowledge {
         // "A restore loses writes after the backup" (`Excuse::Restore`). No process runs during one.
         for restore in &node.restores()[self.restores..] {
             let backup = self.stored_at(restore.source, restore.backup_begun);
@@ -48,6 +48,9 @@ impl Records {
             }
             self.store(restore.target, restore.begun, backup);
             self.restores += 1;
+        }
+        if node.may_have_lost_store(name) {
+            self.store(node.host().id(), node.host().world_now(), Knowledge::default());
         }
         self.hosts.insert(node.network().local().id(), node.host().id());
         self.stored(node.host().id())
