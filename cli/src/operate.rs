@@ -34,7 +34,7 @@ pub(crate) enum Command {
     Transfer(membership::Transfer),
     /// Replaces logs with snapshots, to give back the space of overwritten and removed data
     Compact(compact::Compact),
-    /// Forces a new cluster from this member after quorum was lost permanently
+    /// Forces a new cluster from this member after quorum was lost permanently, or a store was corrupt
     Recover(recovery::Recover),
     /// Resolves a split brain by discarding the writes of this member's cluster
     Yield(recovery::Yield),

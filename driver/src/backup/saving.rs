@@ -31,7 +31,8 @@ use crate::shared::data_dir;
 ///
 /// # Errors
 /// [`Error::NoGroups`] if there is nothing to back up, [`Error::Store`] if a group's storage is
-/// corrupt, and [`Error::NotABackup`] if `file` exists and is something else.
+/// corrupt, and [`Error::NotABackup`] if `file` exists and is something else. A running node repairs
+/// the storage of an open group in its background check, or at once in `Network::backup`.
 pub fn save(
     dir: impl AsRef<Path>,
     file: impl AsRef<Path>,
