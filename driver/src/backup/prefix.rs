@@ -10,13 +10,14 @@ use super::{
     item::{GroupHeader, Item},
     manifest::GroupInfo,
     rebuild::Rebuild,
+    saving::describe,
 };
 use crate::{
     groups::persist::{
         schema::Record,
         store_label::{About, Label},
     },
-    storage::{LogStore, StoreError, directory::Directory, salvage::Salvage},
+    storage::{LogStore, StoreError, directory::Directory, salvage::Salvage, verifier::Verifier},
 };
 
 /// What is left of a group whose store is corrupt: its snapshot, and its log up to the damage.
@@ -53,6 +54,14 @@ pub fn prefixes(dir: impl AsRef<Path>) -> Result<Vec<Prefix>, Error> {
     let sources = Source::all(dir.as_ref())?;
     let found = sources.iter().filter_map(|source| Salvaged::find(source.id, &source.path));
     Ok(found.map(|salvaged| salvaged.prefix).collect())
+}
+
+/// Describes a store that has no prefix, after checking all of it.
+pub(crate) fn describe_intact(id: GroupId, path: &Path) -> Result<Option<GroupInfo>, Error> {
+    match Verifier::find_damage(&Directory::read_only(path)) {
+        Some(damage) => Err(Error::store(path)(damage)),
+        None => describe(id, path),
+    }
 }
 
 /// A [`Prefix`] with its contents.

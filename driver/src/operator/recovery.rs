@@ -15,7 +15,10 @@ use super::{
     target::{self, Target},
 };
 use crate::{
-    backup::{self, Prefix, prefix::Salvaged},
+    backup::{
+        self, Prefix,
+        prefix::{Salvaged, describe_intact},
+    },
     groups::{
         control::{Condition, GroupState, Operation},
         persist::store_label::store_id,
@@ -164,11 +167,11 @@ fn recoverable(target: &Target, prefixes: &[Prefix]) -> Fallible<Vec<GroupState>
     let mut unreadable = None;
     for entry in fs::read_dir(&target.dir)?.flatten() {
         let Some(id) = store_id(&entry.file_name()) else { continue };
-        let prefix = prefixes.iter().find(|prefix| prefix.group.id == id);
-        match prefix.map_or_else(
-            || backup::describe(id, &entry.path()),
-            |prefix| Ok(Some(prefix.group.clone())),
-        ) {
+        let described = match prefixes.iter().find(|prefix| prefix.group.id == id) {
+            Some(prefix) => Ok(Some(prefix.group.clone())),
+            None => describe_intact(id, &entry.path()),
+        };
+        match described {
             Ok(group) => groups.extend(group.as_ref().map(target::closed)),
             Err(error) => unreadable = Some(error),
         }

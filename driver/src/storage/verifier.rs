@@ -41,7 +41,7 @@ impl Verifier {
     }
 
     /// Checks a store that nothing writes to, without a pause.
-    pub(super) fn find_damage(disk: &dyn Disk) -> Option<StoreError> {
+    pub(crate) fn find_damage(disk: &dyn Disk) -> Option<StoreError> {
         let mut verifier = Self::new(false);
         let mut steps = std::iter::from_fn(|| verifier.step(disk).transpose());
         steps.find_map(Result::err).filter(Self::is_damage)
