@@ -38,6 +38,11 @@ impl Repairs {
 
     async fn check_periodically(&self, node_files: Arc<dyn Fn() -> Vec<PathBuf> + Send + Sync>) {
         let mut pause = PAUSE_MIN;
+        if self.data_dir.is_some() {
+            // The first call takes the copies that later ones compare with.
+            let node_files = Arc::clone(&node_files);
+            self.on_files_repaired(&self.background.run_and_wait(move || node_files()).await);
+        }
         loop {
             self.sleep(pause).await;
             lock(&self.open).retain(|_, entry| entry.store.strong_count() > 0);

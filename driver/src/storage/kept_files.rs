@@ -1,4 +1,4 @@
-//! Small files that do not change while a node runs, with copies in memory to repair them (STORE-82).
+//! Copies in memory of small files, from which those are repaired (STORE-82).
 
 use std::{
     collections::BTreeMap,
@@ -17,11 +17,12 @@ use mosaik_proto::{
 pub(crate) struct KeptFiles(BTreeMap<PathBuf, Vec<u8>>);
 
 impl KeptFiles {
-    /// Takes the present contents of a file as the right ones. Does nothing if there is no such file.
+    /// Takes the present contents of a file as the right ones. One that cannot be read is not repaired.
     pub(crate) fn keep(&mut self, path: PathBuf) {
-        if let Ok(bytes) = fs::read(&path) {
-            self.0.insert(path, bytes);
-        }
+        match fs::read(&path) {
+            Ok(bytes) => self.0.insert(path, bytes),
+            Err(_) => self.0.remove(&path),
+        };
     }
 
     /// Rewrites the files that differ or are missing, and returns their paths.

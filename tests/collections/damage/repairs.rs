@@ -93,10 +93,15 @@ fn store_83_the_background_check_repairs_each_damage_once() {
 }
 
 #[test]
-fn store_82_the_key_and_the_labels_are_rewritten() {
+fn store_82_the_key_the_labels_and_the_tombstones_are_rewritten() {
     let mut server = Server::new();
     let _orders = server.fill();
+    let old = Map::<u32, u32>::new(&server.network, "old");
+    server.cluster.wait(old.insert(1, 1)).expect("committed");
+    server.cluster.wait(old.delete()).expect("deleted");
+    server.pass(1);
     let harms = [
+        ("/tombstones", Harm::Flip(40)),
         ("/key", Harm::Flip(3)),
         ("/key.pub", Harm::Remove),
         ("/group", Harm::Truncate(0)),

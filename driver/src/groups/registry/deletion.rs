@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
 
@@ -24,6 +24,7 @@ use crate::{
     groups::{
         member::LocalMember,
         persist::{
+            deletion_copies::Copies,
             log_end_file, store_dir,
             store_label::store_id,
             store_removal,
@@ -49,6 +50,8 @@ type Claims = BTreeMap<[u8; 8], Vec<(Option<PeerId>, DeletionClaim)>>;
 pub(super) struct Deletions {
     /// The directory of the tombstone file. The lock serializes the writes.
     disk: Mutex<Option<Box<dyn Disk>>>,
+    /// The contents of the files after the last write. It is locked only together with `disk`.
+    copies: Mutex<Option<Copies>>,
     /// Tombstones that the core has not been given yet.
     unreported: Mutex<StoredTombstones>,
     /// The index floors to store, or `None` while no work stores any. At most [`limits::TOMBSTONES`].
@@ -87,19 +90,33 @@ impl Deletions {
 
     /// Blocks until the tombstone is durable.
     fn store(&self, tombstone: &Tombstone) -> io::Result<()> {
+        self.write(|disk| {
+            // The end goes first, so that a power failure leaves no tombstone without it.
+            let end = log_end_file::store(disk, &[tombstone.claim()]);
+            tombstone_file::store(disk, tombstone).and(end)
+        })
+    }
+
+    fn write(&self, write: impl FnOnce(&dyn Disk) -> io::Result<()>) -> io::Result<()> {
         let disk = lock(&self.disk);
         let Some(disk) = disk.as_deref() else { return Ok(()) };
-        // The end goes first, so that a power failure leaves no tombstone without it.
-        let end = log_end_file::store(disk, &[tombstone.claim()]);
-        tombstone_file::store(disk, tombstone).and(end)
+        match &mut *lock(&self.copies) {
+            Some(copies) => copies.around(|| write(disk)),
+            None => write(disk),
+        }
+    }
+
+    /// STORE-82: repairs the files in the data directory `dir`, and returns the paths of those that were
+    /// repaired since the last call. The first call only reads them.
+    pub(super) fn repair_files(&self, dir: &Path) -> Vec<PathBuf> {
+        let _disk = lock(&self.disk);
+        lock(&self.copies).get_or_insert_with(|| Copies::new(dir)).repair()
     }
 
     /// Blocks until no index floor is left to store.
     fn store_floors(&self) {
         while let Some(floors) = self.next_floors() {
-            if let Some(disk) = lock(&self.disk).as_deref()
-                && let Err(error) = log_end_file::store(disk, &floors)
-            {
+            if let Err(error) = self.write(|disk| log_end_file::store(disk, &floors)) {
                 tracing::debug!(%error, "cannot store the indexes that deleted groups have used; peers tell them again after a restart");
             }
         }

@@ -17,7 +17,11 @@ impl Registry {
     }
 
     fn repair_node_files(&self) -> Vec<PathBuf> {
-        let Some(data_dir) = &self.shared.data_dir else { return Vec::new() };
-        data_dir.repair_key()
+        let Some(data_dir) = self.shared.data_dir.as_ref().filter(|dir| dir.is_held()) else {
+            return Vec::new();
+        };
+        let mut repaired = data_dir.repair_key();
+        repaired.extend(self.deletions.repair_files(data_dir.dir()));
+        repaired
     }
 }
