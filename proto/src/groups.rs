@@ -366,6 +366,10 @@ impl GroupsCore {
     }
 
     fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<CoreOutput>) {
+        self.check_zones(env, out);
+        if peer == self.me {
+            return;
+        }
         self.context(env, out).send_tombstones(peer);
         let mut concerned: BTreeSet<GroupId> = self.shared.concerned.of(&peer).collect();
         if let Some(entry) = env.catalog.get(&peer) {
@@ -389,6 +393,19 @@ impl GroupsCore {
             let blank = self.groups.iter().filter(|(_, group)| waits(group)).map(|(id, _)| *id);
             for id in blank.collect::<Vec<_>>() {
                 self.with_group(env, id, out, |group, _| group.on_search());
+            }
+        }
+    }
+
+    /// GRP-124: updates the groups whose access to their zone may have changed with a record.
+    fn check_zones(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
+        let Some(own) = env.catalog.local() else { return };
+        for id in own.hidden_groups() {
+            let Some(bonds) = self.groups.get(id).map(|group| &group.member.bonds) else {
+                continue;
+            };
+            if bonds.is_alone_outside_zone() || bonds.has_unchecked_tickets(own.entry()) {
+                self.with_group(env, *id, out, |group, _| group.on_search());
             }
         }
     }
@@ -496,6 +513,9 @@ impl GroupsCore {
                     self.with_group(env, id, out, |group, cx| {
                         group.member.bonds.on_timer(&peer, cx)
                     });
+                }
+                Timer::Recheck(id, peer) if peer == self.me => {
+                    self.with_group(env, id, out, |group, _| group.on_search());
                 }
                 Timer::Recheck(id, peer) => {
                     self.with_group(env, id, out, |group, cx| {

@@ -14,6 +14,7 @@ mod deployment_helpers;
 mod error_causes;
 mod eventual;
 mod incidents;
+mod late_tickets;
 mod leases;
 mod locks;
 mod logs;

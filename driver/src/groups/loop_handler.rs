@@ -256,6 +256,8 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             member.published.view.change(|view| view.health = Health { usable_voters, lag });
+        } else if let Report::OutsideZone { group, has_data } = report {
+            self.registry.set_outside_zone(group, has_data);
         } else if let Report::QuorumRoom { group, bytes } = report
             && let Some(member) = self.groups.get(&group)
         {

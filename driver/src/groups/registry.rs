@@ -156,6 +156,7 @@ impl Registry {
     /// Removes a member that has left and stops advertising its group, unless the node has
     /// rejoined.
     pub(crate) fn left(&self, member: &Arc<LocalMember>) {
+        self.set_outside_zone(*member.id(), false);
         let (shared, mut groups) = (&self.shared, lock(&self.groups));
         if groups.get(member.id()).is_some_and(|known| Arc::ptr_eq(known, member)) {
             groups.remove(member.id());
@@ -171,6 +172,11 @@ impl Registry {
     pub(super) fn withdraw(&self, member: &LocalMember) {
         self.change_stored(|stored| stored.on_withdrawn(&member.settings));
         unlist(&lock(&self.groups), member, &self.shared);
+    }
+
+    /// GRP-125: sets whether an open group has data that its zone's members must wait for.
+    pub(super) fn set_outside_zone(&self, group: GroupId, has_data: bool) {
+        self.change_stored(|stored| stored.set_outside_zone(group, has_data));
     }
 
     /// Stops advertising a store whose directory was removed.

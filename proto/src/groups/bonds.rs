@@ -15,6 +15,7 @@ mod request_channels;
 mod retry;
 pub(super) mod schemas;
 mod stored;
+mod zone;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -35,6 +36,7 @@ use self::{
     retry::Retry,
     schemas::Versioned,
     stored::StoredPeers,
+    zone::ZoneAccess,
 };
 use super::{
     Counter, GroupConfig,
@@ -99,6 +101,7 @@ pub(super) struct Bonds {
     /// Peers that the bootstrap waits for, with the time at which each wait began.
     awaited: BTreeMap<PeerId, Instant>,
     stored: StoredPeers,
+    zone: ZoneAccess,
     /// Writers that are being probed.
     probed: BTreeMap<PeerId, ProbeSeries>,
     /// The number of bonds that are up.
@@ -123,6 +126,7 @@ impl Bonds {
             pinned: BTreeSet::new(),
             awaited: BTreeMap::new(),
             stored: StoredPeers::new(config),
+            zone: ZoneAccess::default(),
             probed: BTreeMap::new(),
             up: 0,
             events: VecDeque::new(),
@@ -283,6 +287,7 @@ impl Bonds {
     /// Closes all bonds permanently.
     pub(super) fn close_all(&mut self, code: CloseCode, cx: &mut Cx<'_>) {
         self.mine = None;
+        cx.set_timer(Timer::Recheck(self.group, cx.me), None);
         self.pin(BTreeSet::new(), cx);
         for peer in self.peers.keys().copied().collect::<Vec<_>>() {
             self.end(&peer, code, cx);

@@ -235,9 +235,11 @@ impl ClusterState {
         self.known_members.note(bonds, now);
     }
 
-    /// GRP-57: returns true if this sole voter must not lead, because it could cause a split brain.
+    /// GRP-57, GRP-124: returns true if this sole voter must not lead, because it could cause a split
+    /// brain.
     pub(super) fn must_not_lead(&self, bonds: &Bonds) -> bool {
-        self.raft().is_some_and(|raft| self.known_members.blocks_leadership(raft, bonds))
+        let is_hidden = bonds.may_be_hidden() && !self.forced;
+        self.raft().is_some_and(|raft| self.known_members.blocks_leadership(raft, bonds, is_hidden))
     }
 
     /// GRP-57: returns true if at least half of the known members are reachable, which allows a
@@ -311,7 +313,7 @@ impl ClusterState {
         // GRP-55: a member that must not lead does not count as a voter, so it follows any leader.
         claim.holds &= !leadership_blocked;
         let awaits = bonds.awaited().len() > 0 || bonds.awaits_store();
-        let looking = !released && (cx.shared.is_searching() || awaits);
+        let looking = !released && (cx.shared.is_searching() || awaits || bonds.may_be_hidden());
         let own = LocalState {
             claim,
             orphaned: self.is_orphaned(bonds),

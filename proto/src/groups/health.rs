@@ -261,6 +261,13 @@ pub enum Blocked {
         /// The side that refused, and its reason.
         refusal: Refusal,
     },
+    /// This node has no valid ticket for the group's zone, or has only just got one. Its peers may be
+    /// hiding the group from it, so it does not bootstrap.
+    #[error(
+        "waiting to enter the group's zone before bootstrapping, because its members hide the group \
+         from other nodes; give this node a valid ticket for the zone"
+    )]
+    OutsideZone,
 }
 
 fn list(peers: &[PeerId]) -> String {

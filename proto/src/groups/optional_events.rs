@@ -349,6 +349,14 @@ pub enum Report {
         /// The log entries that are known to be committed and have not reached the state machine.
         lag: u64,
     },
+    /// This member has begun or ceased to hold commands that its zone's members cannot get, because it
+    /// has no valid ticket. Meanwhile a driver advertises a store in a zone (GRP-125).
+    OutsideZone {
+        /// The id of the group.
+        group: GroupId,
+        /// True while the member has commands and is outside the zone.
+        has_data: bool,
+    },
     /// The disk space that a quorum of the voters has left. A driver should refuse commands that add
     /// data beyond it (GRP-113).
     QuorumRoom {

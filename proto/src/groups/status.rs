@@ -303,7 +303,12 @@ impl View<'_> {
                 timeout: self.config.timing.dead_voter_timeout,
             })
         };
-        self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(stores).or_else(members)
+        let seeds = self.seeds.cloned().map(Blocked::AwaitingSeeds);
+        seeds.or_else(stores).or_else(members).or_else(|| self.outside_zone())
+    }
+
+    fn outside_zone(&self) -> Option<Blocked> {
+        (self.bonds.may_be_hidden() && self.cluster.reaches_half()).then_some(Blocked::OutsideZone)
     }
 
     fn without_leader(&self, raft: &RaftCore) -> Blocked {
@@ -316,7 +321,7 @@ impl View<'_> {
             };
         }
         if raft.leadership_blocked() && raft.log().commands() == 0 {
-            return self.cluster.in_minority();
+            return self.outside_zone().unwrap_or_else(|| self.cluster.in_minority());
         }
         let (membership, seats) = (raft.membership(), self.cluster.seats(self.bonds));
         if can_elect(membership, |seat| seats.is_linked(seat), |seat| seats.is_superseded(seat)) {

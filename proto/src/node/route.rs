@@ -135,6 +135,7 @@ impl Router {
         self.queue.push_back(Discovery(discovery::Input::Local(entry)));
         self.queue.push_back(Functions(functions::Input::PeerChanged(me)));
         self.queue.push_back(Streams(streams::Input::PeerChanged(me)));
+        self.queue.push_back(Groups(groups::CoreInput::PeerChanged(me)));
     }
 
     /// Starts the peer search before a group or collection opens, so that it knows what to wait for.

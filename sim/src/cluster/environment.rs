@@ -65,11 +65,11 @@ pub enum Factor {
 impl Environment {
     /// Returns an environment in which each seed draws a subset of the factors.
     ///
-    /// It leaves out [`Factor::Balancer`] and [`Factor::NoFounders`]. With those, a
+    /// It leaves out [`Factor::Balancer`]. With that, a
     /// [known failure](crate::KnownFailure) can split the cluster, after which nothing is checked.
     #[must_use]
     pub fn swarm() -> Self {
-        Self::with_all_factors().without(Factor::Balancer).without(Factor::NoFounders)
+        Self::with_all_factors().without(Factor::Balancer)
     }
 
     pub(crate) fn with_all_factors() -> Self {

@@ -56,26 +56,6 @@ const LIST: &[KnownFailure] = &[
         },
     },
     KnownFailure {
-        name: "empty-read-outside-zone",
-        description: "a new member whose zone ticket is late serves linearizable reads of an empty \
-                      group",
-        effect: Effect::None,
-        matches: |run| {
-            run.is_in_zone()
-                && run.breaks(Durability)
-                && run.says("found 0 items")
-                && !run.is_final()
-        },
-    },
-    KnownFailure {
-        name: "second-cluster-outside-zone",
-        description: "without founders, a new member whose zone ticket is late starts a second cluster",
-        effect: Effect::Run,
-        matches: |run| {
-            run.is_in_zone() && run.has(Factor::NoFounders) && run.suggests_split_brain()
-        },
-    },
-    KnownFailure {
         name: "backlog-cannot-drain",
         description: "on a full volume, a transaction that confirms a job is refused although it \
                       frees space",

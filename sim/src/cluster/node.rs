@@ -80,9 +80,7 @@ impl Node {
     /// Returns the zone, if the environment has one.
     #[must_use]
     pub fn zone(&self) -> Option<Zone> {
-        let mut shared = self.shared.lock();
-        shared.in_zone.insert(self.workload);
-        shared.settings.has_zone.then(zone)
+        self.shared.lock().settings.has_zone.then(zone)
     }
 
     /// Returns the settings of a collection on this host: in the zone, and voting only on servers.

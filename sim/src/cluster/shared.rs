@@ -20,8 +20,6 @@ pub(super) struct SharedState {
     pub(super) is_quiet: bool,
     /// The workloads and roles of which progress is expected.
     pub(super) active: BTreeSet<(usize, Role)>,
-    /// The workloads that have asked for the zone.
-    pub(super) in_zone: BTreeSet<usize>,
     /// True while the volumes are small.
     pub(super) is_cramped: bool,
     /// The hosts that cannot reach the issuer of tickets.
@@ -36,7 +34,6 @@ impl Shared {
             settings,
             is_quiet: false,
             active: BTreeSet::new(),
-            in_zone: BTreeSet::new(),
             is_cramped: false,
             without_issuer: BTreeSet::new(),
             frozen_until: BTreeMap::new(),

@@ -171,6 +171,7 @@ impl GroupState {
                 | Blocked::AwaitingSeeds(_)
                 | Blocked::AwaitingStores { .. }
                 | Blocked::Copied { .. }
+                | Blocked::OutsideZone
                 | Blocked::AwaitingMembers(_),
             ) => Condition::Waiting,
             Some(Blocked::Stopped(_)) => Condition::ReadOnly,

@@ -38,6 +38,8 @@ pub(crate) struct StoredGroups {
     eventual: BTreeMap<GroupId, StoredGroup>,
     /// True once the program has opened a durable group.
     pub(crate) has_opened: bool,
+    /// The open groups that have commands while this node is outside their zone (GRP-125).
+    outside_zone: BTreeSet<GroupId>,
     /// The tombstones that were found, until the registry takes them.
     pub(crate) tombstones: StoredTombstones,
 }
@@ -120,7 +122,15 @@ impl StoredGroups {
         if !is_complete {
             listed.insert(StoredGroup::Unlisted);
         }
+        if !self.outside_zone.is_empty() {
+            listed.insert(StoredGroup::InZone);
+        }
         listed
+    }
+
+    /// Sets whether an open group has commands outside its zone. Returns true if that changed.
+    pub(crate) fn set_outside_zone(&mut self, group: GroupId, has_data: bool) -> bool {
+        if has_data { self.outside_zone.insert(group) } else { self.outside_zone.remove(&group) }
     }
 
     /// Returns the directory names of the stores that have not been opened.

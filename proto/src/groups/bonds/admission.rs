@@ -46,6 +46,13 @@ impl Admission {
         decision
     }
 
+    /// Checks only the tickets of a record.
+    pub(super) fn check_tickets(&self, entry: &PeerEntry, cx: &mut Cx<'_>) -> Decision {
+        let predicate = Predicate::everybody();
+        let required = Requirements { predicate: &predicate, validators: &self.validators };
+        required.check(Subject::of_record(entry), &mut cx.shared.resources, cx.env.now)
+    }
+
     /// GRP-99: records a ticket that prevents a bond from being opened, given the result of
     /// [`check`](Self::check). No close code reports it in that case.
     pub(super) fn note_refusal(

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use super::Bonds;
 use crate::{
-    authorization::Stage,
+    authorization::{Denial, Stage},
     discovery::{PeerEntry, StoredGroup},
     groups::{GroupConfig, GroupKey, context::Cx},
     ids::{GroupId, PeerId, UniqueId},
@@ -103,20 +103,26 @@ impl Bonds {
         !self.stored.waits.contains_key(&entry.id()) && self.may_store(entry, own)
     }
 
-    /// Starts to wait for a peer if it may have a store of the group and would be admitted.
+    /// Starts to wait for a peer if it may have a store of the group and would be admitted, or if
+    /// it has data of the group and only lacks its ticket for the zone (GRP-125).
     fn note_store(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) {
         let (peer, now) = (entry.id(), cx.now());
         if peer == cx.me
             || self.stored.waits.len() >= limits::BONDS
             || !self.is_new_store(entry, own_record(cx))
             || self.predates_deletion(&peer, cx)
-            || self.admission.check(entry, Stage::New, cx).outcome.is_err()
         {
             return;
         }
+        let lacks_ticket = match self.admission.check(entry, Stage::New, cx).outcome {
+            Ok(()) => false,
+            Err(Denial::Ticket(_)) if self.has_data_in_zone(entry) => true,
+            Err(_) => return,
+        };
         // A store without a name may belong to any group. It delays this node once, and not
         // every group that the node ever creates.
-        let since = if self.names_store(entry) { now } else { cx.shared.unnamed_store(peer, now) };
+        let is_named = lacks_ticket || self.names_store(entry);
+        let since = if is_named { now } else { cx.shared.unnamed_store(peer, now) };
         let bonded = self.get(&peer).is_some();
         let wait = if bonded { Wait::Over } else { Wait::Until(since + self.stored.timeout) };
         self.stored.waits.insert(peer, wait);
@@ -157,6 +163,11 @@ impl Bonds {
         self.names_store(entry)
             || entry.stores(&StoredGroup::Unlisted.id())
             || zoned && entry.stores(&StoredGroup::InZone.id())
+    }
+
+    fn has_data_in_zone(&self, entry: &PeerEntry) -> bool {
+        let shows_group = self.provers.iter().any(|prover| entry.hides_group(&prover.group));
+        shows_group && entry.stores(&StoredGroup::InZone.id())
     }
 
     fn names_store(&self, entry: &PeerEntry) -> bool {

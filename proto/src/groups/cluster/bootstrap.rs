@@ -86,6 +86,13 @@ impl ClusterState {
         searching || ready * 2 <= self.known_members.size_with(bonds.awaited())
     }
 
+    /// GRP-124: true if this leader must not confirm that the group is empty. It entered the zone late,
+    /// and a partition may have kept its ticket from the members.
+    pub(in crate::groups) fn delays_reads(&self, bonds: &Bonds) -> bool {
+        let lacks_founders = || self.raft().is_some_and(|raft| !raft.founders_are_here());
+        bonds.was_outside_zone() && self.leads() && self.is_blank() && lacks_founders()
+    }
+
     /// True if this member is known to have no commands.
     pub(in crate::groups) fn is_blank(&self) -> bool {
         self.last_stored_index().is_some_and(|index| index.is_zero())

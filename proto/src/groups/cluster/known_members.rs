@@ -148,8 +148,13 @@ impl KnownMembers {
     }
 
     /// GRP-57: returns true if this sole voter of an empty log must not lead: it does not reach a
-    /// majority of the known members, or they have moved to another lineage.
-    pub(super) fn blocks_leadership(&self, raft: &RaftCore, bonds: &Bonds) -> bool {
+    /// majority of the known members, they have moved to another lineage, or they may hide one.
+    pub(super) fn blocks_leadership(
+        &self,
+        raft: &RaftCore,
+        bonds: &Bonds,
+        is_hidden: bool,
+    ) -> bool {
         let (here, away) = self.count();
         let mine = Some(raft.lineage());
         let elsewhere = || {
@@ -162,7 +167,7 @@ impl KnownMembers {
         };
         let bare = raft.log().commands() == 0 && raft.membership().seats() == [raft.seat()];
         let in_minority = here <= away;
-        bare && (in_minority || raft.leadership_blocked() && elsewhere())
+        bare && (in_minority || is_hidden || raft.leadership_blocked() && elsewhere())
     }
 
     /// Returns the status to report while too few known members are reachable.

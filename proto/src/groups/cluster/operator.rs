@@ -219,6 +219,7 @@ impl ClusterState {
             || cx.shared.seeds.is_some()
             || bonds.awaited().len() > 0
             || bonds.awaits_store()
+            || bonds.may_be_hidden()
             || !self.reaches_half()
             || self.must_not_lead(bonds);
         if !(stuck && empty && waits && config.can_vote) {

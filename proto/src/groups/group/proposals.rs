@@ -86,6 +86,9 @@ impl Group {
     }
 
     fn submit_reads(&mut self, cx: &mut Cx<'_>) -> bool {
+        if self.member.cluster.delays_reads(&self.member.bonds) {
+            return false;
+        }
         let Some(id) = self.member.commands.next_read() else { return false };
         if let Some(Err(_)) = self.member.raft(raft::Input::Read { id }, cx) {
             self.member.commands.on_read_refused();

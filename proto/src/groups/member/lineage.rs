@@ -20,6 +20,8 @@ impl LocalMember {
     /// Decides from all announcements whether to bootstrap, fork, join or stay, and acts on that.
     pub(in crate::groups) fn decide(&mut self, cx: &mut Cx<'_>) {
         self.cluster.look(&self.config, &self.bonds);
+        let has_commands = self.cluster.last_stored_index().is_some_and(|last| !last.is_zero());
+        self.bonds.check_zone(has_commands, cx);
         if self.cluster.is_blank() {
             self.bonds.note_stores(cx);
         }

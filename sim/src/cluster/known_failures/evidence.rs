@@ -34,11 +34,6 @@ impl Evidence<'_> {
         self.violation.what.contains(text)
     }
 
-    /// Returns true if the final checks have begun, on members that have long been running.
-    pub(super) fn is_final(&self) -> bool {
-        self.shared.lock().is_quiet
-    }
-
     pub(super) fn is_repeated_offset(&self) -> bool {
         self.says("the token or offset") || self.says("without a reset")
     }
@@ -68,14 +63,6 @@ impl Evidence<'_> {
     pub(super) fn is_in_store(&self) -> bool {
         let collection = self.slot.and_then(|slot| slot.collection.as_ref());
         collection.is_some_and(|collection| collection.part.is_some())
-    }
-
-    /// Returns true if the workload is in a zone, or any workload if the violation names none.
-    pub(super) fn is_in_zone(&self) -> bool {
-        let in_zone = &self.shared.lock().in_zone;
-        let workload = self.violation.workload;
-        self.has(Factor::Zone)
-            && workload.map_or(!in_zone.is_empty(), |workload| in_zone.contains(&workload))
     }
 
     pub(super) fn was_deleted(&self) -> bool {
