@@ -1,18 +1,21 @@
 //! Creates a collection of a store whose kind older versions of mosaik cannot apply.
 
-use std::pin::pin;
+use std::{pin::pin, time::Duration};
 
 use futures_util::future::{Either, select};
 use mosaik_driver::groups::Blocked;
-use mosaik_proto::discovery::Abilities;
+use mosaik_proto::{discovery::Abilities, groups::Rejection};
 
 use crate::{Error, OperatorError, SyncError, content::Content, handle::Handle};
+
+/// The time between two attempts to create a collection while the other members start.
+const RETRY: Duration = Duration::from_millis(250);
 
 /// A queue or a log could not be opened in a store. It is safe to open it again.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The store has no quorum, or the types of the collection are incompatible with its data.
+    /// The store has lost its quorum or cannot be read, or the types of the collection are incompatible with its data.
     #[error("the collection was not opened: {0}")]
     Unavailable(SyncError),
     /// A member runs a version of mosaik without queues and logs, or a voter's version is unknown.
@@ -23,13 +26,50 @@ pub enum OpenError {
     Write(Error<()>),
 }
 
+impl OpenError {
+    /// Returns true if the error can pass once more members run and have their tickets.
+    const fn awaits_members(&self) -> bool {
+        match self {
+            Self::Unavailable(SyncError::Unavailable(why)) => !matches!(
+                why,
+                Blocked::Deleted
+                    | Blocked::Fenced(_)
+                    | Blocked::Snapshot(_)
+                    | Blocked::StoreFailed(_)
+                    | Blocked::Timing(_)
+                    | Blocked::TooManyGroups
+            ),
+            Self::Members(OperatorError::NoQuorum | OperatorError::VersionUnknown(_))
+            | Self::Write(
+                Error::Offline(())
+                | Error::Unknown(())
+                | Error::Refused(
+                    (),
+                    Rejection::Founders | Rejection::NoMembers | Rejection::NotAdmitted(_),
+                ),
+            ) => true,
+            _ => false,
+        }
+    }
+}
+
 impl<C: Content> Handle<C> {
     /// QUE-20: commits the command that `open` returns, unless the store has the collection. The
     /// command must be idempotent, and leave the digest permanently nonzero.
-    pub(crate) async fn create(
-        &self,
-        open: impl FnOnce(&str) -> C::Command,
-    ) -> Result<(), OpenError> {
+    pub(crate) async fn create(&self, open: impl Fn(&str) -> C::Command) -> Result<(), OpenError> {
+        let admin = self.admin();
+        // Hosts start in any order, so a program must not fail for being the first.
+        let is_starting = admin.when().first_online().is_none();
+        loop {
+            match self.try_create(&open).await {
+                Err(error) if is_starting && error.awaits_members() => {}
+                result => return result,
+            }
+            admin.pause(RETRY).await;
+        }
+    }
+
+    async fn try_create(&self, open: impl Fn(&str) -> C::Command) -> Result<(), OpenError> {
         let Some((_, binding)) = self.store() else { return Ok(()) };
         if binding.has_data() {
             return Ok(());

@@ -83,8 +83,8 @@ impl Default for Settings {
 
 impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// Opens the job queue `name` in this store. A writer creates it if the store does not have it
-    /// yet, which needs a quorum. It waits while this node loads the store or catches up. Later calls
-    /// return at once.
+    /// yet, which needs a quorum. If the store has not been online on this node yet, the call waits
+    /// for the other members without a time limit. Later calls return at once.
     ///
     /// From then on, nodes that run a version of mosaik without this method cannot join the store.
     ///
@@ -92,7 +92,8 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// If the future is dropped, the queue may or may not be created.
     ///
     /// # Errors
-    /// [`OpenError`] without a quorum, or while a member runs such a version.
+    /// [`OpenError`] if the store has been online and has lost its quorum, if its storage cannot be
+    /// opened, or while a member runs such a version.
     pub async fn queue<T: Value>(
         &self,
         name: impl Into<StoreId>,

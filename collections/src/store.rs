@@ -234,7 +234,8 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     }
 
     /// Opens the event log `name` in this store. A writer creates it if necessary, which needs a
-    /// quorum. From then on, nodes that run a version of mosaik without logs cannot join the store.
+    /// quorum; it waits for one if the store has not been online yet. From then on, nodes
+    /// that run a version of mosaik without logs cannot join the store.
     ///
     /// # Errors
     /// [`OpenError`] if the log cannot be created, for example while such a node is a member.
@@ -268,7 +269,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     pub(crate) async fn gated_part<C: Content>(
         &self,
         name: impl Into<StoreId>,
-        open: impl FnOnce(&str) -> C::Command,
+        open: impl Fn(&str) -> C::Command,
     ) -> Result<Handle<C>, OpenError> {
         let handle = self.part(name);
         if IS_WRITER {

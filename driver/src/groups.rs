@@ -48,7 +48,7 @@ mod error;
 mod group;
 pub(crate) mod loop_handler;
 mod maintenance;
-mod member;
+pub(crate) mod member;
 mod member_connections;
 mod noop;
 pub(crate) mod persist;

@@ -25,6 +25,8 @@ async fn every_procedure_keeps_the_acknowledged_writes() {
                 for host in ["a$ ", "b$ ", "c$ "] {
                     run(&mut cluster, &section.replace("a$ ", host)).await;
                 }
+                let check = section.lines().find(|line| line.starts_with("a$ ")).unwrap();
+                run(&mut cluster, check).await;
             }
             "Replace a host" => {
                 let section = section.replace("$LOST", &cluster.id("c")[..8]);

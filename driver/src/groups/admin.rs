@@ -1,7 +1,8 @@
 //! The operator's handle of a group, collection or store.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
+use futures_util::future::select;
 use mosaik_proto::{
     PeerId,
     discovery::Abilities,
@@ -61,6 +62,12 @@ impl Admin {
     #[must_use]
     pub fn now(&self) -> mosaik_proto::time::Instant {
         self.member.background.now()
+    }
+
+    /// Resolves after `time`, which must be short, or once the member has closed.
+    #[doc(hidden)]
+    pub async fn pause(&self, time: Duration) {
+        select(pin!(self.member.background.sleep(time)), self.when().closed()).await;
     }
 
     /// Returns a number that this member has not returned before.

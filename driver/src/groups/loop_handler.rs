@@ -18,7 +18,11 @@ use super::{
     audit::Eventual,
     client::command_queue::NextPoll,
     member::{
-        LocalMember, health_metrics::HealthGauges, metrics::group_of, outbox::Message, view::Health,
+        LocalMember,
+        health_metrics::HealthGauges,
+        metrics::group_of,
+        outbox::Message,
+        view::{FoundersWait, Health},
     },
     persist::store::Store,
     registry::{Registry, deletion::NO_GROUP},
@@ -256,6 +260,11 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             member.published.view.change(|view| view.health = Health { usable_voters, lag });
+        } else if let Report::Founders { group, are_awaited, follows_deletion } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            let wait = are_awaited.then_some(FoundersWait { follows_deletion });
+            member.published.view.change(|view| view.founders_wait = wait);
         } else if let Report::OutsideZone { group, has_data } = report {
             self.registry.set_outside_zone(group, has_data);
         } else if let Report::QuorumRoom { group, bytes } = report

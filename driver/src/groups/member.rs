@@ -11,7 +11,7 @@ mod probes;
 pub(super) mod problem;
 mod salvage;
 pub(super) mod status_log;
-pub(super) mod view;
+pub(crate) mod view;
 
 use std::{
     any::Any,

@@ -5,7 +5,10 @@ use std::net::SocketAddr;
 use mosaik_proto::{Short, groups::Blocked};
 
 use super::Network;
-use crate::{groups::registry::Registry, shared::Lifecycle};
+use crate::{
+    groups::{member::view::View, registry::Registry},
+    shared::{Lifecycle, Shared},
+};
 
 /// The reasons why a node cannot serve requests. `Display` prints one per line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,6 +23,9 @@ impl Network {
     /// Checks that the node runs, and that every Raft group, collection and store that it has open is
     /// online. It uses local knowledge and does not wait. This is what `/ready` reports; call it to
     /// serve a readiness probe from your own HTTP server.
+    ///
+    /// A group that a deployment adds to a running service does not count while it waits for its
+    /// founders, because the other hosts open it only after this one is ready.
     ///
     /// # Errors
     /// [`NotReady`] while the node waits for its data directory, from the start of its shutdown, and
@@ -70,13 +76,33 @@ fn offline_groups(registry: &Registry) -> Vec<String> {
     let unopened = registry.unopened().into_iter().map(|id| {
         format!("group {}: it is stored here, and the program has not opened it yet", Short(&id))
     });
-    let offline = registry.members().into_iter().filter_map(|member| {
-        let why = member.published.view.read(|view| {
-            let why = view.blocked().unwrap_or(Blocked::CatchingUp);
-            // Closing one collection must not take the node out of service.
-            (!view.is_online() && !view.closed && why != Blocked::Leaving).then_some(why)
-        })?;
-        Some(format!("group {}: {why}", member.settings.title()))
+    let members = registry.members();
+    let is_serving = members.iter().any(|member| member.published.view.read(is_in_service));
+    let offline = members.iter().filter_map(|member| {
+        let view = member.published.view.read(View::clone);
+        let why = view.blocked().unwrap_or(Blocked::CatchingUp);
+        // Closing one collection must not take the node out of service.
+        if view.is_online() || view.closed || why == Blocked::Leaving {
+            return None;
+        }
+        // GRP-126: at the first start of a service, the founders are starting too.
+        let is_added = view.founders_wait.is_some_and(|wait| {
+            is_serving || wait.follows_deletion || is_new_since_restart(&view, &registry.shared)
+        });
+        (!is_added).then(|| format!("group {}: {why}", member.settings.title()))
     });
     unopened.chain(offline).collect()
+}
+
+/// Returns true if a group shows that the service is past its first start.
+fn is_in_service(view: &View) -> bool {
+    view.is_online() && !(view.status.committed.is_zero() && view.status.bonds.is_empty())
+}
+
+/// Returns true if this node has run before without the group, and is not alone.
+fn is_new_since_restart(view: &View, shared: &Shared) -> bool {
+    let Some(dir) = shared.data_dir.as_ref().filter(|dir| dir.was_used) else { return false };
+    let times = view.status.lineage.zip(dir.incarnation);
+    let is_new = times.is_some_and(|(lineage, started_ms)| lineage.created().0 >= started_ms);
+    is_new && shared.catalog().signed_peers_count() > 0
 }

@@ -75,6 +75,8 @@ pub(crate) struct DataDirectory {
     key_files: KeptFiles,
     /// The incarnation of this run; `None` if the directory was locked when it was opened.
     pub(crate) incarnation: Option<u64>,
+    /// True if a node has run on this directory before.
+    pub(crate) was_used: bool,
 }
 
 #[derive(Debug)]
@@ -146,13 +148,14 @@ impl DataDirectory {
             Err(busy) => LockState::Waiting(describe_conflict(&path, &busy)),
         };
         let key = load_key(&path, given)?;
+        let was_used = fs::metadata(path.join(incarnation::FILE)).is_ok();
         let incarnation =
             matches!(lock_state, LockState::Held(_)).then(|| incarnation::advance(&path));
         let mut key_files = KeptFiles::default();
         key_files.keep(path.join(KEY));
         key_files.keep(path.join(PEER));
         let lock_state = Watched::new(lock_state);
-        let directory = Arc::new(Self { incarnation, dir: path, lock_state, key_files });
+        let directory = Arc::new(Self { incarnation, was_used, dir: path, lock_state, key_files });
         {
             let directories = OPEN_DIRECTORIES.get();
             let mut directories = watch::lock(&directories);

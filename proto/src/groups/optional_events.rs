@@ -349,6 +349,16 @@ pub enum Report {
         /// The log entries that are known to be committed and have not reached the state machine.
         lag: u64,
     },
+    /// This member has begun or ceased to lead a group without commands that lacks only its founders.
+    /// Needs [`MemberOptions::reports_health`] (GRP-126).
+    Founders {
+        /// The id of the group.
+        group: GroupId,
+        /// True while the founders are all that the group waits for.
+        are_awaited: bool,
+        /// True if the founders are awaited, and an earlier group of this name was deleted.
+        follows_deletion: bool,
+    },
     /// This member has begun or ceased to hold commands that its zone's members cannot get, because it
     /// has no valid ticket. Meanwhile a driver advertises a store in a zone (GRP-125).
     OutsideZone {

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     ids::PeerId,
     raft::{Founders, Lag, LogIndex, Membership, RaftCore, Role, Seat, Term, Voters},
+    refusals::{By, Refusal},
     time::Instant,
 };
 
@@ -30,6 +31,8 @@ pub(super) struct Published {
     voters: Option<LogIndex>,
     /// The usable voters and the lag that were reported last.
     health: (usize, u64),
+    /// The fields of the last [`Report::Founders`].
+    founders: (bool, bool),
     /// When the next rate-limited update of the log positions is due.
     due: Option<Instant>,
 }
@@ -64,7 +67,8 @@ impl Published {
     pub(super) const fn new() -> Self {
         let log = Cursor::new(Term(0), Index::ZERO);
         let progress = [LogIndex(0); 4];
-        Self { status: None, log, progress, voters: None, health: (0, 0), due: None }
+        let founders = (false, false);
+        Self { status: None, log, progress, voters: None, health: (0, 0), founders, due: None }
     }
 
     /// Returns when the next rate-limited update of the log positions is due.
@@ -95,6 +99,9 @@ impl Published {
         let voters = view.cluster.raft().map(RaftCore::membership_index);
         changed |= core::mem::replace(&mut self.voters, voters) != voters;
         let cause = RootCause { config: view.config, bonds: view.bonds, cluster: view.cluster };
+        if view.reports_health && (view.cluster.is_blank() || self.founders.0) {
+            self.report_founders(view, &cause, cx);
+        }
         // A blocking condition can clear without setting a dirty flag.
         let before = self.status.as_ref().and_then(|status| status.blocked.as_ref());
         if before.is_some() || view.fetching || view.is_catching_up() {
@@ -116,6 +123,23 @@ impl Published {
         if self.status.as_ref() != Some(&status) {
             self.status = Some(status.clone());
             cx.output(group, Output::Status(Box::new(status)));
+        }
+    }
+
+    /// GRP-126: reports whether the group lacks only its founders.
+    fn report_founders(&mut self, view: &View<'_>, cause: &RootCause<'_>, cx: &mut Cx<'_>) {
+        // A peer that this member refuses is no obstacle, or any outsider could stall a deployment.
+        let is_refused = || {
+            let blocked = cause.of(Blocked::Founders, cx);
+            matches!(blocked, Blocked::Refused { refusal: Refusal { by: By::Them, .. }, .. })
+        };
+        let lacks_founders = view.cluster.leads() && view.blocked() == Some(Blocked::Founders);
+        let are_awaited = lacks_founders && !view.bonds.awaits_store() && !is_refused();
+        let follows_deletion = are_awaited && view.bonds.index_floor(cx).is_some();
+        if self.founders != (are_awaited, follows_deletion) {
+            self.founders = (are_awaited, follows_deletion);
+            let group = view.config.id;
+            cx.shared.reports.push(Report::Founders { group, are_awaited, follows_deletion });
         }
     }
 }

@@ -10,7 +10,7 @@ use std::fmt;
 
 pub(super) use self::evidence::Evidence;
 use super::{
-    action::Action::{Add, Recover, Recreate, Restore},
+    action::Action::{Recover, Restore},
     environment::Factor,
     incident::Kind,
     ledger::Rule::{Durability, IdleCost, NoSilentGap, Progress, Readiness},
@@ -20,18 +20,6 @@ use super::{
 /// Of the entries that match, the first with the least effect applies.
 const LIST: &[KnownFailure] = &[
     // --- stored data ---
-    KnownFailure {
-        name: "rollout-after-deletion",
-        description: "a rolling restart stalls at the first host that opens a deleted name",
-        effect: Effect::Workload,
-        matches: |run| run.is_stalled_rollout(Recreate),
-    },
-    KnownFailure {
-        name: "rollout-of-a-collection",
-        description: "a rolling restart stalls at the first host that opens another collection",
-        effect: Effect::Workload,
-        matches: |run| run.is_stalled_rollout(Add),
-    },
     KnownFailure {
         name: "offsets-repeat-in-a-store",
         description: "a log that is recreated in its store reuses offsets, and readers get no reset",
@@ -134,12 +122,6 @@ const LIST: &[KnownFailure] = &[
     // --- clients ---
     json::SILENT_TAIL,
     json::DELETED_NAME_STAYS_DEAD,
-    KnownFailure {
-        name: "no-handle-without-quorum",
-        description: "opening a store's queue or log fails on a node that starts without a quorum",
-        effect: Effect::None,
-        matches: |run| run.breaks(Progress) && run.says("the program cannot start"),
-    },
 ];
 
 /// A fault of mosaik that a [`Cluster`](crate::Cluster) reports, but does not fail for.

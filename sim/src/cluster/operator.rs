@@ -94,11 +94,46 @@ impl<'a> Operator<'a> {
         }
     }
 
+    /// Waits until the readiness probe of a host passes.
+    pub(super) fn wait_until_ready(&mut self, host: HostId) -> Flow {
+        let mut attempts = self.attempts();
+        loop {
+            self.wait_until_up(host)?;
+            let Some(network) = self.deployment.hosts.network(host) else { continue };
+            let Err(why) = network.readiness() else { return Ok(()) };
+            drop(network);
+            self.retry(&mut attempts, host, "`/ready`", &Failure::Aborted(why.to_string()))?;
+        }
+    }
+
     /// Waits until the groups of a server are redundant, or online if there are too few servers for
     /// that. Returns the moment at which the successful check began.
     pub(super) fn wait_until_redundant(&mut self, host: HostId) -> Flow<Moment> {
-        let is_small = self.deployment.members.servers.len() < 3;
-        self.wait_until(host, if is_small { Goal::Online } else { Goal::Redundant })
+        self.wait_until(host, self.best_goal())
+    }
+
+    /// Returns the first of these servers whose groups are redundant. One that already has a
+    /// collection which a deployment adds is not, until enough others have it too.
+    pub(super) fn wait_for_any_redundant(&mut self, hosts: &[HostId]) -> Flow<HostId> {
+        let command = Command::Groups(Some(self.best_goal()));
+        let mut attempts = self.attempts();
+        loop {
+            let mut failures = Vec::new();
+            for host in hosts {
+                self.wait_until_up(*host)?;
+                match self.run(*host, &command)? {
+                    // The program on this host is still the one without collections.
+                    Err(failure) if failure.to_string().contains("no group") => return Ok(*host),
+                    Err(failure) => failures.push(failure),
+                    Ok(_) => return Ok(*host),
+                }
+            }
+            self.retry(&mut attempts, hosts[0], &command, &failures[0])?;
+        }
+    }
+
+    fn best_goal(&self) -> Goal {
+        if self.deployment.members.servers.len() < 3 { Goal::Online } else { Goal::Redundant }
     }
 
     pub(super) fn wait_until(&mut self, host: HostId, goal: Goal) -> Flow<Moment> {

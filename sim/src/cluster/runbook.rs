@@ -54,7 +54,7 @@ pub(super) fn apply(
     begin(operator, action);
     let workload = workload.unwrap_or_default();
     match action {
-        Action::Deploy => deploy(operator)?,
+        Action::Deploy => deploy(operator, Pace::Redundancy)?,
         Action::Add => collections::add(operator, workload)?,
         Action::Close => operator.deployment.set_state(workload, State::Closed),
         Action::Delete => collections::delete(operator, server, workload)?,
@@ -95,16 +95,32 @@ fn begin(operator: &mut Operator<'_>, action: Action) {
     }
 }
 
+/// What a rolling restart waits for before it stops the next server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    /// The check of the runbook.
+    Redundancy,
+    /// Also the readiness of the restarted server, as an orchestrator does.
+    Readiness,
+}
+
 /// A rolling restart.
-fn deploy(operator: &mut Operator<'_>) -> Flow {
+fn deploy(operator: &mut Operator<'_>, pace: Pace) -> Flow {
     operator.deployment.record(Event::Rollout);
-    for server in operator.deployment.members.servers.clone() {
+    let mut remaining = operator.deployment.members.servers.clone();
+    while !remaining.is_empty() {
+        let server = operator.wait_for_any_redundant(&remaining)?;
+        remaining.retain(|other| *other != server);
         // A failed transfer only costs an election.
         drop(operator.run(server, &Command::Transfer)?);
         operator.stop(&[server])?;
         operator.start(server);
-        operator.wait_until_redundant(server)?;
+        operator.wait_until_up(server)?;
+        if pace == Pace::Readiness {
+            operator.wait_until_ready(server)?;
+        }
     }
+    wait_for_servers(operator)?;
     restart_clients(operator)
 }
 

@@ -51,11 +51,12 @@ pub(super) fn outcome<T, I>(node: &Node, result: &Result<T, Error<I>>) -> Outcom
 }
 
 /// Opens a queue or a log in a store. A program that starts without a quorum has to get its handle.
-pub(super) async fn open_part<T, F>(node: &Node, open: impl Fn() -> F) -> T
+pub(super) async fn open_part<T, F>(node: &Node, store: &Store, open: impl Fn() -> F) -> T
 where
     F: Future<Output = Result<T, OpenError>>,
 {
     loop {
+        let is_starting = store.admin().when().first_online().is_none();
         let error = match open().await {
             Ok(part) => return part,
             Err(error) => error,
@@ -65,7 +66,13 @@ where
             OpenError::Write(Error::Refused(_, Rejection::DiskFull)) => {
                 node.note_outcome(Outcome::DiskFull);
             }
-            OpenError::Unavailable(SyncError::Unavailable(why)) if *why != Blocked::Deleted => {
+            OpenError::Unavailable(SyncError::Unavailable(
+                Blocked::Deleted | Blocked::StoreFailed(_),
+            )) => {}
+            OpenError::Unavailable(SyncError::Unavailable(_))
+            | OpenError::Write(Error::Offline(()) | Error::Refused((), Rejection::Founders))
+                if is_starting =>
+            {
                 node.fail(Rule::Progress, format_args!("the program cannot start: {error}"));
             }
             _ => {}

@@ -119,7 +119,9 @@ impl JsonUsers {
             (Shape::Map, None) => {
                 Map::<u64, u64>::writer_with_config(network, name, node.config()).into()
             }
-            (Shape::Log, Some(store)) => open_part(node, || store.log::<u64>(PART)).await.into(),
+            (Shape::Log, Some(store)) => {
+                open_part(node, &store, || store.log::<u64>(PART)).await.into()
+            }
             (Shape::Log, None) => {
                 Log::<u64>::writer_with_config(network, name, node.config()).into()
             }

@@ -88,7 +88,7 @@ impl Workload for LogUsers {
 impl LogUsers {
     async fn open(&self, node: &Node) -> Log<u64> {
         match self.home.store(node) {
-            Some(store) => open_part(node, || store.log(PART)).await,
+            Some(store) => open_part(node, &store, || store.log(PART)).await,
             None => Log::<u64>::writer_with_config(
                 node.network(),
                 self.home.name.as_str(),

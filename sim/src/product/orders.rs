@@ -149,7 +149,7 @@ impl Orders {
 
     async fn open(&self, node: &Node) -> Shop {
         let store = self.store(node);
-        let jobs = open_part(node, || store.queue::<Order>("jobs")).await;
+        let jobs = open_part(node, &store, || store.queue::<Order>("jobs")).await;
         let jobs = jobs
             .with_max_bytes(self.capacity * (self.job_bytes as u64 + 256))
             .with_retries(self.retries)

@@ -152,6 +152,14 @@ pub(crate) struct View {
     /// True if this member may submit writes although it is not a voter.
     pub(crate) writes_without_vote: bool,
     pub(crate) health: Health,
+    /// Set while the group has no commands, and lacks only its founders.
+    pub(crate) founders_wait: Option<FoundersWait>,
+}
+
+/// The circumstances of [`Report::Founders`](mosaik_proto::groups::Report::Founders).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FoundersWait {
+    pub(crate) follows_deletion: bool,
 }
 
 /// The figures of [`Report::Health`](mosaik_proto::groups::Report::Health).
@@ -202,6 +210,7 @@ impl View {
             load: Load::Unknown,
             writes_without_vote: false,
             health: Health::default(),
+            founders_wait: None,
         }
     }
 

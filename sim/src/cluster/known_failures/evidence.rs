@@ -42,13 +42,6 @@ impl Evidence<'_> {
         !self.breaks(Rule::Isolation) && !self.breaks(Rule::IdleCost)
     }
 
-    /// Returns true if the rolling restart of this action waits in vain.
-    pub(super) fn is_stalled_rollout(&self, action: Action) -> bool {
-        self.says("`mosaik groups --wait")
-            && self.journal.action() == Some(action)
-            && self.journal.is_in_rollout()
-    }
-
     pub(super) fn host_suffers(&self, kind: Kind) -> bool {
         let Violation { host, at, .. } = self.violation;
         host.is_some_and(|host| self.faults.has_affected(host, kind, *at))

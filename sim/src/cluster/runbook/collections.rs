@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use super::{deploy, wait_for_servers};
+use super::{Pace, deploy, wait_for_servers};
 use crate::{
     cluster::{
-        command::Command, deployment::Flow, journal::Event, ledger::Outcome, operator::Operator,
+        command::Command,
+        deployment::{Deployment, Flow},
+        journal::Event,
+        ledger::Outcome,
+        operator::Operator,
         workload::State,
     },
     net::HostId,
@@ -16,11 +20,22 @@ const BY_DEPLOYMENT_PPM: u32 = 250_000;
 
 pub(super) fn add(operator: &mut Operator<'_>, workload: usize) -> Flow {
     if operator.rng.chance(BY_DEPLOYMENT_PPM) {
+        let pace = pace_of_addition(operator.deployment, workload);
         operator.deployment.set_state(workload, State::Open);
-        return deploy(operator);
+        return deploy(operator, pace);
     }
     open_everywhere(operator, &[workload])?;
     wait_for_servers(operator)
+}
+
+/// Readiness cannot pace every addition (`docs/operations/runbook.md#add-or-remove-a-collection`).
+fn pace_of_addition(deployment: &Deployment, workload: usize) -> Pace {
+    let slot = &deployment.workloads[workload];
+    let is_in_store = slot.collection.as_ref().is_some_and(|collection| collection.part.is_some());
+    let is_stored = slot.state == State::Closed || slot.state == State::Deleted && is_in_store;
+    let mut slots = deployment.workloads.iter();
+    let is_first = !slots.any(|other| other.state == State::Open && other.collection.is_some());
+    if is_stored || is_first { Pace::Redundancy } else { Pace::Readiness }
 }
 
 pub(super) fn delete(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
@@ -32,7 +47,7 @@ pub(super) fn delete(operator: &mut Operator<'_>, server: HostId, workload: usiz
 pub(super) fn recreate(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
     if operator.rng.chance(BY_DEPLOYMENT_PPM) {
         run_delete(operator, server, workload)?;
-        return deploy(operator);
+        return deploy(operator, Pace::Readiness);
     }
     let rounds = if operator.rng.chance(300_000) { 1 + operator.rng.below(12) } else { 1 };
     for _ in 0..rounds {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::deploy;
+use super::{Pace, deploy};
 use crate::cluster::{deployment::Flow, operator::Operator, settings::secret};
 
 /// The time for which a removed secret is still accepted, and a margin.
@@ -17,7 +17,11 @@ pub(super) fn rotate(operator: &mut Operator<'_>) -> Flow {
     let by_deployment = operator.rng.chance(400_000);
     for secrets in [vec![old, old + 1], vec![old + 1]] {
         operator.deployment.shared.lock().settings.secrets.clone_from(&secrets);
-        if by_deployment { deploy(operator)? } else { reload(operator, &secrets)? }
+        if by_deployment {
+            deploy(operator, Pace::Redundancy)?
+        } else {
+            reload(operator, &secrets)?
+        }
     }
     // From now on the outsider has the old secret.
     if let Some(outsider) = outsider {
