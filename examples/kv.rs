@@ -7,13 +7,14 @@
 //! ```
 
 use mosaik::{
-    Network,
+    Cbor, Network,
     collections::Map,
     json::{Api, Audience},
 };
 use std::{env, io, net::SocketAddr};
 use tokio::signal::unix::{SignalKind, signal};
 
+// Stored as `Cbor<Item>`, with the names of its fields, so that it can gain fields later.
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 struct Item {
     cents: u64,
@@ -33,7 +34,7 @@ async fn main() -> anyhow::Result<()> {
     };
 
     // All servers that open "stock" replicate it. Your own code would use this handle.
-    let stock = Map::<String, Item>::new(&network, "stock");
+    let stock = open_stock(&network, &args[1]);
 
     // Lets every peer that the network admits, such as the CLI, read and write the map as JSON.
     let api = Api::new(&network)
@@ -61,4 +62,16 @@ async fn join(dir: &str) -> anyhow::Result<Network> {
         builder = builder.with_prometheus_addr(addr.parse::<SocketAddr>()?);
     }
     Ok(builder.build().await?)
+}
+
+/// Earlier versions of this example stored `Item` without `Cbor`, which is a different map. A server
+/// that has that map keeps serving it, and a new one joins it if `KV_PLAIN_ITEMS` is set.
+fn open_stock(network: &Network, dir: &str) -> mosaik::json::Resource {
+    const PLAIN_MAP: &str = "881de82fc507b6feda12c17c6eaaeed38f221a75c1bc8d80d6707091238c093b";
+    let is_stored = std::path::Path::new(dir).join(PLAIN_MAP).exists();
+    if is_stored || env::var_os("KV_PLAIN_ITEMS").is_some() {
+        Map::<String, Item>::new(network, "stock").into()
+    } else {
+        Map::<String, Cbor<Item>>::new(network, "stock").into()
+    }
 }

@@ -23,6 +23,7 @@ mod lost_directory;
 mod map_transactions;
 mod map_versions;
 mod membership;
+mod migration;
 mod queues;
 mod readiness;
 mod recovery;

@@ -62,7 +62,10 @@ fn block(language: &str) -> &'static str {
 #[test]
 fn the_example_is_the_program_of_the_tutorial() {
     let (_, program) = include_str!("../../../examples/kv.rs").split_once("\n\n").unwrap();
-    assert_eq!(program, block("rust,no_run"));
+    // Only the example has data of its earlier versions to look after.
+    let (program, _) = program.split_once("\n/// Earlier versions").unwrap();
+    let open = r#"Map::<String, Cbor<Item>>::new(&network, "stock")"#;
+    assert_eq!(program.replace("open_stock(&network, &args[1])", open), block("rust,no_run"));
 }
 
 #[test]

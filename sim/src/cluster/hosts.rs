@@ -64,6 +64,7 @@ enum Goal {
 /// What belongs to one process. The program's task owns it, so it ends with the process.
 #[derive(Default)]
 struct Process {
+    program_version: u32,
     network: OnceLock<Network>,
     /// The runs of the workloads, once they have been started.
     runs: Mutex<Option<BTreeMap<usize, Scope>>>,
@@ -91,7 +92,8 @@ impl Hosts {
         let has_exited = Arc::clone(&machine.has_exited);
         let shared = self.shared.clone();
         let host = world.add_node(&format!("{role:?}"), move |host| {
-            let process = Arc::new(Process::default());
+            let program_version = shared.lock().program_version;
+            let process = Arc::new(Process { program_version, ..Process::default() });
             *lock(&current) = Arc::downgrade(&process);
             let launched = Arc::downgrade(&process);
             host.on_launch(move |network| {
@@ -239,6 +241,7 @@ impl Hosts {
             host: world.host(host),
             network: self.network(host)?,
             role: self.role(host),
+            program_version: self.process(host)?.program_version,
             workload,
             shared: self.shared.clone(),
             spawner: scope.spawner(),

@@ -35,6 +35,8 @@ pub struct Node {
     pub(super) host: Host,
     pub(super) network: Network,
     pub(super) role: Role,
+    /// The number of deployments that had begun when this process started.
+    pub(crate) program_version: u32,
     pub(super) workload: usize,
     pub(super) shared: Shared,
     pub(super) spawner: Spawner,

@@ -107,6 +107,7 @@ enum Pace {
 /// A rolling restart.
 fn deploy(operator: &mut Operator<'_>, pace: Pace) -> Flow {
     operator.deployment.record(Event::Rollout);
+    operator.deployment.shared.lock().program_version += 1;
     let mut remaining = operator.deployment.members.servers.clone();
     while !remaining.is_empty() {
         let server = operator.wait_for_any_redundant(&remaining)?;

@@ -16,6 +16,8 @@ pub(super) struct Shared(Arc<Mutex<SharedState>>);
 pub(super) struct SharedState {
     pub(super) ledger: Ledger,
     pub(super) settings: Settings,
+    /// The version of the program that processes run from their next start.
+    pub(super) program_version: u32,
     /// True once workloads begin no more operations.
     pub(super) is_quiet: bool,
     /// The workloads and roles of which progress is expected.
@@ -32,6 +34,7 @@ impl Shared {
         Self(Arc::new(Mutex::new(SharedState {
             ledger,
             settings,
+            program_version: 0,
             is_quiet: false,
             active: BTreeSet::new(),
             is_cramped: false,

@@ -1,10 +1,14 @@
 //! Writers and readers of a map.
 
+mod values;
+
 use std::time::Duration;
 
 use mosaik_collections::{Map, Store};
+use mosaik_driver::Cbor;
 use mosaik_proto::rng::Rng;
 
+use self::values::{Text, v1, v2};
 use super::{
     Draw,
     home::{Home, PART, outcome, watch_outsider},
@@ -12,7 +16,7 @@ use super::{
 };
 use crate::{CheckError, Collection, Node, Outcome, Workload};
 
-type Items = Map<u64, String>;
+type Items<V> = Map<u64, V>;
 
 /// Inserts, loads and removes entries, and compares reads with the ledger.
 #[derive(Debug)]
@@ -20,6 +24,8 @@ pub(super) struct MapUsers {
     home: Home,
     pause: Duration,
     value_bytes: usize,
+    /// If true, each deployment adds a field to the values, or removes it again.
+    evolves: bool,
 }
 
 impl Draw for MapUsers {
@@ -27,13 +33,53 @@ impl Draw for MapUsers {
 
     fn draw(name: String, pause: Duration, rng: &mut Rng) -> Self {
         let value_bytes = if rng.chance(200_000) { 4_000 } else { 10 };
-        Self { home: Home::draw(name, rng), pause, value_bytes }
+        let home = Home::draw(name, rng);
+        Self { home, pause, value_bytes, evolves: rng.chance(500_000) }
     }
 }
 
 impl Workload for MapUsers {
     async fn run(&self, node: Node) {
-        let map = self.open(&node);
+        match self.version(&node) {
+            None => self.run_with::<String>(node).await,
+            Some(0) => self.run_with::<Cbor<v1::Item>>(node).await,
+            Some(_) => self.run_with::<Cbor<v2::Item>>(node).await,
+        }
+    }
+
+    async fn check(&self, node: Node) -> Result<(), CheckError> {
+        match self.version(&node) {
+            None => self.check_with::<String>(node).await,
+            Some(0) => self.check_with::<Cbor<v1::Item>>(node).await,
+            Some(_) => self.check_with::<Cbor<v2::Item>>(node).await,
+        }
+    }
+
+    async fn intrude(&self, node: Node) {
+        match self.version(&node) {
+            None => self.intrude_with::<String>(node).await,
+            Some(0) => self.intrude_with::<Cbor<v1::Item>>(node).await,
+            Some(_) => self.intrude_with::<Cbor<v2::Item>>(node).await,
+        }
+    }
+
+    fn kind(&self) -> &'static str {
+        Self::KIND
+    }
+
+    fn collection(&self) -> Option<Collection> {
+        Some(self.home.collection())
+    }
+}
+
+impl MapUsers {
+    /// Returns the version of the values in this process, if they have versions.
+    fn version(&self, node: &Node) -> Option<u32> {
+        self.evolves.then_some(node.program_version % 2)
+    }
+
+    async fn run_with<V: Text>(&self, node: Node) {
+        let map = self.open::<V>(&node);
         node.spawn(check_readiness(node.clone(), map.clone()));
         node.expect_progress();
         let mut rng = node.rng();
@@ -48,44 +94,36 @@ impl Workload for MapUsers {
         }
     }
 
-    async fn check(&self, node: Node) -> Result<(), CheckError> {
-        let map = self.open(&node);
+    async fn check_with<V: Text>(&self, node: Node) -> Result<(), CheckError> {
+        let map = self.open::<V>(&node);
         let read = node.begin_read();
         retry(&node, || map.sync()).await;
-        read.check_content(map.keys());
+        read.check_content(readable(&map));
         Ok(())
     }
 
-    async fn intrude(&self, node: Node) {
+    async fn intrude_with<V: Text>(&self, node: Node) {
         let name = self.home.name.as_str();
-        let alone = Items::reader_with_config(node.network(), name, node.config());
+        let alone = Items::<V>::reader_with_config(node.network(), name, node.config());
         let store = <Store>::reader_with_config(node.network(), name, node.config());
-        let part = store.map::<u64, String>(PART);
+        let part = store.map::<u64, V>(PART);
         watch_outsider(&node, || !alone.is_empty() || !part.is_empty()).await;
     }
 
-    fn kind(&self) -> &'static str {
-        Self::KIND
-    }
-
-    fn collection(&self) -> Option<Collection> {
-        Some(self.home.collection())
-    }
-}
-
-impl MapUsers {
-    fn open(&self, node: &Node) -> Items {
+    fn open<V: Text>(&self, node: &Node) -> Items<V> {
         match self.home.store(node) {
             Some(store) => store.map(PART),
-            None => {
-                Items::writer_with_config(node.network(), self.home.name.as_str(), node.config())
-            }
+            None => Items::<V>::writer_with_config(
+                node.network(),
+                self.home.name.as_str(),
+                node.config(),
+            ),
         }
     }
 
     /// Inserts entries, and awaits only the last (`docs/guides/groups.md#write-order`).
-    async fn load(&self, node: &Node, map: &Items, count: u64) {
-        let value = "x".repeat(self.value_bytes);
+    async fn load<V: Text>(&self, node: &Node, map: &Items<V>, count: u64) {
+        let value = V::of("x".repeat(self.value_bytes));
         let earlier: Vec<_> = (1..count).map(|_| node.begin_write()).collect();
         for write in &earlier {
             drop(map.insert(write.id(), value.clone()));
@@ -103,30 +141,35 @@ impl MapUsers {
     }
 }
 
-async fn remove(node: &Node, map: &Items, rng: &mut Rng) {
+async fn remove<V: Text>(node: &Node, map: &Items<V>, rng: &mut Rng) {
     let Some(id) = map.keys().nth(rng.below(map.len().max(1) as u64) as usize) else { return };
     let removal = node.begin_removal(id);
     removal.finish(outcome(node, &map.remove(&id).await));
 }
 
-async fn read(node: &Node, map: &Items) {
+async fn read<V: Text>(node: &Node, map: &Items<V>) {
     let read = node.begin_read();
     if map.sync().await.is_ok() && is_usable(map) {
-        read.check_content(map.keys());
+        read.check_content(readable(map));
     }
 }
 
 /// Reads as a service behind a load balancer does: whenever the replica reports that it is online.
-async fn check_readiness(node: Node, map: Items) {
+async fn check_readiness<V: Text>(node: Node, map: Items<V>) {
     loop {
         node.next_operation(Duration::from_secs(4)).await;
         if map.is_online() && is_usable(&map) {
-            node.check_online_content(map.keys());
+            node.check_online_content(readable(&map));
         }
     }
 }
 
 /// Returns false for the handle of a deleted map.
-fn is_usable(map: &Items) -> bool {
+fn is_usable<V: Text>(map: &Items<V>) -> bool {
     map.try_get(&0).is_ok()
+}
+
+/// Returns the keys whose values this version can decode, which must be all.
+fn readable<V: Text>(map: &Items<V>) -> impl Iterator<Item = u64> {
+    map.iter().map(|(id, _)| id)
 }
