@@ -2,7 +2,8 @@
 
 use super::LocalMember;
 use crate::{
-    groups::{Index, Output, WriteHistory, context::Cx, write_history::WRITE_TIME},
+    groups::{DeletionClaim, Index, Output, WriteHistory, context::Cx, write_history::WRITE_TIME},
+    ids::PeerId,
     raft::{Seat, Term},
     time::UnixMillis,
 };
@@ -11,6 +12,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct WriteTime {
     stored: Option<UnixMillis>,
+    /// The leader of that time, unless this member has restarted since.
+    stored_leader: Option<PeerId>,
     /// The latest term in which this member has known a leader.
     term: Term,
     /// When it first did, until it stores a command in that term.
@@ -43,20 +46,28 @@ impl LocalMember {
             time.pending = Some(cx.env.now.wall);
         }
         let before = core::mem::replace(&mut time.commands, raft.log().commands());
-        if let Some(since) = time.pending.take_if(|_| time.commands != before) {
+        if let Some(since) = time.pending.take_if(|_| time.commands > before) {
             time.stored = Some(since);
+            time.stored_leader = raft.leader().map(|leader| leader.peer);
             if self.config.durable && cx.deletes() {
                 self.output(Output::RememberBoot { seat: WRITE_TIME, boot: since.0 }, cx);
             }
         }
     }
 
-    /// Summarizes this member's log, which takes time in proportion to its length.
-    pub(in crate::groups) fn write_history(&self) -> Option<WriteHistory> {
+    /// Summarizes this member's log for these claims, which takes time in proportion to its length.
+    pub(in crate::groups) fn write_history(
+        &self,
+        claims: &[(PeerId, DeletionClaim)],
+    ) -> Option<WriteHistory> {
         let replica = self.cluster.replica()?;
         let log = replica.raft().log();
-        let mut history =
-            WriteHistory::new(log.base(), Index(replica.committed()), self.write_time.stored);
+        // A leader's messages can arrive after it has deleted the group. It has seen what it sent.
+        let is_from_leader = |(peer, claim): &(PeerId, DeletionClaim)| {
+            self.write_time.stored_leader == Some(*peer) && claim.end.is_some()
+        };
+        let since = self.write_time.stored.filter(|_| !claims.iter().any(is_from_leader));
+        let mut history = WriteHistory::new(log.base(), Index(replica.committed()), since);
         for run in log.runs() {
             history.append(run);
         }

@@ -46,7 +46,7 @@ impl Claims {
         let claims: Vec<_> = self.admitted.iter().map(|(peer, claim)| (*peer, *claim)).collect();
         let seats = member.cluster.raft()?.membership().seats();
         let voters: Vec<_> = seats.iter().map(|seat| seat.peer).collect();
-        let deleted = member.write_history()?.deleted_by(&claims, &voters);
+        let deleted = member.write_history(&claims)?.deleted_by(&claims, &voters);
         if deleted.is_none() && member.cluster.replica_mut()?.deleted_on.replace(peer).is_none() {
             member.notice(Notice::DeletedElsewhere(peer), cx);
             member.changes |= Changes::CLUSTER_AND_STATUS;
