@@ -514,6 +514,7 @@ impl StateMachine for StoreMachine {
         let (mut all, since) = (Upkeep::default(), self.last_deletion);
         if !since.is_zero() {
             here.require_deletion();
+            here.erase_through(since);
         }
         for (part, replica) in self.parts() {
             if part.kind.is_gated() && replica.digest() != 0 {

@@ -53,6 +53,11 @@ impl Garbage {
         (self.live, self.peak) = (Some(bytes), self.peak.max(bytes));
     }
 
+    /// Returns the live size, or zero if it is unknown.
+    pub(crate) fn live(&self) -> u64 {
+        self.live.unwrap_or(0)
+    }
+
     pub(crate) const fn set_room(&mut self, bytes: u64) {
         self.room = Some(bytes);
     }

@@ -300,6 +300,7 @@ impl GroupsCore {
             | Fact::LogOnDisk { group, .. }
             | Fact::LogRead { group, .. }
             | Fact::LiveSize { group, .. }
+            | Fact::DataDeleted { group }
             | Fact::Room { group, .. }
             | Fact::Compact { group, .. }
             | Fact::Repair { group }

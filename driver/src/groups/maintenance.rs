@@ -5,7 +5,7 @@ use std::{fmt, sync::Mutex, time::Duration};
 use mosaik_proto::{
     PeerId, Short,
     discovery::Abilities,
-    groups::Fact,
+    groups::{Fact, Index},
     time::{Instant, UnixMillis},
 };
 
@@ -68,6 +68,14 @@ impl Here<'_> {
     #[doc(hidden)]
     pub fn require_deletion(&self) {
         self.require(Abilities::DELETION);
+    }
+
+    /// Declares that the command at `index` has deleted data, which must also leave the disk.
+    #[doc(hidden)]
+    pub fn erase_through(&self, index: Index) {
+        if self.0.snapshots.store.on_data_deleted(index) {
+            self.0.out.fact(Fact::DataDeleted { group: self.0.out.group });
+        }
     }
 
     /// Returns this node's wall time, for reports.

@@ -48,6 +48,11 @@ impl RecordIndex {
         self.last = run.end().index;
     }
 
+    /// Returns the first entry that is indexed.
+    pub(super) fn first(&self) -> Option<LogIndex> {
+        self.points.front().map(|(first, _)| *first)
+    }
+
     /// Returns where to start reading for an entry, and the last entry that is valid from there.
     pub(super) fn find(&self, index: LogIndex) -> Option<(Place, LogIndex)> {
         let at = self.points.partition_point(|(first, _)| *first <= index).checked_sub(1)?;

@@ -39,6 +39,10 @@ struct Shared {
     /// The index up to which entries may be deleted; `None` until the store is opened.
     released: Option<LogIndex>,
     weights: Vec<u64>,
+    /// True if the segments had entries before the snapshot's last when the store was opened.
+    had_covered_entries: bool,
+    /// True if the log has held deleted data, so that even a small segment ends at a snapshot.
+    erases: bool,
 }
 
 impl LogReader {
@@ -104,6 +108,16 @@ impl LogReader {
         shared.index.release(through)
     }
 
+    /// Returns true if the store was opened with entries on disk that its snapshot has replaced.
+    pub(crate) fn had_covered_entries(&self) -> bool {
+        lock(&self.shared).had_covered_entries
+    }
+
+    /// STORE-50: makes every later snapshot replace all segments before its marker.
+    pub(crate) fn begin_erasing(&self) {
+        lock(&self.shared).erases = true;
+    }
+
     fn open(&self, number: u64) -> Result<Segment, StoreError> {
         let disk = lock(&self.shared).disk.as_ref().and_then(Weak::upgrade);
         let name = segment::name(number);
@@ -116,8 +130,13 @@ impl LogReader {
     /// Adopts what recovery found. What was not released before the store was reopened stays.
     pub(super) fn on_recovered(&self, mut index: RecordIndex, base: LogIndex, weights: Vec<u64>) {
         let shared = &mut *lock(&self.shared);
+        shared.had_covered_entries = index.first().is_some_and(|first| first < base);
         index.release(*shared.released.get_or_insert(base));
         (shared.index, shared.weights) = (index, weights);
+    }
+
+    pub(super) fn erases(&self) -> bool {
+        lock(&self.shared).erases
     }
 
     pub(super) fn attach(&self, disk: &Arc<dyn Disk>) {

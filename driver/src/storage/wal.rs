@@ -327,7 +327,8 @@ impl LogStore for Wal {
         }
         // STORE-50: the snapshot then covers all earlier segments, however busy the log is.
         if (write.reset.is_some() || write.runs.iter().any(is_snapshot_marker))
-            && self.open.as_ref().is_some_and(|it| it.active.end() >= limits::SEGMENT_LEAST_BYTES)
+            && (self.open.as_ref().is_some_and(|it| it.active.end() >= limits::SEGMENT_LEAST_BYTES)
+                || self.reader.as_ref().is_some_and(LogReader::erases))
         {
             self.roll()?;
         }

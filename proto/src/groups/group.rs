@@ -20,6 +20,7 @@ mod deletion;
 mod departure;
 mod dispatch;
 mod eligibility;
+mod erasure;
 mod failover;
 mod inbound;
 mod log_on_disk;
@@ -179,6 +180,7 @@ impl Group {
                 self.reclaim.on_live_size(bytes, at_snapshot)
             }
             Fact::Room { bytes, .. } => self.reclaim.on_room(bytes),
+            Fact::DataDeleted { .. } => self.reclaim.on_data_deleted(member),
             Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
             Fact::Salvage { request, .. } => Recovery::salvage(member, request, cx),
             Fact::Repair { .. } => self.repair.begin(member, &self.recovery, cx),

@@ -188,6 +188,12 @@ pub enum Fact {
         /// The schema of this member's version of the types.
         schema: Arc<Schema>,
     },
+    /// The state machine has deleted data that must also leave the disk (GRP-134).
+    #[doc(hidden)]
+    DataDeleted {
+        /// The id of the group.
+        group: GroupId,
+    },
     /// The approximate size that a snapshot of the state machine would have. Compaction follows it
     /// (GRP-109). Report it when it changes noticeably.
     LiveSize {

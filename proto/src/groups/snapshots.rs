@@ -216,6 +216,11 @@ impl Snapshots {
         })
     }
 
+    /// Keeps the entries up to `through`, which the snapshot must cover, only for members that catch up.
+    pub(super) fn shorten_tail(&mut self, through: LogIndex) {
+        self.local.raise_floor(through);
+    }
+
     /// The log size at which proposals are refused.
     pub(super) fn log_limit(&self) -> u64 {
         self.local.log_limit()

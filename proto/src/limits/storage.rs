@@ -61,6 +61,10 @@ pub const UNSYNCED_COMMIT_POINTS: u32 = 10;
 pub const GARBAGE_LEAST_BYTES: u64 = 64 * 1024;
 /// How long a small amount of obsolete data is kept, which bounds the rate of snapshots that it causes.
 pub const GARBAGE_DELAY: Duration = Duration::from_secs(10);
+/// How long deletions in a store are collected for one snapshot, which removes their data from the disk.
+pub(crate) const ERASURE_DELAY: Duration = Duration::from_secs(15);
+/// Each so many bytes of a store add a second to [`ERASURE_DELAY`], which bounds the rate of its writes.
+pub(crate) const ERASURE_BYTES_PER_SECOND: u64 = 2 * 1024 * 1024;
 /// The size of a store from which it keeps a reserve for a full disk.
 pub const RESERVE_FROM_BYTES: u64 = 128 * 1024;
 /// The size of the smallest reserve: room for a removal, a new segment and a small snapshot.

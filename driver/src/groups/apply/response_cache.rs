@@ -55,13 +55,15 @@ impl ResponseCache {
         }
     }
 
-    /// Appends the responses to a state machine's snapshot. Appends nothing if there are none.
-    pub(crate) fn write(&self, into: &mut Vec<u8>) {
-        if self.entries.is_empty() {
+    /// Appends the responses from the index `from` on to a state machine's snapshot. Appends nothing
+    /// if there are none.
+    pub(crate) fn write(&self, from: Index, into: &mut Vec<u8>) {
+        let first = self.entries.partition_point(|(at, _)| *at < from);
+        if first == self.entries.len() {
             return;
         }
         let begin = into.len();
-        for (at, response) in &self.entries {
+        for (at, response) in self.entries.range(first..) {
             into.extend_from_slice(&at.0.to_be_bytes());
             let length = response.as_ref().map_or(NO_RESPONSE, |bytes| bytes.len() as u32);
             into.extend_from_slice(&length.to_be_bytes());
@@ -131,7 +133,7 @@ mod tests {
         let mut response = answers(3, 5);
         response.push(Index(9), None);
         let mut bytes = b"state".to_vec();
-        response.write(&mut bytes);
+        response.write(Index::ZERO, &mut bytes);
         let (machine, read) = ResponseCache::split(bytes.clone().into()).expect("whole");
         assert_eq!((&machine[..], read), (&b"state"[..], response));
         // A truncated snapshot is rejected, not misread as a different state.
@@ -142,7 +144,7 @@ mod tests {
     #[test]
     fn a_snapshot_without_responses_has_no_trailer() {
         let mut bytes = b"state".to_vec();
-        ResponseCache::default().write(&mut bytes);
+        ResponseCache::default().write(Index::ZERO, &mut bytes);
         assert_eq!(bytes, b"state");
         assert_eq!(
             ResponseCache::split(bytes.into()),

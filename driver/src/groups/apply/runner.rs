@@ -211,7 +211,7 @@ impl<M: StateMachine> Runner<M> {
         self.answers = ResponseCache::default();
         let state = &mut *self.machine_lock.write();
         state.applied = Cursor::default();
-        env.snapshots.store.set_gap_end(Index::ZERO);
+        env.snapshots.store.clear_marks();
         env.reset();
         self.timers.reset(env);
         if self.untouched && state.failed.is_none() {
@@ -248,7 +248,8 @@ impl<M: StateMachine> Runner<M> {
         };
         let mut answers = Vec::new();
         self.answers.trim();
-        self.answers.write(&mut answers);
+        // A response may hold a value of a collection that was deleted later.
+        self.answers.write(env.snapshots.store.last_deletion(), &mut answers);
         env.snapshots.take(epoch, snapshot, Chunker::new(head, image.into_pieces(), answers));
     }
 

@@ -164,7 +164,7 @@ mod tests {
 
     fn stored(state: &[u8], answers: &ResponseCache) -> ChunkList {
         let mut trailer = Vec::new();
-        answers.write(&mut trailer);
+        answers.write(Index::ZERO, &mut trailer);
         let pieces = Vec::from_iter(state.chunks(100_000).map(<[u8]>::to_vec));
         let mut chunker = Chunker::new(HEAD.into(), pieces.into_iter(), trailer);
         let chunks = std::iter::from_fn(|| chunker.next_chunk().unwrap()).collect();

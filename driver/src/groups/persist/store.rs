@@ -55,6 +55,10 @@ struct State {
     /// The log index at which commands continued after the last gap in the log, which a restore
     /// leaves.
     gap_end: Index,
+    /// The last command that has deleted data.
+    deleted: Index,
+    /// The last command of which the files held nothing but the snapshot when they were opened.
+    erased_at_open: Index,
 }
 
 /// Blocking work that runs after the store's files are closed, and before that is reported.
@@ -364,6 +368,32 @@ impl Store {
         lock(&self.state).hints.boot_pending
     }
 
+    /// Forgets the marks of a log that was discarded.
+    pub(crate) fn clear_marks(&self) {
+        let state = &mut *lock(&self.state);
+        state.gap_end = Index::ZERO;
+        state.deleted = Index::ZERO;
+    }
+
+    /// Records that the command at `index` has deleted data. Returns true if that is new, and the
+    /// files may still hold the data.
+    pub(crate) fn on_data_deleted(&self, index: Index) -> bool {
+        let state = &mut *lock(&self.state);
+        if index <= state.deleted {
+            return false;
+        }
+        state.deleted = index;
+        if let Some(reader) = &state.reader {
+            reader.begin_erasing();
+        }
+        index > state.erased_at_open
+    }
+
+    /// Returns the last command that has deleted data, or zero.
+    pub(crate) fn last_deletion(&self) -> Index {
+        lock(&self.state).deleted
+    }
+
     pub(crate) fn set_gap_end(&self, index: Index) {
         lock(&self.state).gap_end = index;
     }
@@ -384,6 +414,8 @@ impl Store {
         let state = &mut *lock(&self.state);
         state.wiping = false;
         state.hints = state.thread.as_ref().map(StoreThread::hints).unwrap_or_default();
+        let has_covered = state.reader.as_ref().is_some_and(LogReader::had_covered_entries);
+        state.erased_at_open = Index(if has_covered { 0 } else { loaded.stored.base.commands });
         // Only a restore puts entries into a store before its first start.
         let is_new = loaded.fresh | std::mem::take(&mut state.is_replaced);
         let restored = is_new && !loaded.stored.runs.is_empty();

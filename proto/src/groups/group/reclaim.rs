@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::{mem::replace, time::Duration};
 
+use super::erasure::Erasure;
 use crate::{
     compaction::Garbage,
     discovery::Abilities,
@@ -22,6 +23,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Reclaim {
     garbage: Garbage,
+    erasure: Erasure,
     /// The tenure and the snapshot that `garbage` refers to.
     tenure: u64,
     held: Option<LogIndex>,
@@ -49,7 +51,8 @@ struct Request {
 
 impl Reclaim {
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest([self.garbage.deadline(), (!self.requests.is_empty()).then_some(self.next_ask)])
+        let ask = (!self.requests.is_empty()).then_some(self.next_ask);
+        earliest([self.garbage.deadline(), self.erasure.deadline(), ask])
     }
 
     pub(super) const fn on_dispatched(&mut self, run: &Run) {
@@ -67,6 +70,12 @@ impl Reclaim {
         self.garbage.set_live(bytes);
         if at_snapshot {
             self.snapshot_live = bytes;
+        }
+    }
+
+    pub(super) const fn on_data_deleted(&mut self, member: &LocalMember) {
+        if member.config.durable && member.config.snapshots {
+            self.erasure.on_deleted();
         }
     }
 
@@ -170,6 +179,7 @@ impl Reclaim {
         member.snapshots.keep_fetches(|peer| {
             member.bonds.room(peer).is_none_or(|room| self.garbage.can_follow(room))
         });
+        let erases = self.erasure.poll(member, self.garbage.live(), cx) && self.garbage.fits();
         let current = member.cluster.replica().is_some_and(|it| leads || !it.is_catching_up());
         let able = member.config.snapshots && current && !member.faults.is_fenced();
         let garbage = &mut self.garbage;
@@ -180,14 +190,14 @@ impl Reclaim {
         if leads {
             let pressing = garbage.has_shrunk() || garbage.is_tight();
             let (due, asked) = (garbage.poll(now, 1, true), self.asked.take());
-            let wanted = due || asked.is_some();
+            let wanted = due || erases || asked.is_some();
             return requested
                 || asked == Some(true)
                 || wanted && (pressing || !member.snapshots.is_fetched());
         }
         // The leader's own timer comes first, unless this member has skipped a marker.
         let due = garbage.poll(now, 2, may_ask && garbage.is_tight());
-        if let Some(leader) = member.cluster.leader().filter(|_| due || requested)
+        if let Some(leader) = member.cluster.leader().filter(|_| due || erases || requested)
             && cx.has_ability(&leader, Abilities::COMPACTION)
         {
             self.next_ask = now + ASK_AGAIN;

@@ -88,6 +88,11 @@ impl LocalSnapshots {
         self.floor
     }
 
+    /// Lets the log be compacted up to `through`, which the snapshot must cover.
+    pub(super) fn raise_floor(&mut self, through: LogIndex) {
+        self.floor = self.floor.max(through);
+    }
+
     /// GRP-101: returns the limits of the log that is kept for members that catch up.
     pub(super) fn bounds(&self) -> Bounds {
         let snapshot = self.held.as_ref().map_or(0, |held| held.bytes);
