@@ -139,6 +139,11 @@ impl Binding {
         self.handles.last_deletion()
     }
 
+    /// Returns true if a collection of this name and type may have been deleted from the store.
+    pub(crate) fn was_deleted(&self) -> bool {
+        self.group.read(|machine| machine.may_have_deleted(&self.family()))
+    }
+
     /// Returns `true` if the store's catalog has these types, so that writes need not declare them.
     pub(crate) fn is_declared(&self) -> bool {
         self.declared_in.load(Relaxed) == self.handles.resets.load(Relaxed)

@@ -173,13 +173,20 @@ impl<T: Value> Reader<T> {
     fn fetch(&mut self, caught_up: bool) -> bool {
         let Self { log, seen, generation, page } = self;
         let admin = log.admin();
+        let binding = log.store().map(|(_, binding)| binding).filter(|_| generation.is_none());
+        let deletions = binding.map(|binding| (binding.last_deletion(), binding.was_deleted()));
         let fetched = log.read_at(|replica, _| {
             let log = &replica.content().log;
             let mut after = seen.unwrap_or_else(|| log.trimmed());
             let continues = match generation {
                 _ if after == 0 => true,
-                Some(known) => *known == replica.generation() && after <= log.last_offset(),
-                None => was_assigned(log, after, admin.restore_marks()),
+                // A store that catches up may replace the log with a later one of the same name.
+                Some(known) => *known == replica.generation() && has_assigned(log, after),
+                None => {
+                    let last = binding.map(|binding| binding.last_deletion());
+                    let recreated = deletions.is_some_and(|(at, was)| was || last != Some(at));
+                    can_resume(log, after, admin.restore_marks(), recreated)
+                }
             };
             if !continues {
                 if !caught_up {
@@ -213,9 +220,25 @@ impl<T: Value> Reader<T> {
     }
 }
 
-/// Returns false if an offset from the caller is ahead of the log, or may belong to a write that a
-/// restore or a copied data directory rolled back.
-fn was_assigned(log: &Log, offset: u64, (restored, copied): (Index, Option<Index>)) -> bool {
-    let suspect = offset < restored.0 || copied.is_some_and(|last| offset > last.0);
-    offset <= log.trimmed() || log.contains(offset) || (offset < log.last_offset() && !suspect)
+/// Returns true if an offset is that of an entry, or of one that may have been removed.
+fn has_assigned(log: &Log, offset: u64) -> bool {
+    offset <= log.trimmed() || log.contains(offset)
+}
+
+/// Returns false if an offset from the caller is ahead of the log, or may belong to a deleted log, or to
+/// a write that a restore or a copied data directory rolled back.
+fn can_resume(
+    log: &Log,
+    offset: u64,
+    (restored, copied): (Index, Option<Index>),
+    recreated: bool,
+) -> bool {
+    if has_assigned(log, offset) {
+        return true;
+    }
+    if offset >= log.last_offset() || copied.is_some_and(|last| offset > last.0) {
+        return false;
+    }
+    // Offsets continue at least two above discarded ones, so a caller can ask for an entry again.
+    log.contains(offset + 1) || offset >= restored.0 && !recreated
 }

@@ -158,6 +158,12 @@ impl StoreMachine {
         self.handles.set_last_deletion(self.last_deletion);
     }
 
+    /// Returns true if a collection of this family has a tombstone, or if that may have expired.
+    pub(crate) fn may_have_deleted(&self, family: &Blob) -> bool {
+        let (tombstones, complete) = self.tombstones_after(Index::ZERO);
+        !complete || tombstones.iter().any(|tombstone| tombstone.family == *family)
+    }
+
     /// Returns the tombstones after an index, and whether none of them can have expired.
     fn tombstones_after(&self, index: Index) -> (Vec<Tombstone>, bool) {
         self.tombstones(|table| {

@@ -272,6 +272,10 @@ impl<M: StateMachine> Runner<M> {
         let old = {
             let state = &mut *machine_lock.write();
             state.applied = at;
+            // A snapshot does not say where its gaps are, so the last may end anywhere up to here.
+            if at.index().0 >= limits::RESTORE_GAP {
+                env.snapshots.store.set_gap_end(at.index());
+            }
             let old = std::mem::replace(&mut state.machine, machine);
             env.report_size(|| state.machine.live_bytes(), true);
             self.timers.run_upkeep(&mut state.machine, env);

@@ -34,7 +34,7 @@ impl LocalMember {
 }
 
 impl Admin {
-    /// Returns two log indexes for watchers of collections. Indexes below the first precede a
+    /// Returns two log indexes for watchers of collections. Indexes below the first may precede a
     /// restore, and indexes above the second may have been used twice.
     #[doc(hidden)]
     #[must_use]

@@ -52,8 +52,8 @@ struct State {
     commit: Option<CommitPoint>,
     /// The last command of a store that was just restored, until that is reported.
     restored: Option<Index>,
-    /// The log index at which commands continued after the last gap in the log, which a restore
-    /// leaves.
+    /// The index at which commands continued after the last gap, which a restore leaves, or that of
+    /// a later snapshot from which the state was loaded.
     gap_end: Index,
     /// The last command that has deleted data.
     deleted: Index,
