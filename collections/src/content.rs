@@ -135,6 +135,14 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         Upkeep::default()
     }
 
+    /// Returns the highest offset, job id or token that was assigned, if these can exceed the command index.
+    fn highest_id(&self) -> u64 {
+        0
+    }
+
+    /// Makes the next command assign none of those below `floor`.
+    fn set_id_floor(&mut self, _floor: u64) {}
+
     /// Returns the status for inspection reports, if this is a job queue.
     fn job_queue(&self) -> Option<JobQueue> {
         None

@@ -1,12 +1,13 @@
 //! Deletes a collection or a store.
 
-use mosaik_driver::groups::{Group, GroupFuture, OperatorError};
-use mosaik_proto::{collections::Blob, ids::StoreId};
+use mosaik_driver::groups::{Group, GroupFuture, Index, OperatorError};
+use mosaik_proto::{collections::Blob, discovery::Abilities, ids::StoreId};
 
 use crate::{
     Error, SyncError, Version, catalog,
     content::Content,
     handle::Handle,
+    part_id::Part,
     store_binding::Binding,
     store_machine::{Command, StoreMachine},
 };
@@ -47,8 +48,7 @@ async fn delete_bound(binding: &Binding) -> Result<(), DeleteError> {
     let (group, since) = (&binding.group, binding.last_deletion());
     let part = group.read(|machine| binding.part(machine));
     if binding.generation.deleted().is_none() {
-        let command = Command::Delete { prefix: binding.family(), part: Some(part) };
-        binding.generation.end(submit(group, command.since(since)).await?.0);
+        binding.generation.end(submit(group, binding.family(), Some(part), since).await?.0);
     }
     Ok(())
 }
@@ -64,7 +64,7 @@ pub(crate) async fn delete_named(
     if group.read(|machine| machine.catalog(|it| catalog::entries(it, &prefix).is_empty())) {
         return Ok(false);
     }
-    submit(group, Command::Delete { prefix, part: None }).await.map(|_| true)
+    submit(group, prefix, None, Index::ZERO).await.map(|_| true)
 }
 
 /// Serves `mosaik delete --collection`.
@@ -90,8 +90,28 @@ async fn check_open(group: &Group<StoreMachine>) -> Result<(), DeleteError> {
 }
 
 /// COL-15: commits a deletion, unless a member could not apply it.
-async fn submit(group: &Group<StoreMachine>, command: Command) -> Result<Version, DeleteError> {
+async fn submit(
+    group: &Group<StoreMachine>,
+    prefix: Blob,
+    part: Option<Part>,
+    since: Index,
+) -> Result<Version, DeleteError> {
     group.admin().check_deletion().await.map_err(DeleteError::Group)?;
+    let are_ahead = group.read_at(|machine, at| Some(machine.highest_id(&prefix, part)? > at.0));
+    let mut command = Command::Delete { prefix, part }.since(since);
+    // COL-33: every member has to continue at the same ids.
+    if let Some(are_ahead) = are_ahead {
+        match group.admin().check_last_known(Abilities::ID_FLOOR).await {
+            Ok(()) => command = command.keeping_ids(are_ahead),
+            Err(OperatorError::Outdated(peer)) if are_ahead => tracing::warn!(
+                store = %group.admin(),
+                %peer,
+                "a member runs an older version of mosaik, so a queue or log that replaces the deleted one may repeat its job ids or offsets"
+            ),
+            Err(OperatorError::Outdated(_)) => {}
+            Err(error) => return Err(DeleteError::Group(error)),
+        }
+    }
     let deleted = group.execute(command).await;
     deleted.map(Version).map_err(|error| DeleteError::Write(Error::of_command(error, ())))
 }

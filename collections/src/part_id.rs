@@ -23,6 +23,9 @@ impl Part {
     pub(crate) const ANY_GENERATION: Self = Self::reserved(2);
     /// The id of an empty log that keeps older versions out of a store whose queues and logs were deleted.
     pub(crate) const GATE: Self = Self { kind: Kind::Log, id: UniqueId::zero() };
+    /// The id under which a snapshot has the store's floor for offsets and job ids. The content is not a
+    /// log's, so older versions refuse the snapshot.
+    pub(crate) const ID_FLOOR: Self = Self { kind: Kind::Log, ..Self::reserved(3) };
 
     const fn reserved(number: u8) -> Self {
         Self { kind: Kind::Entries, id: UniqueId::from_bytes([number; 32]) }

@@ -6,6 +6,7 @@
 mod admission;
 mod deletion;
 mod hidden;
+mod id_floor;
 mod inspect;
 mod snapshot;
 #[cfg(test)]
@@ -41,7 +42,10 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use self::deletion::Stale;
+use self::{
+    deletion::Stale,
+    id_floor::{IdFloor, Ids},
+};
 use crate::{
     catalog::{Declaration, Lookup},
     content::{
@@ -91,7 +95,10 @@ pub(crate) enum Command {
     /// Deletes the collections with this name or family in the catalog, and the one with this id.
     Delete { prefix: Blob, part: Option<Part> },
     /// A command whose sender had applied the deletions up to this index. Any other had applied none.
+    /// With index zero, it means the same as `KeepIds`; see [`Command::keeping_ids`].
     Since(Index, Box<Self>),
+    /// A deletion after which offsets and job ids continue above those of its collections.
+    KeepIds(Box<Self>),
 }
 
 /// Type declarations are encoded as the first steps of a transaction, which older releases can
@@ -132,6 +139,8 @@ trait AnyReplica: Any + Send + Sync {
     fn apply(&mut self, command: &[u8], form: Form, context: &dyn ApplyContext) -> Option<Bytes>;
     fn admits(&self, commands: &[&[u8]]) -> Result<(), Refusal>;
     fn job_queue(&self) -> Option<JobQueue>;
+    fn highest_id(&self) -> u64;
+    fn set_id_floor(&mut self, floor: u64);
     fn holds(&self, condition: &Condition) -> bool;
     fn digest(&self) -> u64;
     fn check_invariants(&self, check: &Check);
@@ -172,6 +181,14 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn job_queue(&self) -> Option<JobQueue> {
         self.content().job_queue()
+    }
+
+    fn highest_id(&self) -> u64 {
+        self.content().highest_id()
+    }
+
+    fn set_id_floor(&mut self, floor: u64) {
+        self.content_mut().set_id_floor(floor);
     }
 
     fn holds(&self, condition: &Condition) -> bool {
@@ -259,6 +276,7 @@ pub(crate) struct StoreMachine {
     restores_finished: u64,
     /// The index of the last deletion.
     last_deletion: Index,
+    id_floor: IdFloor,
     /// The index at which the change journals of all collections begin. `None` from a snapshot to the next command.
     unchanged_since: Option<Index>,
     histories: HistoryBudget,
@@ -275,6 +293,7 @@ impl StoreMachine {
             restores: 0,
             restores_finished: 0,
             last_deletion: Index::ZERO,
+            id_floor: IdFloor::default(),
             unchanged_since: Some(Index::ZERO),
             histories: HistoryBudget::default(),
         }
@@ -389,6 +408,9 @@ impl StoreMachine {
             from.inspect(|from| replica.start_journal(*from, &self.histories));
             replica
         });
+        if let Some(floor) = self.id_floor.value() {
+            replica.set_id_floor(floor);
+        }
         let response = replica.apply(command, form, context);
         if part.is_reserved() {
             // Nobody watches the store's own maps.
@@ -400,7 +422,13 @@ impl StoreMachine {
     }
 
     /// Applies a command whose sender had applied the deletions up to `since`, and returns the response.
-    fn execute(&mut self, since: Index, command: Command, at: &dyn ApplyContext) -> Option<Bytes> {
+    fn execute(
+        &mut self,
+        since: Index,
+        ids: Ids,
+        command: Command,
+        at: &dyn ApplyContext,
+    ) -> Option<Bytes> {
         match (self.check_stale(since, &command), command) {
             (Err(Stale::Unknown), Command::Transact { .. }) => {
                 let why = "too many collections were deleted while the write was in flight; retry";
@@ -408,13 +436,14 @@ impl StoreMachine {
             }
             // The sender knows from its own replica that the collection is gone.
             (Err(_), _) => None,
-            (_, Command::Since(since, command)) => self.execute(since, *command, at),
+            (_, Command::Since(since, command)) => self.execute(since, ids, *command, at),
+            (_, Command::KeepIds(command)) => self.execute(since, ids, *command, at),
             (_, Command::Write(part, command)) => self.write(part, &command, at),
             (_, Command::Transact { when, then, or_else }) => {
                 self.transact(&when, &then, &or_else, at)
             }
             (_, Command::Delete { prefix, part }) => {
-                self.delete(&prefix, part, at);
+                self.delete(&prefix, part, ids, at);
                 None
             }
         }
@@ -502,7 +531,8 @@ impl StateMachine for StoreMachine {
             self.parts().values().for_each(|replica| replica.start_journal(from, &histories));
         }
         self.finish_restore();
-        if let Some(answer) = self.execute(Index::ZERO, command, context) {
+        let (command, ids) = self.id_floor.begin(command, context.index());
+        if let Some(answer) = self.execute(Index::ZERO, ids, command, context) {
             context.answer::<Self>(&answer);
         }
     }
@@ -515,6 +545,9 @@ impl StateMachine for StoreMachine {
         if !since.is_zero() {
             here.require_deletion();
             here.erase_through(since);
+        }
+        if self.id_floor.is_required() {
+            here.require(Abilities::ID_FLOOR);
         }
         for (part, replica) in self.parts() {
             if part.kind.is_gated() && replica.digest() != 0 {
@@ -537,7 +570,8 @@ impl StateMachine for StoreMachine {
     fn digest(&self) -> Option<Digest> {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         let numbers = parts.iter().map(|(part, replica)| (part, replica.digest()));
-        let filled: Vec<_> = numbers.filter(|(_, number)| *number != 0).collect();
+        let mut filled: Vec<_> = numbers.filter(|(_, number)| *number != 0).collect();
+        filled.extend(self.id_floor.value().map(|floor| (&Part::ID_FLOOR, floor)));
         Some(Digest::hash(&wire::encode(&filled)))
     }
 
@@ -557,7 +591,7 @@ impl StateMachine for StoreMachine {
                 then.iter().chain(or_else).any(|(part, command)| adds(part, command))
             }
             Command::Delete { .. } => false,
-            Command::Since(_, command) => Self::adds_data(command),
+            Command::Since(_, command) | Command::KeepIds(command) => Self::adds_data(command),
         }
     }
 
@@ -569,7 +603,13 @@ impl StateMachine for StoreMachine {
         self.handles.reset(self.generation);
         let (generation, unchanged_since) = (self.generation + 1, Some(Index::ZERO));
         let machine = self.with_parts(parts);
-        Some(Self { generation, unchanged_since, last_deletion: Index::ZERO, ..machine })
+        Some(Self {
+            generation,
+            unchanged_since,
+            last_deletion: Index::ZERO,
+            id_floor: IdFloor::default(),
+            ..machine
+        })
     }
 
     fn collection_type() -> Option<String> {

@@ -293,6 +293,7 @@ impl GroupsCore {
             | Fact::BarrierReached { group, .. }
             | Fact::RequireUpgraded { group, .. }
             | Fact::CheckAbilities { group, .. }
+            | Fact::CheckLastKnown { group, .. }
             | Fact::RequireAbilities { group, .. }
             | Fact::Deletion { group, .. }
             | Fact::SetAside { group, .. }

@@ -22,6 +22,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct LogContent<T> {
     pub(crate) log: Log,
+    /// The lowest offset for the next command. Not part of the state: the store sets it.
+    floor: Index,
     value: PhantomData<fn() -> T>,
 }
 
@@ -45,7 +47,7 @@ impl<T: Value> Content for LogContent<T> {
     }
 
     fn empty(_: SessionNumber) -> Self {
-        Self { log: Log::default(), value: PhantomData }
+        Self { log: Log::default(), floor: Index::ZERO, value: PhantomData }
     }
 
     fn apply(
@@ -54,7 +56,15 @@ impl<T: Value> Content for LogContent<T> {
         at: Index,
         _: impl FnMut(RawChange<Self>),
     ) -> Option<Option<u64>> {
-        Some(self.log.apply(command, at))
+        Some(self.log.apply(command, at.max(self.floor)))
+    }
+
+    fn highest_id(&self) -> u64 {
+        self.log.last_offset()
+    }
+
+    fn set_id_floor(&mut self, floor: u64) {
+        self.floor = Index(floor);
     }
 
     fn state(&self) -> Log {
@@ -62,7 +72,7 @@ impl<T: Value> Content for LogContent<T> {
     }
 
     fn with_state(&self, log: Log) -> Self {
-        Self { log, value: PhantomData }
+        Self { log, floor: Index::ZERO, value: PhantomData }
     }
 
     fn freeze(&self) -> Encoder {

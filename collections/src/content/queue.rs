@@ -126,6 +126,14 @@ impl<T: Value> Content for Jobs<T> {
         Some(self.queue.apply(command, at, &mut self.leases.expiry))
     }
 
+    fn highest_id(&self) -> u64 {
+        self.queue.highest_id()
+    }
+
+    fn set_id_floor(&mut self, floor: u64) {
+        self.queue.set_id_floor(floor);
+    }
+
     fn state(&self) -> Self::State {
         (self.queue.clone(), Arc::clone(&self.local))
     }

@@ -11,7 +11,7 @@ use mosaik_proto::{
     limits, wire,
 };
 
-use super::{AnyReplica, Command, StoreMachine, bytes_of, encoded};
+use super::{AnyReplica, Command, Ids, StoreMachine, bytes_of, encoded};
 use crate::{
     catalog::{self, Declaration},
     content::map::Entries,
@@ -39,14 +39,22 @@ pub(super) enum Stale {
 impl StoreMachine {
     /// COL-13: deletes the collections whose keys in the catalog begin with `prefix`. `part` is the id
     /// that the sender's handle reads, which older releases did not enter into the catalog.
-    pub(super) fn delete(&mut self, prefix: &Blob, part: Option<Part>, context: &dyn ApplyContext) {
+    pub(super) fn delete(
+        &mut self,
+        prefix: &Blob,
+        part: Option<Part>,
+        ids: Ids,
+        context: &dyn ApplyContext,
+    ) {
         let entries = self.catalog(|catalog| catalog::entries(catalog, prefix));
         let listed = entries.iter().map(|(key, part)| (*part, catalog::family(key)));
         let mut deleted: BTreeSet<_> = listed.chain(part.map(|it| (it, prefix.clone()))).collect();
         deleted.retain(|(part, _)| !part.is_reserved());
         let at = context.index();
         for (part, _) in &deleted {
-            self.parts().remove(part);
+            if let Some(replica) = self.parts().remove(part).filter(|_| ids == Ids::Keep) {
+                self.id_floor.on_deleted(replica.highest_id(), at);
+            }
         }
         // QUE-21: older versions cannot decode these tombstones, and would ignore them silently.
         if deleted.iter().any(|(part, _)| part.kind.is_gated())
@@ -81,7 +89,9 @@ impl StoreMachine {
         match command {
             Command::Write(part, _) => _ = parts.insert(*part),
             Command::Delete { prefix, part: Some(_) } => _ = families.insert(prefix.clone()),
-            Command::Delete { part: None, .. } | Command::Since(..) => return Ok(()),
+            Command::Delete { part: None, .. } | Command::Since(..) | Command::KeepIds(_) => {
+                return Ok(());
+            }
             Command::Transact { when, then, or_else } => {
                 let declared = then.iter().take_while(|(part, _)| *part == Part::CATALOG);
                 for (declaration, ids) in declared.filter_map(|(_, it)| Declaration::decode(it)) {

@@ -8,7 +8,7 @@ use mosaik_proto::{
     wire,
 };
 
-use super::{Parts, StoreMachine, bytes_of};
+use super::{IdFloor, Parts, StoreMachine, bytes_of};
 use crate::{
     part_id::Part,
     replica::{BoxError, decode_from},
@@ -35,22 +35,31 @@ impl StoreMachine {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         let parts: Vec<_> = parts.iter().map(|(part, replica)| (*part, replica.freeze())).collect();
         let session = self.session;
-        parts.into_iter().flat_map(move |(part, content)| {
+        let floor = self.id_floor.value().map(|floor| {
+            let content = wire::encode(&floor);
+            [wire::encode(&(Part::ID_FLOOR, content.len() as u64)), content].concat()
+        });
+        floor.into_iter().chain(parts.into_iter().flat_map(move |(part, content)| {
             // The length and the bytes together encode a byte string.
             let length = content.count_bytes();
             let empty = bytes_of(&*part.kind.untyped(0, session));
             let written = length != empty.len() as u64 || content.clone().flatten().ne(empty);
             let pieces = || iter::once(wire::encode(&(part, length)).into()).chain(content);
             written.then(pieces).into_iter().flatten()
-        })
+        }))
     }
 
     fn restored(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
         let (generation, session) = (self.generation, self.session);
         let known = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         let mut parts = Parts::new();
+        let mut id_floor = IdFloor::default();
         while from.has_more() {
             let (part, length) = from.decode::<(Part, u64)>()?;
+            if part == Part::ID_FLOOR {
+                id_floor = IdFloor::restored(from.section(length, Decoder::decode)?);
+                continue;
+            }
             let replica = from.section(length, |content| match known.get(&part) {
                 Some(replica) => replica.restore(content),
                 None => part.kind.untyped(generation, session).restore(content),
@@ -66,6 +75,11 @@ impl StoreMachine {
                 );
             }
         }
-        Ok(Self { unchanged_since: None, restores: self.restores + 1, ..self.with_parts(parts) })
+        Ok(Self {
+            unchanged_since: None,
+            restores: self.restores + 1,
+            id_floor,
+            ..self.with_parts(parts)
+        })
     }
 }

@@ -43,7 +43,9 @@ impl StateMachine for Released {
                 assert!(when.is_empty());
                 then
             }
-            Command::Delete { .. } | Command::Since(..) => panic!("cannot decode {command:?}"),
+            Command::Delete { .. } | Command::Since(..) | Command::KeepIds(_) => {
+                panic!("cannot decode {command:?}")
+            }
         };
         for (part, command) in steps {
             self.0.write(part, &command, context);

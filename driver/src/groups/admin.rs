@@ -124,6 +124,15 @@ impl Admin {
         })
     }
 
+    /// Checks that no member lacked the abilities when this node last saw it.
+    #[doc(hidden)]
+    pub fn check_last_known(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
+        let group = *self.id();
+        self.request(move |request| {
+            Message::Fact(Fact::CheckLastKnown { group, request, abilities })
+        })
+    }
+
     /// Makes this member call the state machine's `upkeep` soon.
     #[doc(hidden)]
     pub fn request_upkeep(&self) {

@@ -43,6 +43,8 @@ pub struct Queue {
     name: Option<Blob>,
     last_id: u64,
     last_token: u64,
+    /// The lowest id and token for the next command. Not part of the state: its owner sets it.
+    floor: u64,
     jobs: Jobs,
     workers: Workers,
     leases: Leases,
@@ -192,6 +194,19 @@ impl Queue {
         self.jobs.encoded_bytes() + self.leases.table.bytes()
     }
 
+    /// Returns the highest job id or delivery token that was assigned.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn highest_id(&self) -> u64 {
+        self.last_id.max(self.last_token)
+    }
+
+    /// Makes the next command assign no job id or token below `floor`.
+    #[doc(hidden)]
+    pub const fn set_id_floor(&mut self, floor: u64) {
+        self.floor = floor;
+    }
+
     /// Returns a checksum of the state, in constant time. It is 0 for a queue that was never used,
     /// but not for one that was drained (QUE-08).
     #[must_use]
@@ -223,7 +238,7 @@ impl Queue {
         for (id, worker) in listed {
             workers.insert(id, worker);
         }
-        Ok(Self { name, last_id, last_token, jobs, workers, leases })
+        Ok(Self { name, last_id, last_token, floor: 0, jobs, workers, leases })
     }
 
     fn job(&self, Receipt { id, token }: Receipt) -> Result<&Job, Refusal> {
@@ -231,7 +246,7 @@ impl Queue {
     }
 
     fn next_id(&mut self, at: Index) -> JobId {
-        self.last_id = self.last_id.saturating_add(1).max(at.0);
+        self.last_id = self.last_id.saturating_add(1).max(at.0).max(self.floor);
         JobId(self.last_id)
     }
 
@@ -375,7 +390,7 @@ impl Queue {
         timeout_ms: Option<u64>,
         step: &mut Step<'_>,
     ) -> Delivery {
-        self.last_token = self.last_token.saturating_add(1).max(step.at.0);
+        self.last_token = self.last_token.saturating_add(1).max(step.at.0).max(self.floor);
         if let Some(timeout_ms) = timeout_ms {
             self.leases.start_job(id, timeout_ms, step);
         }

@@ -100,6 +100,9 @@ abilities! {
     COMPACTION = 23,
     /// Applies the job queues and logs of a store (QUE-20).
     QUEUES = 25,
+    /// Continues offsets and job ids above those of a store's deleted collections (COL-32).
+    #[doc(hidden)]
+    ID_FLOOR = 29,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

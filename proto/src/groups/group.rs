@@ -164,6 +164,9 @@ impl Group {
             Fact::CheckAbilities { request, abilities, .. } => {
                 member.reply(request, Eligibility::check(member, abilities, cx), cx);
             }
+            Fact::CheckLastKnown { request, abilities, .. } => {
+                member.reply(request, self.eligibility.check_last_known(member, abilities, cx), cx);
+            }
             Fact::RequireAbilities { abilities, .. } => Eligibility::require(member, abilities, cx),
             Fact::CheckRedundancy { request, .. } => {
                 self.checks.check_redundancy(member, request, cx)
@@ -276,6 +279,7 @@ impl Group {
             member.changes |= Changes::CLUSTER_AND_STATUS;
             member.cluster.note_members(&member.bonds, cx.now());
             self.deletion.note_outdated_voters(member, cx);
+            self.eligibility.note_abilities(member, cx);
             self.eligibility.link_members(member, cx);
         }
     }

@@ -108,6 +108,17 @@ pub enum Fact {
         /// The abilities that a command will require.
         abilities: Abilities,
     },
+    /// Like `CheckAbilities`, but a voter that is down counts with the abilities that it last
+    /// advertised, and as upgraded if this member has never seen it (COL-33).
+    #[doc(hidden)]
+    CheckLastKnown {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+        /// The abilities that a command will require.
+        abilities: Abilities,
+    },
     /// Sets the abilities that a member needs to read the log and the snapshots. The log is not
     /// replicated to members that lack one (COL-12, COL-15, QUE-21).
     RequireAbilities {

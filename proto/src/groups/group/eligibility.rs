@@ -4,7 +4,10 @@
 //! sole voter promotes no in-memory writer (GRP-62): as the second voter, it would add no durability,
 //! and its crash would cost the quorum.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 use crate::{
     Short,
@@ -18,10 +21,11 @@ use crate::{
 };
 
 /// The abilities that a log can require, and the features that require them.
-const FEATURES: [(Abilities, &str); 3] = [
+const FEATURES: [(Abilities, &str); 4] = [
     (Abilities::LIFECYCLE, "entry versions"),
     (Abilities::DELETION, "deleting collections"),
     (Abilities::QUEUES, "queues and logs in a store"),
+    (Abilities::ID_FLOOR, "the offsets and job ids of recreated collections"),
 ];
 
 /// What this member knows about the eligibility of the others.
@@ -29,6 +33,8 @@ const FEATURES: [(Abilities, &str); 3] = [
 pub(super) struct Eligibility {
     /// In-memory writers that have to respond before they are promoted.
     pinged: BTreeSet<PeerId>,
+    /// The abilities that each voter last advertised. Its record goes when it stops.
+    last_known: BTreeMap<PeerId, Abilities>,
 }
 
 impl Eligibility {
@@ -58,6 +64,31 @@ impl Eligibility {
         for event in members.into_iter().flatten() {
             member.raft(event, cx);
         }
+    }
+
+    pub(super) fn note_abilities(&mut self, member: &LocalMember, cx: &Cx<'_>) {
+        let Some(raft) = member.cluster.raft() else { return };
+        let earlier = core::mem::take(&mut self.last_known);
+        for seat in raft.membership().seats() {
+            let advertised = cx.env.catalog.get(&seat.peer).map(|entry| entry.abilities());
+            if let Some(abilities) = advertised.or_else(|| earlier.get(&seat.peer).copied()) {
+                self.last_known.insert(seat.peer, abilities);
+            }
+        }
+    }
+
+    /// Checks that no connected member lacks the abilities, and that no voter did when it was last seen.
+    pub(super) fn check_last_known(
+        &self,
+        member: &LocalMember,
+        abilities: Abilities,
+        cx: &Cx<'_>,
+    ) -> Result<(), OperatorError> {
+        let connected = member.bonds.peers().map(|(peer, _)| peer);
+        let lacking = connected.filter(|peer| cx.lacks(peer, abilities));
+        let voters = self.last_known.iter().filter(|(_, known)| !known.has(abilities));
+        let away = voters.map(|(peer, _)| *peer).filter(|peer| !cx.has_ability(peer, abilities));
+        lacking.chain(away).next().map_or(Ok(()), |peer| Err(OperatorError::Outdated(peer)))
     }
 
     /// Returns the in-memory writers that are currently not eligible as voters.

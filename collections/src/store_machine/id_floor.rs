@@ -1,0 +1,87 @@
+//! Keeps offsets and job ids from repeating when a collection is recreated (COL-32, COL-33).
+//!
+//! They start at the command index, but a batch takes several for one index. If those of a deleted
+//! collection were ahead of the index, the store keeps a floor for new ones until the index has passed it.
+
+use std::{sync::PoisonError, vec::Vec};
+
+use mosaik_driver::groups::Index;
+use mosaik_proto::collections::Blob;
+
+use super::{Command, StoreMachine};
+use crate::{catalog, part_id::Part};
+
+/// The lowest offset, job id or delivery token that the collections of a store may assign.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct IdFloor {
+    /// Replicated. `None` unless it is above the command index.
+    value: Option<u64>,
+    /// True once this member has applied or loaded something that older versions must not get.
+    is_required: bool,
+}
+
+/// What a deletion does about the ids of its collections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ids {
+    /// They may repeat, as in older versions.
+    Forget,
+    Keep,
+}
+
+impl IdFloor {
+    pub(super) const fn restored(value: u64) -> Self {
+        Self { value: Some(value), is_required: true }
+    }
+
+    pub(super) const fn value(self) -> Option<u64> {
+        self.value
+    }
+
+    pub(super) const fn is_required(self) -> bool {
+        self.is_required
+    }
+
+    /// Prepares for the command at this index. Returns it without its request to keep ids.
+    pub(super) fn begin(&mut self, command: Command, at: Index) -> (Command, Ids) {
+        self.value.take_if(|floor| *floor <= at.0);
+        match command {
+            Command::KeepIds(command) => {
+                self.is_required = true;
+                (*command, Ids::Keep)
+            }
+            Command::Since(Index::ZERO, command) => (*command, Ids::Keep),
+            command => (command, Ids::Forget),
+        }
+    }
+
+    /// Records that the command at this index deletes a collection that has assigned ids up to `highest`.
+    pub(super) fn on_deleted(&mut self, highest: u64, at: Index) {
+        if highest >= at.0 {
+            // The number before a log's first offset must not be an old reader's position (LOG-06).
+            self.value = self.value.max(Some(highest.saturating_add(2)));
+            self.is_required = true;
+        }
+    }
+}
+
+impl Command {
+    /// Makes a deletion keep the ids of its collections from repeating.
+    ///
+    /// Older versions must not apply one that sets a floor, so it is undecodable for them if the ids
+    /// `are_ahead`. Otherwise only a concurrent write can cause a floor, and they read a plain deletion.
+    pub(crate) fn keeping_ids(self, are_ahead: bool) -> Self {
+        let command = Box::new(self);
+        if are_ahead { Self::KeepIds(command) } else { Self::Since(Index::ZERO, command) }
+    }
+}
+
+impl StoreMachine {
+    /// Returns the highest id of the queues and logs that a deletion names, or `None` if it names none.
+    pub(crate) fn highest_id(&self, prefix: &Blob, part: Option<Part>) -> Option<u64> {
+        let entries = self.catalog(|catalog| catalog::entries(catalog, prefix));
+        let named: Vec<_> = entries.into_iter().map(|(_, part)| part).chain(part).collect();
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let highest = |part| parts.get(part).map_or(0, |replica| replica.highest_id());
+        named.iter().filter(|part| part.kind.is_gated()).map(highest).max()
+    }
+}
