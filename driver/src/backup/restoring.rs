@@ -124,6 +124,7 @@ pub fn restore(
     for source in Source::all(dir)? {
         swap.remove(&source.id.to_string()).map_err(Error::io(dir))?;
     }
+    swap.mark_restored().map_err(Error::io(dir))?;
     let mode = if options.reinsert { Mode::Reinsert } else { Mode::Restore };
     let mut target = Target { swap, peer, now: now().max(manifest.created), mode, group: None };
     if file::read(file, Phase::Restoring, &mut progress, &mut |item| target.add(item))? != manifest

@@ -79,8 +79,12 @@ fn first_entry(
     entry.edit(now, |entry| {
         entry.addrs().extend(advert.addrs);
         entry.set_access(&advert.access);
-        let extra =
-            [traverses.then_some(Abilities::REACH), trace::ENABLED.then_some(Abilities::SPANS)];
+        let is_restored = config.identity.opened_dir.as_ref().is_some_and(|dir| dir.is_restored);
+        let extra = [
+            traverses.then_some(Abilities::REACH),
+            is_restored.then_some(Abilities::RESTORED),
+            trace::ENABLED.then_some(Abilities::SPANS),
+        ];
         let ours = Abilities::OURS
             .and(Abilities::DELETION)
             .and(Abilities::STORE_LIST)

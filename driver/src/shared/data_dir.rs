@@ -8,6 +8,7 @@
 //! ├── lock, holder  the lock, and the process that holds it
 //! ├── tombstones    the groups that were deleted
 //! ├── log-ends      the indexes that deleted groups have used
+//! ├── restored      an empty file, if a backup was restored here
 //! └── <group>/      the store of a group
 //! ```
 //!
@@ -52,6 +53,7 @@ use crate::{
 
 const KEY: &str = "key";
 const PEER: &str = "key.pub";
+const RESTORED: &str = "restored";
 /// The time between two attempts to take the lock.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a process that has just taken the lock to write the `holder` file.
@@ -77,6 +79,8 @@ pub(crate) struct DataDirectory {
     pub(crate) incarnation: Option<u64>,
     /// True if a node has run on this directory before.
     pub(crate) was_used: bool,
+    /// True if a backup was restored here.
+    pub(crate) is_restored: bool,
 }
 
 #[derive(Debug)]
@@ -155,7 +159,9 @@ impl DataDirectory {
         key_files.keep(path.join(KEY));
         key_files.keep(path.join(PEER));
         let lock_state = Watched::new(lock_state);
-        let directory = Arc::new(Self { incarnation, was_used, dir: path, lock_state, key_files });
+        let is_restored = fs::is_present(path.join(RESTORED));
+        let directory =
+            Arc::new(Self { incarnation, was_used, is_restored, dir: path, lock_state, key_files });
         {
             let directories = OPEN_DIRECTORIES.get();
             let mut directories = watch::lock(&directories);
@@ -276,6 +282,7 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
     let expected = [
         KEY,
         PEER,
+        RESTORED,
         incarnation::FILE,
         lock::LOCK,
         lock::HOLDER,

@@ -50,7 +50,7 @@ macro_rules! abilities {
             /// The protocol features that this version supports with any driver.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS)];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS)];
         }
     };
 }
@@ -119,6 +119,11 @@ impl Abilities {
     /// [`OURS`](Self::OURS): only a driver with tracing enabled advertises it.
     pub const SPANS: Self = Self(1 << 32);
 
+    /// The node's data directory was restored from a backup, which may lack groups that existed
+    /// (STORE-72). Only the driver of such a node advertises it.
+    #[doc(hidden)]
+    pub const RESTORED: Self = Self(1 << 33);
+
     /// No optional features, as in the first release.
     pub const NONE: Self = Self(0);
 
@@ -169,6 +174,7 @@ impl fmt::Debug for Abilities {
         let unknown = self
             .without(Self::OURS)
             .without(Self::REACH)
+            .without(Self::RESTORED)
             .without(Self::DELETION)
             .without(Self::STORE_LIST)
             .without(Self::LOG_ENDS);

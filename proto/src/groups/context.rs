@@ -70,6 +70,8 @@ pub(super) struct Shared {
     pub(super) search: Search,
     /// The seeds that the node has to reach before a group bootstraps.
     pub(super) seeds: Option<MissingSeeds>,
+    /// True once a group of this node has entered a lineage that was restored or recovered.
+    pub(super) is_rolled_back: bool,
     pub(super) probes: Probes,
     pub(super) tombstones: Tombstones,
     pub(super) refusals: Refusals<(GroupId, PeerId)>,
@@ -94,6 +96,7 @@ impl Shared {
             resources: Resources::unshared(0),
             search: Search::Unknown,
             seeds: None,
+            is_rolled_back: false,
             probes: Probes::new(),
             tombstones: Tombstones::new(),
             refusals: Refusals::new(),
@@ -183,6 +186,15 @@ impl Cx<'_> {
     /// not count.
     pub(super) fn is_outdated(&self, peer: &PeerId) -> bool {
         self.env.catalog.get(peer).is_some() && self.is_legacy(peer)
+    }
+
+    /// STORE-72: true if a restore or a recovery may have discarded whole groups of this network.
+    pub(super) fn follows_rollback(&self) -> bool {
+        let catalog = self.env.catalog;
+        let mut entries = catalog.peers().map(|entry| entry.abilities());
+        self.shared.is_rolled_back
+            || catalog.local().is_some_and(|ours| ours.abilities().has(Abilities::RESTORED))
+            || entries.any(|abilities| abilities.has(Abilities::RESTORED))
     }
 
     /// Sends a group's output to the host.

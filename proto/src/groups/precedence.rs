@@ -41,6 +41,11 @@ impl Beginning {
     }
 }
 
+/// Returns true if a lineage began with a restore or a recovery.
+pub(super) fn is_rollback(lineage: Lineage) -> bool {
+    matches!(Beginning::of(lineage), Some(Beginning::Restore | Beginning::Recovery))
+}
+
 /// Returns true if `older` continues against `younger` even with fewer voters. `commands` is the
 /// last command index of `older`, or zero if that is unknown.
 ///

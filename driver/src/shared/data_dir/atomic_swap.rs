@@ -13,7 +13,7 @@ use mosaik_proto::{PeerId, crypto::SecretKey, host::fs};
 use mosaik_proto::Fsync;
 
 use super::{
-    KEY, PEER, create_private_dir,
+    KEY, PEER, RESTORED, create_private_dir,
     lock::{LOCK, Lock},
     lock_owner::Holder,
     peer, take,
@@ -68,6 +68,14 @@ impl Swap {
         };
         fs::write(self.stage(PEER), format!("{peer}\n"))?;
         Ok(peer)
+    }
+
+    /// STORE-72: records that the directory may lack groups whose indexes were in use.
+    pub(crate) fn mark_restored(&self) -> io::Result<()> {
+        if fs::is_present(self.dir.join(RESTORED)) {
+            return Ok(());
+        }
+        fs::write(self.stage(RESTORED), "")
     }
 
     pub(crate) fn commit(&self) -> io::Result<()> {

@@ -9,6 +9,7 @@ use crate::{
         commit_point::CommitReports,
         context::Cx,
         dirty_flags::Changes,
+        precedence,
     },
     limits,
     raft::{self, Lineage, Snapshot},
@@ -139,6 +140,7 @@ impl LocalMember {
     /// Enters a lineage and announces it, which must precede any Raft message in that lineage.
     pub(super) fn enter(&mut self, replica: Replica, cx: &mut Cx<'_>) {
         self.write_time.on_new_log(replica.raft().log().commands());
+        cx.shared.is_rolled_back |= precedence::is_rollback(replica.lineage());
         self.cluster.enter(replica);
         self.changes |= Changes::NEW_LOG;
         let (_, snapshots, mut step) = self.parts(cx);
