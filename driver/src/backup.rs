@@ -11,6 +11,7 @@
 //! | check a backup | [`verify`] | |
 //! | show the groups of a directory | [`list`] | running or stopped |
 //! | create a new cluster from a backup | [`restore`] | stopped |
+//! | bring back one group or collection | [`restore`] with [`RestoreOptions::with_group`] | stopped; the others run |
 //! | continue without the other voters | [`force_new_cluster`] | stopped |
 //! | show what is left of corrupt stores | [`prefixes`] | running or stopped |
 //!
@@ -56,6 +57,7 @@ mod rebuild;
 mod reinsert;
 mod restoring;
 mod saving;
+mod single_group;
 
 #[cfg(feature = "conformance")]
 pub use self::rebuild::restore_disk;

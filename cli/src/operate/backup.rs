@@ -37,6 +37,9 @@ pub(crate) struct Restore {
     /// The data directory of the new cluster's first member; created if it is missing
     #[arg(value_name = "DATA_DIR", required_unless_present = "check")]
     dir: Option<PathBuf>,
+    /// Restore only this group, collection or store, after it was deleted; the others keep their data
+    #[arg(short, long, value_name = "NAME", value_parser = input::name)]
+    group: Option<String>,
     /// Only verify the backup and list its contents
     #[arg(long)]
     check: bool,
@@ -69,6 +72,9 @@ impl Restore {
         let terminal = self.consent.terminal();
         let mut options =
             RestoreOptions::default().with_replace(self.replace).with_reinsert(self.reinsert);
+        if let Some(group) = &self.group {
+            options = options.with_group(group);
+        }
         if let Some(network) = &self.network {
             options = options.with_network(mosaik::NetworkId::from(network));
         }
@@ -91,7 +97,11 @@ impl Restore {
             );
             outln!("  {command}");
         }
-        outln!("Start this node, then add members with empty data directories.");
+        if self.group.is_some() {
+            outln!("Start this node. When the group is online here, open it again on the others.");
+        } else {
+            outln!("Start this node, then add members with empty data directories.");
+        }
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -108,6 +108,44 @@ pub enum Error {
         /// The path of the data directory.
         dir: PathBuf,
     },
+    /// The backup has no data of the requested group.
+    #[error(
+        "the backup has no group {name:?}; nothing was changed. A collection of a store is restored only with the whole store"
+    )]
+    NotInBackup {
+        /// The requested name or id.
+        name: String,
+    },
+    /// Several groups of the backup have the requested name.
+    #[error(
+        "several groups of the backup are named {name:?}; nothing was changed. Use an id: {groups:?}"
+    )]
+    AmbiguousGroup {
+        /// The requested name.
+        name: String,
+        /// The groups of that name.
+        groups: Vec<GroupId>,
+    },
+    /// The directory still has data of the group that is to be restored.
+    #[error(
+        "{dir:?} still has data of group {group}; nothing was changed. Start the node and delete the group with `mosaik delete`, which removes it from every member. Then stop the node and restore again"
+    )]
+    NotDeleted {
+        /// The path of the data directory.
+        dir: PathBuf,
+        /// The group that has data.
+        group: GroupId,
+    },
+    /// The directory has no tombstone of the group that is to be restored, so other nodes may have it.
+    #[error(
+        "{dir:?} has no record that group {group} was deleted, so other nodes may still have it; nothing was changed. Restore on a member that saw the deletion, or use the replace option if no node has the group"
+    )]
+    NoDeletionRecord {
+        /// The path of the data directory.
+        dir: PathBuf,
+        /// The group that is to be restored.
+        group: GroupId,
+    },
     /// The peer that is to become the only voter cannot be determined.
     #[error("cannot determine the node id of {dir:?}: {reason}; nothing was changed")]
     Identity {

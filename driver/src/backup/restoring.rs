@@ -17,6 +17,7 @@ use super::{
     rebuild::Rebuild,
     reinsert::Reinsert,
     saving::{now, verify},
+    single_group,
 };
 use crate::{
     groups::persist::{store_dir, store_label::About},
@@ -30,14 +31,39 @@ use crate::{
 pub struct RestoreOptions {
     pub(crate) replace: bool,
     pub(crate) reinsert: bool,
+    pub(crate) group: Option<String>,
     network: Option<NetworkId>,
     peer: Option<PeerId>,
 }
 
 impl RestoreOptions {
     /// Allows a directory that is not empty. All its groups move to a subdirectory, [`Restored::kept`].
+    ///
+    /// With [`with_group`](Self::with_group), only that group moves. The option is then needed for an eventual
+    /// collection that the directory has, and for any other group of whose deletion it has no record.
     pub const fn with_replace(mut self, replace: bool) -> Self {
         self.replace = replace;
+        self
+    }
+
+    /// Restores only the group, collection or whole store with this name or full id. The directory keeps
+    /// its other groups, and the other nodes keep running.
+    ///
+    /// 1. Stop writing to the collection, and delete it unless it is deleted already.
+    /// 2. Stop one node that saw the deletion, restore into its directory, and start it.
+    /// 3. When the collection is online there, open it again on the other nodes.
+    ///
+    /// If another node creates the collection anew and writes to it before step 3, the restored one
+    /// becomes read-only. An eventual collection needs no deletion: it merges with the other members.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::backup::{self, RestoreOptions};
+    /// let options = RestoreOptions::default().with_group("orders");
+    /// backup::restore("monday.backup", "data", &options, |_| {})?;
+    /// # Ok::<(), backup::Error>(())
+    /// ```
+    pub fn with_group(mut self, group: impl Into<String>) -> Self {
+        self.group = Some(group.into());
         self
     }
 
@@ -71,6 +97,14 @@ impl RestoreOptions {
     pub const fn with_peer(mut self, peer: PeerId) -> Self {
         self.peer = Some(peer);
         self
+    }
+
+    /// Returns the one group to restore, or `None` for all.
+    pub(crate) fn chosen<'a>(
+        &self,
+        manifest: &'a Manifest,
+    ) -> Result<Option<&'a GroupInfo>, Error> {
+        self.group.as_deref().map(|name| single_group::find(manifest, name)).transpose()
     }
 }
 
@@ -121,12 +155,22 @@ pub fn restore(
     // A node may have run between the first check and the lock.
     check_contents(&manifest, dir, options)?;
     let peer = swap.identity(options.peer).map_err(Error::io(dir))?;
-    for source in Source::all(dir)? {
+    let chosen = options.chosen(&manifest)?;
+    let mut now = now().max(manifest.created);
+    let replaced = if let Some(group) = chosen {
+        // The deleted group's indexes may have followed another host's clock.
+        now = now.max(single_group::last_deletion(dir, group.id).unwrap_or(now));
+        single_group::predecessors(&manifest, group, dir)?
+    } else {
+        swap.mark_restored().map_err(Error::io(dir))?;
+        Source::all(dir)?
+    };
+    for source in replaced {
         swap.remove(&source.id.to_string()).map_err(Error::io(dir))?;
     }
-    swap.mark_restored().map_err(Error::io(dir))?;
     let mode = if options.reinsert { Mode::Reinsert } else { Mode::Restore };
-    let mut target = Target { swap, peer, now: now().max(manifest.created), mode, group: None };
+    let only = chosen.map(|group| group.id);
+    let mut target = Target { swap, peer, now, mode, only, group: None };
     if file::read(file, Phase::Restoring, &mut progress, &mut |item| target.add(item))? != manifest
     {
         return Err(Error::io(file)(io::Error::other("the file changed during the restore")));
@@ -138,6 +182,8 @@ pub fn restore(
 ///
 /// # Errors
 /// [`Error::InUse`], [`Error::OtherNetwork`], [`Error::NotEmpty`], [`Error::Identity`] or [`Error::Io`].
+/// For one group, also [`Error::NotInBackup`], [`Error::AmbiguousGroup`], [`Error::NotDeleted`] and
+/// [`Error::NoDeletionRecord`].
 pub fn check_restore(
     manifest: &Manifest,
     dir: impl AsRef<Path>,
@@ -145,6 +191,7 @@ pub fn check_restore(
 ) -> Result<(), Error> {
     let dir = dir.as_ref();
     check_network(manifest, options.network.as_slice())?;
+    options.chosen(manifest)?;
     if !fs::exists(dir).map_err(Error::io(dir))? {
         return Ok(());
     }
@@ -184,7 +231,7 @@ pub fn force_new_cluster(
     let peer =
         data_dir::peer(dir).ok_or_else(|| Error::Identity { dir: dir.to_owned(), reason })?;
     let mut target =
-        Target { swap: lock(dir)?, peer, now: now(), mode: Mode::Recover, group: None };
+        Target { swap: lock(dir)?, peer, now: now(), mode: Mode::Recover, only: None, group: None };
     let (mut intact, mut prefixes) = (Vec::new(), Vec::new());
     for source in Source::all(dir)?.into_iter().filter(chosen) {
         match Salvaged::find(source.id, &source.path) {
@@ -218,7 +265,9 @@ fn check_contents(manifest: &Manifest, dir: &Path, options: &RestoreOptions) -> 
     let sources = Source::all(dir)?;
     let networks: Vec<_> = sources.iter().filter_map(|it| About::read(&it.path).network).collect();
     check_network(manifest, &networks)?;
-    if !options.replace && data_dir::has_data(dir).map_err(Error::io(dir))? {
+    if let Some(group) = options.chosen(manifest)? {
+        single_group::check(manifest, group, dir, options.replace)?;
+    } else if !options.replace && data_dir::has_data(dir).map_err(Error::io(dir))? {
         return Err(Error::NotEmpty { dir: dir.to_owned() });
     }
     match (data_dir::peer(dir), options.peer) {
@@ -262,6 +311,8 @@ struct Target {
     peer: PeerId,
     now: UnixMillis,
     mode: Mode,
+    /// The one group to write, or `None` for all.
+    only: Option<GroupId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -287,6 +338,9 @@ impl Target {
             return self.group.as_mut().map_or(Ok(()), |group| group.add(item));
         };
         self.finish_group()?;
+        if self.only.is_some_and(|only| only != header.id) {
+            return Ok(());
+        }
         let successor = self.mode == Mode::Recover;
         // Eventual collections need no quorum, so a forced recovery leaves them in place.
         if header.base.lineage == Lineage::default() || successor && header.is_eventual() {
@@ -330,6 +384,7 @@ impl Target {
         self.swap.commit().map_err(Error::io(dir))?;
         let kept = data_dir::atomic_swap::finish(dir);
         let kept = kept.map_err(|error| Error::Interrupted { dir: dir.to_owned(), error })?;
+        groups.retain(|group| self.only.is_none_or(|only| only == group.id));
         groups.retain(|group| {
             group.lineage.is_some() || group.eventual && self.mode != Mode::Recover
         });

@@ -10,6 +10,7 @@ use super::{
     failure::{Failure, Fallible},
     format::{self, title},
     redundancy::warn_of_missing_stores,
+    select,
     session::{Session, plan},
     target::{self, Target},
 };
@@ -117,17 +118,18 @@ pub fn check_backup(
     options: &RestoreOptions,
 ) -> Result<Manifest, Failure> {
     let manifest = backup::verify(file, console.progress())?;
+    let (options, groups) = select_groups(&manifest, options)?;
     if let Some(dir) = dir {
-        backup::check_restore(&manifest, dir, options)?;
+        backup::check_restore(&manifest, dir, &options)?;
     }
-    for group in &manifest.groups {
+    for group in groups {
         console.out(&describe(group));
     }
     console.out(&format!("The backup of {} is intact.", created(&manifest)));
     Ok(manifest)
 }
 
-/// Restores a backup in `dir`, as the first member of a new cluster.
+/// Restores a backup, or one group of it, in `dir`, as the first member of a new cluster.
 pub async fn restore(
     console: &dyn Console,
     file: &Path,
@@ -135,11 +137,12 @@ pub async fn restore(
     options: &RestoreOptions,
 ) -> Result<Restored, Failure> {
     let manifest = backup::verify(file, console.progress())?;
+    let (options, groups) = &select_groups(&manifest, options)?;
     backup::check_restore(&manifest, dir, options)?;
     let created = created(&manifest);
     let replaced =
         if options.replace { " The groups in that directory are moved aside." } else { "" };
-    let eventual = match (manifest.groups.iter().any(|group| group.eventual), options.reinsert) {
+    let eventual = match (groups.iter().any(|group| group.eventual), options.reinsert) {
         (false, _) => "",
         (true, false) => {
             " Members that have seen entries of eventual collections removed will remove them \
@@ -150,11 +153,20 @@ pub async fn restore(
              removal on all members."
         }
     };
-    let text = format!(
-        "This creates a new cluster in {dir:?} from the backup of {created}. It will not have later \
-         writes. Stop all members of the old cluster first.{replaced}{eventual}"
-    );
-    let steps: Vec<_> = manifest.groups.iter().map(describe).collect();
+    let text = if options.group.is_some() {
+        let raft =
+            " It will not have later writes. No node may write to it until it is online here.";
+        format!(
+            "This restores one group in {dir:?} from the backup of {created}, and keeps the others.{}",
+            if eventual.is_empty() { raft } else { eventual }
+        )
+    } else {
+        format!(
+            "This creates a new cluster in {dir:?} from the backup of {created}. It will not have later \
+             writes. Stop all members of the old cluster first.{replaced}{eventual}"
+        )
+    };
+    let steps: Vec<_> = groups.iter().map(describe).collect();
     ask(console, &text, &steps).await?;
     let restored = backup::restore(file, dir, options, console.progress())?;
     if let Some(kept) = &restored.kept {
@@ -162,6 +174,21 @@ pub async fn restore(
     }
     console.out(&format!("Restored as {}.", restored.peer));
     Ok(restored)
+}
+
+/// Returns the groups to restore, and options that name a single one by its id.
+fn select_groups<'a>(
+    manifest: &'a Manifest,
+    options: &RestoreOptions,
+) -> Fallible<(RestoreOptions, &'a [GroupInfo])> {
+    const ADVICE: &str = "A collection of a store is restored only with the whole store";
+    let Some(text) = &options.group else { return Ok((options.clone(), &manifest.groups)) };
+    let saved: Vec<_> = manifest.groups.iter().map(target::closed).collect();
+    let group =
+        select::group(&saved, text).map_err(|why| format!("in the backup, {why}. {ADVICE}"))?;
+    let options = options.clone().with_group(group.id.to_string());
+    let groups = options.chosen(manifest)?.map(std::slice::from_ref).unwrap_or_default();
+    Ok((options, groups))
 }
 
 fn created(manifest: &Manifest) -> DateTime<Utc> {

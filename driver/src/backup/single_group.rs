@@ -1,0 +1,83 @@
+//! Checks the restore of one group into a directory that keeps its others (STORE-73).
+//!
+//! The restored group is a new cluster. Its predecessor has to be deleted first, or the two would meet
+//! as a split brain.
+
+use std::path::Path;
+
+use mosaik_proto::{ids::GroupId, time::UnixMillis};
+
+use super::{
+    dir_reader::{self, Source},
+    error::Error,
+    manifest::{GroupInfo, Manifest, Phase},
+};
+use crate::{
+    groups::persist::{store_label::About, tombstone_file},
+    shared::data_dir,
+    storage::directory::Directory,
+};
+
+/// Finds the group of a backup that has this name or id.
+pub(super) fn find<'a>(manifest: &'a Manifest, name: &str) -> Result<&'a GroupInfo, Error> {
+    let groups = manifest.groups.iter().filter(|group| group.lineage.is_some() || group.eventual);
+    let is_named =
+        |group: &&GroupInfo| group.name.as_deref() == Some(name) || group.id.to_string() == name;
+    let found: Vec<_> = groups.filter(is_named).collect();
+    match found[..] {
+        [group] => Ok(group),
+        [] => Err(Error::NotInBackup { name: name.to_owned() }),
+        _ => Err(Error::AmbiguousGroup {
+            name: name.to_owned(),
+            groups: found.iter().map(|group| group.id).collect(),
+        }),
+    }
+}
+
+/// Returns the stores of `dir` that would hide the restored group. A change of types renames a store, so
+/// that includes one of the same name which the backup does not know.
+pub(super) fn predecessors(
+    manifest: &Manifest,
+    group: &GroupInfo,
+    dir: &Path,
+) -> Result<Vec<Source>, Error> {
+    let is_renamed = |source: &Source| {
+        group.name.is_some()
+            && About::read(&source.path).name() == group.name.as_deref()
+            && manifest.groups.iter().all(|saved| saved.id != source.id)
+    };
+    let mut sources = Source::all(dir)?;
+    sources.retain(|source| source.id == group.id || is_renamed(source));
+    Ok(sources)
+}
+
+/// Checks that the restored group will not meet its predecessor.
+pub(super) fn check(
+    manifest: &Manifest,
+    group: &GroupInfo,
+    dir: &Path,
+    replace: bool,
+) -> Result<(), Error> {
+    let sources = predecessors(manifest, group, dir)?;
+    let dir = dir.to_owned();
+    // An eventual collection cannot be deleted, and merges with its other members.
+    if group.eventual {
+        return if replace || sources.is_empty() { Ok(()) } else { Err(Error::NotEmpty { dir }) };
+    }
+    let stored = dir_reader::read(&sources, Phase::Verifying, &mut |_| {}, &mut |_| Ok(()))?;
+    if let Some(live) = stored.iter().find(|stored| !stored.last.is_zero()) {
+        return Err(Error::NotDeleted { dir, group: live.id });
+    }
+    let is_unused = !data_dir::has_data(&dir).map_err(Error::io(&dir))?;
+    if replace || is_unused || last_deletion(&dir, group.id).is_some() {
+        return Ok(());
+    }
+    Err(Error::NoDeletionRecord { dir, group: group.id })
+}
+
+/// Returns when the group was last deleted, according to the tombstones in `dir`.
+pub(super) fn last_deletion(dir: &Path, group: GroupId) -> Option<UnixMillis> {
+    let tombstones = tombstone_file::load(&Directory::read_only(dir));
+    let own = tombstones.into_iter().filter(|tombstone| tombstone.ids.contains(&group));
+    own.map(|tombstone| tombstone.at).max()
+}
