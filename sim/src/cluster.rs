@@ -119,8 +119,10 @@ impl Cluster {
     /// # Errors
     /// Fails if a promise is broken meanwhile, or the procedure does not finish.
     pub fn apply(&mut self, action: Action) -> Result<(), Failure> {
-        let choices = self.rng.bytes();
-        self.step(Step::Action(action, choices))
+        let choices = Rng::new(self.rng.bytes());
+        self.proceed(|deployment, backup| {
+            runbook::apply(Operator::new(deployment, choices), action, false, backup)
+        })
     }
 
     /// Draws and runs a plan of about `time`. It has a subset of the actions, which overlap with the
@@ -210,7 +212,7 @@ impl Cluster {
                 Ok(())
             }
             Step::Action(action, choices) => {
-                runbook::apply(Operator::new(deployment, Rng::new(choices)), action, backup)
+                runbook::apply(Operator::new(deployment, Rng::new(choices)), action, true, backup)
             }
         })
     }

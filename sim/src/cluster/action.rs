@@ -34,7 +34,8 @@ pub enum Action {
     Compact,
     /// Saves a backup of a running server.
     Backup,
-    /// Stops all members, and restores the last backup, or one that was taken shortly before.
+    /// Stops all members, and restores the last backup, or one that was taken shortly before. In a swarm,
+    /// it may instead delete one group and restore only that, while the others keep running.
     Restore,
     /// Loses all servers but one permanently, and forces a new cluster from the survivor.
     Recover,

@@ -35,6 +35,8 @@ pub(super) enum Command {
     Recover,
     Backup(PathBuf),
     Restore(PathBuf),
+    CheckGroup { file: PathBuf, group: String },
+    RestoreGroup { file: PathBuf, group: String, replace: bool },
     Delete(Collection),
 }
 
@@ -67,6 +69,14 @@ impl Command {
             Self::Restore(file) => {
                 operator::restore(console, &file, dir, &RestoreOptions::default()).await?;
             }
+            Self::CheckGroup { file, group } => {
+                let options = RestoreOptions::default().with_group(group);
+                operator::check_backup(console, &file, None, &options)?;
+            }
+            Self::RestoreGroup { file, group, replace } => {
+                let options = RestoreOptions::default().with_group(group).with_replace(replace);
+                operator::restore(console, &file, dir, &options).await?;
+            }
             Self::Delete(Collection { group, part }) => {
                 target.group = Some(group);
                 operator::delete(console, &target, part.as_deref()).await?;
@@ -91,6 +101,8 @@ impl fmt::Display for Command {
             Self::Recover => f.write_str("recover"),
             Self::Backup(_) => f.write_str("backup"),
             Self::Restore(_) => f.write_str("restore"),
+            Self::CheckGroup { group, .. } => write!(f, "restore --check --group {group:?}"),
+            Self::RestoreGroup { group, .. } => write!(f, "restore --group {group:?}"),
             Self::Delete(Collection { group, part: None }) => write!(f, "delete {group:?}"),
             Self::Delete(Collection { group, part: Some(part) }) => {
                 write!(f, "delete {group:?} --collection {part}")

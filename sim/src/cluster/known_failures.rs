@@ -10,39 +10,14 @@ use std::fmt;
 
 pub(super) use self::evidence::Evidence;
 use super::{
-    action::Action::{Recover, Restore},
     environment::Factor,
     incident::Kind,
-    ledger::Rule::{Durability, IdleCost, NoSilentGap, Progress, Readiness},
-    workload::State::Unused,
+    ledger::Rule::{Durability, IdleCost, Progress, Readiness},
 };
 
 /// Of the entries that match, the first with the least effect applies.
 const LIST: &[KnownFailure] = &[
     // --- stored data ---
-    KnownFailure {
-        name: "offsets-repeat-in-a-store",
-        description: "a log that is recreated in its store reuses offsets, and readers get no reset",
-        effect: Effect::None,
-        matches: |run| {
-            run.is_repeated_offset() && run.is_kind("log") && run.is_in_store() && run.was_deleted()
-        },
-    },
-    KnownFailure {
-        name: "offsets-repeat-after-restore",
-        description: "a collection that is newer than the restored backup reuses indexes",
-        effect: Effect::None,
-        matches: |run| run.is_repeated_offset() && run.was_during(Unused, &[Restore]),
-    },
-    KnownFailure {
-        name: "reset-forgotten",
-        description: "a log's reader gets no reset from a replica that was loaded after a restore \
-                      or recovery",
-        effect: Effect::None,
-        matches: |run| {
-            run.breaks(NoSilentGap) && run.is_kind("log") && run.has_done(&[Restore, Recover])
-        },
-    },
     KnownFailure {
         name: "backlog-cannot-drain",
         description: "on a full volume, a transaction that confirms a job is refused although it \

@@ -119,6 +119,12 @@ impl Ledger {
         self.excuse(Excuse::Restore, lost);
     }
 
+    /// Like [`restore`](Self::restore), for one workload.
+    pub(super) fn restore_one(&mut self, workload: usize, begun: Moment, ended: Moment) {
+        let lost = self.histories[workload].roll_back(begun, Some(ended));
+        self.excuse(Excuse::Restore, lost);
+    }
+
     /// Records that the indexes are about to jump to the time of a clock that may be wrong.
     pub(super) fn distrust_clock(&mut self) {
         let forgotten = self.histories.iter_mut().map(History::forget_jumped_tokens).sum();

@@ -6,6 +6,7 @@ mod collections;
 mod corruption;
 mod hosts;
 mod secrets;
+mod single_restore;
 
 use std::time::Duration;
 
@@ -21,10 +22,14 @@ use super::{
 };
 use crate::clock::millis;
 
-/// Carries out an action, unless it has nothing to act on.
+/// The share of a swarm's restores that bring back one collection, per million.
+const SINGLE_RESTORE_PPM: u32 = 400_000;
+
+/// Carries out an action, unless it has nothing to act on. Only a swarm `varies` its extent.
 pub(super) fn apply(
     mut operator: Operator<'_>,
     action: Action,
+    varies: bool,
     backup: &mut Option<Backup>,
 ) -> Flow {
     let operator = &mut operator;
@@ -52,6 +57,7 @@ pub(super) fn apply(
         return Ok(());
     }
     begin(operator, action);
+    let may_be_single = varies && workload.is_some();
     let workload = workload.unwrap_or_default();
     match action {
         Action::Deploy => deploy(operator, Pace::Redundancy)?,
@@ -62,6 +68,9 @@ pub(super) fn apply(
         Action::Replace => hosts::replace(operator)?,
         Action::Compact => operator.insist(server, &Command::Compact).map(drop)?,
         Action::Backup => *backup = back_up(operator, server)?,
+        Action::Restore if may_be_single && operator.rng.chance(SINGLE_RESTORE_PPM) => {
+            single_restore::restore(operator, server, workload, backup)?;
+        }
         Action::Restore => backups::restore(operator, server, backup)?,
         Action::Recover => hosts::recover(operator, server)?,
         Action::RotateSecret => secrets::rotate(operator)?,

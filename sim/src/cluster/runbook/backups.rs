@@ -21,8 +21,8 @@ use crate::{
 pub(in crate::cluster) struct Backup {
     bytes: Vec<u8>,
     source: HostId,
-    begun: Moment,
-    ended: Moment,
+    pub(super) begun: Moment,
+    pub(super) ended: Moment,
     /// What the programs opened at the time. A restore returns to that version of them.
     states: Vec<State>,
 }
@@ -67,12 +67,7 @@ pub(super) fn restore(
     latest: &mut Option<Backup>,
 ) -> Flow {
     let servers = operator.deployment.members.servers.clone();
-    if latest.is_none() {
-        let source = operator.choose(&servers).unwrap_or(first);
-        *latest = back_up(operator, source)?;
-        operator.pause_up_to(Duration::from_secs(8))?;
-    }
-    let Some(backup) = latest else { return Ok(()) };
+    let Some(backup) = latest_or_new(operator, first, latest)? else { return Ok(()) };
     operator.stop(&operator.deployment.members.all())?;
     let deployment = &mut *operator.deployment;
     deployment.shared.lock().ledger.restore(backup.begun, backup.ended);
@@ -105,14 +100,34 @@ pub(super) fn restore(
     Ok(())
 }
 
+/// Returns the latest backup. Without one, takes one and lets some writes follow it.
+pub(super) fn latest_or_new<'a>(
+    operator: &mut Operator<'_>,
+    fallback: HostId,
+    latest: &'a mut Option<Backup>,
+) -> Flow<Option<&'a Backup>> {
+    if latest.is_none() {
+        let servers = operator.deployment.members.servers.clone();
+        let source = operator.choose(&servers).unwrap_or(fallback);
+        *latest = back_up(operator, source)?;
+        operator.pause_up_to(Duration::from_secs(8))?;
+    }
+    Ok(latest.as_ref())
+}
+
+/// Copies a backup to a server, and returns its path there.
+pub(super) fn copy_to(operator: &mut Operator<'_>, server: HostId, backup: &Backup) -> PathBuf {
+    let file = new_file(operator);
+    let volume = operator.deployment.world.volume(server);
+    volume.write(&file, &backup.bytes).expect("the device for backups has no limit");
+    file
+}
+
 fn run_restore(operator: &mut Operator<'_>, server: HostId, backup: &Backup) -> Flow {
     let mut attempts = operator.attempts();
     loop {
-        let file = new_file(operator);
-        let volume = operator.deployment.world.volume(server);
-        volume.wipe();
-        volume.write(&file, &backup.bytes).expect("the device for backups has no limit");
-        let command = Command::Restore(file);
+        operator.deployment.world.volume(server).wipe();
+        let command = Command::Restore(copy_to(operator, server, backup));
         let Err(failure) = operator.run(server, &command)? else { return Ok(()) };
         operator.retry(&mut attempts, server, &command, &failure)?;
     }

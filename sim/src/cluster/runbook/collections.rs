@@ -10,7 +10,7 @@ use crate::{
         journal::Event,
         ledger::Outcome,
         operator::Operator,
-        workload::State,
+        workload::{Collection, State},
     },
     net::HostId,
 };
@@ -39,19 +39,19 @@ fn pace_of_addition(deployment: &Deployment, workload: usize) -> Pace {
 }
 
 pub(super) fn delete(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
-    run_delete(operator, server, workload)?;
+    delete_collection(operator, server, workload)?;
     operator.deployment.set_state(workload, State::Deleted);
     Ok(())
 }
 
 pub(super) fn recreate(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
     if operator.rng.chance(BY_DEPLOYMENT_PPM) {
-        run_delete(operator, server, workload)?;
+        delete_collection(operator, server, workload)?;
         return deploy(operator, Pace::Readiness);
     }
     let rounds = if operator.rng.chance(300_000) { 1 + operator.rng.below(12) } else { 1 };
     for _ in 0..rounds {
-        run_delete(operator, server, workload)?;
+        delete_collection(operator, server, workload)?;
         operator.deployment.set_state(workload, State::Deleted);
         // A member that has yet to hear of the deletion would get a handle of the old collection.
         operator.deployment.run_for(Duration::from_secs(1))?;
@@ -91,10 +91,19 @@ fn open_on_servers(operator: &Operator<'_>, workload: usize) {
     }
 }
 
+fn delete_collection(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
+    let collection = operator.deployment.workloads[workload].collection.clone();
+    collection.map_or(Ok(()), |collection| run_delete(operator, server, workload, collection))
+}
+
 /// Repeats `mosaik delete` until the collection is gone. The ledger sees one deletion.
-fn run_delete(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
+pub(super) fn run_delete(
+    operator: &mut Operator<'_>,
+    server: HostId,
+    workload: usize,
+    collection: Collection,
+) -> Flow {
     let deployment = &mut *operator.deployment;
-    let Some(collection) = deployment.workloads[workload].collection.clone() else { return Ok(()) };
     let command = Command::Delete(collection);
     deployment.record(Event::Deletion(workload));
     let now = deployment.moment();
