@@ -2,7 +2,10 @@
 
 mod cluster_merge;
 mod files;
+mod resets;
 mod restoring;
 mod saving;
+mod simulated;
+mod single_group;
 mod stored_data;
 mod test_hosts;

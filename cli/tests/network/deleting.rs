@@ -39,3 +39,31 @@ async fn only_a_confirmed_command_deletes_and_only_what_it_names() {
     assert!(!host.0.join("a").join(job.group_id().to_string()).exists());
     assert_eq!(kept.len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restoring_one_group_undoes_its_deletion() {
+    let (host, id) = (Host::new(), NetworkId::random());
+    let start = async || {
+        let node = Network::builder(id).with_data_dir(host.0.join("a")).build().await.unwrap();
+        let maps = ["job", "kept"].map(|name| Map::<u32, u32>::new(&node, name));
+        for map in &maps {
+            soon(map.when().online()).await;
+        }
+        (node, maps)
+    };
+    let (node, [job, kept]) = start().await;
+    soon(job.insert(1, 1)).await.unwrap();
+    host.expect_output("backup a file", 0, &["Saved"]).await;
+    soon(kept.insert(2, 2)).await.unwrap();
+    host.assert_refused("restore file a -g job --yes", "Stop the node").await;
+    node.shutdown().await;
+    host.assert_refused("restore file a -g job --yes", "mosaik delete").await;
+    host.assert_refused("restore --check file -g jbo", "no group matches").await;
+
+    let (node, _maps) = start().await;
+    host.expect_output("delete a -g job --yes", 0, &["deleted"]).await;
+    node.shutdown().await;
+    host.expect_output("restore file a -g job --yes", 0, &["Restored", "open it again"]).await;
+    let (_node, [job, kept]) = start().await;
+    assert_eq!((job.get(&1), kept.get(&2)), (Some(1), Some(2)));
+}

@@ -85,3 +85,80 @@ impl StoreMachine {
         named.iter().filter(|part| part.kind.is_gated()).map(highest).max()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mosaik_driver::{
+        Datum,
+        groups::{Group, GroupKey, StateMachine},
+    };
+    use mosaik_driver_tokio::Network;
+    use mosaik_proto::{
+        NetworkId,
+        collections::{Decoder, log},
+    };
+    use mosaik_testkit::soon;
+
+    use super::*;
+    use crate::content::{Kind, log::LogContent};
+    use crate::key::Raw;
+
+    fn part() -> Part {
+        Part::new(Kind::Log, "events".into(), "types".into())
+    }
+
+    fn append(count: usize) -> Command {
+        let values = vec![Blob::from(&b"event"[..]); count];
+        Command::Write(part(), log::Command::Append(values).encode().unwrap())
+    }
+
+    /// Appends so many entries, deletes the log, and appends one more.
+    async fn recreate(
+        node: &Network,
+        count: usize,
+        form: fn(Command) -> Command,
+    ) -> Group<StoreMachine> {
+        let groups = node.groups().with_key(GroupKey::random());
+        let group = groups.with_state_machine(StoreMachine::new(true, [0; 8])).join();
+        soon(group.when().online()).await;
+        soon(group.execute(append(count))).await.unwrap();
+        let delete = Command::Delete { prefix: Blob::from(&b"family"[..]), part: Some(part()) };
+        let deletion = soon(group.execute(form(delete))).await.unwrap();
+        soon(group.execute(append(1).since(deletion))).await.unwrap();
+        group
+    }
+
+    fn last_offset(group: &Group<StoreMachine>) -> u64 {
+        let read = |machine: &StoreMachine| {
+            machine.read::<LogContent<Raw>, _>(&part(), |log| log.content().log.last_offset())
+        };
+        group.read(read)
+    }
+
+    fn snapshot(machine: &StoreMachine) -> Vec<u8> {
+        machine.pieces().flatten().collect()
+    }
+
+    #[tokio::test]
+    async fn col_33_only_a_requested_and_needed_floor_differs_from_older_versions() {
+        let node = Network::new(NetworkId::random()).await.unwrap();
+        let (released, unneeded, needed) = tokio::join!(
+            recreate(&node, 50, |delete| delete),
+            recreate(&node, 1, |delete| delete.keeping_ids(false)),
+            recreate(&node, 50, |delete| delete.keeping_ids(true)),
+        );
+        assert_eq!([&released, &unneeded, &needed].map(last_offset), [3, 3, 52]);
+        let state = |machine: &StoreMachine| (machine.digest(), snapshot(machine));
+        assert_eq!(released.read(state), unneeded.read(state));
+        let is_required =
+            |group: &Group<StoreMachine>| group.read(|store| store.id_floor.is_required());
+        assert_eq!([&released, &unneeded, &needed].map(is_required), [false, false, true]);
+
+        // An older version reads the floor as a log.
+        let bytes = needed.read(snapshot);
+        let from = &mut Decoder::of(&bytes);
+        let (first, length) = from.decode::<(Part, u64)>().unwrap();
+        assert_eq!(first, Part::ID_FLOOR);
+        assert!(from.section(length, log::Log::decode).is_err());
+    }
+}

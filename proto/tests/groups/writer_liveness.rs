@@ -101,6 +101,30 @@ fn que_20_a_member_without_an_ability_is_named() {
 }
 
 #[test]
+fn col_33_a_voter_that_is_down_counts_as_it_was_last_seen() {
+    let abilities = Abilities::ID_FLOOR;
+    for (own, expected) in [
+        (Abilities::OURS, Ok(())),
+        (Abilities::OURS.without(abilities), Err(OperatorError::Outdated(peer(1)))),
+    ] {
+        let mut cluster = Cluster::without(1, 3, &[1], |_| durable());
+        cluster.set_abilities(1, own);
+        cluster.start(1);
+        cluster.commit(0);
+        cluster.until("three voters", 30 * SECOND, Cluster::is_full);
+        let check = |cluster: &mut Cluster| {
+            let request = RequestId(1);
+            cluster.learn(0, Fact::CheckLastKnown { group: group(), request, abilities });
+            cluster.hosts[0].replies.remove(0).1
+        };
+        assert_eq!(check(&mut cluster), expected);
+        cluster.crash(1);
+        cluster.run(20 * SECOND);
+        assert_eq!(check(&mut cluster), expected);
+    }
+}
+
+#[test]
 fn que_21_a_member_without_a_required_ability_gets_no_entries() {
     let mut cluster = Cluster::without(1, 2, &[1], |_| durable());
     cluster.commit(0);
