@@ -17,9 +17,9 @@ macro_rules! collection {
             ///
             /// Writes in flight fail too, and `sync` and the `try_` reads fail with
             /// `Blocked::Deleted`. A watch that resumes from an old version gets a `Reset`. The
-            /// files of a standalone collection are removed, a store compacts its log, and later
-            /// backups omit the collection. A member that was down shows the old data until it
-            /// reaches a node that knows of the deletion.
+            /// files of a standalone collection are removed, a store rewrites its files within a
+            /// minute plus a second per MiB, and backups after that omit the collection. A member
+            /// that was down shows the old data until it reaches a node that knows of the deletion.
             ///
             /// A handle belongs to the collection that exists when it, or its store, is first
             /// online. A program that restarts and opens a deleted name therefore gets the new
