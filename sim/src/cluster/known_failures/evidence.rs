@@ -62,23 +62,6 @@ impl Evidence<'_> {
         self.violation.workload.is_some_and(|workload| self.journal.has(&Event::Deletion(workload)))
     }
 
-    /// Returns true if the workload was in this state at some time during one of the actions.
-    pub(super) fn was_during(&self, state: State, actions: &[Action]) -> bool {
-        let mut is_in_state = false;
-        let mut is_in_action = false;
-        self.journal.events().any(|event| {
-            match event {
-                Event::State(workload, new) if Some(*workload) == self.violation.workload => {
-                    is_in_state = *new == state;
-                }
-                Event::Action(action) => is_in_action = actions.contains(action),
-                Event::Done => is_in_action = false,
-                _ => {}
-            }
-            is_in_state && is_in_action
-        })
-    }
-
     /// Returns true if the first missing item is a push whose future was dropped.
     pub(super) fn misses_unawaited_push(&self) -> bool {
         let unawaited = &self.shared.lock().ledger.unawaited;
