@@ -159,7 +159,7 @@ pub fn restore(
     let mut now = now().max(manifest.created);
     let replaced = if let Some(group) = chosen {
         // The deleted group's indexes may have followed another host's clock.
-        now = now.max(single_group::last_deletion(dir, group.id).unwrap_or(now));
+        now = now.max(single_group::time_after_deletion(dir, group.id).unwrap_or(now));
         single_group::predecessors(&manifest, group, dir)?
     } else {
         swap.mark_restored().map_err(Error::io(dir))?;

@@ -13,7 +13,7 @@ use super::{
     manifest::{GroupInfo, Manifest, Phase},
 };
 use crate::{
-    groups::persist::{store_label::About, tombstone_file},
+    groups::persist::{store_label::About, tombstone_file::StoredTombstones},
     shared::data_dir,
     storage::directory::Directory,
 };
@@ -69,15 +69,15 @@ pub(super) fn check(
         return Err(Error::NotDeleted { dir, group: live.id });
     }
     let is_unused = !data_dir::has_data(&dir).map_err(Error::io(&dir))?;
-    if replace || is_unused || last_deletion(&dir, group.id).is_some() {
+    if replace || is_unused || time_after_deletion(&dir, group.id).is_some() {
         return Ok(());
     }
     Err(Error::NoDeletionRecord { dir, group: group.id })
 }
 
-/// Returns when the group was last deleted, according to the tombstones in `dir`.
-pub(super) fn last_deletion(dir: &Path, group: GroupId) -> Option<UnixMillis> {
-    let tombstones = tombstone_file::load(&Directory::read_only(dir));
+/// Returns a time that, in microseconds, exceeds all indexes of the deleted group, if `dir` has its tombstone.
+pub(super) fn time_after_deletion(dir: &Path, group: GroupId) -> Option<UnixMillis> {
+    let tombstones = StoredTombstones::load(&Directory::read_only(dir)).tombstones;
     let own = tombstones.into_iter().filter(|tombstone| tombstone.ids.contains(&group));
-    own.map(|tombstone| tombstone.at).max()
+    own.map(|tombstone| UnixMillis(tombstone.claim().floor() / 1_000 + 1)).max()
 }

@@ -93,7 +93,9 @@ impl DeletionClaim {
 
     /// Returns the highest index that the deleted group may have used. Without the end of its log,
     /// that follows from the time, as indexes never pass the clock in microseconds (STORE-27).
-    pub(super) fn floor(&self) -> u64 {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn floor(&self) -> u64 {
         let floor =
             self.end.map_or(self.at.0.saturating_add(1).saturating_mul(1_000), |end| end.last);
         floor.min(limits::RESTORE_INDEX)
