@@ -29,7 +29,9 @@ fn start(seed: u64, other_bytes: usize) -> (Cluster, [(HostId, Store); 3]) {
 fn files_with_data(cluster: &mut Cluster, host: HostId) -> Vec<PathBuf> {
     let volume = cluster.world().volume(host);
     let mut files = volume.files();
-    files.retain(|file| String::from_utf8_lossy(&volume.read(file).unwrap()).contains(PRIVATE));
+    files.retain(|file| {
+        String::from_utf8_lossy(&volume.read(file).expect("a file")).contains(PRIVATE)
+    });
     files
 }
 

@@ -1,7 +1,6 @@
 //! The facts by which known failures are recognized.
 
 use crate::cluster::{
-    action::Action,
     environment::{Factor, Factors},
     faults::Faults,
     incident::Kind,
@@ -9,7 +8,7 @@ use crate::cluster::{
     ledger::{Rule, Violation},
     members::Members,
     shared::Shared,
-    workload::{Slot, State},
+    workload::Slot,
 };
 
 /// A violation, and the cluster in which it has just occurred.
@@ -34,10 +33,6 @@ impl Evidence<'_> {
         self.violation.what.contains(text)
     }
 
-    pub(super) fn is_repeated_offset(&self) -> bool {
-        self.says("the token or offset") || self.says("without a reset")
-    }
-
     pub(super) fn suggests_split_brain(&self) -> bool {
         !self.breaks(Rule::Isolation) && !self.breaks(Rule::IdleCost)
     }
@@ -51,11 +46,6 @@ impl Evidence<'_> {
 
     pub(super) fn is_kind(&self, kind: &str) -> bool {
         self.slot.is_some_and(|slot| slot.kind == kind)
-    }
-
-    pub(super) fn is_in_store(&self) -> bool {
-        let collection = self.slot.and_then(|slot| slot.collection.as_ref());
-        collection.is_some_and(|collection| collection.part.is_some())
     }
 
     pub(super) fn was_deleted(&self) -> bool {
@@ -78,11 +68,6 @@ impl Evidence<'_> {
     pub(super) fn has_had(&self, factor: Factor) -> bool {
         let mut events = self.journal.events();
         events.any(|event| matches!(event, Event::Incident(kind, _) if kind.factor() == factor))
-    }
-
-    /// Returns true if one of the actions has begun.
-    pub(super) fn has_done(&self, actions: &[Action]) -> bool {
-        actions.iter().any(|action| self.journal.has(&Event::Action(*action)))
     }
 
     /// Returns true if the only seed suffers from an incident now.
