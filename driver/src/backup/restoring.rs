@@ -40,7 +40,8 @@ impl RestoreOptions {
     /// Allows a directory that is not empty. All its groups move to a subdirectory, [`Restored::kept`].
     ///
     /// With [`with_group`](Self::with_group), only that group moves. The option is then needed for an eventual
-    /// collection that the directory has, and for any other group of whose deletion it has no record.
+    /// collection that the directory has, and for any other group that is corrupt there, or of whose deletion
+    /// it has no record.
     pub const fn with_replace(mut self, replace: bool) -> Self {
         self.replace = replace;
         self

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     groups::persist::{store_label::About, tombstone_file::StoredTombstones},
     shared::data_dir,
-    storage::directory::Directory,
+    storage::{StoreError, directory::Directory},
 };
 
 /// Finds the group of a backup that has this name or id.
@@ -64,7 +64,11 @@ pub(super) fn check(
     if group.eventual {
         return if replace || sources.is_empty() { Ok(()) } else { Err(Error::NotEmpty { dir }) };
     }
-    let stored = dir_reader::read(&sources, Phase::Verifying, &mut |_| {}, &mut |_| Ok(()))?;
+    let stored = match dir_reader::read(&sources, Phase::Verifying, &mut |_| {}, &mut |_| Ok(())) {
+        // A member whose copy is corrupt may be unable to delete the group.
+        Err(Error::Store { error: StoreError::Damaged { .. }, .. }) if replace => return Ok(()),
+        stored => stored?,
+    };
     if let Some(live) = stored.iter().find(|stored| !stored.last.is_zero()) {
         return Err(Error::NotDeleted { dir, group: live.id });
     }

@@ -110,6 +110,25 @@ fn store_73_each_wrong_step_is_refused() {
 }
 
 #[test]
+fn store_73_a_corrupt_copy_is_replaced_on_request() {
+    let mut cluster = modelled(4);
+    let host = cluster.add_server();
+    let orders = Numbers::new(&cluster.start(host), "orders");
+    cluster.wait(orders.insert(1, 1)).unwrap();
+    let file = cluster.back_up(host);
+    cluster.stop(host);
+    let volume = cluster.world().volume(host);
+    let mut files = volume.files().into_iter();
+    let segment = files.find(|path| path.extension().is_some_and(|end| end == "wal")).unwrap();
+    volume.write(segment, [7; 4_096]).unwrap();
+
+    assert!(matches!(cluster.restore(host, &file, only("orders")), Err(Error::Store { .. })));
+    cluster.restore(host, &file, only("orders").with_replace(true)).unwrap();
+    let orders = Numbers::new(&cluster.start(host), "orders");
+    cluster.wait_until(|| orders.contains_key(&1));
+}
+
+#[test]
 fn store_73_an_eventual_collection_is_replaced_on_request() {
     let mut cluster = modelled(3);
     let host = cluster.add_server();
