@@ -275,8 +275,7 @@ impl View<'_> {
         };
         let raft = replica.raft();
         if raft.leader().is_none() {
-            let outlived = replica.deleted_on.map(|peer| Blocked::DeletedElsewhere { peer });
-            return outlived.or_else(|| Some(self.without_leader(raft)));
+            return Some(self.without_leader(raft));
         }
         if raft.role() == Role::Leader {
             if raft.log().term_at(raft.commit()) != Some(raft.term()) {
@@ -336,6 +335,9 @@ impl View<'_> {
     }
 
     fn without_leader(&self, raft: &RaftCore) -> Blocked {
+        if let Some(peer) = self.cluster.replica().and_then(|replica| replica.deleted_on) {
+            return Blocked::DeletedElsewhere { peer };
+        }
         if !raft.holds() {
             let led = self.bonds.peers().any(|(_, announced)| announced.leads || announced.holds);
             return if !led && self.cluster.must_wait_for_voter(self.config) {

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn grp_130_the_end_of_the_log_decides_whatever_the_clock_says() {
+    fn grp_129_the_end_of_the_log_decides_whatever_the_clock_says() {
         assert!(is_deleted(&history(5, 50, Some(99)), END, 1));
         for mut later in [history(6, 1, Some(1)), history(5, 51, None)] {
             assert!(!is_deleted(&later, END, 2));
