@@ -31,6 +31,7 @@ pub(super) struct FileSystem {
     inodes: Inodes,
     pub(super) handles: Handles,
     pub(super) capacity: Option<u64>,
+    pub(super) is_copy_on_write: bool,
     /// The host's wall clock at the current operation.
     pub(super) now: SystemTime,
     /// The error with which the data device fails the current operation, if it writes.
@@ -52,7 +53,15 @@ impl FileSystem {
         let backup = inodes.add(Device::Backup, 0o755, now, Body::directory());
         inodes.edit(vec![Edit { directory: ROOT, name: BACKUP.into(), target: Some(backup) }], now);
         inodes.sync_directory(ROOT);
-        Self { inodes, handles: Handles::default(), capacity: None, now, error: None, rng }
+        Self {
+            inodes,
+            handles: Handles::default(),
+            capacity: None,
+            is_copy_on_write: false,
+            now,
+            error: None,
+            rng,
+        }
     }
 
     // --- paths -----------------------------------------------------------------------------
@@ -187,6 +196,9 @@ impl FileSystem {
         if bytes.is_empty() {
             return Ok(0);
         }
+        if self.is_copy_on_write && self.free_space(id) == 0 {
+            return Err(ErrorKind::StorageFull.into());
+        }
         let end = self.allocate(id, at + bytes.len() as u64);
         if end <= at {
             return Err(ErrorKind::StorageFull.into());
@@ -201,7 +213,11 @@ impl FileSystem {
         if self.allocate(id, length) < length {
             return Err(ErrorKind::StorageFull.into());
         }
-        self.change(id, Change::Length(length as usize))
+        let before = self.inodes.get(id).allocated();
+        self.change(id, Change::Length(length as usize))?;
+        let keeps_extent = self.is_copy_on_write && length > 0;
+        self.inodes.get_mut(id).pinned = if keeps_extent { before } else { 0 };
+        Ok(())
     }
 
     pub(super) fn sync(&mut self, id: InodeId) -> io::Result<()> {

@@ -45,6 +45,12 @@ impl Volume {
         self.lock().capacity = bytes;
     }
 
+    /// Makes the volume behave as btrfs does when it is full: even an overwrite needs free space, and
+    /// a truncation frees none unless it empties the file.
+    pub fn set_copy_on_write(&self, is_enabled: bool) {
+        self.lock().is_copy_on_write = is_enabled;
+    }
+
     /// Returns the bytes in use outside `/backup`, which are allocated in blocks of 4 KiB. A removed
     /// file counts while it is open.
     #[must_use]

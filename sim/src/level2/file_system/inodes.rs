@@ -32,6 +32,14 @@ pub(super) struct Inodes {
 pub(super) struct Inode {
     pub(super) attributes: Attributes,
     pub(super) body: Body,
+    /// The space that the file keeps after a truncation, on a copy-on-write file system.
+    pub(super) pinned: u64,
+}
+
+impl Inode {
+    pub(super) fn allocated(&self) -> u64 {
+        self.body.len().next_multiple_of(BLOCK).max(self.pinned)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -82,7 +90,7 @@ impl Inodes {
             created: now,
             modified: now,
         };
-        let root = Inode { attributes, body: Body::directory() };
+        let root = Inode { attributes, body: Body::directory(), pinned: 0 };
         Self { all: BTreeMap::from([(ROOT, root)]), last: 0, unsynced: Vec::new() }
     }
 
@@ -112,7 +120,7 @@ impl Inodes {
         self.last += 1;
         let attributes =
             Attributes { device, number: self.last, mode, created: now, modified: now };
-        self.all.insert(InodeId(self.last), Inode { attributes, body });
+        self.all.insert(InodeId(self.last), Inode { attributes, body, pinned: 0 });
         InodeId(self.last)
     }
 
@@ -172,7 +180,7 @@ impl Inodes {
         live.remove(&ROOT);
         let inodes = live.into_iter().map(|id| self.get(id));
         let on_device = inodes.filter(|inode| inode.attributes.device == Device::Data);
-        on_device.map(|inode| inode.body.len().next_multiple_of(BLOCK)).sum()
+        on_device.map(Inode::allocated).sum()
     }
 
     /// Frees the inodes that are not `open`, have no name, and cannot get one back in a power loss.
@@ -188,7 +196,7 @@ impl Inodes {
 
     /// Copies an inode and what is below it on the same device.
     pub(super) fn copy(&self, id: InodeId) -> Subtree {
-        let Inode { attributes, body } = self.get(id);
+        let Inode { attributes, body, .. } = self.get(id);
         let mut copy = Subtree { attributes: *attributes, contents: None, children: Vec::new() };
         match body {
             Body::File(contents) => copy.contents = Some(contents.copy()),
@@ -215,7 +223,10 @@ impl Inodes {
             };
             // The copy may come from another volume, and new files must not repeat its numbers.
             self.last = self.last.max(child.attributes.number) + 1;
-            self.all.insert(InodeId(self.last), Inode { attributes: child.attributes, body });
+            self.all.insert(
+                InodeId(self.last),
+                Inode { attributes: child.attributes, body, pinned: 0 },
+            );
             entries.insert(name.clone(), InodeId(self.last));
         }
         entries
