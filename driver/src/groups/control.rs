@@ -18,6 +18,7 @@ mod clock;
 mod mailbox;
 mod message;
 mod server;
+mod transfer;
 
 pub(super) use self::server::spawn;
 pub use self::{

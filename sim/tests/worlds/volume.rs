@@ -4,6 +4,7 @@
 // The contract expects the errors of Linux.
 #[cfg(target_os = "linux")]
 mod contract;
+mod control;
 mod nodes;
 
 use std::{

@@ -6,12 +6,13 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{ids::GroupId, limits};
+use mosaik_proto::{ids::GroupId, limits, time::Backoff};
 
 use super::{
     clock::{Clock, block_on},
     mailbox::{Mailbox, REQUEST, RESPONSE},
     message::{Operation, Request, Response, Scope},
+    transfer::{PIECE_POLL, Transfer},
 };
 
 /// Time for the node to pick up a request and to respond, on top of the timeout of the operations.
@@ -94,23 +95,33 @@ impl Client {
         let busy = "another command is using this data directory";
         let unchanged = "nothing was changed";
         let lock = || Ok(requests.try_lock()?.then_some(()));
-        self.wait(clock, timeout, busy, unchanged, lock).await?;
+        self.wait(clock, timeout, limits::CONTROL_POLL_MIN, busy, unchanged, lock).await?;
         let reads = operations.iter().all(|(_, operation)| *operation == Operation::Sync);
         let effect = if reads { unchanged } else { "the operation may have taken effect" };
-        let id = clock.entropy();
-        requests.write(
-            &id,
-            &Request {
-                operations,
-                timeout,
-                checks,
-                retires_node: self.retires_node,
-                audit: self.audit,
-            },
-        )?;
-        let response = || Ok(self.responses.read(|found| *found == id));
-        let (_, body) =
-            self.wait(clock, timeout, "the node does not respond", effect, response).await?;
+        let request = Request {
+            operations,
+            timeout,
+            checks,
+            retires_node: self.retires_node,
+            audit: self.audit,
+        };
+        let mut transfer = Transfer::default();
+        let mut id = clock.entropy();
+        transfer.send(&requests, &id, &request)?;
+        let mut poll = limits::CONTROL_POLL_MIN;
+        let body = loop {
+            let response = || Ok(self.responses.read(|found| *found == id));
+            let late = "the node does not respond";
+            let (_, body) = self.wait(clock, timeout, poll, late, effect, response).await?;
+            if let Some(message) = transfer.receive(body) {
+                break message;
+            }
+            id = clock.entropy();
+            poll = PIECE_POLL;
+            let failed =
+                |error: io::Error| io::Error::new(error.kind(), format!("{error}; {effect}"));
+            transfer.proceed(&requests, &id).map_err(failed)?;
+        };
         let response: Result<Response, String> =
             ciborium::from_reader(&body[..]).map_err(io::Error::other)?;
         response.map_err(io::Error::other)
@@ -120,6 +131,7 @@ impl Client {
         &self,
         clock: &dyn Clock,
         timeout: Duration,
+        mut poll: Duration,
         late: &str,
         effect: &str,
         ready: impl Fn() -> io::Result<Option<T>>,
@@ -133,7 +145,8 @@ impl Client {
                 None if !running => "the node has stopped",
                 None if clock.now() >= deadline => late,
                 None => {
-                    clock.sleep(limits::CONTROL_POLL_MIN).await;
+                    clock.sleep(poll).await;
+                    poll = Backoff::double(poll, limits::CONTROL_POLL_MIN);
                     continue;
                 }
             };

@@ -10,14 +10,15 @@ use mosaik_proto::{
     host::fs::{self, File, TryLockError},
     limits,
 };
-use serde::Serialize;
 
 /// The file with the latest request.
 pub(super) const REQUEST: &str = "control.in";
 /// The file with the latest response.
 pub(super) const RESPONSE: &str = "control.out";
-/// Space allocated in advance, so that small messages still fit when the disk is full.
+/// Space allocated in advance, so that a message or a piece of one fits when the disk is full.
 const RESERVED_BYTES: usize = 4096;
+/// The largest body that fits into that space, after the id, the length and the checksum.
+pub(super) const RESERVED_BODY_BYTES: usize = RESERVED_BYTES - 32 - 4 - 32;
 
 /// Pairs a response with its request. All zeros in an empty mailbox.
 pub(super) type MessageId = [u8; 32];
@@ -29,13 +30,13 @@ pub(super) struct Mailbox(File);
 impl Mailbox {
     /// Creates a mailbox that only its owner can use, or empties an existing one.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
-        let mut file =
-            File::options().read(true).write(true).create(true).mode(0o600).open(path)?;
+        let file = File::options().read(true).write(true).create(true).mode(0o600).open(path)?;
         check_regular(&file, path)?;
         // A copy of the directory may have lost the mode.
         file.set_mode(0o600)?;
-        file.write_all(&[0; RESERVED_BYTES])?;
-        Ok(Self(file))
+        let mailbox = Self(file);
+        mailbox.overwrite(padded(vec![0; RESERVED_BYTES - RESERVED_BODY_BYTES]))?;
+        Ok(mailbox)
     }
 
     pub(super) fn open(path: &Path, write: bool) -> io::Result<Self> {
@@ -54,15 +55,9 @@ impl Mailbox {
         if acquired(self.0.try_lock_shared())? { self.0.unlock().map(|()| false) } else { Ok(true) }
     }
 
-    pub(super) fn write(&self, id: &MessageId, message: &impl Serialize) -> io::Result<()> {
-        let mut body = Vec::new();
-        ciborium::into_writer(message, &mut body).map_err(io::Error::other)?;
-        if body.len() > limits::CONTROL_MESSAGE_BYTES {
-            return Err(io::Error::other("the control message is too large"));
-        }
+    pub(super) fn write(&self, id: &MessageId, body: &[u8]) -> io::Result<()> {
         let length = (body.len() as u32).to_le_bytes();
-        (&self.0).rewind()?;
-        (&self.0).write_all(&[&id[..], &length, &checksum(id, &body), &body].concat())
+        self.overwrite([&id[..], &length, &checksum(id, body), body].concat())
     }
 
     /// Returns the message if its id is `wanted` and it has been written completely.
@@ -78,6 +73,22 @@ impl Mailbox {
         (checksum(&id, &body) == sum).then_some((id, body))
     }
 
+    fn overwrite(&self, bytes: Vec<u8>) -> io::Result<()> {
+        let write = |bytes: &[u8]| (&self.0).rewind().and_then(|()| (&self.0).write_all(bytes));
+        let Err(error) = write(&bytes) else { return Ok(()) };
+        if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+            return Err(error);
+        }
+        if bytes.len() > RESERVED_BYTES {
+            // The stores need whatever the attempt has taken.
+            let _ = self.0.set_len(RESERVED_BYTES as u64);
+            return Err(error);
+        }
+        // A copy-on-write file system needs new space for an overwrite, and gets it from the old content.
+        self.0.set_len(0)?;
+        write(&padded(bytes))
+    }
+
     fn field<const N: usize>(&self) -> Option<[u8; N]> {
         let mut bytes = [0; N];
         (&self.0).read_exact(&mut bytes).ok().map(|()| bytes)
@@ -89,6 +100,14 @@ impl Drop for Mailbox {
         // Closing is not enough while a forked child shares the descriptor.
         let _ = self.0.unlock();
     }
+}
+
+/// Fills the reserved space with noise, because zeros take none on a file system that compresses.
+fn padded(mut bytes: Vec<u8>) -> Vec<u8> {
+    let length = bytes.len();
+    bytes.resize(RESERVED_BYTES, 0);
+    blake3::Hasher::new().finalize_xof().fill(&mut bytes[length..]);
+    bytes
 }
 
 /// Refuses a symbolic link, through which a CLI that runs as root would overwrite another file.

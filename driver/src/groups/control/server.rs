@@ -1,6 +1,13 @@
 //! The node's end of the control channel.
 
-use std::{future::poll_fn, io, path::Path, pin::pin, sync::Arc, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    path::Path,
+    pin::pin,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{
@@ -13,6 +20,7 @@ use mosaik_proto::{
 use super::{
     mailbox::{Mailbox, MessageId, REQUEST, RESPONSE},
     message::{Findings, GroupState, Operation, Request, Response, Scope},
+    transfer::{PIECE_POLL, Transfer},
 };
 use crate::{
     functions::suspension::Suspension,
@@ -23,6 +31,7 @@ use crate::{
     },
     runtime::{Runtime, Timer},
     shared::Lifecycle,
+    sync::watch::lock,
 };
 
 const NOT_OPEN: &str = "the group is not open on this node";
@@ -54,18 +63,21 @@ impl<R: Runtime> Server<R> {
         while self.pause(interval).await {
             interval = Backoff::double(interval, limits::CONTROL_POLL_MAX);
             let (polled, files) = (Arc::clone(&files), Arc::clone(&files));
-            let Some((id, body)) = background.run_and_wait(move || polled.receive(&last)).await
+            let Some((id, received)) = background.run_and_wait(move || polled.receive(&last)).await
             else {
                 continue;
             };
-            (last, interval) = (id, limits::CONTROL_POLL_MIN);
-            let response = match body {
-                Ok(request) => Ok(self.respond(request).await),
-                Err(why) => Err(why),
+            last = id;
+            interval = limits::CONTROL_POLL_MIN;
+            let response = match received {
+                Received::Request(request) => Some(Ok(self.respond(request).await)),
+                Received::Rejected(why) => Some(Err(why)),
+                Received::Piece => {
+                    interval = PIECE_POLL;
+                    None
+                }
             };
-            if let Err(error) =
-                background.run_and_wait(move || files.responses.write(&id, &response)).await
-            {
+            if let Err(error) = background.run_and_wait(move || files.reply(&id, response)).await {
                 tracing::warn!(%error, "cannot respond on the control channel");
             }
         }
@@ -223,6 +235,15 @@ impl<R: Runtime> Server<R> {
 struct Files {
     requests: Mailbox,
     responses: Mailbox,
+    transfer: Mutex<Transfer>,
+}
+
+/// What a client has written.
+enum Received {
+    Request(Request),
+    Rejected(&'static str),
+    /// A piece of a request, or the wish for the next piece of a response.
+    Piece,
 }
 
 impl Files {
@@ -230,20 +251,37 @@ impl Files {
     fn create(dir: &Path) -> io::Result<Option<Self>> {
         let requests = Mailbox::create(&dir.join(REQUEST))?;
         let responses = Mailbox::create(&dir.join(RESPONSE))?;
-        Ok(responses.try_lock()?.then_some(Self { requests, responses }))
+        Ok(responses.try_lock()?.then_some(Self {
+            requests,
+            responses,
+            transfer: Mutex::default(),
+        }))
     }
 
-    /// Returns the request that followed `last`, or the reason for rejecting it.
-    fn receive(&self, last: &MessageId) -> Option<(MessageId, Result<Request, &'static str>)> {
+    /// Returns the message that followed `last`.
+    fn receive(&self, last: &MessageId) -> Option<(MessageId, Received)> {
         let (id, body) = self.requests.read(|id| id != last)?;
         if !self.requests.is_locked().ok()? {
-            return Some((id, Err("the sender of the request has exited; nothing was changed")));
+            let why = "the sender of the request has exited; nothing was changed";
+            return Some((id, Received::Rejected(why)));
         }
+        let Some(body) = lock(&self.transfer).receive(body) else {
+            return Some((id, Received::Piece));
+        };
         let request = ciborium::from_reader::<Request, _>(&body[..]).ok();
         let request = request
             .filter(|request| request.operations.len() + request.checks.len() <= limits::GROUPS);
         let unknown = "the node does not understand the request, and changed nothing; use the CLI of its version";
-        Some((id, request.ok_or(unknown)))
+        Some((id, request.map_or(Received::Rejected(unknown), Received::Request)))
+    }
+
+    /// Writes a response, or continues the transfer if there is none.
+    fn reply(&self, id: &MessageId, response: Option<Result<Response, &str>>) -> io::Result<()> {
+        let mut transfer = lock(&self.transfer);
+        match response {
+            Some(response) => transfer.send(&self.responses, id, &response),
+            None => transfer.proceed(&self.responses, id),
+        }
     }
 }
 
@@ -260,7 +298,9 @@ mod tests {
         let dir = TempDir::new();
         let (files, path) = (Files::create(&dir).unwrap().unwrap(), dir.join(REQUEST));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        let accepted = |last| files.receive(&[last; 32]).map(|(_, request)| request.is_ok());
+        let accepted = |last| {
+            files.receive(&[last; 32]).map(|(_, received)| matches!(received, Received::Request(_)))
+        };
         let client = Mailbox::open(&path, true).unwrap();
         let request = Request {
             operations: Vec::new(),
@@ -269,7 +309,7 @@ mod tests {
             retires_node: false,
             audit: None,
         };
-        client.write(&[1; 32], &request).unwrap();
+        Transfer::default().send(&client, &[1; 32], &request).unwrap();
         assert_eq!(accepted(0), Some(false), "abandoned");
         assert!(client.try_lock().unwrap());
         assert_eq!((accepted(0), accepted(1)), (Some(true), None));
@@ -281,10 +321,10 @@ mod tests {
             fs::write(&path, torn).unwrap();
             assert_eq!(accepted(0), None, "byte {at}");
         }
-        client.write(&[2; 32], &"not a request").unwrap();
+        Transfer::default().send(&client, &[2; 32], &"not a request").unwrap();
         assert_eq!(accepted(1), Some(false));
 
-        client.write(&[3; 32], &request).unwrap();
+        Transfer::default().send(&client, &[3; 32], &request).unwrap();
         drop(files);
         assert!(Files::create(&dir).unwrap().unwrap().receive(&[0; 32]).is_none(), "restarted");
 

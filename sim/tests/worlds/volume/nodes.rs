@@ -107,7 +107,7 @@ impl Servers {
 }
 
 /// An operator who confirms everything.
-struct Terminal(Host);
+pub(super) struct Terminal(pub(super) Host);
 
 impl Console for Terminal {
     fn now(&self) -> Duration {
