@@ -115,6 +115,9 @@ struct State {
     taken: (u64, u64),
     /// The number of commands whose outcome is known.
     ended_commands: u64,
+    /// The value of `taken` after each batch that has not ended, and the bytes of those that have.
+    batch_ends: VecDeque<(u64, u64)>,
+    ended_bytes: u64,
     /// The flow-control window: the cumulative commands and bytes that the core accepts.
     window: (u64, u64),
     /// Commands without an outcome, oldest first. Bounded by the window and the queue's limit.
@@ -177,6 +180,7 @@ impl CommandQueue {
         }
         state.taken.0 += count;
         state.taken.1 += bytes;
+        state.batch_ends.push_back(state.taken);
         state.full.pop_front()
     }
 
@@ -231,6 +235,11 @@ impl CommandQueue {
         let mut parts = {
             let state = &mut *lock(&self.state);
             state.ended_commands += u64::from(count);
+            while let Some((_, bytes)) =
+                state.batch_ends.pop_front_if(|(commands, _)| *commands <= state.ended_commands)
+            {
+                state.ended_bytes = bytes;
+            }
             let mut parts = std::mem::take(&mut state.spare);
             state.remove_parts(first, end, &mut parts);
             parts
@@ -358,9 +367,7 @@ impl CommandQueue {
     /// Returns an upper bound on the bytes of the commands that have no outcome yet.
     pub(crate) fn pending_bytes(&self) -> u64 {
         let state = lock(&self.state);
-        let ended = state.window.1.saturating_sub(limits::COMMANDS_BYTES);
-        let idle = state.accepted.0 == state.ended_commands;
-        if idle { 0 } else { state.accepted.1.saturating_sub(ended) }
+        state.accepted.1.saturating_sub(state.ended_bytes)
     }
 
     /// Returns true if commands are waiting for the event loop.
