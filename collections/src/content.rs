@@ -19,7 +19,9 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     collections::{
-        Change, Decoder, Encoder, Expiry, RestoreError, queue::Refusal, table::v2::Condition,
+        Change, Decoder, Encoder, Expiry, RestoreError,
+        queue::{Queue, Refusal},
+        table::v2::Condition,
     },
     inspect::JobQueue,
     invariants::Check,
@@ -102,6 +104,9 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Returns false if the command stores no value, so that a full disk does not refuse it.
     fn adds_data(command: &Self::Command) -> bool;
 
+    /// Predicts the change of [`bytes`](Self::bytes) if the commands were applied now.
+    fn growth(&self, commands: Vec<Self::Command>) -> i64;
+
     /// A snapshot of all entries, in order.
     fn entries(&self) -> impl Iterator<Item = (Self::At, Self::Raw)> + Send + use<Self>;
 
@@ -142,6 +147,11 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
 
     /// Makes the next command assign none of those below `floor`.
     fn set_id_floor(&mut self, _floor: u64) {}
+
+    /// Returns the state machine, if this is a job queue.
+    fn queue(&self) -> Option<&Queue> {
+        None
+    }
 
     /// Returns the status for inspection reports, if this is a job queue.
     fn job_queue(&self) -> Option<JobQueue> {

@@ -165,6 +165,9 @@ impl<C: Content> StateMachine for Replica<C> {
     type QueryResult = ();
     type StateSync = SnapshotSync<Self>;
 
+    const GROWTH: Option<fn(&Self, &C::Command) -> i64> =
+        Some(|replica, command| replica.content.growth(vec![command.clone()]));
+
     fn signature(&self) -> UniqueId {
         self.types.as_ref().map_or_else(|| C::types().signature(), |types| types.signature())
     }

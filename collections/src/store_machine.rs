@@ -5,6 +5,7 @@
 
 mod admission;
 mod deletion;
+mod growth;
 mod hidden;
 mod id_floor;
 mod inspect;
@@ -31,7 +32,8 @@ use mosaik_driver::{
 use mosaik_proto::{
     Digest,
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Expiry, RestoreError, Table, queue::Refusal,
+        Blob, Decoder, Encoder, Exchanged, Expiry, RestoreError, Table,
+        queue::{Queue, Refusal},
         table::v2::Condition,
     },
     discovery::Abilities,
@@ -146,6 +148,8 @@ trait AnyReplica: Any + Send + Sync {
     fn check_invariants(&self, check: &Check);
     fn bytes(&self) -> u64;
     fn adds_data(&self, command: &[u8]) -> bool;
+    fn growth(&self, commands: &[&[u8]]) -> i64;
+    fn queue(&self) -> Option<&Queue>;
     fn written(&self) -> Index;
     fn start_journal(&self, from: Index, budget: &HistoryBudget);
     fn take_recent(&mut self) -> Recent;
@@ -209,6 +213,15 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn adds_data(&self, command: &[u8]) -> bool {
         C::Command::decode(command).is_ok_and(|command| C::adds_data(&command))
+    }
+
+    fn growth(&self, commands: &[&[u8]]) -> i64 {
+        let commands = commands.iter().filter_map(|command| C::Command::decode(command).ok());
+        self.content().growth(commands.collect())
+    }
+
+    fn queue(&self) -> Option<&Queue> {
+        self.content().queue()
     }
 
     fn written(&self) -> Index {
@@ -515,6 +528,8 @@ impl StateMachine for StoreMachine {
     type Query = ();
     type QueryResult = ();
     type StateSync = SnapshotSync<Self>;
+
+    const GROWTH: Option<fn(&Self, &Command) -> i64> = Some(Self::growth);
 
     fn signature(&self) -> UniqueId {
         store_types().signature()

@@ -11,7 +11,7 @@ use mosaik_proto::{
 
 use crate::{
     Cell, Condition, Counter, Error, Exchange, Key, LockGuard, Log, Map, Set, Step, Value, Version,
-    content::{Content, map::Entries},
+    content::{Content, Kind, map::Entries},
     handle::Handle,
     key::EncodeError,
     part_id::Part,
@@ -190,6 +190,11 @@ impl Inner {
         let when = addressed(&self.when, &mut declarations)?;
         let mut then = addressed(&self.then, &mut declarations)?;
         let mut or_else = addressed(&self.or_else, &mut declarations)?;
+        for steps in [&mut then, &mut or_else] {
+            if steps.iter().filter(|(part, _)| part.kind == Kind::Queue).count() > 1 {
+                self.group.read(|machine| machine.raise_limits(steps));
+            }
+        }
         then.splice(..0, declarations.iter().cloned());
         or_else.splice(..0, declarations);
         Ok(Command::Transact { when, then, or_else }.since(since))

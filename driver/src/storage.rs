@@ -70,12 +70,14 @@ pub(crate) mod salvage;
 pub(crate) mod scan;
 mod segment;
 mod snapshot_file;
+mod snapshot_turn;
 mod space;
 mod state;
 #[cfg(feature = "conformance")]
 pub(crate) mod store_factory;
 mod thread;
 pub(crate) mod verifier;
+mod volume;
 mod wal;
 mod worker;
 

@@ -14,6 +14,7 @@ pub(crate) mod checksum;
 mod decoder;
 mod encoder;
 pub mod expiry;
+mod growth;
 pub mod journal;
 pub mod lease;
 pub mod log;
@@ -23,6 +24,8 @@ pub mod register;
 pub mod sequence;
 pub mod table;
 
+#[doc(hidden)]
+pub use self::growth::Growth;
 pub use self::{
     blob::Blob,
     decoder::Decoder,

@@ -2,8 +2,13 @@
 //! are the same for groups and eventual collections.
 //!
 //! The *live size* is about the size that a snapshot would have now. The *room* of a store is the
-//! free space of its volume, plus its reserve and what it has written of a snapshot.
+//! free space of its volume, plus its reserve and what is written of snapshots. A larger store on the
+//! volume reduces it.
 
+mod admission;
+
+#[doc(hidden)]
+pub use self::admission::{Budget, Effect, shared_room};
 use crate::{limits, time::Instant};
 
 /// STORE-52: returns the size of the reserve that a store of `bytes` keeps.
@@ -84,8 +89,15 @@ impl Garbage {
     pub(crate) fn poll(&mut self, now: Instant, delays: u32, prompt: bool) -> bool {
         let live = self.live.unwrap_or(u64::MAX);
         let garbage = self.base.saturating_add(self.logged).saturating_sub(live);
-        let (tight, quarter) = (self.is_tight(), live / 4);
-        let worth = if tight { quarter } else { live.saturating_add(quarter) };
+        let is_short = self.is_short();
+        let worth = if is_short {
+            // Writes that do not grow go on, and must not use up the margin of `room_needed`.
+            live / 32
+        } else if self.is_tight() {
+            live / 4
+        } else {
+            live.saturating_add(live / 4)
+        };
         if garbage <= worth.max(limits::GARBAGE_LEAST_BYTES) || !self.fits() {
             self.pause();
             return false;
@@ -94,8 +106,8 @@ impl Garbage {
         // A snapshot that failed is worth another attempt at once only if it has become much smaller.
         let failures = if live < self.attempted / 2 { 0 } else { self.attempts.min(6) };
         let next = now + limits::GARBAGE_DELAY * (delays << failures);
-        let is_due =
-            prompt && garbage > much && failures == 0 || self.due.is_some_and(|at| at <= now);
+        let is_urgent = is_short || garbage > much;
+        let is_due = prompt && is_urgent && failures == 0 || self.due.is_some_and(|at| at <= now);
         self.due = Some(self.due.filter(|_| !is_due).map_or(next, |due| due.min(next)));
         is_due
     }
@@ -181,7 +193,7 @@ mod tests {
         assert_eq!(overwritten(&mut holding(300 * MB)), Some(376));
         assert_eq!(overwritten(&mut holding(10_000)), Some(5));
         assert_eq!(overwritten(&mut Garbage::default()), None, "the live size is unknown");
-        for (room, due) in [(500 * MB, Some(76)), (299 * MB, None)] {
+        for (room, due) in [(500 * MB, Some(76)), (320 * MB, Some(10)), (299 * MB, None)] {
             let mut garbage = holding(300 * MB);
             garbage.set_room(room);
             assert_eq!(overwritten(&mut garbage), due);

@@ -28,6 +28,7 @@ mod delta;
 mod effects;
 mod events;
 mod frames;
+mod growth;
 mod invariants;
 mod join;
 mod members;

@@ -4,7 +4,7 @@ use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
 use mosaik_proto::collections::{
-    Blob, Decoder, Encoder, Exchanged, Register, RestoreError, register::Command,
+    Blob, Decoder, Encoder, Exchanged, Growth, Register, RestoreError, register::Command,
 };
 
 use super::{Content, Kind, RawChange, SessionNumber};
@@ -83,7 +83,11 @@ impl<T: Value, const ONCE: bool> Content for CellContent<T, ONCE> {
     }
 
     fn adds_data(command: &Command) -> bool {
-        matches!(command, Command::Set(Some(_)) | Command::Exchange { new: Some(_), .. })
+        Register::adds_data(command)
+    }
+
+    fn growth(&self, commands: Vec<Command>) -> i64 {
+        self.register.growth(commands)
     }
 
     fn digest(&self) -> u64 {

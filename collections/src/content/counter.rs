@@ -71,6 +71,10 @@ impl Content for CounterContent {
         true
     }
 
+    fn growth(&self, _: Vec<i64>) -> i64 {
+        0
+    }
+
     fn digest(&self) -> u64 {
         self.0.cast_unsigned()
     }

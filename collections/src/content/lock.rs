@@ -10,7 +10,7 @@ use futures_util::{FutureExt, task::AtomicWaker};
 use mosaik_driver::groups::{Admin, GroupFuture, Here, Index, SyncError, Upkeep};
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Lease, Leased, RestoreError, Table,
+        Blob, Decoder, Encoder, Exchanged, Growth, Lease, Leased, RestoreError, Table,
         table::v2::{Command, Condition},
     },
     invariants::{Check, Invariants},
@@ -18,8 +18,8 @@ use mosaik_proto::{
     time::{Instant, earliest},
 };
 
-use super::{Content, Kind, RawChange, SessionNumber, leases::Leases, map::Entries};
-use crate::{Undecodable, key::Raw, types::Types};
+use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
+use crate::{Undecodable, types::Types};
 
 /// The claims on a lock, of which the oldest holds it.
 pub(crate) struct LockContent {
@@ -145,7 +145,12 @@ impl Content for LockContent {
     }
 
     fn adds_data(command: &Command) -> bool {
-        Entries::<Raw, Raw>::adds_data(command)
+        Table::adds_data(command)
+    }
+
+    /// A claim ends with its guard or its process, and the program that frees space may need it.
+    fn growth(&self, _: Vec<Command>) -> i64 {
+        0
     }
 
     fn check_invariants(&self, check: &Check) {

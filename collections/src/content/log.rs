@@ -5,7 +5,7 @@ use std::{any::type_name, marker::PhantomData};
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, RestoreError,
+        Blob, Decoder, Encoder, Growth, RestoreError,
         log::{Command, Log},
     },
     invariants::{Check, Invariants},
@@ -88,7 +88,11 @@ impl<T: Value> Content for LogContent<T> {
     }
 
     fn adds_data(command: &Command) -> bool {
-        matches!(command, Command::Append(_))
+        Log::adds_data(command)
+    }
+
+    fn growth(&self, commands: Vec<Command>) -> i64 {
+        self.log.growth(commands)
     }
 
     fn check_invariants(&self, check: &Check) {

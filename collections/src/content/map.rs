@@ -10,7 +10,7 @@ use std::{
 use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Expiry, Lease, RestoreError, Table,
+        Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, RestoreError, Table,
         table::v2::{Command, Condition, Step},
     },
     invariants::{Check, Invariants},
@@ -129,11 +129,11 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     }
 
     fn adds_data(command: &Command) -> bool {
-        let stores = |step: &Step| !matches!(step, Step::Remove(_) | Step::Renew(_));
-        match command {
-            Command::Transact { then, or_else, .. } => then.iter().chain(or_else).any(stores),
-            command => matches!(command, Command::Insert(_)),
-        }
+        Table::adds_data(command)
+    }
+
+    fn growth(&self, commands: Vec<Command>) -> i64 {
+        self.table.growth(commands)
     }
 
     fn check_invariants(&self, check: &Check) {

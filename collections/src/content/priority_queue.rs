@@ -5,7 +5,7 @@ use std::{any::type_name, marker::PhantomData};
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, Ranking, RestoreError,
+        Blob, Decoder, Encoder, Growth, Ranking, RestoreError,
         ranking::{Came, Command, Ranked},
     },
     invariants::{Check, Invariants},
@@ -110,13 +110,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
     }
 
     fn adds_data(command: &Command) -> bool {
-        matches!(
-            command,
-            Command::Insert(_)
-                | Command::Prioritize(..)
-                | Command::Update(..)
-                | Command::Exchange { new: Some(_), .. }
-        )
+        Ranking::adds_data(command)
+    }
+
+    fn growth(&self, commands: Vec<Command>) -> i64 {
+        self.ranking.growth(commands)
     }
 
     fn check_invariants(&self, check: &Check) {

@@ -5,7 +5,7 @@ use std::{any::type_name, marker::PhantomData, sync::Arc, time::Duration};
 use mosaik_driver::groups::{Here, Index, QueueMetrics, Upkeep};
 use mosaik_proto::{
     collections::{
-        Decoder, Encoder, Expiry, RestoreError,
+        Decoder, Encoder, Expiry, Growth, RestoreError,
         queue::{Answer, Command, Queue, Refusal},
         table::v2,
     },
@@ -165,7 +165,11 @@ impl<T: Value> Content for Jobs<T> {
     }
 
     fn adds_data(command: &Command) -> bool {
-        matches!(command, Command::Push { .. })
+        Queue::adds_data(command)
+    }
+
+    fn growth(&self, commands: Vec<Command>) -> i64 {
+        self.queue.growth(commands)
     }
 
     fn entries(&self) -> impl Iterator<Item = ((), ())> + Send + use<T> {
@@ -193,6 +197,10 @@ impl<T: Value> Content for Jobs<T> {
 
     fn expiry(&mut self) -> Option<&mut Expiry> {
         Some(&mut self.leases.expiry)
+    }
+
+    fn queue(&self) -> Option<&Queue> {
+        Some(&self.queue)
     }
 
     fn job_queue(&self) -> Option<JobQueue> {

@@ -5,7 +5,7 @@ use std::{any::type_name, collections::VecDeque, marker::PhantomData};
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, RestoreError, Sequence,
+        Blob, Decoder, Encoder, Growth, RestoreError, Sequence,
         sequence::{Came, Command},
     },
     invariants::{Check, Invariants},
@@ -81,7 +81,11 @@ impl<T: Value> Content for VecContent<T> {
     }
 
     fn adds_data(command: &Command) -> bool {
-        matches!(command, Command::Extend(_) | Command::PushFront(_) | Command::Insert(..))
+        Sequence::adds_data(command)
+    }
+
+    fn growth(&self, commands: Vec<Command>) -> i64 {
+        self.values.growth(commands)
     }
 
     fn check_invariants(&self, check: &Check) {

@@ -24,8 +24,12 @@ pub struct PendingWrite {
 }
 
 impl PendingWrite {
-    pub(super) fn new(queue: &Arc<WriteQueue>, write: Write) -> Self {
-        let submitted = queue.submit(write, None);
+    pub(super) fn new(
+        queue: &Arc<WriteQueue>,
+        write: Write,
+        growth: impl FnOnce(Write) -> i64,
+    ) -> Self {
+        let submitted = queue.submit(write, growth);
         let number = if let Submitted::Failed(_) = submitted { queue.next_number() } else { 0 };
         Self { queue: Arc::clone(queue), submitted: Some(submitted), waker: None, number }
     }
@@ -81,7 +85,7 @@ impl Drop for PendingWrite {
         // A write that is never awaited cannot report the earlier failure, so it is queued after all.
         if let Some(Submitted::AfterGap(write, refusal)) = submitted {
             self.number = self.queue.next_number();
-            submitted = Some(self.queue.submit(*write, Some(refusal)));
+            submitted = Some(self.queue.readmit(*write, refusal));
         }
         match submitted {
             Some(Submitted::Queued(outcomes, index)) => outcomes.abandon(index, &self.queue.gap),

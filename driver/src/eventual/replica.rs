@@ -3,6 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use mosaik_proto::{
+    collections::Growth,
     eventual::{Change, Content, Write},
     groups::{Index, OperatorError},
     ids::GroupId,
@@ -61,7 +62,9 @@ impl Replica {
 
     /// Queues a write.
     pub fn write(&self, write: Write) -> PendingWrite {
-        PendingWrite::new(&self.member().writes, write)
+        let member = self.member();
+        let growth = |write| member.read(|view| view.content.growth(vec![write]));
+        PendingWrite::new(&member.writes, write, growth)
     }
 
     /// Returns a guard for a write that failed before it was queued.

@@ -11,7 +11,9 @@ use std::{
 };
 
 use mosaik_proto::{
-    eventual::{Dot, Write, WriteError, Written},
+    collections::Growth,
+    compaction::Effect,
+    eventual::{Content, Dot, Write, WriteError, Written},
     groups::Rejection,
     ids::GroupId,
     limits,
@@ -156,8 +158,8 @@ impl WriteQueue {
 
     // --- callers ---------------------------------------------------------------------------
 
-    /// Queues a write. `readmitted` is the number of its earlier refusal, if it had one.
-    pub(super) fn submit(&self, write: Write, readmitted: Option<u64>) -> Submitted {
+    /// Queues a write. `growth` predicts its effect on the size of the content.
+    pub(super) fn submit(&self, write: Write, growth: impl FnOnce(Write) -> i64) -> Submitted {
         let bytes = payload(&write);
         if bytes > limits::COMMAND_BYTES {
             return Submitted::Failed(Failure::TooLarge(bytes));
@@ -166,13 +168,24 @@ impl WriteQueue {
             let state = lock(&self.state);
             state.queued_bytes + state.in_flight_bytes
         };
-        let has_room = self.space.admits(pending, || adds_data(&write));
+        let effect = |_| Some(Effect { logged: bytes as u64, growth: growth(write.clone()) });
+        if !self.space.admits(pending, || Content::adds_data(&write), effect) {
+            let refusal = lock(&self.state).refusal.clone();
+            return Submitted::Failed(refusal.unwrap_or(Failure::Refused(Rejection::DiskFull)));
+        }
+        self.enqueue(write, bytes, None)
+    }
+
+    /// Queues a write that was held back only to report the earlier `refusal`.
+    pub(super) fn readmit(&self, write: Write, refusal: u64) -> Submitted {
+        let bytes = payload(&write);
+        self.enqueue(write, bytes, Some(refusal))
+    }
+
+    fn enqueue(&self, write: Write, bytes: usize, readmitted: Option<u64>) -> Submitted {
         let mut state = lock(&self.state);
         if let Some(refusal) = &state.refusal {
             return Submitted::Failed(refusal.clone());
-        }
-        if !has_room {
-            return Submitted::Failed(Failure::Refused(Rejection::DiskFull));
         }
         let queued = state.queued_bytes;
         match state.gate.admit(&self.gap, queued, limits::COMMANDS_QUEUED_BYTES, readmitted) {
@@ -366,10 +379,6 @@ impl From<WriteError> for Failure {
             _ => Self::Unavailable(error.to_string()),
         }
     }
-}
-
-const fn adds_data(write: &Write) -> bool {
-    !matches!(write, Write::Remove(_) | Write::RemoveMany(_) | Write::RemoveAt(_) | Write::Clear)
 }
 
 /// Returns the size of a write's keys and values.

@@ -235,7 +235,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
-        ExecuteFuture::new(&self.member, self.writes(), until, command)
+        ExecuteFuture::new(&self.member, &self.machine_lock, self.writes(), until, command)
     }
 
     /// Replicates several commands in order. Resolves to the range from the first log index to the
@@ -266,7 +266,13 @@ impl<M: StateMachine> Group<M> {
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
         let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(&self.member, self.writes(), Until::Applied, commands)
+        ExecuteManyFuture::new(
+            &self.member,
+            &self.machine_lock,
+            self.writes(),
+            Until::Applied,
+            commands,
+        )
     }
 
     /// Replicates a command like [`execute`](Self::execute), but resolves as soon as the leader has
@@ -302,7 +308,13 @@ impl<M: StateMachine> Group<M> {
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
         let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(&self.member, self.writes(), Until::Taken, commands)
+        ExecuteManyFuture::new(
+            &self.member,
+            &self.machine_lock,
+            self.writes(),
+            Until::Taken,
+            commands,
+        )
     }
 
     /// Runs [`StateMachine::query`] on this member's state machine.

@@ -141,6 +141,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         false
     }
 
+    /// Predicts how a command changes [`live_bytes`](Self::live_bytes), so that a nearly full disk takes
+    /// it if the state does not grow. The writer locks the state machine for this, which a program that
+    /// writes from `apply` or `read` must not do: that is why it is an option and not a method.
+    #[doc(hidden)]
+    const GROWTH: Option<fn(&Self, &Self::Command) -> i64> = None;
+
     /// Returns background commands to submit, for example to expire entries or clean up after a
     /// dead member. The default does nothing.
     ///

@@ -129,6 +129,11 @@ impl Disk for Directory {
         })
     }
 
+    fn device(&self) -> Option<u64> {
+        let (device, _) = fs::metadata(&self.path).ok()?.id?;
+        Some(device)
+    }
+
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {

@@ -42,6 +42,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Returns the number of the device, whose stores share one budget.
+    #[doc(hidden)]
+    fn device(&self) -> Option<u64> {
+        None
+    }
+
     /// Lists the names of all files in the directory.
     ///
     /// # Errors

@@ -54,6 +54,8 @@ pub(crate) enum Request {
     /// Like [`Call`](Self::Call), for a function that replaces the log. The store is then opened and
     /// reported again, as after [`Task::Wipe`].
     Replace(StoreFn),
+    /// Makes an idle store settle again, which measures its room.
+    Settle,
 }
 
 /// A function that runs on the store's thread. If it poisons the store, that is reopened.
@@ -318,6 +320,7 @@ impl fmt::Debug for Request {
             Self::OpenStaged(_) => f.write_str("OpenStaged"),
             Self::Call(_) => f.write_str("Call"),
             Self::Replace(_) => f.write_str("Replace"),
+            Self::Settle => f.write_str("Settle"),
         }
     }
 }

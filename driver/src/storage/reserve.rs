@@ -1,9 +1,11 @@
-//! A file that keeps room for removals and compaction, in case the disk fills up (STORE-52).
+//! Two files that keep room for removals and compaction, in case the disk fills up (STORE-52).
 //!
-//! Its contents are never read and need no sync, so none of its errors fails the store.
+//! Their contents are never read and need no sync, so none of their errors fails the store. Space is
+//! released by removing a file, because truncation frees nothing on a copy-on-write file system.
 
 use std::{
     io,
+    ops::Range,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -19,12 +21,14 @@ use super::{
     space::Space,
 };
 
-const NAME: &str = "reserve";
+/// Each file has half of the reserve. The last is released first.
+const NAMES: [&str; 2] = ["reserve", "reserve.2"];
 
 /// Sizes the reserve of a store, and keeps its [`Space`] up to date.
 #[derive(Debug, Default)]
 pub(super) struct Reserve {
     pub(super) space: Arc<Space>,
+    lengths: [u64; 2],
     /// The size of the sealed segments, and the number of the active one and their count at the time.
     sealed: (u64, (u64, usize)),
 }
@@ -35,17 +39,18 @@ impl Reserve {
         if !self.space.is_subscribed() {
             return;
         }
-        self.space.set_volume(disk.free_space());
-        self.space.reserve.store(length(disk, NAME), Relaxed);
+        self.space.join_volume(disk);
+        self.lengths = NAMES.map(|name| length(disk, name));
+        self.space.reserve.store(self.bytes(), Relaxed);
         if self.space.claimed.load(Relaxed) {
             self.shrink(disk, 0);
         }
     }
 
     /// Releases half of the reserve for the writes that have failed. The rest waits for a claim.
-    pub(super) fn on_full(&self, disk: &dyn Disk) {
+    pub(super) fn on_full(&mut self, disk: &dyn Disk) {
         if self.bytes() > 0 && !self.space.spent.swap(true, Relaxed) {
-            self.shrink(disk, self.bytes() / 2);
+            self.release_half(disk);
         } else if self.space.claimed.load(Relaxed) {
             self.shrink(disk, 0);
         }
@@ -53,8 +58,8 @@ impl Reserve {
     }
 
     /// Releases the reserve if the snapshot that is about to be written needs it, and then fits.
-    pub(super) fn before_snapshot(&self, disk: &dyn Disk) {
-        self.space.staged.store(0, Relaxed);
+    pub(super) fn before_snapshot(&mut self, disk: &dyn Disk) {
+        self.space.restart_snapshot();
         if self.bytes() == 0 {
             return;
         }
@@ -78,15 +83,15 @@ impl Reserve {
         // A busy log is about to grow back.
         let slack = if idle { 0 } else { limits::SNAPSHOT_AFTER_LEAST_BYTES };
         self.shrink(disk, reserve_bytes(stored + slack));
-        let missing = target.saturating_sub(self.bytes());
+        let missing: u64 =
+            self.lengths.iter().map(|length| (target / 2).saturating_sub(*length)).sum();
         // A snapshot that is being written may have been given the reserve.
         let needed = room_needed(if open.writing.is_some() { self.space.live() } else { 0 });
-        if missing > 0
-            && self.space.free() >= needed.saturating_add(missing)
-            && let Err(error) = self.grow(disk, target)
-        {
-            tracing::debug!(%error, "cannot reserve disk space");
-            let _ = truncate(disk, self.bytes());
+        let needed = needed.saturating_add(self.space.withheld());
+        if missing > 0 && self.space.free() >= needed.saturating_add(missing) {
+            for file in 0..NAMES.len() {
+                self.grow(disk, file, target / 2);
+            }
         }
         if self.bytes() >= target {
             self.space.spent.store(false, Relaxed);
@@ -96,7 +101,7 @@ impl Reserve {
     }
 
     fn bytes(&self) -> u64 {
-        self.space.reserve.load(Relaxed)
+        self.lengths.iter().sum()
     }
 
     fn stored(&mut self, disk: &dyn Disk, open: &Open) -> u64 {
@@ -108,32 +113,76 @@ impl Reserve {
         self.sealed.0 + open.active.end() + open.state.file.as_ref().map_or(0, |file| file.bytes)
     }
 
-    fn grow(&self, disk: &dyn Disk, to: u64) -> io::Result<()> {
-        let from = self.bytes();
-        let file = if from == 0 { disk.create(NAME)? } else { disk.open(NAME)? };
-        // Zeros would take no space on a file system that compresses.
-        let mut noise = blake3::Hasher::new().update(&from.to_le_bytes()).finalize_xof();
-        let mut piece = vec![0; limits::SEGMENT_STEP as usize];
-        for at in (from..to).step_by(piece.len()) {
-            let piece = &mut piece[..(to - at).min(limits::SEGMENT_STEP) as usize];
-            noise.fill(piece);
-            write_full(&*file, piece, at)?;
+    fn release_half(&mut self, disk: &dyn Disk) {
+        let [first, second] = self.lengths;
+        if second > 0 {
+            self.truncate(disk, 1, 0);
+        } else {
+            // The reserve is incomplete, or was written as one file by an older version.
+            self.truncate(disk, 0, 0);
+            self.grow(disk, 0, first / 2);
         }
-        self.space.reserve.store(to, Relaxed);
-        Ok(())
     }
 
-    fn shrink(&self, disk: &dyn Disk, to: u64) {
-        if self.bytes() > to {
-            // A full copy-on-write file system may refuse to truncate, and still remove.
-            let kept = truncate(disk, to).map(|()| to).or_else(|_| disk.remove(NAME).map(|()| 0));
-            self.space.reserve.store(kept.unwrap_or_else(|_| length(disk, NAME)), Relaxed);
+    fn shrink(&mut self, disk: &dyn Disk, to: u64) {
+        for file in 0..NAMES.len() {
+            if self.lengths[file] > to / 2 {
+                self.truncate(disk, file, to / 2);
+            }
         }
+    }
+
+    fn grow(&mut self, disk: &dyn Disk, file: usize, to: u64) {
+        let from = self.lengths[file];
+        if from >= to {
+            return;
+        }
+        match fill(disk, NAMES[file], from..to) {
+            Ok(()) => self.set_length(file, to),
+            Err(error) => {
+                tracing::debug!(%error, "cannot reserve disk space");
+                self.truncate(disk, file, from);
+            }
+        }
+    }
+
+    fn truncate(&mut self, disk: &dyn Disk, file: usize, to: u64) {
+        let name = NAMES[file];
+        // A full copy-on-write file system may refuse to truncate, and still remove.
+        let kept = if to > 0 && disk.open(name).and_then(|file| file.set_length(to)).is_ok() {
+            to
+        } else {
+            disk.remove(name).map_or_else(|_| length(disk, name), |()| 0)
+        };
+        self.set_length(file, kept);
+    }
+
+    fn set_length(&mut self, file: usize, length: u64) {
+        self.lengths[file] = length;
+        self.space.reserve.store(self.bytes(), Relaxed);
     }
 }
 
-fn truncate(disk: &dyn Disk, to: u64) -> io::Result<()> {
-    if to == 0 { disk.remove(NAME) } else { disk.open(NAME)?.set_length(to) }
+impl Drop for Reserve {
+    fn drop(&mut self) {
+        self.space.leave_volume();
+    }
+}
+
+/// Writes a range at the end of a file.
+fn fill(disk: &dyn Disk, name: &str, range: Range<u64>) -> io::Result<()> {
+    let file = if range.start == 0 { disk.create(name)? } else { disk.open(name)? };
+    // Zeros would take no space on a file system that compresses.
+    let mut hasher = blake3::Hasher::new();
+    let mut noise =
+        hasher.update(name.as_bytes()).update(&range.start.to_le_bytes()).finalize_xof();
+    let mut piece = vec![0; limits::SEGMENT_STEP as usize];
+    for at in range.clone().step_by(piece.len()) {
+        let piece = &mut piece[..(range.end - at).min(limits::SEGMENT_STEP) as usize];
+        noise.fill(piece);
+        write_full(&*file, piece, at)?;
+    }
+    Ok(())
 }
 
 fn length(disk: &dyn Disk, name: &str) -> u64 {

@@ -10,29 +10,38 @@ use std::{
 
 use metrics::Gauge;
 use mosaik_proto::{
-    compaction::{reserve_bytes, room_needed, will_compact},
+    compaction::{Budget, Effect, room_needed, shared_room},
     limits,
 };
 
-use super::disk::FreeSpace;
+use super::{
+    disk::{Disk, FreeSpace},
+    volume::{Share, Wake},
+};
 use crate::{allocator::record_turnover, sync::watch::lock};
 
 /// Stands for a size that is not known.
 const UNKNOWN: u64 = u64::MAX;
 
-/// Decides which writes a nearly full disk still takes (STORE-51). Not a stable API.
+/// Keeps the sizes from which a [`Budget`] decides on writes. Not a stable API.
 ///
 /// All values are estimates, so none needs to be ordered with another.
 pub struct Space {
     free: OnceLock<FreeSpace>,
+    share: OnceLock<Share>,
+    wake: OnceLock<Wake>,
     on_room: OnceLock<Box<dyn Fn(u64) + Send + Sync>>,
     live: AtomicU64,
     /// The bytes of the log and its snapshot.
     pub(super) stored: AtomicU64,
     /// The bytes of the reserve, and of the snapshot that is being written.
     pub(super) reserve: AtomicU64,
-    pub(super) staged: AtomicU64,
-    /// The room at the last measurement, and the last one that was reported.
+    staged: AtomicU64,
+    /// True from the start of a snapshot until it has replaced the log or was given up.
+    is_staging: AtomicBool,
+    /// See [`Budget::admit`].
+    overdraft: AtomicU64,
+    /// The room at this store's last measurement, and the last one that was reported.
     room: AtomicU64,
     reported: AtomicU64,
     /// The room that a quorum of the other voters has (GRP-113).
@@ -69,11 +78,15 @@ impl Default for Space {
     fn default() -> Self {
         Self {
             free: OnceLock::new(),
+            share: OnceLock::new(),
+            wake: OnceLock::new(),
             on_room: OnceLock::new(),
             live: AtomicU64::new(UNKNOWN),
             stored: AtomicU64::new(0),
             reserve: AtomicU64::new(0),
             staged: AtomicU64::new(0),
+            is_staging: AtomicBool::new(false),
+            overdraft: AtomicU64::new(0),
             room: AtomicU64::new(UNKNOWN),
             reported: AtomicU64::new(UNKNOWN),
             quorum_room: AtomicU64::new(UNKNOWN),
@@ -108,33 +121,59 @@ impl Space {
         if changed {
             record_turnover(self.live().abs_diff(bytes));
             self.live.store(bytes, Relaxed);
+            self.share_need();
         }
         changed
     }
 
     /// Returns false if a write must be refused. `pending` returns the bytes of earlier writes that
-    /// are not on disk yet. Neither closure is called while the disk has plenty of room.
+    /// are not on disk yet, and `effect` gets the result of `adds_data`. No closure is called while
+    /// the disk has plenty of room.
     #[inline]
-    pub fn admits(&self, pending: impl FnOnce() -> u64, adds_data: impl FnOnce() -> bool) -> bool {
-        let (room, needed) = (self.room.load(Relaxed), room_needed(self.live()));
-        let (spent, quorum_room) = (self.spent.load(Relaxed), self.quorum_room.load(Relaxed));
-        if !spent
-            && room.min(quorum_room) > needed.saturating_add(2 * limits::COMMANDS_QUEUED_BYTES)
-        {
+    pub(crate) fn admits(
+        &self,
+        pending: impl FnOnce() -> u64,
+        adds_data: impl FnOnce() -> bool,
+        effect: impl FnOnce(bool) -> Option<Effect>,
+    ) -> bool {
+        let budget = self.budget();
+        let is_spent = self.spent.load(Relaxed);
+        if !is_spent && budget.is_ample() {
             return true;
         }
         let pending = pending();
-        let quorum_has_room =
-            quorum_room >= needed.max(pending.saturating_add(reserve_bytes(self.live())));
-        if !spent && quorum_has_room && self.has_room(room, pending) {
+        if !is_spent && budget.admits_growth(pending) {
             return true;
         }
         if !adds_data() {
-            self.claim();
+            self.admit_removal(&budget, || effect(false));
             return true;
         }
         // Space may have been freed a moment ago. Only writes to a full disk pay for this call.
-        quorum_has_room && self.has_room(self.room_now(), pending)
+        self.measure_volume();
+        let budget = self.budget();
+        budget.admits_growth(pending)
+            || effect(true).is_some_and(|effect| self.admits_effect(&budget, effect, pending))
+    }
+
+    /// A removal is never refused, and pays the overdraft back.
+    fn admit_removal(&self, budget: &Budget, effect: impl FnOnce() -> Option<Effect>) {
+        self.claim();
+        if self.overdraft.load(Relaxed) > 0
+            && let Some(effect) = effect()
+        {
+            let repaid = |overdraft| Some(budget.overdraft_after(effect, overdraft).min(overdraft));
+            let _ = self.overdraft.fetch_update(Relaxed, Relaxed, repaid);
+        }
+    }
+
+    fn admits_effect(&self, budget: &Budget, effect: Effect, pending: u64) -> bool {
+        let admit = |overdraft| budget.admit(effect, pending, overdraft);
+        let is_admitted = self.overdraft.fetch_update(Relaxed, Relaxed, admit).is_ok();
+        if is_admitted && effect.growth < 0 {
+            self.claim();
+        }
+        is_admitted
     }
 
     pub(crate) fn set_quorum_room(&self, bytes: Option<u64>) {
@@ -150,14 +189,31 @@ impl Space {
 
     /// Returns false if a snapshot is known not to fit.
     pub(crate) fn fits_snapshot(&self) -> bool {
-        self.live() <= self.room.load(Relaxed)
+        self.live() <= self.budget().room
     }
 
-    fn has_room(&self, room: u64, pending: u64) -> bool {
+    #[inline]
+    fn budget(&self) -> Budget {
         let live = self.live();
-        let compacts = will_compact(live, self.stored.load(Relaxed), room);
-        let logged = pending == 0 || pending <= room.saturating_sub(self.reserve.load(Relaxed));
-        logged && (compacts || room >= room_needed(live))
+        let reserve = self.reserve.load(Relaxed);
+        let room = self.share.get().map_or(UNKNOWN, |share| {
+            shared_room(share.available().saturating_add(reserve), share.withheld(), live)
+        });
+        let stored = self.stored.load(Relaxed);
+        Budget { live, stored, room, reserve, quorum_room: self.quorum_room.load(Relaxed) }
+    }
+
+    fn measure_volume(&self) {
+        if let Some(share) = self.share.get() {
+            share.set_free(self.free());
+        }
+    }
+
+    /// Tells the volume how much free space this store needs besides its reserve.
+    fn share_need(&self) {
+        if let Some(share) = self.share.get() {
+            share.set_needed(room_needed(self.live()).saturating_sub(self.reserve.load(Relaxed)));
+        }
     }
 
     // --- used by the store -----------------------------------------------------------------
@@ -166,9 +222,22 @@ impl Space {
         self.on_room.get().is_some()
     }
 
-    pub(super) fn set_volume(&self, free: Option<FreeSpace>) {
-        if let Some(free) = free {
-            self.free.get_or_init(|| free);
+    pub(super) fn set_wake(&self, wake: Wake) {
+        self.wake.get_or_init(|| wake);
+    }
+
+    /// Joins the budget of the disk's volume, if its free space can be measured.
+    pub(super) fn join_volume(&self, disk: &dyn Disk) {
+        let Some(free) = disk.free_space() else { return };
+        self.free.get_or_init(|| free);
+        let device = disk.device().filter(|_| self.free() != UNKNOWN);
+        self.share.get_or_init(|| Share::join(device, self.free(), self.wake.get().cloned()));
+    }
+
+    pub(super) fn leave_volume(&self) {
+        self.end_snapshot();
+        if let Some(share) = self.share.get() {
+            share.leave();
         }
     }
 
@@ -181,8 +250,9 @@ impl Space {
         self.free.get().and_then(|free| free()).unwrap_or(UNKNOWN)
     }
 
-    fn room_now(&self) -> u64 {
-        self.free().saturating_add(self.reserve.load(Relaxed) + self.staged.load(Relaxed))
+    /// Returns the free space that the reserve must leave to a larger store.
+    pub(super) fn withheld(&self) -> u64 {
+        self.share.get().map_or(0, Share::withheld)
     }
 
     /// Returns true while the store has to notice when space is freed. The margin is for other members,
@@ -199,10 +269,55 @@ impl Space {
         before == 0 || before.abs_diff(stored) > step
     }
 
+    /// STORE-78: returns false if a snapshot should wait for those of other stores. One that
+    /// `has_waited` also waits until the files that they have replaced are gone.
+    pub(super) fn take_turn(&self, has_waited: bool) -> bool {
+        let live = self.live();
+        let room = self.free().saturating_add(self.reserve.load(Relaxed));
+        self.begin_snapshot(|unwritten| match unwritten {
+            Some(unwritten) => room >= room_needed(live.saturating_add(unwritten)),
+            None => !has_waited || room >= live,
+        })
+    }
+
+    /// Records the start of a snapshot, which replaces any that was staged.
+    pub(super) fn restart_snapshot(&self) {
+        if self.staged.load(Relaxed) > 0 {
+            self.end_snapshot();
+        }
+        self.begin_snapshot(|_| true);
+    }
+
+    fn begin_snapshot(&self, may_begin: impl FnOnce(Option<u64>) -> bool) -> bool {
+        let begins =
+            self.share.get().is_none_or(|share| share.begin_snapshot(self.live(), may_begin));
+        self.is_staging.fetch_or(begins, Relaxed);
+        begins
+    }
+
+    pub(super) fn end_snapshot(&self) {
+        let staged = self.staged.swap(0, Relaxed);
+        let was_staging = self.is_staging.swap(false, Relaxed);
+        if let Some(share) = self.share.get().filter(|_| was_staging || staged > 0) {
+            share.end_snapshot(staged);
+        }
+    }
+
+    /// Measures the room that the old snapshot has given back by being closed.
+    pub(super) fn on_snapshot_replaced(&self) {
+        if self.is_staging.load(Relaxed) {
+            self.end_snapshot();
+            self.measure(self.stored.load(Relaxed));
+        }
+    }
+
     pub(super) fn on_staged(&self, bytes: u64) {
         // A snapshot releases the overwritten values that it has passed.
         record_turnover(bytes);
         self.staged.fetch_add(bytes, Relaxed);
+        if let Some(share) = self.share.get() {
+            share.on_staged(bytes);
+        }
         self.export_disk();
     }
 
@@ -214,13 +329,20 @@ impl Space {
     }
 
     pub(super) fn measure(&self, stored: u64) {
-        let (room, reported) = (self.room_now(), self.reported.load(Relaxed));
         self.stored.store(stored, Relaxed);
+        self.share_need();
+        self.measure_volume();
+        let room = self.budget().room;
         self.room.store(room, Relaxed);
         self.export_disk();
+        let reported = self.reported.load(Relaxed);
         let needed = room_needed(self.live());
+        if room.min(self.quorum_room.load(Relaxed)) >= needed {
+            self.overdraft.store(0, Relaxed);
+        }
+        let crosses = |limit| (room < limit) != (reported < limit);
         if let Some(on_room) = self.on_room.get()
-            && (room.abs_diff(reported) > room / 16 || (room < needed) != (reported < needed))
+            && (room.abs_diff(reported) > room / 16 || crosses(needed) || crosses(self.live()))
         {
             self.reported.store(room, Relaxed);
             on_room(room);

@@ -17,6 +17,7 @@ use mosaik_proto::{groups::CommitPoint, host::simulation, limits, time::Instant}
 use super::{
     LogStore,
     queue::{Busy, Ended, Hints, Queue, Report, Request, Task},
+    volume::Wake,
     worker::{Next, Worker},
 };
 use crate::{runtime::blocking::Background, sync::watch::lock};
@@ -59,6 +60,9 @@ impl StoreThread {
         report: impl FnMut(Report) + Send + 'static,
     ) -> Self {
         let queue = Arc::new(Queue::new());
+        if let Some(space) = store.space() {
+            space.set_wake(Dispatcher::waker(&queue, background.clone()));
+        }
         let worker = Worker::new(
             store,
             Box::new(report),
@@ -146,6 +150,18 @@ struct Dispatcher {
 }
 
 impl Dispatcher {
+    /// Returns a function that makes the store settle. The store holds it, so its reference is weak.
+    fn waker(queue: &Arc<Queue<Worker>>, background: Background) -> Wake {
+        let queue = Arc::downgrade(queue);
+        Arc::new(move || {
+            if let Some(queue) = queue.upgrade()
+                && let Ok(Some(worker)) = queue.submit(Request::Settle)
+            {
+                Self { queue, background: background.clone() }.call(worker);
+            }
+        })
+    }
+
     /// Runs the worker on a blocking thread.
     fn call(&self, worker: Box<Worker>) {
         let run = WorkerRun { worker: Some(worker), end: CloseGuard(Some(self.clone())) };

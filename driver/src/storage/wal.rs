@@ -150,7 +150,7 @@ impl Wal {
     fn measure(&mut self, idle: bool) {
         let Some(open) = &self.open else { return };
         if open.writing.is_none() && self.staged.is_none() {
-            self.reserve.space.staged.store(0, Relaxed);
+            self.reserve.space.end_snapshot();
         }
         self.reserve.update(&*self.disk, open, idle);
     }
@@ -411,7 +411,13 @@ impl LogStore for Wal {
         open.outdate_snapshot();
         self.spent = true;
         self.put([Record::Base(Box::new(snapshot), Some(file))].into_iter())?;
-        self.sync()
+        self.sync_log()?;
+        (self.staged, self.spent) = (None, false);
+        // The staged bytes still count as room: the old snapshot is open until the new one is.
+        if let Some(open) = &self.open {
+            self.reserve.update(&*self.disk, open, false);
+        }
+        Ok(())
     }
 
     fn open_snapshot(&mut self) -> Result<Option<Box<dyn SnapshotReader>>, StoreError> {

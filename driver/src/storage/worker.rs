@@ -30,6 +30,7 @@ use mosaik_proto::{
 use super::{
     Damage, Loaded, LogStore, ReadOnly, SnapshotReader, Space, StoreError,
     queue::{Hints, Queue, Report, Request, StoreFn, Task},
+    snapshot_turn::SnapshotTurn,
 };
 use crate::{runtime::blocking::Background, sync::watch::lock};
 
@@ -109,6 +110,7 @@ pub(super) struct Worker {
     failure: Option<Failure>,
     unwritable: Option<Unwritable>,
     space: Arc<Space>,
+    turn: SnapshotTurn,
     /// The last error message that was reported, to avoid repeating it.
     reported: Option<String>,
     /// The time until which a locked directory is retried without reporting an error.
@@ -126,6 +128,7 @@ impl Worker {
     ) -> Self {
         Self {
             space: store.space().unwrap_or_default(),
+            turn: SnapshotTurn::default(),
             unwritable: None,
             store,
             report,
@@ -146,6 +149,13 @@ impl Worker {
 
     /// Executes tasks until the worker is idle or the store is closed.
     pub(super) fn serve(&mut self) -> Next {
+        match self.serve_queue() {
+            Next::Rest(until) => Next::Rest(self.turn.deadline(until, self.background.now())),
+            Next::Over => Next::Over,
+        }
+    }
+
+    fn serve_queue(&mut self) -> Next {
         if self.before == PendingWork::Opening {
             self.before = PendingWork::Settling(None);
             self.open();
@@ -153,6 +163,7 @@ impl Worker {
         let mut tasks = Vec::new();
         loop {
             let goes_on = self.queue.take(&mut tasks);
+            self.turn.filter(&mut tasks, &self.space, self.background.now(), !goes_on);
             if !tasks.is_empty() {
                 self.before = PendingWork::Settling(None);
             }
@@ -374,6 +385,7 @@ impl Worker {
             Some(holder) => StoreError::Held { holder },
             None => error,
         };
+        self.space.end_snapshot();
         if self.staging == Staging::Begun {
             self.staging = Staging::Dropped;
             (self.report)(Report::Staged(Err(error.clone())));
@@ -396,6 +408,7 @@ impl Worker {
     fn on_request(&mut self, request: Request) {
         match request {
             Request::Task(task) => self.perform(task),
+            Request::Settle => {}
             Request::DiscardSnapshot(done) => {
                 self.staging = Staging::None;
                 // A failed store has begun no new snapshot, and may still need the staged one.
@@ -534,6 +547,9 @@ impl Worker {
                 self.fail(error);
             }
             opened => (self.report)(Report::Opened(opened)),
+        }
+        if self.staging == Staging::None {
+            self.space.on_snapshot_replaced();
         }
     }
 

@@ -17,22 +17,6 @@ use super::{
 
 /// Of the entries that match, the first with the least effect applies.
 const LIST: &[KnownFailure] = &[
-    // --- stored data ---
-    KnownFailure {
-        name: "backlog-cannot-drain",
-        description: "on a full volume, a transaction that confirms a job is refused although it \
-                      frees space",
-        effect: Effect::Workload,
-        matches: |run| {
-            run.breaks(Progress) && run.says("confirming a job") && run.says("no space left")
-        },
-    },
-    KnownFailure {
-        name: "no-cli-on-full-volume",
-        description: "on a full volume, a node with many groups cannot answer the CLI",
-        effect: Effect::None,
-        matches: |run| run.says("does not respond") && run.host_suffers(Kind::FillVolume),
-    },
     // --- jobs and locks ---
     KnownFailure {
         name: "unawaited-push-lost",

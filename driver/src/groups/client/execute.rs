@@ -9,15 +9,21 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use mosaik_proto::groups::{Index, IndexRange, Rejection};
+use mosaik_proto::{
+    compaction::Effect,
+    groups::{Index, IndexRange, Rejection},
+};
 
 use super::{
     command_queue::{Completion, Proposal, Refused, UnsentWrite, Until},
     encoding::{Unsendable, write},
 };
 use crate::{
+    datum::Datum,
     groups::{
-        apply::response_cache::IndexedResponse, error::CommandError, member::LocalMember,
+        apply::{machine_lock::MachineLock, response_cache::IndexedResponse},
+        error::CommandError,
+        member::LocalMember,
         state_machine::StateMachine,
     },
     telemetry::trace::{Operation, Span},
@@ -36,6 +42,7 @@ pub struct ExecuteFuture<M: StateMachine> {
 impl<M: StateMachine> ExecuteFuture<M> {
     pub(crate) fn new(
         member: &Arc<LocalMember>,
+        machine: &MachineLock<M>,
         writes: bool,
         until: Until,
         command: M::Command,
@@ -43,7 +50,7 @@ impl<M: StateMachine> ExecuteFuture<M> {
         let span = member.callers.tracer.begin(Operation::Execute);
         let stage = {
             let _entered = span.enter();
-            Stage::new(member, writes, until, slice::from_ref(&command))
+            Stage::new(member, machine, writes, until, slice::from_ref(&command))
         };
         Self { command: Some(command), stage, span }
     }
@@ -79,6 +86,7 @@ pub struct ExecuteManyFuture<M: StateMachine> {
 impl<M: StateMachine> ExecuteManyFuture<M> {
     pub(crate) fn new(
         member: &Arc<LocalMember>,
+        machine: &MachineLock<M>,
         writes: bool,
         until: Until,
         commands: Vec<M::Command>,
@@ -86,7 +94,7 @@ impl<M: StateMachine> ExecuteManyFuture<M> {
         let span = member.callers.tracer.begin(Operation::Execute);
         let stage = {
             let _entered = span.enter();
-            Stage::new(member, writes, until, &commands)
+            Stage::new(member, machine, writes, until, &commands)
         };
         Self { commands, stage, span }
     }
@@ -125,13 +133,23 @@ enum Stage<M: StateMachine> {
 
 impl<M: StateMachine> Stage<M> {
     #[inline]
-    fn new(member: &Arc<LocalMember>, writes: bool, until: Until, commands: &[M::Command]) -> Self {
+    fn new(
+        member: &Arc<LocalMember>,
+        machine: &MachineLock<M>,
+        writes: bool,
+        until: Until,
+        commands: &[M::Command],
+    ) -> Self {
         let (queue, space) = (&member.callers.commands, &member.store.space);
         if commands.is_empty() {
             Self::Empty
         } else if !writes {
             Self::Rejected(Rejection::ReadOnly)
-        } else if space.admits(|| queue.pending_bytes(), || commands.iter().any(M::adds_data)) {
+        } else if space.admits(
+            || queue.pending_bytes(),
+            || commands.iter().any(M::adds_data),
+            |adds_data| effect(machine, commands, adds_data),
+        ) {
             Self::submit(member, until, commands, true)
         } else {
             Self::DiskFull(queue.unsent())
@@ -228,6 +246,23 @@ impl<M: StateMachine> Stage<M> {
             drop(Self::submit(member, Until::Applied, commands, false));
         }
     }
+}
+
+/// STORE-76: predicts what the commands do to the store, if the state machine can tell.
+fn effect<M: StateMachine>(
+    machine: &MachineLock<M>,
+    commands: &[M::Command],
+    adds_data: bool,
+) -> Option<Effect> {
+    let growth = M::GROWTH?;
+    let mut logged = 0;
+    for command in commands {
+        logged += command.encode().ok()?.len() as u64;
+    }
+    // A removal is admitted anyway, and may come from a destructor that runs under the lock.
+    let state = if adds_data { machine.read() } else { machine.try_read()? };
+    let growth = commands.iter().map(|command| growth(&state.machine, command)).sum();
+    Some(Effect { logged, growth })
 }
 
 fn unsendable<M: StateMachine>(

@@ -16,6 +16,9 @@ use crate::{
     time::UnixMillis,
 };
 
+/// About the bytes of a job's fixed fields in a snapshot.
+pub(super) const FIELD_BYTES: u64 = 32;
+
 /// The jobs of a queue. Every change costs O(log n).
 #[derive(Clone, Debug, Default)]
 pub(super) struct Jobs {
@@ -156,8 +159,7 @@ impl Jobs {
 
     /// Estimates the size of the jobs in a snapshot.
     pub(super) const fn encoded_bytes(&self) -> u64 {
-        const FIELDS: u64 = 32;
-        self.index.bytes - self.all.len() as u64 * (JOB_OVERHEAD - FIELDS)
+        self.index.bytes - self.all.len() as u64 * (JOB_OVERHEAD - FIELD_BYTES)
     }
 
     pub(super) const fn digest(&self) -> u64 {

@@ -1,0 +1,116 @@
+//! Predicts how writes change the size of a collection, by which a full volume judges them (STORE-76).
+
+use alloc::vec::Vec;
+
+use super::{
+    Ranking, Register, Sequence, Table,
+    log::{self, Log},
+    ranking, register, sequence,
+    table::v2::{self, Step},
+};
+use crate::groups::Index;
+
+/// A collection that can predict the effect of commands on the size of its snapshot.
+pub trait Growth {
+    /// The collection's command.
+    type Command;
+
+    /// Returns false if the command stores no value, whatever the content is.
+    fn adds_data(command: &Self::Command) -> bool;
+
+    /// Returns the bytes that the commands would add if they were applied now, less those that they
+    /// would free.
+    fn growth(&self, commands: Vec<Self::Command>) -> i64;
+}
+
+/// Applies commands to a clone, which shares its data, so that evictions and conditions count too.
+fn dry_run<T: Clone, C>(
+    content: &T,
+    commands: Vec<C>,
+    bytes: impl Fn(&T) -> u64,
+    apply: impl Fn(&mut T, C),
+) -> i64 {
+    let mut after = content.clone();
+    for command in commands {
+        apply(&mut after, command);
+    }
+    bytes(&after).cast_signed() - bytes(content).cast_signed()
+}
+
+impl Growth for Table {
+    type Command = v2::Command;
+
+    fn adds_data(command: &v2::Command) -> bool {
+        let stores = |step: &Step| !matches!(step, Step::Remove(_) | Step::Renew(_));
+        match command {
+            v2::Command::Transact { then, or_else, .. } => then.iter().chain(or_else).any(stores),
+            command => matches!(command, v2::Command::Insert(_)),
+        }
+    }
+
+    fn growth(&self, commands: Vec<v2::Command>) -> i64 {
+        dry_run(self, commands, Self::bytes, |table, command| {
+            table.apply_v2(command, Index::ZERO, drop);
+        })
+    }
+}
+
+impl Growth for Register {
+    type Command = register::Command;
+
+    fn adds_data(command: &register::Command) -> bool {
+        use register::Command::{Exchange, Set};
+        matches!(command, Set(Some(_)) | Exchange { new: Some(_), .. })
+    }
+
+    fn growth(&self, commands: Vec<register::Command>) -> i64 {
+        let bytes = |register: &Self| register.get().map_or(0, |value| value.len() as u64);
+        dry_run(self, commands, bytes, |register, command| {
+            register.apply(command, drop);
+        })
+    }
+}
+
+impl Growth for Sequence {
+    type Command = sequence::Command;
+
+    fn adds_data(command: &sequence::Command) -> bool {
+        use sequence::Command::{Extend, Insert, PushFront};
+        matches!(command, Extend(_) | PushFront(_) | Insert(..))
+    }
+
+    fn growth(&self, commands: Vec<sequence::Command>) -> i64 {
+        dry_run(self, commands, Self::bytes, |sequence, command| {
+            sequence.apply(command, drop);
+        })
+    }
+}
+
+impl Growth for Ranking {
+    type Command = ranking::Command;
+
+    fn adds_data(command: &ranking::Command) -> bool {
+        use ranking::Command::{Exchange, Insert, Prioritize, Update};
+        matches!(command, Insert(_) | Prioritize(..) | Update(..) | Exchange { new: Some(_), .. })
+    }
+
+    fn growth(&self, commands: Vec<ranking::Command>) -> i64 {
+        dry_run(self, commands, Self::bytes, |ranking, command| {
+            ranking.apply(command, drop);
+        })
+    }
+}
+
+impl Growth for Log {
+    type Command = log::Command;
+
+    fn adds_data(command: &log::Command) -> bool {
+        matches!(command, log::Command::Append(_))
+    }
+
+    fn growth(&self, commands: Vec<log::Command>) -> i64 {
+        dry_run(self, commands, Self::snapshot_bytes, |log, command| {
+            log.apply(command, Index::ZERO);
+        })
+    }
+}
