@@ -1,8 +1,10 @@
 //! Disk space comes back, and a full disk can be read and emptied. Runs in virtual time.
 
-mod volume;
+mod copy_on_write;
+mod net_effect;
+mod shared_budget;
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use mosaik::{
     Bytes,
@@ -10,22 +12,75 @@ use mosaik::{
     driver::Network,
     groups::{Blocked, Rejection},
 };
-use mosaik_sim::Cluster;
+use mosaik_sim::{Cluster, Role, level2};
 
-use self::volume::Volume;
 use crate::common::simulated_nodes::{Nodes, modelled};
 
 const KB: usize = 1_000;
 const MB: usize = 1_000 * KB;
+/// The most that an empty collection takes: one step of its log, and a block for each small file.
+const EMPTY: usize = 110 * KB;
 
 fn value(bytes: usize) -> Bytes {
     vec![7; bytes].into()
 }
 
+/// A server's simulated volume.
+struct Volume {
+    files: level2::Volume,
+    /// The bytes that the node uses without any collection.
+    base: u64,
+}
+
+impl Volume {
+    /// Returns the bytes that the collections use.
+    fn used(&self) -> usize {
+        (self.files.used() - self.base) as usize
+    }
+
+    /// Leaves this much space, as another program would.
+    fn set_free(&self, bytes: usize) {
+        self.files.set_capacity(Some(self.files.used() + bytes as u64));
+    }
+
+    /// Leaves no space at all, not even in the last block of a file.
+    fn refuse_all_writes(&self) {
+        self.files.set_copy_on_write(true);
+        self.files.set_capacity(Some(0));
+    }
+
+    fn contents(&self) -> Vec<Vec<u8>> {
+        self.files.files().iter().map(|path| self.files.read(path).expect("a file")).collect()
+    }
+}
+
+/// Starts a server that has `size` bytes for its collections.
 fn start(nodes: &mut Cluster, size: usize) -> (Network, Volume) {
-    let volume = Volume::new(size);
-    let stores = Arc::new(volume.clone());
-    (nodes.start_node(move |builder| builder.with_stores(stores.clone())).network, volume)
+    let host = nodes.add_node(Role::Server, |builder| builder);
+    let network = nodes.start(host);
+    pass(nodes, 1);
+    let files = nodes.world().volume(host);
+    let volume = Volume { base: files.used(), files };
+    volume.set_free(size);
+    (network, volume)
+}
+
+/// Repeats a write, which gets a new number each time, until the volume refuses it. Returns how many
+/// have succeeded.
+fn fill<T, V, F: Future<Output = Result<V, Error<T>>>>(
+    nodes: &mut Cluster,
+    mut write: impl FnMut(u32) -> F,
+) -> u32 {
+    let mut count = 0;
+    // A compaction may make room for a little more.
+    for _ in 0..2 {
+        while !is_disk_full(&nodes.wait(write(count))) {
+            count += 1;
+            assert!(count < 1_000, "the volume cannot hold that much");
+        }
+        pass(nodes, 1);
+    }
+    count
 }
 
 fn pass(nodes: &mut Cluster, seconds: u64) {
@@ -64,13 +119,13 @@ macro_rules! suite {
                 let (mut nodes, _node, volume, map) = filled(8 * MB, 0, 0);
                 for _ in 0..205 {
                     nodes.wait(map.insert(0, value(50 * KB))).expect("there is room");
+                    assert!(volume.used() < 4 * MB, "{}", volume.used());
                 }
-                assert!(volume.peak() < 4 * MB, "{}", volume.peak());
                 pass(&mut nodes, 30);
                 assert!(volume.used() < 200 * KB, "{}", volume.used());
-                let written = volume.written();
+                let contents = volume.contents();
                 pass(&mut nodes, 100);
-                assert_eq!(volume.written(), written, "an idle collection writes nothing");
+                assert!(volume.contents() == contents, "an idle collection writes nothing");
             }
 
             /// GRP-109, EVT-44: also if the process stops before it has compacted.
@@ -86,7 +141,7 @@ macro_rules! suite {
                         map = open(&mut nodes, &node);
                     }
                     pass(&mut nodes, 30);
-                    assert!(volume.used() < 100 * KB && map.is_empty(), "{}", volume.used());
+                    assert!(volume.used() < EMPTY && map.is_empty(), "{}", volume.used());
                 }
             }
 
@@ -153,7 +208,7 @@ macro_rules! suite {
                 drop(map);
                 for _ in 0..2 {
                     pass(&mut nodes, 8);
-                    volume.set_free(0);
+                    volume.refuse_all_writes();
                     let map = open(&mut nodes, &node);
                     pass(&mut nodes, 10);
                     assert_eq!((map.len(), map.try_get(&3)), (11, Ok(Some(value(KB)))));
@@ -244,7 +299,7 @@ fn every_member_gives_its_space_back() {
             nodes.wait(follower.compact()).expect("compacted");
         }
         pass(&mut nodes, if requested { 1 } else { 15 });
-        assert!(members.iter().all(|(.., volume)| volume.used() < 100 * KB));
+        assert!(members.iter().all(|(.., volume)| volume.used() < EMPTY));
     }
 }
 
@@ -258,7 +313,7 @@ fn a_member_that_cannot_record_its_start_stays_apart() {
     for _ in 0..2 {
         drop(map);
         pass(&mut nodes, 8);
-        volume.set_free(0);
+        volume.refuse_all_writes();
         map = open(&node);
         pass(&mut nodes, 8);
         let status = map.admin().status();

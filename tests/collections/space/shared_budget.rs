@@ -1,0 +1,82 @@
+//! The collections on one volume share one budget (STORE-77, STORE-78).
+
+use futures::future::join_all;
+use mosaik::{
+    Bytes,
+    collections::{CollectionConfig, Map, eventual},
+};
+
+use super::{KB, MB, fill, is_disk_full, pass, start, value};
+use crate::common::simulated_nodes::{Nodes, modelled};
+
+#[test]
+fn small_collections_leave_a_large_one_room_to_compact() {
+    let mut nodes = modelled(1);
+    let (node, _volume) = start(&mut nodes, 8 * MB);
+    let large = Map::<u32, Bytes>::new(&node, "large");
+    let small = Map::<u32, Bytes>::new(&node, "small");
+    let cache = eventual::Map::<u32, Bytes>::new(&node, "cache");
+    for key in 0..25 {
+        nodes.wait(large.insert(key, value(100 * KB))).expect("there is room");
+    }
+    for key in 0..8 {
+        nodes.wait(small.insert(key, value(100 * KB))).expect("there is room");
+    }
+    let cached = fill(&mut nodes, |key| cache.insert(key, value(50 * KB)));
+    assert!(cached > 4, "{cached} entries");
+    assert!(is_disk_full(&nodes.wait(small.insert(8, value(KB)))));
+
+    nodes.wait(large.compact()).expect("the largest snapshot fits");
+    nodes.wait(small.compact()).expect("compacted");
+    nodes.wait(cache.compact()).expect("compacted");
+    for key in 0..4 {
+        nodes.wait(large.remove(&key)).expect("removed");
+    }
+    pass(&mut nodes, 3);
+    nodes.wait(large.insert(0, value(KB))).expect("there is room again");
+    nodes.wait(small.insert(8, value(KB))).expect("there is room again");
+    nodes.wait(cache.insert(cached, value(KB))).expect("there is room again");
+}
+
+/// Only one of these snapshots fits at a time, so the content can take more than half of the volume.
+#[test]
+fn snapshots_take_turns() {
+    let mut nodes = modelled(2);
+    let (node, volume) = start(&mut nodes, 100 * MB);
+    let maps = ["a", "b", "c"].map(|name| Map::<u32, Bytes>::new(&node, name));
+    for map in &maps {
+        nodes.wait(map.extend((0..20).map(|key| (key, value(100 * KB))))).expect("there is room");
+    }
+    pass(&mut nodes, 1);
+    volume.set_free(2_400 * KB);
+    for map in &maps {
+        nodes.wait(map.insert(20, value(KB))).expect("each snapshot fits");
+    }
+    for result in nodes.wait(join_all(maps.iter().map(|map| map.compact()))) {
+        result.expect("compacted");
+    }
+}
+
+/// The client has no disk, and the servers have not written to its collection for a while.
+#[test]
+fn an_idle_collection_tells_its_writers_of_the_budget() {
+    let mut nodes = modelled(3);
+    let config = || CollectionConfig::default().with_founders(2);
+    let open = |node: &_, name| Map::<u32, Bytes>::new_with_config(node, name, config());
+    let servers = [(); 2].map(|()| start(&mut nodes, 3 * MB));
+    let maps = servers.each_ref().map(|(node, _)| (open(node, "large"), open(node, "idle")));
+    let (large, idle) = &maps[0];
+    nodes.wait(large.when().online());
+    nodes.wait(idle.when().online());
+    nodes.wait(idle.insert(0, value(KB))).expect("there is room");
+    let client = nodes.start_node(|builder| builder).network;
+    let remote = open(&client, "idle");
+    nodes.wait(remote.when().online());
+    pass(&mut nodes, 5);
+
+    fill(&mut nodes, |key| large.insert(key, value(50 * KB)));
+    assert!(is_disk_full(&nodes.wait(remote.insert(1, value(KB)))));
+    nodes.wait(large.delete()).expect("deleted");
+    pass(&mut nodes, 5);
+    nodes.wait(remote.insert(1, value(KB))).expect("there is room again");
+}
