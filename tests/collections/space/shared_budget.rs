@@ -1,10 +1,13 @@
 //! The collections on one volume share one budget (STORE-77, STORE-78).
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use mosaik::{
     Bytes,
     collections::{CollectionConfig, Map, eventual},
 };
+use mosaik_sim::{DiskFault, Fault, HostId, disk::Habits};
 
 use super::{KB, MB, fill, is_disk_full, pass, start, value};
 use crate::common::simulated_nodes::{Nodes, modelled};
@@ -52,9 +55,16 @@ fn snapshots_take_turns() {
     for map in &maps {
         nodes.wait(map.insert(20, value(KB))).expect("each snapshot fits");
     }
+    // With a constant latency, the stores write in lockstep.
+    let delay = (Duration::from_millis(5), Duration::from_millis(5));
+    let habits = Habits { delay, ..Habits::default() };
+    nodes.world().inject(Fault::Disk(HostId(0), DiskFault::Habits(habits)));
     for result in nodes.wait(join_all(maps.iter().map(|map| map.compact()))) {
         result.expect("compacted");
     }
+    let files = volume.files.files();
+    let snapshots = files.iter().filter(|path| path.extension().is_some_and(|end| end == "snap"));
+    assert_eq!(snapshots.count(), maps.len());
 }
 
 /// The client has no disk, and the servers have not written to its collection for a while.
