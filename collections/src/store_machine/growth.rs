@@ -31,7 +31,7 @@ impl StoreMachine {
                 by_part.into_iter().map(growth).sum()
             }
             Command::Delete { .. } => 0,
-            Command::Since(_, command) => self.growth(command),
+            Command::Since(_, command) | Command::KeepIds(command) => self.growth(command),
         }
     }
 
