@@ -3,5 +3,6 @@
 mod advertising;
 mod hidden_data;
 mod hosts;
+mod procedures;
 mod redundancy;
 mod retiring;
