@@ -66,6 +66,13 @@ async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallibl
             }
         }
     }
+    if target.group.is_none() {
+        let stored = target.named_except(&node.groups().await?)?;
+        for group in stored.iter().filter(|group| group.condition == Condition::Closed) {
+            let advice = "open it and retry, or recover the stopped node";
+            console.err(&format!("{}: skipped (closed): {advice}", title(group)));
+        }
+    }
     if plan.is_empty() {
         return Err("no group to recover; nothing was changed".into());
     }
