@@ -16,9 +16,8 @@ use super::{
     deployment::{Deployment, Flow, Stop},
     journal::Event,
     ledger::{Moment, Rule, Violation},
-    runbook,
     shared::lock,
-    workload::State,
+    workload::{Slot, State},
 };
 use crate::{clock::millis, net::HostId};
 
@@ -206,7 +205,7 @@ impl<'a> Operator<'a> {
             self.give_up(host, &message)?;
             attempts.since = now;
         }
-        if runbook::follow_remedy(self, host, failure)? {
+        if follow_remedy(self, host, failure)? {
             attempts.since = self.deployment.now();
         }
         self.deployment.run_for(RETRY_DELAY)
@@ -249,8 +248,66 @@ impl Attempts {
     }
 }
 
+/// Has the running processes open workloads, one after the other in any order.
+pub(super) fn open_everywhere(operator: &mut Operator<'_>, workloads: &[usize]) -> Flow {
+    for workload in workloads {
+        operator.deployment.set_state(*workload, State::Open);
+    }
+    let mut hosts = operator.deployment.members.with_outsider();
+    operator.rng.shuffle(&mut hosts);
+    for host in hosts {
+        for workload in workloads {
+            if !operator.deployment.hosts.has_opened(host, *workload) {
+                operator.deployment.open(host, *workload);
+            }
+        }
+        operator.pause_up_to(Duration::from_millis(700))?;
+    }
+    Ok(())
+}
+
+/// Opens the closed collections that a command has failed for, and forgets those that are abandoned.
+/// Returns true if there were any.
+pub(super) fn follow_remedy(
+    operator: &mut Operator<'_>,
+    host: HostId,
+    failure: &Failure,
+) -> Flow<bool> {
+    let mut has_acted = false;
+    for title in closed_titles(failure) {
+        let name = title.rsplit_once('#').map(|(name, _)| name);
+        let workloads = &operator.deployment.workloads;
+        let owner = workloads.iter().position(|slot| slot.group() == name);
+        let is_abandoned = |slot: &Slot| slot.state == State::Abandoned && slot.group().is_none();
+        match owner.map(|number| (number, workloads[number].state)) {
+            Some((number, State::Closed | State::Deleted)) => open_everywhere(operator, &[number])?,
+            Some((_, State::Abandoned)) => drop(operator.run(host, &Command::Forget(title))?),
+            None if workloads.iter().any(is_abandoned) => {
+                drop(operator.run(host, &Command::Forget(title))?);
+            }
+            _ => continue,
+        }
+        has_acted = true;
+    }
+    Ok(has_acted)
+}
+
+fn closed_titles(failure: &Failure) -> Vec<String> {
+    match failure {
+        Failure::TimedOut { groups, late } => {
+            groups.iter().filter(|group| is_late_and_stored(group, late)).map(title).collect()
+        }
+        Failure::Problems(lines) => {
+            let closed =
+                lines.iter().filter_map(|line| line.split_once(": failed: the group is not open,"));
+            closed.map(|(title, _)| title.to_owned()).collect()
+        }
+        Failure::Aborted(_) => Vec::new(),
+    }
+}
+
 /// Returns true if a group is not open, and is among the `late` titles of a timeout.
-pub(super) fn is_late_and_stored(group: &GroupState, late: &str) -> bool {
+fn is_late_and_stored(group: &GroupState, late: &str) -> bool {
     matches!(group.condition, Condition::Closed | Condition::Eventual)
         && late.contains(&title(group))
 }

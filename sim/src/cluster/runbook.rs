@@ -12,10 +12,9 @@ use std::time::Duration;
 
 pub(super) use self::{
     backups::{Backup, back_up},
-    closed::follow_remedy,
-    collections::open_everywhere,
     corruption::corrupt,
 };
+pub(super) use super::operator::open_everywhere;
 use super::{
     action::Action, command::Command, deployment::Flow, environment::Factor, journal::Event,
     operator::Operator, workload::State,

@@ -1,43 +1,7 @@
-//! The remedies for collections that are stored, but not open.
-
-use mosaik_driver::operator::{Failure, format::title};
+//! Opens closed collections for the procedures that need their last writes.
 
 use super::{open_everywhere, wait_for_servers};
-use crate::{
-    cluster::{
-        command::Command,
-        deployment::Flow,
-        operator::{Operator, is_late_and_stored},
-        workload::{Slot, State},
-    },
-    net::HostId,
-};
-
-/// Opens the closed collections that a command has failed for, and forgets those that are abandoned.
-/// Returns true if there were any.
-pub(in crate::cluster) fn follow_remedy(
-    operator: &mut Operator<'_>,
-    host: HostId,
-    failure: &Failure,
-) -> Flow<bool> {
-    let mut has_acted = false;
-    for title in closed_titles(failure) {
-        let name = title.rsplit_once('#').map(|(name, _)| name);
-        let workloads = &operator.deployment.workloads;
-        let owner = workloads.iter().position(|slot| slot.group() == name);
-        let is_abandoned = |slot: &Slot| slot.state == State::Abandoned && slot.group().is_none();
-        match owner.map(|number| (number, workloads[number].state)) {
-            Some((number, State::Closed | State::Deleted)) => open_everywhere(operator, &[number])?,
-            Some((_, State::Abandoned)) => drop(operator.run(host, &Command::Forget(title))?),
-            None if workloads.iter().any(is_abandoned) => {
-                drop(operator.run(host, &Command::Forget(title))?);
-            }
-            _ => continue,
-        }
-        has_acted = true;
-    }
-    Ok(has_acted)
-}
+use crate::cluster::{deployment::Flow, operator::Operator, workload::State};
 
 /// Opens all stored collections until every server has their writes, and returns those that were closed.
 pub(super) fn open_all(operator: &mut Operator<'_>) -> Flow<Vec<usize>> {
@@ -60,19 +24,5 @@ pub(super) fn open_all(operator: &mut Operator<'_>) -> Flow<Vec<usize>> {
 pub(super) fn close_again(operator: &mut Operator<'_>, workloads: &[usize]) {
     for workload in workloads {
         operator.deployment.set_state(*workload, State::Closed);
-    }
-}
-
-fn closed_titles(failure: &Failure) -> Vec<String> {
-    match failure {
-        Failure::TimedOut { groups, late } => {
-            groups.iter().filter(|group| is_late_and_stored(group, late)).map(title).collect()
-        }
-        Failure::Problems(lines) => {
-            let closed =
-                lines.iter().filter_map(|line| line.split_once(": failed: the group is not open,"));
-            closed.map(|(title, _)| title.to_owned()).collect()
-        }
-        Failure::Aborted(_) => Vec::new(),
     }
 }

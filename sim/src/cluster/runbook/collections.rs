@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Pace, deploy, wait_for_servers};
+use super::{Pace, deploy, open_everywhere, wait_for_servers};
 use crate::{
     cluster::{
         command::Command,
@@ -57,27 +57,6 @@ pub(super) fn recreate(operator: &mut Operator<'_>, server: HostId, workload: us
         operator.deployment.run_for(Duration::from_secs(1))?;
         open_everywhere(operator, &[workload])?;
         wait_for_servers(operator)?;
-    }
-    Ok(())
-}
-
-/// Has the running processes open workloads, one after the other in any order.
-pub(in crate::cluster) fn open_everywhere(
-    operator: &mut Operator<'_>,
-    workloads: &[usize],
-) -> Flow {
-    for workload in workloads {
-        operator.deployment.set_state(*workload, State::Open);
-    }
-    let mut hosts = operator.deployment.members.with_outsider();
-    operator.rng.shuffle(&mut hosts);
-    for host in hosts {
-        for workload in workloads {
-            if !operator.deployment.hosts.has_opened(host, *workload) {
-                operator.deployment.open(host, *workload);
-            }
-        }
-        operator.pause_up_to(Duration::from_millis(700))?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::{
         deployment::Flow,
         ledger::Moment,
         node::ONLINE_LAG,
-        operator::{Operator, describe},
+        operator::{Operator, describe, follow_remedy},
         role::Role,
     },
     net::HostId,
@@ -119,7 +119,7 @@ fn take_out(operator: &mut Operator<'_>, old: HostId, survivor: HostId) -> Flow 
 /// Returns true if a server has retired, if necessary after its closed collections were opened.
 fn retire(operator: &mut Operator<'_>, server: HostId) -> Flow<bool> {
     let Err(failure) = operator.run(server, &Command::Retire)? else { return Ok(true) };
-    if !closed::follow_remedy(operator, server, &failure)? {
+    if !follow_remedy(operator, server, &failure)? {
         return Ok(false);
     }
     Ok(operator.run(server, &Command::Retire)?.is_ok())
