@@ -159,11 +159,11 @@ impl Site {
         });
         let mut result = None;
         self.cluster.wait_until(|| {
-            result = result.or(results.try_recv().ok());
+            result = result.or_else(|| results.try_recv().ok());
             result.is_some()
         });
         let (code, elapsed) = result.expect("the command has ended");
-        let text = text.lock().unwrap().clone();
+        let text = text.lock().expect("not poisoned").clone();
         Output { code, text, elapsed }
     }
 }
@@ -175,7 +175,11 @@ impl Command {
         match self {
             Self::WaitRedundant => {
                 for group in operator::groups(console, &target, Some(Goal::Redundant)).await? {
-                    console.out(&format!("{:?} is {:?}", group.name.unwrap(), group.condition));
+                    console.out(&format!(
+                        "{:?} is {:?}",
+                        group.name.unwrap_or_default(),
+                        group.condition
+                    ));
                 }
                 Ok(())
             }
@@ -207,13 +211,13 @@ impl Console for Terminal {
     }
 
     fn entropy(&self) -> [u8; 32] {
-        let entropy = &mut *self.entropy.lock().unwrap();
+        let entropy = &mut *self.entropy.lock().expect("not poisoned");
         *entropy = entropy.derive("next");
         *entropy.as_bytes()
     }
 
     fn out(&self, line: &str) {
-        self.text.lock().unwrap().extend([line, "\n"]);
+        self.text.lock().expect("not poisoned").extend([line, "\n"]);
     }
 
     fn err(&self, line: &str) {
