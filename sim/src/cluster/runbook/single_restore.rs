@@ -6,8 +6,8 @@ use mosaik_driver::{groups::control::GroupState, operator::Goal};
 
 use super::{
     backups::{Backup, copy_to, latest_or_new},
-    collections::{open_everywhere, run_delete},
-    wait_for_servers,
+    collections::run_delete,
+    open_everywhere, wait_for_servers,
 };
 use crate::{
     cluster::{
