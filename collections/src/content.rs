@@ -67,6 +67,22 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         None
     }
 
+    /// Returns true if the response to this command can be a [refusal](Self::is_refusal).
+    fn may_refuse(_: &Self::Command) -> bool {
+        false
+    }
+
+    /// Returns true if a response becomes an error of the write.
+    fn is_refusal(_: &Self::Answer) -> bool {
+        false
+    }
+
+    /// Returns true for a command of a worker or a lock. See
+    /// [`WriteOptions::of_session`](mosaik_driver::groups::WriteOptions::of_session).
+    fn is_of_session(_: &Self::Command) -> bool {
+        false
+    }
+
     /// Applies the command at log index `at`, and calls `on_change` for each changed entry. Returns
     /// the response, if this kind of command has one.
     fn apply(

@@ -29,7 +29,7 @@ use crate::{
     store_binding::{Binding, Refusal},
     store_machine::StoreMachine,
     store_reader::PartReader,
-    write::{WriteFuture, call_result, execute},
+    write::{WriteFuture, call_result, execute, options, unsent},
 };
 
 /// A handle to this node's replica of a collection. All handles on a node share one replica.
@@ -230,9 +230,22 @@ impl<C: Content> Handle<C> {
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<T> {
         match &self.location {
-            Location::Standalone(group) => execute(group, input, command),
-            Location::Store(_, part, _) if !part.is_declared() => part.execute(input, command),
-            Location::Store(_, part, _) => part.execute_declared(input, command),
+            Location::Standalone(group) => {
+                let options = options::<C>(&command);
+                execute(group, input, command, options)
+            }
+            Location::Store(_, part, _) if !part.is_declared() => {
+                part.execute::<C, _>(input, command)
+            }
+            Location::Store(_, part, _) => part.execute_declared::<C, _>(input, command),
+        }
+    }
+
+    /// Fails a write without sending it.
+    pub(crate) fn refuse<T: Send + Sync + 'static, R>(&self, error: Error<T>) -> WriteFuture<T, R> {
+        match &self.location {
+            Location::Standalone(group) => unsent(group, error),
+            Location::Store(group, ..) => unsent(group, error),
         }
     }
 
@@ -272,16 +285,20 @@ impl<C: Content> Handle<C> {
             self.read(|content| content.match_stored(command));
         }
         match &self.location {
-            Location::Standalone(group) => match command {
-                Ok(command) => Box::pin(call_result(input, group.call(command), result)),
-                Err(why) => Refusal::Encoding(why).fail(group, input),
-            },
-            Location::Store(_, part, _) => part.call(input, command, |version, answer, input| {
-                match answer.and_then(C::Answer::decode_or_none) {
-                    Some(answer) => result(version, answer, input),
-                    None => Err(Error::Unheard(Some(version))),
+            Location::Standalone(group) => match (options::<C>(&command), command) {
+                (options, Ok(command)) => {
+                    Box::pin(call_result(input, group.call_with(command, options), result))
                 }
-            }),
+                (_, Err(why)) => Refusal::Encoding(why).fail(group, input),
+            },
+            Location::Store(_, part, _) => {
+                part.call::<C, _, _>(input, command, |version, answer, input| {
+                    match answer.and_then(C::Answer::decode_or_none) {
+                        Some(answer) => result(version, answer, input),
+                        None => Err(Error::Unheard(Some(version))),
+                    }
+                })
+            }
         }
     }
 }

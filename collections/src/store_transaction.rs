@@ -3,7 +3,10 @@
 use std::{fmt, future::IntoFuture, sync::Arc, vec::Vec};
 
 use bytes::Bytes;
-use mosaik_driver::{Datum, groups::Group};
+use mosaik_driver::{
+    Datum,
+    groups::{Group, WriteOptions},
+};
 use mosaik_proto::{
     collections::{Exchanged, register, sequence, table::v2 as table},
     ids::GroupId,
@@ -17,7 +20,7 @@ use crate::{
     part_id::Part,
     store_binding::{Binding, Refusal},
     store_machine::{Command, StoreMachine},
-    write::{WriteFuture, store_result},
+    write::{WriteFuture, is_store_refusal, store_result, unsent},
 };
 
 /// A collection that a [`StoreTransaction`] can change.
@@ -161,6 +164,7 @@ struct Inner {
     or_else: Vec<(Arc<Binding>, Bytes)>,
     /// The first error from adding a condition or step, reported on commit.
     error: Option<String>,
+    confirms_job: bool,
 }
 
 impl Inner {
@@ -224,7 +228,7 @@ fn addressed<T: Clone>(
 impl StoreTransaction {
     pub(crate) fn new(group: Group<StoreMachine>) -> Self {
         let (when, then, or_else) = Default::default();
-        Self(Box::new(Inner { group, when, then, or_else, error: None }))
+        Self(Box::new(Inner { group, when, then, or_else, error: None, confirms_job: false }))
     }
 
     /// Adds a condition on a map or a set. All conditions must hold.
@@ -275,8 +279,9 @@ impl StoreTransaction {
         self
     }
 
-    /// Appends a step to each branch.
+    /// Appends a step for a job that is being confirmed to each branch.
     pub(crate) fn in_branches(mut self, then: Encoded, or_else: Encoded) -> Self {
+        self.0.confirms_job = true;
         let then = self.0.step(then);
         self.0.then.extend(then);
         let or_else = self.0.step(or_else);
@@ -296,9 +301,13 @@ impl StoreTransaction {
     /// and [`Error::JobLost`] if a job to confirm was lost. The error contains the transaction, so that it can
     /// be retried.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
+        let mut options = WriteOptions::default();
+        options.of_session = self.0.confirms_job;
+        // There is no response if one of the collections was deleted.
+        options.is_refusal = Some(|response| response.is_none() || is_store_refusal(response));
         let sent = match self.0.command() {
-            Ok(command) => self.0.group.call(command),
-            Err(refusal) => return refusal.fail(&self.0.group.clone(), self),
+            Ok(command) => self.0.group.call_with(command, options),
+            Err(refusal) => return unsent(&self.0.group.clone(), refusal.into_error(self)),
         };
         let generations: Vec<_> = self.0.bindings().map(|it| Arc::clone(&it.generation)).collect();
         let deleted = move |version| generations.iter().any(|it| it.ended_before(version));

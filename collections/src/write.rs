@@ -5,11 +5,12 @@ use std::{pin::Pin, sync::Arc};
 use bytes::Bytes;
 use mosaik_driver::{
     Datum,
-    groups::{Answering, CallError, CallFuture, ExecuteFuture, Group, StateMachine},
+    groups::{Answering, CallError, CallFuture, ExecuteFuture, Group, StateMachine, WriteOptions},
 };
 
 use crate::{
     Error, Version,
+    content::Content,
     key::EncodeError,
     store_binding::{Binding, Refusal},
     store_machine::{self, DECLARED, StoreMachine},
@@ -29,17 +30,50 @@ use crate::{
 pub type WriteFuture<T, R = Version> =
     Pin<Box<dyn Future<Output = Result<R, Error<T>>> + Send + Sync + 'static>>;
 
+/// Returns the options for a write to a collection whose response is not wrapped.
+pub(crate) fn options<C: Content>(command: &Result<C::Command, EncodeError>) -> WriteOptions {
+    let mut options = WriteOptions::default();
+    if let Ok(command) = command {
+        options.of_session = C::is_of_session(command);
+        options.is_refusal = C::may_refuse(command).then_some(is_refusal::<C>);
+    }
+    options
+}
+
+/// A lost response may have been a refusal.
+fn is_refusal<C: Content>(response: Option<&[u8]>) -> bool {
+    response.and_then(C::Answer::decode_or_none).is_none_or(|answer| C::is_refusal(&answer))
+}
+
+/// Like [`is_refusal`], for a collection in a store, whose responses are byte strings.
+fn is_part_refusal<C: Content>(response: Option<&[u8]>) -> bool {
+    is_refusal::<C>(response.and_then(Bytes::decode_or_none).as_deref())
+}
+
+/// Like [`is_part_refusal`], for a write that also declares its types.
+fn is_declared_refusal<C: Content>(response: Option<&[u8]>) -> bool {
+    let response = response.and_then(Bytes::decode_or_none);
+    is_refusal::<C>(response.as_deref().and_then(|response| response.strip_prefix(&[DECLARED])))
+}
+
+/// Returns true if a store has refused a transaction, or the types that a write declares.
+pub(crate) fn is_store_refusal(response: Option<&[u8]>) -> bool {
+    let response = response.and_then(Bytes::decode_or_none);
+    response.is_some_and(|response| StoreMachine::check_response(&response, ()).is_err())
+}
+
 /// Sends a command that has no response.
 pub(crate) fn execute<M: StateMachine, T: Send + Sync + 'static>(
     group: &Group<M>,
     input: T,
     command: Result<M::Command, EncodeError>,
+    options: WriteOptions,
 ) -> WriteFuture<T>
 where
     ExecuteFuture<M>: Send + Sync,
 {
     let sent = match command {
-        Ok(command) => group.execute(command),
+        Ok(command) => group.execute_with(command, options),
         Err(why) => return Refusal::Encoding(why).fail(group, input),
     };
     Box::pin(
@@ -78,12 +112,13 @@ pub(crate) async fn store_result<T, R>(
 impl Binding {
     /// Sends a command, together with the type declaration if the store lacks it. `result` receives
     /// the encoded response, or `None` if the response is unavailable.
-    pub(crate) fn call<T: Send + Sync + 'static, R: 'static>(
+    pub(crate) fn call<C: Content, T: Send + Sync + 'static, R: 'static>(
         self: &Arc<Self>,
         input: T,
-        command: Result<impl Datum, EncodeError>,
+        command: Result<C::Command, EncodeError>,
         result: impl FnOnce(Version, Option<&[u8]>, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> WriteFuture<T, R> {
+        let mut options = options::<C>(&command);
         let command = command.and_then(|command| Ok(command.encode()?)).map_err(Refusal::Encoding);
         let (since, generation) = (self.last_deletion(), Arc::clone(&self.generation));
         let (command, declares) = match command.and_then(|it| Ok((it, self.target()?))) {
@@ -94,7 +129,13 @@ impl Binding {
             ),
             Err(refusal) => return refusal.fail(&self.group, input),
         };
-        let sent = self.group.call(command.since(since));
+        options.is_refusal = match (options.is_refusal, &declares) {
+            (Some(_), Some(_)) => Some(is_declared_refusal::<C>),
+            (Some(_), None) => Some(is_part_refusal::<C>),
+            (None, Some(_)) => Some(is_store_refusal),
+            (None, None) => None,
+        };
+        let sent = self.group.call_with(command.since(since), options);
         let deleted = move |version| generation.ended_before(version);
         Box::pin(store_result(input, sent, deleted, move |version, answer: Bytes, input| {
             let Some(binding) = declares else { return result(version, Some(&answer), input) };
@@ -107,13 +148,14 @@ impl Binding {
     }
 
     /// Like [`execute`](Self::execute), without waiting for a response that could only refuse the types.
-    pub(crate) fn execute_declared<T: Send + Sync + 'static>(
+    pub(crate) fn execute_declared<C: Content, T: Send + Sync + 'static>(
         &self,
         input: T,
-        command: Result<impl Datum, EncodeError>,
+        command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<T> {
+        let options = options::<C>(&command);
         let sent = match command.map_err(Refusal::Encoding).and_then(|it| self.write(&it)) {
-            Ok(command) => self.group.execute(command),
+            Ok(command) => self.group.execute_with(command, options),
             Err(refusal) => return refusal.fail(&self.group, input),
         };
         let generation = Arc::clone(&self.generation);
@@ -126,13 +168,15 @@ impl Binding {
     }
 
     /// Like [`call`](Self::call), for a command without a response.
-    pub(crate) fn execute<T: Send + Sync + 'static>(
+    pub(crate) fn execute<C: Content, T: Send + Sync + 'static>(
         self: &Arc<Self>,
         input: T,
-        command: Result<impl Datum, EncodeError>,
+        command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<T> {
-        let (sent, this) =
-            (self.call(input, command, |version, _, _| Ok(version)), Arc::downgrade(self));
+        let (sent, this) = (
+            self.call::<C, _, _>(input, command, |version, _, _| Ok(version)),
+            Arc::downgrade(self),
+        );
         Box::pin(async move {
             match sent.await {
                 Err(Error::Unheard(Some(version)))
@@ -155,17 +199,30 @@ impl Refusal {
         input: T,
     ) -> WriteFuture<T, R> {
         // A deletion must not fail the writes to other collections, whether or not this one is awaited.
-        let unsent = (!matches!(self, Self::Deleted)).then(|| group.unsent_write());
-        let error = match self {
+        if matches!(self, Self::Deleted) {
+            return Box::pin(async move { Err(Error::Deleted(input)) });
+        }
+        unsent(group, self.into_error(input))
+    }
+
+    pub(crate) fn into_error<T>(self, input: T) -> Error<T> {
+        match self {
             Self::Deleted => Error::Deleted(input),
             Self::Encoding(why) => Error::Encoding(input, why),
             Self::Mismatch(why) => Error::Unavailable(input, why),
-        };
-        Box::pin(async move {
-            if let Some(unsent) = unsent {
-                unsent.report();
-            }
-            Err(error)
-        })
+        }
     }
+}
+
+/// Returns a future that fails with `error`. If it is never polled, the next awaited write fails
+/// instead.
+pub(crate) fn unsent<T: Send + Sync + 'static, R>(
+    group: &Group<impl StateMachine>,
+    error: Error<T>,
+) -> WriteFuture<T, R> {
+    let unsent = group.unsent_write();
+    Box::pin(async move {
+        unsent.report();
+        Err(error)
+    })
 }

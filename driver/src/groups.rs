@@ -99,7 +99,13 @@ pub use self::{
     wait_conditions::{CursorWatcher, GroupFuture, When},
 };
 #[doc(hidden)]
-pub use self::{client::command_queue::UnsentWrite, persist::schema::Versioned};
+pub use self::{
+    client::{
+        command_queue::UnsentWrite,
+        write_options::{IsRefusal, WriteOptions},
+    },
+    persist::schema::Versioned,
+};
 pub use crate::storage::{InMemoryLogStore, LogStore, Wal};
 #[doc(hidden)]
 pub use crate::telemetry::job_queues::QueueMetrics;

@@ -103,6 +103,10 @@ impl Content for LockContent {
         }
     }
 
+    fn is_of_session(_: &Command) -> bool {
+        true
+    }
+
     fn apply(
         &mut self,
         command: Command,

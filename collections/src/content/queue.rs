@@ -117,6 +117,18 @@ impl<T: Value> Content for Jobs<T> {
         Some(Answer::Refused(why))
     }
 
+    fn may_refuse(command: &Command) -> bool {
+        !matches!(command, Command::Open(_) | Command::Revive { .. } | Command::Remove(_))
+    }
+
+    fn is_refusal(answer: &Answer) -> bool {
+        matches!(answer, Answer::Refused(_))
+    }
+
+    fn is_of_session(command: &Command) -> bool {
+        command.receipt().is_some() || matches!(command, Command::Take { .. })
+    }
+
     fn apply(
         &mut self,
         command: Command,

@@ -49,6 +49,14 @@ impl<T: Value> Content for VecContent<T> {
         Self { values: Sequence::default(), value: PhantomData }
     }
 
+    fn may_refuse(command: &Command) -> bool {
+        matches!(command, Command::Insert(..))
+    }
+
+    fn is_refusal(answer: &Came) -> bool {
+        matches!(answer, Came::Nowhere)
+    }
+
     fn apply(
         &mut self,
         command: Command,

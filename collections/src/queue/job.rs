@@ -1,6 +1,6 @@
 //! A job that a worker has received.
 
-use std::{fmt, future::ready, ops::Deref, sync::Arc, time::Duration};
+use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use mosaik_proto::{
     collections::queue::{Command, Failure, JobId, Receipt},
@@ -184,7 +184,7 @@ impl<T: Value> Claim<T> {
     fn send(&self, command: Command) -> WriteFuture<JobId> {
         let id = self.receipt.id;
         if !self.is_current() && !self.handle.when().is_deleted() {
-            return Box::pin(ready(Err(Error::JobLost(id))));
+            return self.handle.refuse(Error::JobLost(id));
         }
         call(&self.handle, id, Ok(command), |version, _| Some(version))
     }

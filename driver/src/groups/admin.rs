@@ -133,6 +133,14 @@ impl Admin {
         })
     }
 
+    /// Returns true if a write of this node is pending or has failed unnoticed. The writes of workers
+    /// and locks do not count.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_unsettled_writes(&self) -> bool {
+        self.member.callers.commands.has_unsettled_writes()
+    }
+
     /// Makes this member call the state machine's `upkeep` soon.
     #[doc(hidden)]
     pub fn request_upkeep(&self) {

@@ -10,6 +10,7 @@ pub(super) mod read_queue;
 pub(crate) mod unreported_failure;
 pub(crate) mod wake_batch;
 pub(crate) mod write_gate;
+pub(super) mod write_options;
 
 use std::{
     collections::BTreeMap,

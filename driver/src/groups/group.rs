@@ -12,6 +12,7 @@ use mosaik_proto::{
 use super::{
     admin::Admin,
     apply::machine_lock::MachineLock,
+    client::write_options::WriteOptions,
     client::{
         command_queue::{UnsentWrite, Until},
         encoding,
@@ -197,6 +198,12 @@ impl<M: StateMachine> Group<M> {
         self.send(Until::Applied, command)
     }
 
+    /// Like [`execute`](Self::execute), for the write of a collection.
+    #[doc(hidden)]
+    pub fn execute_with(&self, command: M::Command, options: WriteOptions) -> ExecuteFuture<M> {
+        self.send_with(Until::Applied, options, command)
+    }
+
     /// Submits an internal command of a collection. Its failure is not reported to the application.
     #[doc(hidden)]
     pub fn execute_in_background(&self, command: &M::Command) {
@@ -235,7 +242,16 @@ impl<M: StateMachine> Group<M> {
     }
 
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
-        ExecuteFuture::new(&self.member, &self.machine_lock, self.writes(), until, command)
+        self.send_with(until, WriteOptions::default(), command)
+    }
+
+    pub(super) fn send_with(
+        &self,
+        until: Until,
+        options: WriteOptions,
+        command: M::Command,
+    ) -> ExecuteFuture<M> {
+        ExecuteFuture::new(&self.member, &self.machine_lock, self.writes(), until, options, command)
     }
 
     /// Replicates several commands in order. Resolves to the range from the first log index to the

@@ -9,7 +9,7 @@ use std::{
 
 use mosaik_proto::groups::Index;
 
-use super::{command_queue::Until, execute::ExecuteFuture};
+use super::{command_queue::Until, execute::ExecuteFuture, write_options::WriteOptions};
 use crate::{
     datum::Datum,
     groups::{
@@ -142,6 +142,17 @@ impl<M: Answering> Group<M> {
     /// [`CallError`] says whether the command was committed.
     pub fn call(&self, command: M::Command) -> CallFuture<M, M::Answer> {
         CallFuture::new(self, command, None)
+    }
+
+    /// Like [`call`](Self::call), for the write of a collection.
+    #[doc(hidden)]
+    pub fn call_with(
+        &self,
+        command: M::Command,
+        options: WriteOptions,
+    ) -> CallFuture<M, M::Answer> {
+        let command = self.send_with(Until::Answered, options, command);
+        CallFuture { command, silent: None, answer: PhantomData }
     }
 }
 

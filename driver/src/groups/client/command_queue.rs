@@ -126,6 +126,8 @@ struct State {
     spare: Vec<Part>,
     /// One past the sequence number of the last command that was submitted with `feed`.
     fed: u64,
+    /// The same for the application's last write that is not a session write.
+    ordinary_end: u64,
     batching: Batching,
     ended: Option<Rejection>,
     gate: WriteGate,
@@ -252,20 +254,34 @@ impl CommandQueue {
             if !matches!(range.outcome, Outcome::Committed { .. }) {
                 call.fail(&self.gap, part.first);
             }
-            let completion = match range.completion(|index| part.indexes(first, index)) {
-                // The caller must not conclude that its earlier writes succeeded too.
-                Completion::Committed(..) if self.gap.precedes(part.first) => Completion::Unknown,
-                Completion::Committed(at, _) if call.until == Until::Answered => {
-                    Completion::Answered(Box::new((at, answer(at))))
+            let mut completion = range.completion(|index| part.indexes(first, index));
+            if let Completion::Committed(at, _) = completion {
+                if call.until == Until::Answered {
+                    let response = answer(at);
+                    let bytes = response.as_ref().and_then(Option::as_deref);
+                    call.on_response(bytes, &self.gap, part.first);
+                    completion = Completion::Answered(Box::new((at, response)));
                 }
-                completion => completion,
-            };
+                // The caller must not conclude that its earlier writes succeeded too.
+                if self.follows_failure(call, part.first) {
+                    completion = Completion::Unknown;
+                }
+            }
             wakers.extend(call.note(part.count as usize, completion));
         }
         let state = &mut *lock(&self.state);
         state.batching.woken.on_woken(wakers.len() - before);
         state.spare = parts;
         state.end_hold()
+    }
+
+    fn follows_failure(&self, call: &Arc<Proposal>, number: u64) -> bool {
+        if call.options.of_session {
+            // A proposal that only the queue holds has no caller to report to.
+            Arc::strong_count(call) > 1 && self.gap.report_to_session(number)
+        } else {
+            self.gap.precedes(number)
+        }
     }
 
     /// Fails all proposals, because the node left the group or shut down. Commands that never
@@ -328,13 +344,19 @@ impl CommandQueue {
     ) -> Result<bool, Refused<E>> {
         let state = &mut *lock(&self.state);
         if state.ended.is_none() {
-            match state.gate.admit(&self.gap, state.queued_bytes(), self.limit, None) {
+            let queued = state.queued_bytes();
+            let admitted = if call.options.of_session {
+                state.gate.admit_session(&self.gap, queued, self.limit)
+            } else {
+                state.gate.admit(&self.gap, queued, self.limit, None)
+            };
+            match admitted {
                 Ok(()) => {}
                 Err(Denied::Full) => return Err(Refused::Full),
                 Err(Denied::Gap(refusal)) => return Err(Refused::Gap(refusal)),
             }
         }
-        state.push(call, write)
+        state.push_for_application(call, write)
     }
 
     /// Queues a further command of a proposal. The limit applies to whole proposals, so it is not
@@ -344,7 +366,7 @@ impl CommandQueue {
         call: &Arc<Proposal>,
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
     ) -> Result<bool, Refused<E>> {
-        lock(&self.state).push(call, write)
+        lock(&self.state).push_for_application(call, write)
     }
 
     /// Returns true if a proposal that got [`Refused::Gap`] and was dropped unawaited may be queued
@@ -357,6 +379,24 @@ impl CommandQueue {
     /// Records that a caller has received this error, so later writes are accepted again.
     pub(crate) fn on_reported(&self, why: Rejection) {
         lock(&self.state).gate.on_reported(&self.gap, why);
+    }
+
+    /// Like [`on_reported`](Self::on_reported), for a session write.
+    pub(crate) fn on_reported_to_session(&self, why: Rejection) {
+        let state = &mut *lock(&self.state);
+        state.gate.on_reported_to_session(&self.gap, why, state.accepted.0);
+    }
+
+    /// Records that a write which got [`Refused::Full`] was dropped without being awaited.
+    pub(crate) fn on_lost_to_overflow(&self) {
+        lock(&self.state).gate.on_lost_to_overflow();
+    }
+
+    /// Returns true if a write other than a session write is pending, or has failed unnoticed.
+    pub(crate) fn has_unsettled_writes(&self) -> bool {
+        let state = lock(&self.state);
+        let is_pending = state.parts.front().is_some_and(|part| part.first < state.ordinary_end);
+        is_pending || self.gap.is_open()
     }
 
     /// Returns a guard for a write that failed before it was queued.
@@ -381,6 +421,19 @@ impl State {
     /// The memory of the commands that the core has not taken yet.
     const fn queued_bytes(&self) -> u64 {
         self.accepted.1.saturating_sub(self.taken.1) + (self.accepted.0 - self.taken.0) * OVERHEAD
+    }
+
+    #[inline]
+    fn push_for_application<E>(
+        &mut self,
+        call: &Arc<Proposal>,
+        write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
+    ) -> Result<bool, Refused<E>> {
+        let notify = self.push(call, write)?;
+        if !call.options.of_session {
+            self.ordinary_end = self.accepted.0;
+        }
+        Ok(notify)
     }
 
     #[inline]

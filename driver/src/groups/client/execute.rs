@@ -17,6 +17,7 @@ use mosaik_proto::{
 use super::{
     command_queue::{Completion, Proposal, Refused, UnsentWrite, Until},
     encoding::{Unsendable, write},
+    write_options::WriteOptions,
 };
 use crate::{
     datum::Datum,
@@ -45,12 +46,13 @@ impl<M: StateMachine> ExecuteFuture<M> {
         machine: &MachineLock<M>,
         writes: bool,
         until: Until,
+        options: WriteOptions,
         command: M::Command,
     ) -> Self {
         let span = member.callers.tracer.begin(Operation::Execute);
         let stage = {
             let _entered = span.enter();
-            Stage::new(member, machine, writes, until, slice::from_ref(&command))
+            Stage::new(member, machine, writes, until, options, slice::from_ref(&command))
         };
         Self { command: Some(command), stage, span }
     }
@@ -94,7 +96,7 @@ impl<M: StateMachine> ExecuteManyFuture<M> {
         let span = member.callers.tracer.begin(Operation::Execute);
         let stage = {
             let _entered = span.enter();
-            Stage::new(member, machine, writes, until, &commands)
+            Stage::new(member, machine, writes, until, WriteOptions::default(), &commands)
         };
         Self { commands, stage, span }
     }
@@ -117,12 +119,12 @@ enum Stage<M: StateMachine> {
     /// The commands were not queued.
     Rejected(Rejection),
     /// The queue overflowed.
-    Full(Arc<LocalMember>),
+    Full { member: Arc<LocalMember>, of_session: bool },
     /// The commands add data, for which the disk has no room.
     DiskFull(UnsentWrite),
     /// An earlier write failed unnoticed. This call reports that if it is polled, and is queued after
     /// all if it is dropped, so that a program which never awaits its writes recovers from an outage.
-    AfterGap { member: Arc<LocalMember>, refusal: u64 },
+    AfterGap { member: Arc<LocalMember>, refusal: u64, of_session: bool },
     /// The command at this position cannot be sent. Those before it are queued.
     Unsendable(Box<(usize, Unsendable<M::Command>, UnsentWrite)>),
     /// There are no commands.
@@ -138,6 +140,7 @@ impl<M: StateMachine> Stage<M> {
         machine: &MachineLock<M>,
         writes: bool,
         until: Until,
+        options: WriteOptions,
         commands: &[M::Command],
     ) -> Self {
         let (queue, space) = (&member.callers.commands, &member.store.space);
@@ -150,7 +153,7 @@ impl<M: StateMachine> Stage<M> {
             || commands.iter().any(M::adds_data),
             |adds_data| effect(machine, commands, adds_data),
         ) {
-            Self::submit(member, until, commands, true)
+            Self::submit(member, until, options, commands, true)
         } else {
             Self::DiskFull(queue.unsent())
         }
@@ -161,11 +164,13 @@ impl<M: StateMachine> Stage<M> {
     fn submit(
         member: &Arc<LocalMember>,
         until: Until,
+        options: WriteOptions,
         commands: &[M::Command],
         checked: bool,
     ) -> Self {
         let (queue, tracer) = (&member.callers.commands, &member.callers.tracer);
-        let call = Proposal::new(commands.len(), until);
+        let call = Proposal::with_options(commands.len(), until, options);
+        let of_session = options.of_session;
         let mut wake = false;
         let queued = commands.iter().enumerate().try_for_each(|(at, command)| {
             let encode = |batch: &mut _, long| write(command, batch, long, tracer);
@@ -186,9 +191,9 @@ impl<M: StateMachine> Stage<M> {
                 call.close(commands.len() - at);
                 Self::Queued(call)
             }
-            Err((_, Refused::Full)) => Self::Full(Arc::clone(member)),
+            Err((_, Refused::Full)) => Self::Full { member: Arc::clone(member), of_session },
             Err((_, Refused::Gap(refusal))) => {
-                Self::AfterGap { member: Arc::clone(member), refusal }
+                Self::AfterGap { member: Arc::clone(member), refusal, of_session }
             }
             Err((at, Refused::Unwritten(why))) => {
                 Self::Unsendable(Box::new((at, why, queue.unsent())))
@@ -210,8 +215,12 @@ impl<M: StateMachine> Stage<M> {
             span.end(completion.error());
             return Poll::Ready(result(completion, commands));
         }
-        let reported = |member: &LocalMember, why| {
-            member.callers.commands.on_reported(why);
+        let reported = |member: &LocalMember, of_session, why| {
+            if of_session {
+                member.callers.commands.on_reported_to_session(why);
+            } else {
+                member.callers.commands.on_reported(why);
+            }
             why
         };
         let why = match std::mem::replace(self, Self::Done) {
@@ -230,8 +239,12 @@ impl<M: StateMachine> Stage<M> {
                 unsent.report();
                 Rejection::DiskFull
             }
-            Self::Full(member) => reported(&member, Rejection::QueueFull),
-            Self::AfterGap { member, .. } => reported(&member, Rejection::EarlierWriteFailed),
+            Self::Full { member, of_session } => {
+                reported(&member, of_session, Rejection::QueueFull)
+            }
+            Self::AfterGap { member, of_session, .. } => {
+                reported(&member, of_session, Rejection::EarlierWriteFailed)
+            }
         };
         Poll::Ready(Err(CommandError::Rejected(commands(), why)))
     }
@@ -240,10 +253,14 @@ impl<M: StateMachine> Stage<M> {
     /// earlier failure.
     #[inline]
     fn abandon(&self, commands: &[M::Command]) {
-        if let Self::AfterGap { member, refusal } = self
-            && member.callers.commands.readmit(*refusal)
-        {
-            drop(Self::submit(member, Until::Applied, commands, false));
+        match self {
+            Self::AfterGap { member, refusal, .. } if member.callers.commands.readmit(*refusal) => {
+                // The earlier failure is still unreported, so a refusal of this write adds nothing.
+                let options = WriteOptions::default();
+                drop(Self::submit(member, Until::Applied, options, commands, false));
+            }
+            Self::Full { member, .. } => member.callers.commands.on_lost_to_overflow(),
+            _ => {}
         }
     }
 }

@@ -10,6 +10,8 @@ use super::unreported_failure::UnreportedFailure;
 pub(crate) struct WriteGate {
     /// True from an overflow until a caller has received that error.
     overflowed: bool,
+    /// True if a write that the overflow refused was dropped without being awaited.
+    lost_to_overflow: bool,
     /// The number of writes that were refused because of an unreported failure.
     refusals: u64,
 }
@@ -38,6 +40,27 @@ impl WriteGate {
         if let Some(refusal) = retry.filter(|it| *it != self.refusals || !gap.is_open()) {
             return Err(Denied::Gap(refusal));
         }
+        self.check(gap, queued, limit, retry.is_none() && gap.is_open())
+    }
+
+    /// Like [`admit`](Self::admit), for the first attempt of a session write.
+    pub(crate) fn admit_session(
+        &mut self,
+        gap: &UnreportedFailure,
+        queued: u64,
+        limit: u64,
+    ) -> Result<(), Denied> {
+        self.check(gap, queued, limit, gap.blocks_sessions())
+    }
+
+    #[inline]
+    fn check(
+        &mut self,
+        gap: &UnreportedFailure,
+        queued: u64,
+        limit: u64,
+        reports_gap: bool,
+    ) -> Result<(), Denied> {
         if !self.overflowed && queued >= limit {
             self.overflowed = true;
             gap.on_overflow(limit);
@@ -45,17 +68,43 @@ impl WriteGate {
         if self.overflowed {
             return Err(Denied::Full);
         }
-        if retry.is_none() && gap.is_open() {
+        if reports_gap {
             self.refusals += 1;
             return Err(Denied::Gap(self.refusals));
         }
         Ok(())
     }
 
+    /// Records that a write which the overflow refused was dropped without being awaited.
+    pub(crate) const fn on_lost_to_overflow(&mut self) {
+        self.lost_to_overflow = self.overflowed;
+    }
+
+    /// Records that a session write has received this error. Other writes still have to report it.
+    /// `next` is the number of the next command.
+    pub(crate) fn on_reported_to_session(
+        &mut self,
+        gap: &UnreportedFailure,
+        why: Rejection,
+        next: u64,
+    ) {
+        if why == Rejection::QueueFull {
+            self.overflowed = false;
+            if !std::mem::take(&mut self.lost_to_overflow) {
+                return;
+            }
+            gap.open(next, &why);
+        }
+        gap.close_for_sessions();
+    }
+
     /// Records that a caller has received this error, so later writes are accepted again.
     pub(crate) fn on_reported(&mut self, gap: &UnreportedFailure, why: Rejection) {
         match why {
-            Rejection::QueueFull => self.overflowed = false,
+            Rejection::QueueFull => {
+                self.overflowed = false;
+                self.lost_to_overflow = false;
+            }
             Rejection::EarlierWriteFailed => gap.close(),
             _ => {}
         }

@@ -85,6 +85,20 @@ pub enum Command {
     Expire(Vec<(Blob, Index)>),
 }
 
+impl Command {
+    /// Returns the delivery that the command is about, if any.
+    #[must_use]
+    pub const fn receipt(&self) -> Option<Receipt> {
+        match self {
+            Self::Confirm(receipt)
+            | Self::Check(receipt)
+            | Self::Release { receipt, .. }
+            | Self::Extend { receipt, .. } => Some(*receipt),
+            _ => None,
+        }
+    }
+}
+
 /// The response to a [`Command`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

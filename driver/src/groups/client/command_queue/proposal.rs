@@ -10,7 +10,7 @@ use std::{
 
 use mosaik_proto::groups::{Index, Outcome, Rejection};
 
-use crate::groups::client::unreported_failure::UnreportedFailure;
+use crate::groups::client::{unreported_failure::UnreportedFailure, write_options::WriteOptions};
 use crate::{
     groups::apply::response_cache::IndexedResponse, sync::multipart_result::MultipartResult,
 };
@@ -72,18 +72,32 @@ pub(crate) enum Until {
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(super) until: Until,
+    pub(super) options: WriteOptions,
     answer: MultipartResult<Completion>,
     /// True once the caller has polled. A caller that then stops waiting knows that the outcome is
     /// unknown.
     awaited: AtomicBool,
     /// Where to record a failure if the proposal is dropped without having been awaited.
-    failed: OnceLock<(Arc<UnreportedFailure>, u64)>,
+    failed: OnceLock<Failed>,
+}
+
+/// The first command of a proposal that has failed.
+#[derive(Debug)]
+struct Failed {
+    gap: Arc<UnreportedFailure>,
+    number: u64,
+    /// True if the command was committed, and the state machine refused it.
+    is_committed: bool,
 }
 
 impl Proposal {
     pub(crate) fn new(commands: usize, until: Until) -> Arc<Self> {
+        Self::with_options(commands, until, WriteOptions::default())
+    }
+
+    pub(crate) fn with_options(commands: usize, until: Until, options: WriteOptions) -> Arc<Self> {
         let (answer, awaited) = (MultipartResult::new(commands), AtomicBool::new(false));
-        Arc::new(Self { until, answer, awaited, failed: OnceLock::new() })
+        Arc::new(Self { until, options, answer, awaited, failed: OnceLock::new() })
     }
 
     /// Polls for the result, which is ready when all commands have completed.
@@ -110,16 +124,33 @@ impl Proposal {
 
     /// Records that the command with this number failed.
     pub(super) fn fail(&self, gap: &Arc<UnreportedFailure>, number: u64) {
-        self.failed.get_or_init(|| (Arc::clone(gap), number));
+        self.failed.get_or_init(|| Failed { gap: Arc::clone(gap), number, is_committed: false });
+    }
+
+    /// Records the response to the command with this number, which may be a refusal.
+    pub(super) fn on_response(
+        &self,
+        response: Option<&[u8]>,
+        gap: &Arc<UnreportedFailure>,
+        number: u64,
+    ) {
+        // A caller that waits decodes the response itself.
+        let is_refusal = self.options.is_refusal.filter(|_| !self.awaited.load(Ordering::Relaxed));
+        if is_refusal.is_some_and(|is_refusal| is_refusal(response)) {
+            self.failed.get_or_init(|| Failed { gap: Arc::clone(gap), number, is_committed: true });
+        }
     }
 }
 
 impl Drop for Proposal {
     fn drop(&mut self) {
-        if let Some((gap, number)) = self.failed.get()
-            && !*self.awaited.get_mut()
-        {
-            gap.open(*number, &"it was rejected or timed out");
+        match self.failed.get().filter(|_| !*self.awaited.get_mut()) {
+            Some(Failed { gap, number, is_committed: true }) => {
+                let cause = "the collection refused it, for example because a queue is full";
+                gap.open_without_blocking_sessions(*number, &cause);
+            }
+            Some(Failed { gap, number, .. }) => gap.open(*number, &"it was rejected or timed out"),
+            None => {}
         }
     }
 }
