@@ -22,6 +22,7 @@ pub mod queue;
 pub mod ranking;
 pub mod register;
 pub mod sequence;
+mod session;
 pub mod table;
 
 #[doc(hidden)]

@@ -122,7 +122,8 @@ pub use self::{
     index::{Cursor, Index, IndexRange},
     operator_notices::Notice,
     optional_events::{
-        CommitPoint, DeletionInput, Fact, MemberOptions, MissingSeeds, Report, SetAside,
+        CommitPoint, DeletionInput, Fact, MemberOptions, MissingSeeds, Report, SessionState,
+        SetAside,
     },
     rejection::Rejection,
     restore::Restore,
@@ -287,6 +288,7 @@ impl GroupsCore {
             | Fact::Committed { group, .. }
             | Fact::RemoveVoter { group, .. }
             | Fact::Probe { group, .. }
+            | Fact::Session { group, .. }
             | Fact::SkipPast { group, .. }
             | Fact::CheckUpgraded { group, .. }
             | Fact::CheckRedundancy { group, .. }

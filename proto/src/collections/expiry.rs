@@ -1,4 +1,4 @@
-//! Expiry of TTL entries and ephemeral entries (COL-01 to COL-07).
+//! Expiry of TTL entries and ephemeral entries (COL-01 to COL-07, COL-18 to COL-21).
 //!
 //! Members share no clock. Each one times an entry from the moment it applied the write, and the
 //! leader removes it through the log, so all members remove it at the same index and never early.
@@ -8,14 +8,17 @@
 
 mod batch;
 mod command_ages;
+mod exact_ages;
 mod invariants;
+mod member;
 mod sessions;
 mod timers;
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use self::{batch::Batch, sessions::Holders, timers::Timers};
+pub use self::member::{Member, Outage};
+use self::{batch::Batch, member::Probing, sessions::Holders, timers::Timers};
 use super::{
     Blob, Lease, Table,
     table::v2::{Command, Step},
@@ -52,8 +55,8 @@ pub struct Expiry {
     holders: Holders,
     /// Keys that may have got or lost a TTL since the last poll.
     written: Vec<Blob>,
-    /// The last checkpoint of another process, if it arrived since the last poll.
-    checkpoint: Option<Vec<(Index, u64)>>,
+    /// The checkpoints of other processes that have arrived since the last poll.
+    checkpoints: Vec<Vec<(Index, u64)>>,
     /// The share of the expiry window that proposed removals use, and the time at which they count
     /// as lost.
     in_flight: (usize, Instant),
@@ -68,7 +71,7 @@ impl Expiry {
             timers: Timers::default(),
             holders: Holders::default(),
             written: Vec::new(),
-            checkpoint: None,
+            checkpoints: Vec::new(),
             in_flight: (0, Instant::ZERO),
         }
     }
@@ -108,9 +111,13 @@ impl Expiry {
             Command::Remove(keys) => keys.iter().for_each(|key| self.on_overwrite(key)),
             Command::Clear => self.timers.clear(),
             Command::End(keys) => match &keys[..] {
-                [(bytes, CHECKPOINT)] => match wire::decode::<([u8; 8], _)>(bytes) {
-                    Ok((session, _)) if session == self.session => {}
-                    Ok((_, ages)) => self.checkpoint = Some(ages),
+                [(bytes, CHECKPOINT)] => match wire::decode::<([u8; 8], Vec<_>)>(bytes) {
+                    Ok((session, ages)) if session == self.session => {
+                        if ages.is_empty() {
+                            self.timers.exact_ages().on_request_applied();
+                        }
+                    }
+                    Ok((_, ages)) => self.checkpoints.push(ages),
                     Err(error) => tracing::warn!(%error, "ignoring a malformed TTL checkpoint"),
                 },
                 keys => self.in_flight.0 = self.in_flight.0.saturating_sub(batch::weight(keys)),
@@ -136,6 +143,7 @@ impl Expiry {
     pub fn is_idle(&self, table: &Table) -> bool {
         !table.has_leases()
             && self.written.is_empty()
+            && self.checkpoints.is_empty()
             && self.timers.is_idle()
             && self.holders.is_idle()
     }
@@ -148,12 +156,25 @@ impl Expiry {
         env: Env,
         probe: impl FnMut(&PeerId) -> Duration,
     ) -> (Vec<Command>, Option<Instant>) {
+        self.poll_on(table, env, &mut Probing(probe))
+    }
+
+    /// Like [`poll`](Self::poll), on a member that also knows of outages and of its peers' sessions.
+    pub fn poll_on(
+        &mut self,
+        table: &Table,
+        env: Env,
+        member: &mut impl Member,
+    ) -> (Vec<Command>, Option<Instant>) {
         let now = env.now;
         // The extra budget keeps expiry from falling behind a steady stream of writes.
         let budget = limits::EXPIRY_KEYS + self.written.len();
         let written = core::mem::take(&mut self.written);
-        self.timers.update(table, env, &written, self.checkpoint.take());
-        self.holders.update(table, env, self.session, probe);
+        for ages in core::mem::take(&mut self.checkpoints) {
+            self.timers.on_checkpoint(&ages, env, member.can_vote());
+        }
+        self.timers.update(table, env, &written);
+        self.holders.update(table, env, self.session, member);
         if now >= self.in_flight.1 {
             self.in_flight.0 = 0;
         }
@@ -161,16 +182,21 @@ impl Expiry {
         let mut batch = Batch::new(if room { budget } else { 0 });
         // A member may be waiting for a lock, so ephemeral entries go first.
         let holders = self.holders.collect(table, now, &mut batch);
-        let timers = self.timers.collect(table, env, budget, &mut batch);
+        let timers = self.timers.collect(table, env, budget, &mut batch, member);
         let mut commands = Vec::new();
         let keys = batch.into_keys();
         if !keys.is_empty() {
             self.in_flight = (self.in_flight.0 + batch::weight(&keys), now + limits::LEASE_AGAIN);
             commands.push(Command::End(keys));
         }
-        if let Some(ages) = self.timers.checkpoint(env) {
+        let exchanged = self.timers.exchange(env, member.can_vote());
+        for ages in self.timers.checkpoint(env).into_iter().chain(exchanged) {
             let bytes = wire::encode(&(self.session, ages));
             commands.push(Command::End(Vec::from([(Blob::from(&bytes[..]), CHECKPOINT)])));
+        }
+        if env.online_as.is_none() && self.timers.exact_ages().has_request() {
+            // The next host of a rolling restart stops soon after this one is online.
+            member.poll_when_online();
         }
         // With a full window, the next applied removal causes a poll.
         let removals = earliest([holders, timers]);

@@ -103,6 +103,9 @@ abilities! {
     /// Continues offsets and job ids above those of a store's deleted collections (COL-32).
     #[doc(hidden)]
     ID_FLOOR = 29,
+    /// Reads the state of a member's sessions, honours their timeouts, and applies the gated commands
+    /// of queues (COL-18, COL-19, QUE-23).
+    SESSIONS = 31,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

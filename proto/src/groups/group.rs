@@ -12,6 +12,7 @@
 //! | [`LogOnDisk`] | the read of unloaded entries |
 //! | [`Repair`] | the replacement of corrupt files |
 //! | [`Readiness`] | the published status |
+//! | [`Sessions`] | whether this member's locks and workers are alive |
 //!
 //! A handler only records what happened and sets [`Changes`]. Whatever follows from that belongs in
 //! [`Group::settle`], which is the only place where the order of the parts matters.
@@ -32,6 +33,7 @@ mod redundancy_checks;
 mod removals;
 mod repair;
 mod schemas;
+mod session_state;
 
 use alloc::vec::Vec;
 
@@ -39,6 +41,7 @@ use self::{
     deletion::Deletion, eligibility::Eligibility, failover::Failover, log_on_disk::LogOnDisk,
     readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
     redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
+    session_state::Sessions,
 };
 use super::{
     Fact, GroupConfig, Input, Rejection, context::Cx, dirty_flags::Changes, member::LocalMember,
@@ -65,6 +68,7 @@ pub(super) struct Group {
     log_on_disk: LogOnDisk,
     repair: Repair,
     readiness: Readiness,
+    sessions: Sessions,
     /// A reusable buffer for committed entries, empty between steps.
     runs: Vec<Run>,
 }
@@ -83,6 +87,7 @@ impl Group {
             log_on_disk: LogOnDisk::default(),
             repair: Repair::default(),
             readiness: Readiness::new(),
+            sessions: Sessions::default(),
             runs: Vec::new(),
         }
     }
@@ -97,6 +102,7 @@ impl Group {
             self.log_on_disk.deadline(),
             self.repair.deadline(),
             self.readiness.deadline(&self.member),
+            self.sessions.deadline(),
         ])
     }
 
@@ -152,6 +158,7 @@ impl Group {
             Fact::Copied { .. } => member.cluster.on_copied(),
             Fact::BootPending { .. } => member.faults.on_boot_pending(),
             Fact::Probe { peer, .. } => self.probe_writer(peer, cx),
+            Fact::Session { number, .. } => self.sessions.on_session(number, member, cx),
             Fact::RemoveVoter { request, peer, .. } => {
                 self.removals.remove_voter(member, request, peer, cx)
             }
@@ -286,7 +293,9 @@ impl Group {
 
     /// Publishes the status, and then advances the checks, which depend on it.
     fn publish(&mut self, cx: &mut Cx<'_>) {
+        let has_changed = self.member.changes.has(Changes::STATUS);
         self.readiness.publish(&mut self.member, &mut self.reclaim, cx);
+        self.sessions.publish(&mut self.member, self.readiness.is_online(), has_changed, cx);
         self.checks.advance_checks(&mut self.member, &self.readiness, cx);
     }
 }

@@ -59,6 +59,14 @@ pub enum Fact {
         /// The writer to probe.
         peer: PeerId,
     },
+    /// The number of this process's [session](crate::collections::Session) in a group. The other
+    /// members then end the sessions of its earlier processes (COL-18).
+    Session {
+        /// The id of the group.
+        group: GroupId,
+        /// The number of the session that owns this process's ephemeral entries.
+        number: [u8; 8],
+    },
     /// Asks whether all voters are reachable and no member runs an older version (COL-11).
     CheckUpgraded {
         /// The id of the group.
@@ -329,6 +337,15 @@ pub enum Report {
         /// The id of the group.
         group: GroupId,
     },
+    /// Precedes a [`Report::Silence`] if the writer is connected and has announced its sessions.
+    Sessions {
+        /// The id of the group.
+        group: GroupId,
+        /// The writer that was probed.
+        peer: PeerId,
+        /// Its last announcement.
+        state: SessionState,
+    },
     /// The response to a [`Fact::Probe`].
     Silence {
         /// The id of the group.
@@ -471,4 +488,14 @@ impl SetAside {
     pub(super) fn had_commands(&self) -> bool {
         self.reached != Some(Index(0))
     }
+}
+
+/// What a member announces about its sessions (COL-18).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub struct SessionState {
+    /// The number from [`Fact::Session`].
+    pub number: [u8; 8],
+    /// True if the member has not been able to apply the log for [`MEMBER_AWAY`](crate::limits::MEMBER_AWAY).
+    pub is_stalled: bool,
 }

@@ -13,6 +13,8 @@ pub const SNAPSHOT_PIECE: usize = 32 * 1024;
 pub const LEASE_AGAIN: Duration = Duration::from_secs(1);
 /// Time without data from a member after which the leader removes its ephemeral entries.
 pub const MEMBER_AWAY: Duration = Duration::from_secs(3);
+/// The longest timeout that a worker or a lock can set in place of [`MEMBER_AWAY`].
+pub const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 /// Time without a confirmation by a quorum after which the holder of a lock regards it as lost. It is
 /// shorter than the time after which the leader passes the lock on.
 pub const LOCK_UNCONFIRMED: Duration = MEMBER_AWAY.saturating_sub(MEMBER_PROBE);
@@ -34,6 +36,12 @@ pub const TTL_CHECKPOINT_MIN: Duration = Duration::from_millis(500);
 pub const TTL_CHECKPOINT_MAX: Duration = Duration::from_secs(60);
 /// The maximum samples of entry ages that a member keeps, and that a TTL checkpoint holds.
 pub const TTL_SAMPLES: usize = 1_024;
+/// How long a restarted voter waits for the first or the next part of the exact ages of its leases.
+pub(crate) const TTL_ANSWER_WAIT: Duration = Duration::from_secs(30);
+/// The time between two parts of an answer with exact ages.
+pub(crate) const TTL_ANSWER_PACE: Duration = Duration::from_millis(20);
+/// The number of members whose answers are compared for one lease.
+pub(crate) const TTL_ANSWERS: usize = 8;
 /// The maximum background commands, such as TTL removals, that one state machine has in flight.
 pub const UPKEEP_COMMANDS: usize = 16 * 1024;
 /// The default for the size beyond which a job queue refuses pushes.

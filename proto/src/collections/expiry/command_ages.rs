@@ -33,10 +33,7 @@ impl Ages {
 
     /// Merges a checkpoint. Returns true if any command is older than this member knew.
     pub(super) fn merge(&mut self, checkpoint: &[(Index, u64)], now: Instant) -> bool {
-        let start = |age: u64| millis_up(now) - i64::try_from(age).unwrap_or(i64::MAX).min(1 << 60);
-        let theirs = checkpoint.iter().take(limits::TTL_SAMPLES);
-        let older: Vec<_> = theirs
-            .map(|(index, age)| (*index, start(*age)))
+        let older: Vec<_> = starts(checkpoint, now)
             .filter(|(index, start)| self.get(*index).is_none_or(|known| *start < known))
             .collect();
         if older.is_empty() {
@@ -60,10 +57,6 @@ impl Ages {
         self.0.iter().map(|(index, start)| (*index, age(*start))).collect()
     }
 
-    pub(super) fn clear(&mut self) {
-        self.0 = Vec::new();
-    }
-
     fn get(&self, index: Index) -> Option<i64> {
         self.0.get(self.0.partition_point(|(sample, _)| *sample < index)).map(|(_, start)| *start)
     }
@@ -83,6 +76,16 @@ impl Ages {
         kept.drain(..kept.len().saturating_sub(limits::TTL_SAMPLES / 8 * 7));
         self.0 = kept;
     }
+}
+
+/// Converts the ages of a checkpoint to this member's times.
+pub(super) fn starts(
+    checkpoint: &[(Index, u64)],
+    now: Instant,
+) -> impl Iterator<Item = (Index, i64)> {
+    let start =
+        move |age: u64| millis_up(now) - i64::try_from(age).unwrap_or(i64::MAX).min(1 << 60);
+    checkpoint.iter().take(limits::TTL_SAMPLES).map(move |(index, age)| (*index, start(*age)))
 }
 
 fn millis_up(now: Instant) -> i64 {

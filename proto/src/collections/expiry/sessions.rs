@@ -1,13 +1,11 @@
-//! The sessions that hold ephemeral entries, and whether they have ended (COL-04, COL-06).
+//! The sessions that hold ephemeral entries, and whether they have ended (COL-04, COL-06, COL-18).
 
 use alloc::collections::BTreeMap;
-use core::time::Duration;
 
-use super::{Env, batch::Batch};
+use super::{Env, Member, batch::Batch};
 use crate::{
     collections::{Blob, Session, Table},
     groups::Index,
-    ids::PeerId,
     limits,
     time::{Instant, earliest},
 };
@@ -26,11 +24,34 @@ pub(super) struct Holders {
 
 #[derive(Debug)]
 enum Holder {
+    Watched(Watch),
+    /// The entries up to the index `through` are being removed, even if the peer returns.
+    Ended {
+        through: Index,
+        pass: Pass,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Watch {
     /// The session's peer has been probed since this time. Earlier silence may belong to another
     /// session.
-    Watched(Instant),
-    /// The entries up to the index `through` are being removed, even if the peer returns.
-    Ended { through: Index, pass: Pass },
+    since: Instant,
+    /// Since when the peer has announced that the session is not alive.
+    disowned: Option<Instant>,
+}
+
+impl Watch {
+    /// Probes the session's peer, and returns true if the session has timed out.
+    fn probe(&mut self, session: &Session, now: Instant, member: &mut impl Member) -> bool {
+        let (silence, announced) = member.probe(&session.peer);
+        if let Some(state) = announced {
+            self.disowned = self.disowned.or(Some(now)).filter(|_| !session.is_renewed_by(state));
+        }
+        // A member that has stalled and then lost its connection may have recovered.
+        let disowned = self.disowned.filter(|_| announced.is_some()).map(|at| now.since(at));
+        silence.min(now.since(self.since)).max(disowned.unwrap_or_default()) >= session.timeout()
+    }
 }
 
 /// The progress of a pass over the entries of an ended session.
@@ -64,7 +85,7 @@ impl Holders {
         table: &Table,
         Env { now, online_as, leads }: Env,
         own: [u8; 8],
-        mut probe: impl FnMut(&PeerId) -> Duration,
+        member: &mut impl Member,
     ) {
         if self.next_check.is_some_and(|at| now < at) {
             return;
@@ -74,23 +95,23 @@ impl Holders {
         for session in table.sessions() {
             self.next_check = Some(now + limits::MEMBER_PROBE);
             let local = online_as == Some(session.peer);
-            let responsible = if local { session.number != own } else { leads };
+            let responsible = if local { !session.is_derived_from(own) } else { leads };
             if !responsible {
                 continue;
             }
             let indexes = || table.ephemeral_from(session, FIRST).map(|(since, _)| since);
-            let since = match known.remove(&session) {
+            let mut watch = match known.remove(&session) {
                 Some(Holder::Ended { through, pass }) if indexes().next() <= Some(through) => {
                     self.sessions.insert(session, Holder::Ended { through, pass });
                     continue;
                 }
-                Some(Holder::Watched(since)) => since,
-                _ => now,
+                Some(Holder::Watched(watch)) => watch,
+                _ => Watch { since: now, disowned: None },
             };
-            let ended = local || probe(&session.peer).min(now.since(since)) >= limits::MEMBER_AWAY;
+            let ended = local || watch.probe(&session, now, member);
             let holder = match indexes().next_back().filter(|_| ended) {
                 Some(through) => Holder::Ended { through, pass: Pass::From(FIRST) },
-                None => Holder::Watched(since),
+                None => Holder::Watched(watch),
             };
             self.sessions.insert(session, holder);
         }

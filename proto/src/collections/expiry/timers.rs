@@ -6,7 +6,12 @@ use alloc::{
 };
 use core::time::Duration;
 
-use super::{Env, batch::Batch, command_ages::Ages};
+use super::{
+    Env, Member,
+    batch::Batch,
+    command_ages::{self, Ages},
+    exact_ages::ExactAges,
+};
 use crate::{
     collections::{Blob, Lease, Leased, Table},
     groups::Index,
@@ -15,18 +20,40 @@ use crate::{
     time::{Instant, earliest},
 };
 
+/// The longest TTL whose exact age is sent to a restarted member: a century.
+const EXACT_TTL_MS: i64 = 100 * 365 * 24 * 3_600 * 1_000;
+
 /// The deadlines of a table's TTL entries.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     by_key: BTreeMap<Blob, Timer>,
     queue: BTreeSet<(Instant, Blob)>,
     ages: Ages,
-    /// The next key of a running pass over all leases.
-    scan: Option<Blob>,
+    exact: ExactAges,
+    /// The running pass over all leases.
+    scan: Option<Scan>,
     /// True if a checkpoint has brought deadlines forward since the last pass began.
     stale: bool,
+    /// The pass that has to follow it.
+    next_scan: Option<Purpose>,
     /// Present while the table has TTL entries.
     schedule: Option<Schedule>,
+}
+
+#[derive(Debug)]
+struct Scan {
+    next_key: Blob,
+    purpose: Purpose,
+}
+
+/// The reason for a pass. Each one also brings the deadlines up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Purpose {
+    Update,
+    /// Starts the timers of a snapshot.
+    Restore,
+    /// Reads the timers for a restarted member.
+    Answer,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +76,8 @@ struct Schedule {
 
 impl Timers {
     pub(super) fn restored(&self) -> Self {
-        Self { ages: self.ages.clone(), scan: Some(Blob::new()), ..Self::default() }
+        let scan = Some(Scan { next_key: Blob::new(), purpose: Purpose::Restore });
+        Self { ages: self.ages.clone(), scan, ..Self::default() }
     }
 
     pub(super) const fn checkpoint_now(&mut self) {
@@ -71,6 +99,10 @@ impl Timers {
         self.scan.is_some()
     }
 
+    pub(super) const fn exact_ages(&mut self) -> &mut ExactAges {
+        &mut self.exact
+    }
+
     /// Drops all timers.
     pub(super) fn clear(&mut self) {
         (self.by_key, self.queue) = (BTreeMap::new(), BTreeSet::new());
@@ -78,41 +110,75 @@ impl Timers {
 
     /// When the scan continues or the next checkpoint is due.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest([self.scan.as_ref().map(|_| Instant::ZERO), self.schedule.map(|it| it.next)])
+        let scan = (self.scan.is_some() || self.next_scan.is_some()).then_some(Instant::ZERO);
+        earliest([scan, self.schedule.map(|schedule| schedule.next), self.exact.deadline()])
     }
 
-    /// Starts or stops the timers of written keys, merges a checkpoint, and continues the scan.
-    pub(super) fn update(
-        &mut self,
-        table: &Table,
-        env: Env,
-        written: &[Blob],
-        checkpoint: Option<Vec<(Index, u64)>>,
-    ) {
+    /// Merges a checkpoint of another process. An empty one asks for exact ages.
+    pub(super) fn on_checkpoint(&mut self, ages: &[(Index, u64)], env: Env, can_vote: bool) {
+        self.stale |= self.ages.merge(ages, env.now);
+        let purpose = if ages.is_empty() {
+            // A member that is not online replays an old request.
+            (can_vote && env.online_as.is_some()).then_some(Purpose::Answer)
+        } else {
+            let is_kept = self.exact.receive(command_ages::starts(ages, env.now), env.now);
+            is_kept.then_some(Purpose::Update)
+        };
+        self.next_scan = self.next_scan.max(purpose);
+    }
+
+    /// Starts or stops the timers of written keys, and continues the scan.
+    pub(super) fn update(&mut self, table: &Table, env: Env, written: &[Blob]) {
         if !table.has_ttls() {
-            (self.scan, self.stale, self.schedule) = (None, false, None);
-            self.clear();
-            return self.ages.clear();
+            *self = Self::default();
+            return;
         }
-        self.stale |= checkpoint.is_some_and(|ages| self.ages.merge(&ages, env.now));
         for key in written {
             if let Some(leased @ Leased { lease: Lease::For(_), .. }) = table.leased(key) {
                 self.start(key, leased, env.now);
+                if env.online_as.is_none() {
+                    self.exact.on_inexact_timer();
+                }
             } else if let Some(timer) = self.by_key.remove(key) {
                 self.queue.remove(&(timer.wake, key.clone()));
             }
         }
         // Only the leader acts on deadlines, so the others save the pass.
         if env.leads && core::mem::take(&mut self.stale) {
-            self.scan = Some(Blob::new());
+            self.next_scan.get_or_insert(Purpose::Update);
         }
-        if let Some(from) = self.scan.take() {
-            let mut leases = table.leases_from(&from);
-            for (key, leased) in leases.by_ref().take(limits::EXPIRY_KEYS) {
-                self.start(key, leased, env.now);
+        if self.scan.is_none() {
+            let purpose = self.next_scan.take();
+            self.scan = purpose.map(|purpose| Scan { next_key: Blob::new(), purpose });
+        }
+        match self.scan.take() {
+            Some(scan) => self.scan = self.continue_scan(scan, table, env.now),
+            None => self.exact.forget_if_done(env.now),
+        }
+    }
+
+    fn continue_scan(&mut self, scan: Scan, table: &Table, now: Instant) -> Option<Scan> {
+        let Scan { next_key, purpose } = scan;
+        let mut leases = table.leases_from(&next_key);
+        for (key, leased) in leases.by_ref().take(limits::EXPIRY_KEYS) {
+            self.start(key, leased, now);
+            let (Lease::For(ttl_ms), Some(timer)) = (leased.lease, self.by_key.get(key)) else {
+                continue;
+            };
+            match purpose {
+                Purpose::Update => {}
+                Purpose::Restore => self.exact.on_inexact_timer(),
+                Purpose::Answer => {
+                    // A deadline that has saturated says nothing about the start.
+                    if let Some(ttl_ms) =
+                        i64::try_from(ttl_ms).ok().filter(|ttl| *ttl < EXACT_TTL_MS)
+                    {
+                        self.exact.sample(leased.since, timer.deadline.as_millis() as i64 - ttl_ms);
+                    }
+                }
             }
-            self.scan = leases.next().map(|(key, _)| key.clone());
         }
+        leases.next().map(|(key, _)| Scan { next_key: key.clone(), purpose })
     }
 
     /// Fires up to `budget` timers; the leader adds expired keys to the batch. Returns when to call
@@ -123,17 +189,24 @@ impl Timers {
         Env { now, leads, .. }: Env,
         budget: usize,
         batch: &mut Batch,
+        member: &mut impl Member,
     ) -> Option<Instant> {
         for _ in 0..budget {
             let Some((_, key)) = self.queue.first().filter(|(wake, _)| *wake <= now) else { break };
-            let since = table.leased(key).filter(|it| matches!(it.lease, Lease::For(_)));
-            let since = since.map(|leased| leased.since);
-            let timer = self.by_key.get_mut(key).filter(|timer| Some(timer.since) == since);
-            let wake = match timer {
-                Some(timer) => {
-                    timer.wake = if timer.deadline > now {
-                        timer.deadline
-                    } else if !leads {
+            let lease = table.leased(key).and_then(|leased| match leased.lease {
+                Lease::For(ttl_ms) => Some((leased.since, Duration::from_millis(ttl_ms))),
+                Lease::While(_) => None,
+            });
+            let timer = self.by_key.get_mut(key).zip(lease);
+            let wake = match timer.filter(|(timer, (since, _))| timer.since == *since) {
+                Some((timer, (_, ttl))) => {
+                    let outage = member.outage().filter(|_| !member.is_delay(key));
+                    let due = outage
+                        .map_or(timer.deadline, |outage| outage.postpone(timer.deadline, ttl));
+                    timer.wake = if due > now {
+                        due
+                    } else if !leads || !member.is_confirmed_since(due) {
+                        // Without a quorum, a removal would commit when one returns, before any renewal.
                         return Some(now + limits::LEASE_AGAIN);
                     } else if batch.push(key, timer.since) {
                         now + limits::LEASE_AGAIN
@@ -162,10 +235,21 @@ impl Timers {
         leads.then(|| self.ages.checkpoint(now, horizon_ms))
     }
 
+    /// COL-21: the request for exact ages, which is empty, or the next part of an answer.
+    pub(super) fn exchange(&mut self, env: Env, can_vote: bool) -> Option<Vec<(Index, u64)>> {
+        if self.scan.is_some() {
+            return None;
+        }
+        let asks = can_vote && env.online_as.is_some() && self.exact.ask(env.now);
+        if asks { Some(Vec::new()) } else { self.exact.next_part(env.now) }
+    }
+
     fn start(&mut self, key: &Blob, Leased { lease, since }: &Leased, now: Instant) {
         let Lease::For(ttl_ms) = *lease else { return };
         self.schedule.get_or_insert_with(|| Schedule::new(now)).on_ttl(ttl_ms, now);
-        let end_ms = i128::from(self.ages.start_of(*since, now)) + i128::from(ttl_ms);
+        let start = self.ages.start_of(*since, now);
+        let start = self.exact.start_of(*since).map_or(start, |exact| exact.min(start));
+        let end_ms = i128::from(start) + i128::from(ttl_ms);
         let end_ms = u64::try_from(end_ms.max(0)).unwrap_or(u64::MAX);
         let deadline = Instant::ZERO + Duration::from_millis(end_ms);
         let known = self.by_key.get(key).copied();

@@ -39,7 +39,7 @@ use self::raft::{is_in_range, valid_number};
 use crate::{
     Digest,
     groups::{
-        DeletionClaim, Index,
+        DeletionClaim, Index, SessionState,
         split_brain::Negotiation,
         tombstone::{FullClaim, LogEnd},
     },
@@ -228,6 +228,8 @@ pub(in crate::groups) enum Signal {
     DeletedAt(Lineage, UnixMillis, LogEnd),
     /// A deleted group of this key has used the indexes up to this one (GRP-131).
     Floor(u64),
+    /// Which of the sender's sessions are alive. Needs `SESSIONS` (COL-18).
+    Sessions(SessionState),
 }
 
 /// The description of a snapshot that can be fetched.

@@ -1,10 +1,14 @@
-//! What members tell each other about their health: numbered pings, whether they are usable, and the
-//! room on their disks.
+//! What members tell each other about their health: numbered pings, whether they are usable, the
+//! room on their disks, and their sessions.
 
 use alloc::vec::Vec;
 
 use super::{Bonds, frames::Signal};
-use crate::{discovery::Abilities, groups::context::Cx, ids::PeerId};
+use crate::{
+    discovery::Abilities,
+    groups::{SessionState, context::Cx},
+    ids::PeerId,
+};
 
 /// The health signals exchanged on one bond.
 #[derive(Debug, Default)]
@@ -19,6 +23,9 @@ pub(super) struct Health {
     /// GRP-113: the room that the peer last announced, and the room that it was last told.
     room: Option<u64>,
     told_room: Option<u64>,
+    /// COL-18: the same for sessions.
+    sessions: Option<SessionState>,
+    told_sessions: Option<SessionState>,
 }
 
 impl Bonds {
@@ -71,6 +78,32 @@ impl Bonds {
                 && let Some(bond) = self.bond_mut(&peer)
             {
                 bond.health.told_room = room;
+            }
+        }
+    }
+
+    /// Returns what a connected member has announced about its sessions.
+    pub(in crate::groups) fn sessions(&self, peer: &PeerId) -> Option<SessionState> {
+        self.bond(peer)?.health.sessions
+    }
+
+    pub(in crate::groups) fn on_sessions(&mut self, peer: &PeerId, state: SessionState) {
+        if let Some(bond) = self.bond_mut(peer) {
+            bond.health.sessions = Some(state);
+        }
+    }
+
+    /// Tells the state of this member's sessions to the members that do not know it yet.
+    pub(in crate::groups) fn announce_sessions(&mut self, state: SessionState, cx: &mut Cx<'_>) {
+        let outdated = |peer: &PeerId| {
+            self.bond(peer).is_some_and(|bond| bond.health.told_sessions != Some(state))
+                && cx.has_ability(peer, Abilities::SESSIONS)
+        };
+        for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
+            if self.signal(&peer, Signal::Sessions(state), cx)
+                && let Some(bond) = self.bond_mut(&peer)
+            {
+                bond.health.told_sessions = Some(state);
             }
         }
     }

@@ -125,6 +125,7 @@ impl Group {
                 member.bonds.on_room(&peer, room);
                 member.changes |= Changes::STATUS;
             }
+            Signal::Sessions(state) => member.bonds.on_sessions(&peer, state),
             Signal::Check(id) => RedundancyChecks::on_check(member, peer, id),
             Signal::Checked(id) => self.checks.on_checked(peer, id),
             Signal::Floor(last) => member.bonds.on_floor(last, cx),
@@ -160,6 +161,9 @@ impl Group {
             .raft()
             .map(|raft| self.member.bonds.probe(peer, raft.membership(), cx));
         let (group, silence) = (self.member.config.id, silence.unwrap_or_default());
+        if let Some(state) = self.member.bonds.sessions(&peer) {
+            cx.shared.reports.push(Report::Sessions { group, peer, state });
+        }
         cx.shared.reports.push(Report::Silence { group, peer, silence });
     }
 }
