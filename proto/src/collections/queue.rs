@@ -8,6 +8,8 @@ mod growth;
 mod invariants;
 mod jobs;
 mod leases;
+mod reports;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod workers;
@@ -16,16 +18,17 @@ use alloc::vec::Vec;
 
 use self::{
     jobs::{Job, Jobs, State},
-    leases::{Ended, Leases},
-    workers::{Worker, Workers},
+    leases::{Leases, Owner},
+    workers::{Rules, Worker, Workers},
 };
-use super::{
-    Blob, Decoder, Encoder, Expiry, Lease, RestoreError, Session, Table, checksum::hash, table::v2,
-};
+use super::{Blob, Expiry, Lease, Session, Table, checksum::hash, table::v2};
 use crate::{groups::Index, time::UnixMillis};
 
-pub use self::command::{
-    Answer, Command, Delivery, Failure, JobId, NewJob, Receipt, Refusal, Retries, WorkerId,
+pub use self::{
+    command::{
+        Answer, Command, Delivery, Failure, JobId, NewJob, Receipt, Refusal, Retries, WorkerId,
+    },
+    reports::{Counts, Incident, JobState, Listed},
 };
 
 // These constants decide what a command does, so they are part of the format and not in `limits`.
@@ -49,6 +52,11 @@ pub struct Queue {
     jobs: Jobs,
     workers: Workers,
     leases: Leases,
+    /// QUE-23: true once a gated command was applied.
+    is_gated: bool,
+    is_paused: bool,
+    /// Local to this member.
+    incidents: Vec<Incident>,
 }
 
 /// The command that is being applied.
@@ -70,14 +78,23 @@ impl Queue {
                 Command::Confirm(receipt)
                 | Command::Check(receipt)
                 | Command::Release { receipt, cause: Failure::Rejected(_), .. } => {
-                    self.job(*receipt)?;
+                    // QUE-27: the jobs behind a dead letter may have taken effect already.
+                    let is_dead = matches!(self.job(*receipt)?.state, State::Dead(_));
+                    if is_dead && self.is_gated {
+                        return Err(Refusal::JobLost);
+                    }
                 }
                 // A job that waits for its retry has been charged for this delivery already.
-                Command::Release { receipt, .. } | Command::Extend { receipt, .. }
+                Command::Release { receipt, .. }
+                | Command::Extend { receipt, .. }
+                | Command::Start(receipt)
+                | Command::Decline(receipt)
+                | Command::Postpone { receipt, .. }
                     if !self.is_running(*receipt) =>
                 {
                     return Err(Refusal::JobLost);
                 }
+                Command::Replace { job, max_bytes } => self.admits_replacement(job, *max_bytes)?,
                 _ => {}
             }
             confirms |= matches!(command, Command::Confirm(_));
@@ -98,11 +115,23 @@ impl Queue {
         Ok(())
     }
 
+    /// QUE-29: a replacement needs room only for what it adds.
+    fn admits_replacement(&self, new: &NewJob, max_bytes: u64) -> Result<(), Refusal> {
+        let first = self.leases.first_push(new);
+        let old = first.and_then(|id| self.jobs.get(id));
+        let freed = old.map_or(0, |job| jobs::size(&job.payload, job.order_key.as_ref()));
+        let added = jobs::size(&new.payload, new.order_key.as_ref()).saturating_sub(freed);
+        let fits = added == 0 || self.jobs.bytes() + added <= max_bytes;
+        let remembers = first.is_some() || self.leases.table.bytes() < max_bytes.max(LEASE_BYTES);
+        if fits && remembers { Ok(()) } else { Err(Refusal::Full) }
+    }
+
     /// Applies the command with index `at`, which was [admitted](Self::admits), and tells this
     /// member's `expiry` of the leases that it changes.
     pub fn apply(&mut self, command: Command, at: Index, expiry: &mut Expiry) -> Answer {
         let step = &mut Step { at, expiry };
         let mut answer = Answer::Done;
+        self.is_gated |= command.is_gated();
         match command {
             Command::Open(name) => _ = self.name.get_or_insert(name),
             Command::Push { jobs, .. } => {
@@ -111,15 +140,21 @@ impl Queue {
             Command::Join { worker, session, slots, timeout_ms } => {
                 self.join(worker, Worker::new(session, slots.clamp(1, SLOTS), timeout_ms), step);
             }
+            Command::JoinWith { worker, session, slots, timeout_ms, max_crashes } => {
+                self.join(worker, Worker::new(session, slots.clamp(1, SLOTS), timeout_ms), step);
+                let rules = Rules { max_crashes, declined: JobId(0) };
+                self.workers.update(worker, |worker| _ = worker.rules.get_or_insert(rules));
+            }
             Command::Leave { worker, started } => self.leave(worker, started, step),
             Command::Take { count, timeout_ms } => {
+                let count = if self.is_paused { 0 } else { count.min(SLOTS) };
                 let next = |_| Some(self.deliver(self.jobs.next()?, None, Some(timeout_ms), step));
-                answer = Answer::Taken((0..count.min(SLOTS)).map_while(next).collect());
+                answer = Answer::Taken((0..count).map_while(next).collect());
             }
             // The receipt is not checked again: an earlier step of the same transaction may have freed
             // a slot, and so have assigned this job.
             Command::Confirm(receipt) => _ = self.remove(receipt.id, step),
-            Command::Check(_) => {}
+            Command::Check(_) | Command::EnableSessions => {}
             Command::Release { receipt, cause, delay_ms } => {
                 self.fail(receipt.id, cause, delay_ms, step);
             }
@@ -133,6 +168,15 @@ impl Queue {
                 answer = Answer::Ids(ids);
             }
             Command::Expire(keys) => self.expire(keys, step),
+            Command::Start(receipt) => {
+                self.jobs.update(receipt.id, |job| job.marks.awaits_start = false)
+            }
+            Command::Decline(receipt) => self.decline(receipt.id, step),
+            Command::Postpone { receipt, delay_ms } => self.refund(receipt.id, delay_ms, step),
+            Command::SetPaused(is_paused) => self.is_paused = is_paused,
+            Command::Replace { job, .. } => {
+                answer = Answer::Ids(Vec::from([self.replace(job, step)]))
+            }
         }
         self.assign(step);
         answer
@@ -163,6 +207,51 @@ impl Queue {
         self.job(receipt).is_ok_and(|job| matches!(job.state, State::Running(_)))
     }
 
+    /// QUE-24: true if this delivery must not be processed before its [`Command::Start`] is applied.
+    #[must_use]
+    pub fn awaits_start(&self, receipt: Receipt) -> bool {
+        self.job(receipt).is_ok_and(|job| job.marks.awaits_start)
+    }
+
+    /// True if a failure of this delivery unblocks the later jobs with its order key.
+    #[must_use]
+    pub fn is_last_in_order(&self, receipt: Receipt) -> bool {
+        self.job(receipt).is_ok_and(|job| job.order_key.is_some() && job.is_on_last_delivery())
+    }
+
+    /// True if this key of the [leases](Self::leases) times a job's delay.
+    #[must_use]
+    pub fn is_delay(&self, key: &[u8]) -> bool {
+        let Some(Owner::Job(id)) = Owner::of(key) else { return false };
+        self.jobs.get(id).is_some_and(|job| job.state == State::Delayed)
+    }
+
+    /// True once a [gated](Command::is_gated) command was applied.
+    #[must_use]
+    pub const fn is_gated(&self) -> bool {
+        self.is_gated
+    }
+
+    /// True while no jobs are assigned.
+    #[must_use]
+    pub const fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    /// True if the worker has joined with [`Command::JoinWith`].
+    #[must_use]
+    pub fn has_joined_with(&self, worker: WorkerId) -> bool {
+        self.workers.get(worker).is_some_and(|worker| worker.rules.is_some())
+    }
+
+    /// Returns the deliveries of all workers of a process, including those that are leaving.
+    pub fn deliveries_to(&self, session: [u8; 8]) -> impl Iterator<Item = Receipt> {
+        let own =
+            self.workers.iter().filter(move |(_, worker)| worker.session.is_derived_from(session));
+        own.flat_map(|(worker, _)| self.jobs.held_by(worker, 0))
+            .map(|(token, id)| Receipt { id, token })
+    }
+
     /// True if the worker is registered, is not leaving, and has missed no deadline since it joined.
     #[must_use]
     pub fn is_active(&self, worker: WorkerId) -> bool {
@@ -173,20 +262,6 @@ impl Queue {
     pub fn workers(&self) -> impl Iterator<Item = (WorkerId, Session)> {
         let staying = self.workers.iter().filter(|(_, it)| it.phase != workers::Phase::Leaving);
         staying.map(|(id, worker)| (id, worker.session))
-    }
-
-    /// Returns the dead letters by ascending id, each with its last delivery.
-    pub fn dead_letters(&self) -> impl Iterator<Item = (Delivery, &Failure)> {
-        self.jobs.dead().filter_map(|(id, job)| match &job.state {
-            State::Dead(cause) => Some((job.delivery(id), cause)),
-            _ => None,
-        })
-    }
-
-    /// Counts the jobs in each state. The time does not depend on their number.
-    #[must_use]
-    pub fn counts(&self) -> Counts {
-        self.jobs.counts()
     }
 
     /// Returns an upper estimate of the size of a snapshot, in constant time.
@@ -214,32 +289,9 @@ impl Queue {
     pub fn digest(&self) -> u64 {
         let head = hash([self.name(), &self.last_id.to_le_bytes(), &self.last_token.to_le_bytes()]);
         let head = if self.name.is_some() || self.last_id > 0 { head } else { 0 };
-        let parts = [self.jobs.digest(), self.workers.digest(), self.leases.table.digest()];
+        let gate = u64::from(self.is_gated) + u64::from(self.is_paused);
+        let parts = [self.jobs.digest(), self.workers.digest(), self.leases.table.digest(), gate];
         parts.into_iter().fold(head, u64::wrapping_add)
-    }
-
-    /// Returns a snapshot in pieces. This copies the workers, but no jobs.
-    #[must_use]
-    pub fn encoder(&self) -> Encoder {
-        let workers: Vec<_> = self.workers.iter().map(|(id, worker)| (id, *worker)).collect();
-        let head = (self.name.clone(), self.last_id, self.last_token, workers);
-        let leases = self.leases.table.clone().into_encoder();
-        Encoder::of(head).followed_by(self.jobs.encoder()).followed_by(leases)
-    }
-
-    /// Decodes a snapshot, and rebuilds the indexes.
-    ///
-    /// # Errors
-    /// [`RestoreError`] if the bytes were not produced by [`encoder`](Self::encoder).
-    pub fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        let (name, last_id, last_token, listed) = from.decode::<(_, _, _, Vec<(_, Worker)>)>()?;
-        let jobs = Jobs::decode(from)?;
-        let leases = Leases { table: Table::decode(from)? };
-        let mut workers = Workers::default();
-        for (id, worker) in listed {
-            workers.insert(id, worker);
-        }
-        Ok(Self { name, last_id, last_token, floor: 0, jobs, workers, leases })
     }
 
     fn job(&self, Receipt { id, token }: Receipt) -> Result<&Job, Refusal> {
@@ -265,6 +317,15 @@ impl Queue {
         id
     }
 
+    /// QUE-29: removes the job with the new one's deduplication key, and pushes the new one.
+    fn replace(&mut self, new: NewJob, step: &mut Step<'_>) -> JobId {
+        if let (Some(old), Some((key, _))) = (self.leases.first_push(&new), &new.once) {
+            self.remove(old, step);
+            self.leases.forget(key, step);
+        }
+        self.push(new, step)
+    }
+
     /// Starts the delay of a job, if it has one, and returns its state.
     fn wait(&mut self, id: JobId, delay_ms: u64, step: &mut Step<'_>) -> State {
         if delay_ms == 0 {
@@ -285,29 +346,67 @@ impl Queue {
     fn leave(&mut self, worker: WorkerId, started: u64, step: &mut Step<'_>) {
         self.workers.update(worker, |it| it.phase = workers::Phase::Leaving);
         for (_, id) in self.jobs.held_by(worker, started).collect::<Vec<_>>() {
-            self.stop(id, step);
-            self.jobs.update(id, |job| {
-                job.state = State::Waiting;
-                job.deliveries = job.deliveries.saturating_sub(1);
-            });
+            self.refund(id, 0, step);
         }
         self.remove_if_left(worker, step);
     }
 
+    /// Ends a delivery without counting it.
+    fn refund(&mut self, id: JobId, delay_ms: u64, step: &mut Step<'_>) {
+        self.stop(id, step);
+        let state = self.wait(id, delay_ms, step);
+        self.jobs.update(id, |job| {
+            job.state = state;
+            job.deliveries = job.deliveries.saturating_sub(1);
+            job.marks.awaits_start = false;
+        });
+    }
+
+    /// QUE-26: leaves a job to the workers that have not declined it.
+    fn decline(&mut self, id: JobId, step: &mut Step<'_>) {
+        if let Some(&State::Running(Some(worker))) = self.jobs.get(id).map(|job| &job.state) {
+            self.workers.update(worker, |worker| {
+                if let Some(rules) = &mut worker.rules {
+                    rules.declined = rules.declined.max(id);
+                }
+            });
+        }
+        self.refund(id, 0, step);
+        self.jobs.update(id, |job| job.marks.is_declined = true);
+    }
+
     /// QUE-06: ends a delivery without success. The job is retried or becomes a dead letter.
     fn fail(&mut self, id: JobId, cause: Failure, delay_ms: Option<u64>, step: &mut Step<'_>) {
-        self.stop(id, step);
-        let Some(&Job { deliveries, retries, .. }) = self.jobs.get(id) else { return };
+        let Some(job) = self.jobs.get(id) else { return };
+        if job.marks.awaits_start {
+            return self.refund(id, 0, step);
+        }
+        let Job { deliveries, retries, .. } = *job;
         let lost_worker = cause == Failure::WorkerLost;
-        let state = if matches!(cause, Failure::Rejected(_)) || deliveries >= retries.deliveries {
+        let crashes = job.lost_workers.saturating_add(lost_worker.into());
+        let is_poison = lost_worker && self.max_crashes(job).is_some_and(|limit| crashes >= limit);
+        let is_dead =
+            matches!(cause, Failure::Rejected(_)) || job.is_on_last_delivery() || is_poison;
+        self.stop(id, step);
+        let state = if is_dead {
+            self.note(Incident::DeadLetter { id, deliveries, cause: cause.clone() });
             State::Dead(cause)
         } else {
             self.wait(id, delay_ms.unwrap_or_else(|| retries.delay_ms(deliveries)), step)
         };
         self.jobs.update(id, |job| {
             job.state = state;
-            job.lost_workers = job.lost_workers.saturating_add(lost_worker.into());
+            job.lost_workers = crashes;
         });
+        if lost_worker && !is_dead && self.jobs.get(id).is_some_and(Job::is_suspect) {
+            self.note(Incident::Suspect { id, crashes });
+        }
+    }
+
+    /// QUE-25: returns the limit of the worker that holds a job.
+    fn max_crashes(&self, job: &Job) -> Option<u8> {
+        let State::Running(Some(worker)) = job.state else { return None };
+        Some(self.workers.get(worker)?.rules?.max_crashes.get())
     }
 
     fn revive(&mut self, id: JobId, now: UnixMillis, step: &mut Step<'_>) -> Option<JobId> {
@@ -345,16 +444,22 @@ impl Queue {
         // One key at a time, because handling one may replace the lease of the next.
         for (key, since) in keys {
             match self.leases.end(key, since, step.at) {
-                Some(Ended::Job(id)) => self.on_job_timer(id, step),
-                Some(Ended::Worker(worker)) => {
-                    self.workers.remove(worker);
-                    for (_, id) in self.jobs.held_by(worker, 0).collect::<Vec<_>>() {
-                        self.fail(id, Failure::WorkerLost, None, step);
-                    }
-                }
+                Some(Owner::Job(id)) => self.on_job_timer(id, step),
+                Some(Owner::Worker(worker)) => self.on_worker_lost(worker, step),
                 None => {}
             }
         }
+    }
+
+    fn on_worker_lost(&mut self, worker: WorkerId, step: &mut Step<'_>) {
+        let jobs: Vec<_> = self.jobs.held_by(worker, 0).map(|(_, id)| id).collect();
+        if let Some(node) = self.workers.get(worker).map(|worker| worker.session.peer) {
+            self.note(Incident::WorkerLost { node, jobs: jobs.clone() });
+        }
+        for id in jobs {
+            self.fail(id, Failure::WorkerLost, None, step);
+        }
+        self.workers.remove(worker);
     }
 
     fn on_job_timer(&mut self, id: JobId, step: &mut Step<'_>) {
@@ -373,15 +478,28 @@ impl Queue {
 
     /// QUE-04: assigns ready jobs by ascending id, until no job or no free slot is left.
     fn assign(&mut self, step: &mut Step<'_>) {
-        while let Some(least_busy) = self.workers.least_busy() {
+        while let Some(least_busy) = self.workers.least_busy().filter(|_| !self.is_paused) {
             let regular = self.jobs.next_regular().map(|id| (id, least_busy));
             let suspect = self.jobs.next_suspect();
             let suspect = suspect.and_then(|id| Some((id, self.workers.for_suspect()?)));
-            let Some((id, worker)) = regular.into_iter().chain(suspect).min() else { return };
+            let candidates = [regular, suspect, self.next_declined()];
+            let Some((id, worker)) = candidates.into_iter().flatten().min() else { return };
+            let is_suspect = self.jobs.get(id).is_some_and(Job::is_suspect);
             let timeout_ms = self.workers.get(worker).and_then(|it| it.timeout_ms);
             let token = self.deliver(id, Some(worker), timeout_ms, step).receipt.token;
-            self.workers.update(worker, |it| it.on_start(token, suspect == Some((id, worker))));
+            self.workers.update(worker, |it| it.on_start(token, is_suspect));
         }
+    }
+
+    /// QUE-26: returns a declined job, with the least busy worker that may be able to decode it.
+    fn next_declined(&self) -> Option<(JobId, WorkerId)> {
+        self.jobs.next_declined(JobId(0))?;
+        self.workers.free().find_map(|(worker_id, worker)| {
+            let id =
+                self.jobs.next_declined(worker.rules.map_or(JobId(0), |rules| rules.declined))?;
+            let is_barred = self.jobs.get(id)?.is_suspect() && self.workers.has_suspect(worker);
+            (!is_barred).then_some((id, worker_id))
+        })
     }
 
     fn deliver(
@@ -397,32 +515,15 @@ impl Queue {
         }
         let receipt = Receipt { id, token: self.last_token };
         let mut delivery = Delivery { receipt, deliveries: 0, payload: Blob::new() };
+        let sends_start = worker.is_some_and(|worker| self.has_joined_with(worker));
         self.jobs.update(id, |job| {
             job.state = State::Running(worker);
             job.token = receipt.token;
             job.deliveries = job.deliveries.saturating_add(1);
+            job.marks.awaits_start =
+                sends_start && (job.deliveries > 1 || job.is_on_last_delivery());
             delivery = job.delivery(id);
         });
         delivery
     }
-}
-
-/// The number of jobs in each state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Counts {
-    /// Jobs that wait only for a free worker.
-    pub ready: u64,
-    /// Jobs that wait for the end of a delay or a backoff.
-    pub delayed: u64,
-    /// Jobs that wait for an earlier job with their order key.
-    pub blocked: u64,
-    /// Jobs that are assigned.
-    pub running: u64,
-    /// Dead letters.
-    pub dead: u64,
-    /// The size of all jobs, to which the limit of a push applies.
-    pub bytes: u64,
-    /// The earliest time at which a job that is not dead was first due, by its producer's clock.
-    pub oldest: Option<UnixMillis>,
 }

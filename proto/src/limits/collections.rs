@@ -48,5 +48,11 @@ pub const UPKEEP_COMMANDS: usize = 16 * 1024;
 pub const QUEUE_BYTES: u64 = 256 * 1024 * 1024;
 /// The default for how long a job queue remembers a deduplication key.
 pub const QUEUE_DEDUP_WINDOW: Duration = Duration::from_secs(600);
+/// The most dead letters, lost workers and suspects that one batch of a queue's commands logs.
+pub const QUEUE_INCIDENTS: usize = 4_096;
+/// The default for the number of workers that a job may lose before it is a dead letter.
+pub const QUEUE_CRASHES: u8 = 5;
+/// The most jobs in one page of a listing, or in one command of a purge.
+pub const QUEUE_PAGE: usize = 10_000;
 /// The longest reason that a rejected job keeps.
 pub const QUEUE_REASON_BYTES: usize = 1_024;

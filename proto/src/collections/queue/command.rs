@@ -4,7 +4,7 @@
 //! of its own, or replicas diverge (QUE-22).
 
 use alloc::vec::Vec;
-use core::fmt;
+use core::{fmt, num::NonZeroU8};
 
 use serde::{Deserialize, Serialize};
 
@@ -83,6 +83,42 @@ pub enum Command {
     Remove(Vec<JobId>),
     /// Ends leases, as [`table::Command::End`](crate::collections::table::Command::End) does.
     Expire(Vec<(Blob, Index)>),
+    /// Only passes the gate, as each of the following commands does too (QUE-23).
+    EnableSessions,
+    /// Like [`Join`](Self::Join), for a worker that sends [`Start`](Self::Start) and
+    /// [`Decline`](Self::Decline).
+    JoinWith {
+        /// The id that the worker has chosen.
+        worker: WorkerId,
+        /// The process with which the worker ends.
+        session: Session,
+        /// How many jobs it holds at once.
+        slots: u32,
+        /// The deadline of each delivery, counted from the assignment.
+        timeout_ms: Option<u64>,
+        /// A job that loses this worker is a dead letter if it has then lost this many.
+        max_crashes: NonZeroU8,
+    },
+    /// Counts a delivery that counts only once it has started.
+    Start(Receipt),
+    /// Undoes a delivery that its worker cannot decode, and leaves the job to other workers.
+    Decline(Receipt),
+    /// Undoes a delivery, and delays the job.
+    Postpone {
+        /// The delivery.
+        receipt: Receipt,
+        /// The time until the next delivery.
+        delay_ms: u64,
+    },
+    /// Stops or resumes the assignment of jobs.
+    SetPaused(bool),
+    /// Adds a job in place of the one with its deduplication key, and responds with its id.
+    Replace {
+        /// The new job.
+        job: NewJob,
+        /// The size that the queue may have afterwards.
+        max_bytes: u64,
+    },
 }
 
 impl Command {
@@ -93,9 +129,27 @@ impl Command {
             Self::Confirm(receipt)
             | Self::Check(receipt)
             | Self::Release { receipt, .. }
-            | Self::Extend { receipt, .. } => Some(*receipt),
+            | Self::Extend { receipt, .. }
+            | Self::Start(receipt)
+            | Self::Decline(receipt)
+            | Self::Postpone { receipt, .. } => Some(*receipt),
             _ => None,
         }
+    }
+
+    /// Returns true if only members with the ability `SESSIONS` can decode the command.
+    #[must_use]
+    pub const fn is_gated(&self) -> bool {
+        matches!(
+            self,
+            Self::EnableSessions
+                | Self::JoinWith { .. }
+                | Self::Start(_)
+                | Self::Decline(_)
+                | Self::Postpone { .. }
+                | Self::SetPaused(_)
+                | Self::Replace { .. }
+        )
     }
 }
 

@@ -13,6 +13,11 @@ impl Invariants for Queue {
             assert!(id.0 <= self.last_id, "{id:?} is beyond the last id {}", self.last_id);
             assert!(job.token <= self.last_token, "{id:?} has the future token {}", job.token);
             let has_lease = self.leases.has_job(id);
+            let is_running = matches!(job.state, State::Running(_));
+            assert!(
+                is_running || !job.marks.awaits_start,
+                "{id:?} awaits a start without a worker"
+            );
             match job.state {
                 State::Delayed => assert!(has_lease, "the delay of {id:?} would never end"),
                 State::Waiting | State::Dead(_) => {
@@ -32,6 +37,7 @@ impl Invariants for Queue {
             assert_eq!(worker.held() as usize, held, "the jobs of {id:?}");
         }
         let assignable = self.jobs.next_regular().zip(self.workers.least_busy());
+        let assignable = assignable.or_else(|| self.next_declined()).filter(|_| !self.is_paused);
         assert_eq!(assignable, None, "a ready job waits beside a free worker");
     }
 }

@@ -5,7 +5,7 @@ use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Counts, Delivery, Failure, JOB_OVERHEAD, JobId, Receipt, Retries, WorkerId};
+use super::{Counts, Delivery, Failure, JOB_OVERHEAD, JobId, JobState, Receipt, Retries, WorkerId};
 use crate::{
     collections::{
         Blob, Decoder, Encoder, RestoreError,
@@ -28,9 +28,10 @@ pub(super) struct Jobs {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Indexes {
-    /// The waiting jobs that no earlier job blocks, apart from the suspects.
+    /// The waiting jobs that no earlier job blocks, apart from those in the next two sets.
     ready: BTreeSet<JobId>,
     ready_suspects: BTreeSet<JobId>,
+    ready_declined: BTreeSet<JobId>,
     /// The jobs of each worker, by token.
     held: BTreeMap<(WorkerId, u64), JobId>,
     dead: BTreeSet<JobId>,
@@ -48,12 +49,24 @@ pub(super) struct Job {
     pub(super) payload: Blob,
     pub(super) order_key: Option<Blob>,
     pub(super) retries: Retries,
-    due: UnixMillis,
+    pub(super) due: UnixMillis,
     pub(super) state: State,
     /// The token of the last delivery, or zero.
     pub(super) token: u64,
     pub(super) deliveries: u32,
     pub(super) lost_workers: u8,
+    /// Only a gated snapshot has this, after the other fields.
+    #[serde(skip)]
+    pub(super) marks: Marks,
+}
+
+/// The state of a job that only gated commands change.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Marks {
+    /// QUE-24: true while the running delivery does not count yet.
+    pub(super) awaits_start: bool,
+    /// QUE-26: true once a worker could not decode the job.
+    pub(super) is_declined: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +132,28 @@ impl Jobs {
 
     /// Returns the ready job with the lowest id.
     pub(super) fn next(&self) -> Option<JobId> {
-        self.next_regular().into_iter().chain(self.next_suspect()).min()
+        let declined = self.next_declined(JobId(0));
+        [self.next_regular(), self.next_suspect(), declined].into_iter().flatten().min()
+    }
+
+    /// Returns the first ready job above `after` that some worker has declined.
+    pub(super) fn next_declined(&self, after: JobId) -> Option<JobId> {
+        self.index.ready_declined.range((Bound::Excluded(after), Bound::Unbounded)).next().copied()
+    }
+
+    /// Returns the jobs above `after` by ascending id, each with its state.
+    pub(super) fn listed(&self, after: JobId) -> impl Iterator<Item = (JobId, &Job, JobState)> {
+        let jobs = self.all.range(Bound::Excluded(&after), Bound::Unbounded);
+        jobs.map(|(id, job)| {
+            let state = match job.state {
+                State::Delayed => JobState::Delayed,
+                State::Waiting if self.index.is_ready(*id) => JobState::Ready,
+                State::Waiting => JobState::Blocked,
+                State::Running(_) => JobState::Running,
+                State::Dead(_) => JobState::Dead,
+            };
+            (*id, job, state)
+        })
     }
 
     pub(super) fn next_regular(&self) -> Option<JobId> {
@@ -146,7 +180,7 @@ impl Jobs {
 
     pub(super) fn counts(&self) -> Counts {
         let Indexes { delayed, running, bytes, .. } = self.index;
-        let ready = (self.index.ready.len() + self.index.ready_suspects.len()) as u64;
+        let ready = self.index.ready_sets().map(|set| set.len() as u64).sum();
         let dead = self.index.dead.len() as u64;
         let blocked = self.all.len() as u64 - ready - delayed - running - dead;
         let oldest = self.index.by_age.first().map(|(due, _)| *due);
@@ -166,17 +200,27 @@ impl Jobs {
         self.index.checksum.get()
     }
 
-    pub(super) fn encoder(&self) -> Encoder {
+    pub(super) fn encoder(&self, is_gated: bool) -> Encoder {
         let mut jobs = Drain::new(self.all.clone());
-        let jobs = Encoder::new(move |sink| jobs.advance().map(|job| sink.put(job)).is_some());
+        let jobs = Encoder::new(move |sink| {
+            let Some(entry) = jobs.advance() else { return false };
+            sink.put(entry);
+            if is_gated {
+                sink.put(&entry.1.marks);
+            }
+            true
+        });
         Encoder::of(self.all.len() as u64).followed_by(jobs)
     }
 
-    pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+    pub(super) fn decode(from: &mut Decoder<'_>, is_gated: bool) -> Result<Self, RestoreError> {
         let mut all = BulkLoader::default();
         let mut index = Indexes::default();
         for _ in 0..from.decode::<u64>()? {
-            let (id, job) = from.decode()?;
+            let (id, mut job) = from.decode::<(JobId, Job)>()?;
+            if is_gated {
+                job.marks = from.decode()?;
+            }
             index.add(id, &job);
             if !all.push(id, job) {
                 return Err(RestoreError::Order);
@@ -235,7 +279,21 @@ impl Indexes {
     }
 
     const fn ready_set(&mut self, job: &Job) -> &mut BTreeSet<JobId> {
-        if job.is_suspect() { &mut self.ready_suspects } else { &mut self.ready }
+        if job.marks.is_declined {
+            &mut self.ready_declined
+        } else if job.is_suspect() {
+            &mut self.ready_suspects
+        } else {
+            &mut self.ready
+        }
+    }
+
+    fn ready_sets(&self) -> impl Iterator<Item = &BTreeSet<JobId>> {
+        [&self.ready, &self.ready_suspects, &self.ready_declined].into_iter()
+    }
+
+    fn is_ready(&self, id: JobId) -> bool {
+        self.ready_sets().any(|set| set.contains(&id))
     }
 }
 
@@ -247,12 +305,28 @@ impl Job {
         due: UnixMillis,
         state: State,
     ) -> Self {
-        Self { payload, order_key, retries, due, state, token: 0, deliveries: 0, lost_workers: 0 }
+        let marks = Marks { awaits_start: false, is_declined: false };
+        Self {
+            payload,
+            order_key,
+            retries,
+            due,
+            state,
+            token: 0,
+            deliveries: 0,
+            lost_workers: 0,
+            marks,
+        }
     }
 
     /// QUE-11: true if the job may be what crashes its workers.
     pub(super) const fn is_suspect(&self) -> bool {
         self.lost_workers >= 2
+    }
+
+    /// Returns true if a failure of the latest delivery makes the job a dead letter.
+    pub(super) const fn is_on_last_delivery(&self) -> bool {
+        self.deliveries >= self.retries.deliveries
     }
 
     pub(super) fn delivery(&self, id: JobId) -> Delivery {
@@ -283,7 +357,18 @@ impl Job {
             State::Dead(Failure::Rejected(_)) => 7,
             State::Running(worker) => worker.map_or(0, |it| it.0).wrapping_add(8),
         };
-        words([id.0, self.token, self.deliveries.into(), self.lost_workers.into(), state])
+        let Marks { awaits_start, is_declined } = self.marks;
+        let history = u64::from_le_bytes([
+            self.lost_workers,
+            awaits_start.into(),
+            is_declined.into(),
+            0,
+            0,
+            0,
+            0,
+            0,
+        ]);
+        words([id.0, self.token, self.deliveries.into(), history, state])
     }
 
     fn reason(&self) -> &[u8] {

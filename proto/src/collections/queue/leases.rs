@@ -22,10 +22,22 @@ pub(super) struct Leases {
     pub(super) table: Table,
 }
 
-/// The owner of a lease that has ended.
-pub(super) enum Ended {
+/// The job or the worker that a lease belongs to.
+pub(super) enum Owner {
     Job(JobId),
     Worker(WorkerId),
+}
+
+impl Owner {
+    pub(super) fn of(key: &[u8]) -> Option<Self> {
+        let (kind, id) = key.split_first()?;
+        let id = u64::from_be_bytes(*id.first_chunk()?);
+        match *kind {
+            JOB => Some(Self::Job(JobId(id))),
+            WORKER => Some(Self::Worker(WorkerId(id))),
+            _ => None,
+        }
+    }
 }
 
 impl Leases {
@@ -37,6 +49,10 @@ impl Leases {
 
     pub(super) fn remember(&mut self, key: &Blob, id: JobId, window_ms: u64, step: &mut Step<'_>) {
         self.start(once_key(key), Blob::from(&id.0.to_be_bytes()[..]), Lease::For(window_ms), step);
+    }
+
+    pub(super) fn forget(&mut self, key: &Blob, step: &mut Step<'_>) {
+        self.cancel(once_key(key), step);
     }
 
     pub(super) fn start_job(&mut self, id: JobId, time_ms: u64, step: &mut Step<'_>) {
@@ -63,17 +79,10 @@ impl Leases {
     }
 
     /// Ends a lease, unless it was started again after the index `since`.
-    pub(super) fn end(&mut self, key: Blob, since: Index, at: Index) -> Option<Ended> {
+    pub(super) fn end(&mut self, key: Blob, since: Index, at: Index) -> Option<Owner> {
         let mut ended = None;
         self.table.apply_v2(Command::End(vec![(key, since)]), at, |it| ended = Some(it.at));
-        let key = ended?;
-        let (kind, id) = key.split_first()?;
-        let id = u64::from_be_bytes(*id.first_chunk()?);
-        match *kind {
-            JOB => Some(Ended::Job(JobId(id))),
-            WORKER => Some(Ended::Worker(WorkerId(id))),
-            _ => None,
-        }
+        Owner::of(&ended?)
     }
 
     pub(super) fn has_job(&self, id: JobId) -> bool {

@@ -8,6 +8,7 @@ use self::model::{Model, ids};
 use mosaik_testkit::size;
 
 use super::*;
+use crate::collections::Decoder;
 use crate::{ids::PeerId, rng::Rng, wire};
 
 /// A queue as one member has it.

@@ -1,10 +1,11 @@
 //! The workers of a queue, and the order in which they get jobs.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use core::num::NonZeroU8;
 
 use serde::{Deserialize, Serialize};
 
-use super::{WorkerId, jobs::words};
+use super::{JobId, WorkerId, jobs::words};
 use crate::{
     collections::{Session, checksum::Checksum},
     invariants::{Check, Invariants},
@@ -30,6 +31,17 @@ pub(super) struct Worker {
     held: u32,
     holds_suspect: bool,
     last_token: u64,
+    /// Only a gated snapshot has this, after the other fields.
+    #[serde(skip)]
+    pub(super) rules: Option<Rules>,
+}
+
+/// The state of a worker that has joined with [`JoinWith`](super::Command::JoinWith).
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Rules {
+    pub(super) max_crashes: NonZeroU8,
+    /// QUE-26: the worker gets no declined job up to this one.
+    pub(super) declined: JobId,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,8 +96,17 @@ impl Workers {
 
     /// Like [`least_busy`](Self::least_busy), among the processes that hold no suspect job.
     pub(super) fn for_suspect(&self) -> Option<WorkerId> {
-        let is_clear = |worker: &Worker| !self.with_suspect.contains(&worker.session);
-        self.free.iter().map(|(.., id)| *id).find(|id| self.get(*id).is_some_and(is_clear))
+        self.free().find(|(_, worker)| !self.has_suspect(worker)).map(|(id, _)| id)
+    }
+
+    /// Returns the free workers, starting with the [least busy](Self::least_busy).
+    pub(super) fn free(&self) -> impl Iterator<Item = (WorkerId, &Worker)> {
+        self.free.iter().filter_map(|(.., id)| Some((*id, self.get(*id)?)))
+    }
+
+    /// Returns true if the worker's process holds a suspect job.
+    pub(super) fn has_suspect(&self, worker: &Worker) -> bool {
+        self.with_suspect.contains(&worker.session)
     }
 
     pub(super) const fn digest(&self) -> u64 {
@@ -96,7 +117,16 @@ impl Workers {
 impl Worker {
     pub(super) const fn new(session: Session, slots: u32, timeout_ms: Option<u64>) -> Self {
         let phase = Phase::Active;
-        Self { session, slots, timeout_ms, phase, held: 0, holds_suspect: false, last_token: 0 }
+        Self {
+            session,
+            slots,
+            timeout_ms,
+            phase,
+            held: 0,
+            holds_suspect: false,
+            last_token: 0,
+            rules: None,
+        }
     }
 
     pub(super) const fn on_start(&mut self, token: u64, is_suspect: bool) {
@@ -134,7 +164,16 @@ impl Worker {
     fn numbers(&self, id: WorkerId) -> [u8; 40] {
         let load = u64::from(self.slots) << 32 | u64::from(self.held);
         let flags = (self.phase as u64) << 1 | u64::from(self.holds_suspect);
-        words([id.0, load, self.timeout_ms.unwrap_or(u64::MAX), flags, self.last_token])
+        let rules = self
+            .rules
+            .map_or(0, |rules| rules.declined.0 << 8 | u64::from(rules.max_crashes.get()));
+        words([
+            id.0,
+            load,
+            self.timeout_ms.unwrap_or(u64::MAX),
+            rules << 3 | flags,
+            self.last_token,
+        ])
     }
 }
 
