@@ -8,7 +8,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::{Instant as StdInstant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH},
 };
 
 use mosaik_driver::{
@@ -50,6 +50,10 @@ impl Runtime for SmolRuntime {
 
     fn mono(&self) -> Instant {
         Instant::ZERO + self.origin.elapsed()
+    }
+
+    fn uptime(&self) -> Duration {
+        mosaik_driver::runtime::host_uptime()
     }
 
     fn timer(&self) -> SmolTimer {

@@ -75,6 +75,10 @@ impl Runtime for TokioRuntime {
         Instant::ZERO + self.origin.elapsed()
     }
 
+    fn uptime(&self) -> Duration {
+        mosaik_driver::runtime::host_uptime()
+    }
+
     fn timer(&self) -> TokioTimer {
         let _entered = self.handle.enter();
         let sleep = Box::pin(sleep_until((self.origin + MAX_SLEEP).into()));

@@ -54,6 +54,7 @@ mod noop;
 pub(crate) mod persist;
 pub(crate) mod registry;
 mod retire;
+mod sessions;
 mod singleton;
 mod state_machine;
 mod state_sync;
@@ -105,6 +106,7 @@ pub use self::{
         write_options::{IsRefusal, WriteOptions},
     },
     persist::schema::Versioned,
+    sessions::{drain::Stopping, renewal::SessionHold},
 };
 pub use crate::storage::{InMemoryLogStore, LogStore, Wal};
 #[doc(hidden)]

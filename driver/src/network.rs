@@ -181,6 +181,9 @@ impl Network {
     /// timeout. After that, running functions are cancelled, and the log and the producers' events
     /// report which consumers missed which items.
     ///
+    /// The workers of durable queues get no more jobs, and running jobs get the same time to finish.
+    /// Those that do not are told to stop, and are returned to their queues within one more second.
+    ///
     /// Eventual collections use the rest of that time, and at least two seconds, to pass on the writes
     /// that no other member has. A warning counts those that are left.
     ///
@@ -200,8 +203,8 @@ impl Network {
         self.shutdown_within(limits::DELIVERY)
     }
 
-    /// Like [`shutdown`](Self::shutdown), but waits at most `deliveries` for calls in flight and
-    /// undelivered items. Zero does not wait for them.
+    /// Like [`shutdown`](Self::shutdown), but waits at most `deliveries` for calls in flight,
+    /// running jobs and undelivered items. Zero does not wait for them.
     ///
     /// Notifying peers afterwards takes up to two more seconds. A later call can shorten the
     /// timeout, but cannot extend it.

@@ -4,6 +4,7 @@ pub(crate) mod blocking;
 pub(crate) mod clock;
 #[doc(hidden)]
 pub mod tcp;
+mod uptime;
 
 use std::{
     future::Future,
@@ -11,6 +12,7 @@ use std::{
     net::{SocketAddr, ToSocketAddrs as _},
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use mosaik_proto::{
@@ -19,6 +21,7 @@ use mosaik_proto::{
 };
 
 use self::blocking::pool;
+pub use self::uptime::host_uptime;
 use crate::sync::watch::Watched;
 
 /// The services that the event loop needs from an async runtime. An implementation takes about 80
@@ -35,6 +38,14 @@ pub trait Runtime: Send + Sync + 'static {
     /// override it if reading the wall clock has a cost.
     fn mono(&self) -> Instant {
         self.now().mono
+    }
+
+    /// Reads a clock that, unlike [`mono`](Self::mono), keeps running while the host is suspended.
+    /// The holder of a lock or a job needs it to know for how long it has been out of contact.
+    ///
+    /// The default is `mono`. A runtime on the host's clocks returns [`host_uptime`].
+    fn uptime(&self) -> Duration {
+        self.mono().since(Instant::ZERO)
     }
 
     /// Creates a timer that is not armed.

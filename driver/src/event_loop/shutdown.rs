@@ -1,4 +1,4 @@
-//! Graceful shutdown: calls finish and accepted items are delivered before the node leaves.
+//! Graceful shutdown: calls and jobs finish and accepted items are delivered before the node leaves.
 //!
 //! New calls are refused at once. Producers close when the calls in flight have ended, because a function may still send
 //! items. The node stays in the network until its peers' transports have acknowledged the last responses and items, or the
@@ -7,7 +7,7 @@
 use mosaik_proto::{discovery::Tombstone, eventual, limits, node, time::Instant};
 
 use super::EventLoop;
-use crate::{runtime::Runtime, sync::event_source::Source, transport::Transport};
+use crate::{groups::Stopping, runtime::Runtime, sync::event_source::Source, transport::Transport};
 
 /// A graceful shutdown that is waiting for calls and deliveries to finish.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ pub(super) struct Shutdown {
     /// The time at which producers are closed even if calls are in flight. `None` once they are
     /// closed.
     close_producers: Option<Instant>,
+    /// The schedule of the workers of durable queues, which ends a little after `by`.
+    workers: Stopping,
 }
 
 impl Shutdown {
@@ -31,6 +33,9 @@ impl Shutdown {
         self.by = self.by.min(by);
         let reserve = (self.by.since(now) / 2).min(limits::DELIVERY_RESERVE);
         self.close_producers = self.close_producers.map(|at| at.min(self.by - reserve));
+        if by < self.workers.cancel_at {
+            self.workers = Stopping::new(now, by);
+        }
     }
 }
 
@@ -40,9 +45,13 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     pub(super) fn begin_shutdown(&mut self, tombstone: Option<Tombstone>, by: Instant) {
         let first = tombstone.is_some();
         if let Some(tombstone) = tombstone {
-            self.shutdown = Some(Shutdown { tombstone, by, close_producers: Some(by) });
+            let workers = Stopping::new(self.clock.now.mono, by);
+            self.shutdown = Some(Shutdown { tombstone, by, close_producers: Some(by), workers });
         }
-        self.shutdown.iter_mut().for_each(|shutdown| shutdown.shorten(by, self.clock.now.mono));
+        if let Some(shutdown) = &mut self.shutdown {
+            shutdown.shorten(by, self.clock.now.mono);
+            self.groups.drain(shutdown.workers);
+        }
         if !first {
             if self.shutdown.is_none() {
                 self.close_eventual_collections(by);
@@ -76,7 +85,16 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     pub(super) fn check_shutdown(&mut self) {
         self.close_producers_if_due();
         self.eventual.publish(&self.node, self.clock.now.mono);
-        let delivered = self.functions.is_drained()
+        let is_draining = self.shutdown.is_some() && self.groups.is_draining();
+        // Jobs that have used up their time still have to be returned.
+        if let Some(shutdown) = &mut self.shutdown
+            && shutdown.workers.cancel_at <= self.clock.now.mono
+        {
+            let Stopping { cancel_at, ends_at, .. } = shutdown.workers;
+            shutdown.by = if is_draining { ends_at } else { cancel_at };
+        }
+        let delivered = !is_draining
+            && self.functions.is_drained()
             && self.streams.has_delivered()
             && self.links.has_settled()
             && !self.groups.has_queued_commands()

@@ -57,7 +57,7 @@ impl Admin {
         self.member.published.view.read(|view| view.is_online())
     }
 
-    /// Returns the node's monotonic time, for the holders of locks.
+    /// Returns the node's monotonic time.
     #[doc(hidden)]
     #[must_use]
     pub fn now(&self) -> mosaik_proto::time::Instant {
@@ -174,7 +174,7 @@ impl Admin {
     /// has lost a split brain, [`SyncError::Busy`] if too many reads are waiting, and [`SyncError::Closed`] if the node has left the group.
     pub fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
         let member = Arc::clone(&self.member);
-        Box::pin(async move { read_barrier::sync(&member).await })
+        Box::pin(async move { read_barrier::sync(&member.callers).await })
     }
 
     /// Removes this node from the voters, waits until the removal is committed, and leaves the

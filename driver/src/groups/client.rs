@@ -77,6 +77,11 @@ impl Client {
         Self { tracer, commands, reads, metrics, requests: Mutex::default(), published, out, clock }
     }
 
+    /// Returns true once the node has left the group.
+    pub(super) fn is_closed(&self) -> bool {
+        self.published.view.read(|view| view.closed)
+    }
+
     /// Takes the next read request or batch of commands for the protocol core.
     pub(super) fn take(&self, now: Instant) -> Option<Input> {
         if let Some(read) = self.reads.take() {

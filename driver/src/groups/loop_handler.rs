@@ -26,6 +26,7 @@ use super::{
     },
     persist::store::Store,
     registry::{Registry, deletion::NO_GROUP},
+    sessions::drain::Stopping,
 };
 use crate::runtime::Runtime;
 
@@ -271,6 +272,10 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             member.store.space.set_quorum_room(bytes);
+        } else if let Report::Sessions { group, peer, state } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.published.probes.on_sessions(&peer, state);
         } else if let Report::Silence { group, peer, silence } = report
             && let Some(member) = self.groups.get(&group)
         {
@@ -328,6 +333,18 @@ impl<R: Runtime> LoopHandler<R> {
     }
 
     // --- shutdown --------------------------------------------------------------------------
+
+    /// Starts to end the workers of all groups, or moves their deadlines.
+    pub(crate) fn drain(&self, stopping: Stopping) {
+        for member in self.groups.values() {
+            member.begin_drain(stopping);
+        }
+    }
+
+    /// Returns true if any group has workers that are still ending.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.groups.values().any(|member| member.is_draining())
+    }
 
     /// Returns true if any group has commands waiting for its flow-control window.
     pub(crate) fn has_queued_commands(&self) -> bool {

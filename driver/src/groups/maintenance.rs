@@ -1,22 +1,45 @@
 //! The argument and result of [`StateMachine::upkeep`](super::StateMachine::upkeep).
 
-use std::{fmt, sync::Mutex, time::Duration};
+use std::{
+    fmt,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use mosaik_proto::{
     PeerId, Short,
+    collections::expiry::Outage,
     discovery::Abilities,
-    groups::{Fact, Index},
+    groups::{Fact, Index, SessionState},
     time::{Instant, UnixMillis},
 };
 
-use super::{apply::environment::Environment, member::view::View};
+use super::{
+    apply::{
+        environment::Environment,
+        jobs::{Job, Work},
+    },
+    member::view::View,
+    sessions::{drain::Stopping, renewal::SessionHold},
+};
 use crate::{sync::watch::lock, telemetry::job_queues::QueueMetrics};
 
 /// The local member's clock and role, passed to [`upkeep`](super::StateMachine::upkeep). Unlike the
 /// apply context, it differs between members.
 #[derive(Clone, Copy)]
 #[doc(alias = "UpkeepContext")]
-pub struct Here<'a>(pub(super) &'a Environment, pub(super) &'a Mutex<Abilities>);
+pub struct Here<'a>(pub(super) &'a Environment, pub(super) &'a Requests);
+
+/// What a state machine has asked for through [`Here`].
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    pub(super) abilities: Mutex<Abilities>,
+    /// True if the current upkeep delays the member's stop.
+    pub(super) delays_stop: AtomicBool,
+}
 
 impl Here<'_> {
     /// Returns this node's monotonic time.
@@ -42,15 +65,75 @@ impl Here<'_> {
     /// a longer pause resets the count.
     #[must_use]
     pub fn probe(&self, peer: &PeerId) -> Duration {
+        self.probe_sessions(peer).0
+    }
+
+    /// Like [`probe`](Self::probe), and also returns what the writer has announced.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>) {
         let Environment { out, published, .. } = self.0;
         let send = || out.fact(Fact::Probe { group: out.group, peer: *peer });
         published.probes.probe(peer, self.now(), send)
     }
 
+    /// Returns true if a quorum has answered this member at or after `at`. Otherwise the member asks
+    /// one, and calls `upkeep` when it has the answer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_confirmed_since(&self, at: Instant) -> bool {
+        let jobs = Arc::clone(&self.0.jobs);
+        let upkeep = move || jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
+        self.0.renewal.is_confirmed_since(at, upkeep)
+    }
+
+    /// Makes a member that is offline call `upkeep` as soon as it is online.
+    #[doc(hidden)]
+    pub fn upkeep_when_online(&self) {
+        self.0.published.upkeep_when_online.store(true, Ordering::SeqCst);
+        if self.is_online() {
+            self.0.jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
+        }
+    }
+
+    /// Renews the member's session until the result is dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hold_session(&self) -> SessionHold {
+        self.0.renewal.hold()
+    }
+
+    /// Returns the period without a quorum that still protects TTL entries for longest.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outage(&self) -> Option<Outage> {
+        self.0.published.outages.longest()
+    }
+
+    /// Returns true if this member may become the leader.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn can_vote(&self) -> bool {
+        self.0.published.view.read(|view| view.status.can_vote)
+    }
+
+    /// Returns the schedule for workers, if the node shuts down or retires.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stopping(&self) -> Option<Stopping> {
+        self.0.drain.stopping()
+    }
+
+    /// Keeps a [stopping](Self::stopping) member in its group until the next `upkeep`.
+    #[doc(hidden)]
+    pub fn delay_stop(&self) {
+        self.1.delays_stop.store(true, Ordering::Relaxed);
+    }
+
     /// Declares that only members with these abilities can read this state machine's log or snapshots.
     #[doc(hidden)]
     pub fn require(&self, abilities: Abilities) {
-        let required = &mut *lock(self.1);
+        let required = &mut *lock(&self.1.abilities);
         if !required.has(abilities) {
             *required = required.and(abilities);
             let group = self.0.out.group;

@@ -6,6 +6,7 @@ pub(super) mod handle_counts;
 pub(super) mod health_metrics;
 mod log_reads;
 pub(super) mod metrics;
+mod outages;
 pub(super) mod outbox;
 mod probes;
 pub(super) mod problem;
@@ -16,12 +17,15 @@ pub(crate) mod view;
 use std::{
     any::Any,
     fmt,
-    sync::{Arc, Mutex, OnceLock, atomic::AtomicU64},
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use mosaik_proto::{
     PeerId,
-    groups::{Fact, GroupConfig, Input, Notice, Output, StoreFault},
+    groups::{Fact, GroupConfig, Input, Notice, Output, Status, StoreFault},
     ids::GroupId,
     raft::{LogIndex, Ticket, Write},
     tickets::Zone,
@@ -45,6 +49,10 @@ use super::{
     client::Client,
     config::GroupConfig as Settings,
     persist::{snapshots::Snapshots, store::Store, store_reports},
+    sessions::{
+        drain::{Drain, Stopping},
+        renewal::Renewal,
+    },
 };
 use crate::{
     repair::Registration,
@@ -88,6 +96,8 @@ pub(crate) struct LocalMember {
     pub(crate) queries: Queries,
     pub(crate) published: Arc<Published>,
     pub(crate) callers: Arc<Client>,
+    pub(super) renewal: Arc<Renewal>,
+    pub(super) drain: Arc<Drain>,
     pub(crate) out: Arc<Outbox>,
     pub(crate) store: Arc<Store>,
     snapshots: Arc<Snapshots>,
@@ -125,6 +135,7 @@ impl LocalMember {
         let callers =
             Client::new((metrics, tracer), Arc::clone(&published), Arc::clone(&out), clock.clone());
         let callers = Arc::new(callers);
+        let renewal = Renewal::new(Arc::clone(&callers), clock.clone(), shared.background.clone());
         let [_, (_, name), _] = health_metrics::labels(&shared.metrics, &settings);
         let env = Environment {
             name,
@@ -135,6 +146,8 @@ impl LocalMember {
             published: Arc::clone(&published),
             snapshots: Arc::clone(&snapshots),
             callers: Arc::clone(&callers),
+            renewal: Arc::new(renewal),
+            drain: Arc::default(),
             jobs: Arc::clone(&jobs),
             committed,
         };
@@ -151,6 +164,8 @@ impl LocalMember {
             queries: Queries::new(shared.machines, clock.clone(), shared.background.clone()),
             published,
             callers,
+            renewal: Arc::clone(&env.renewal),
+            drain: Arc::clone(&env.drain),
             out,
             store: log,
             snapshots,
@@ -259,11 +274,7 @@ impl LocalMember {
             Output::Taken { first, count, index } => self.callers.taken(first, count, index),
             Output::Window { commands, bytes } => self.callers.open_window(commands, bytes),
             Output::Reply { request, result } => self.callers.answer(request, result),
-            Output::Status(status) => {
-                self.callers.metrics.status(&status);
-                self.status_log.on_status(&status);
-                self.published.show(*status);
-            }
+            Output::Status(status) => self.on_status(*status),
             Output::LogPosition(at) => self.published.log.change(|log| *log = at),
             Output::Notice(notice) => {
                 if self.loses_store(&notice) {
@@ -278,6 +289,17 @@ impl LocalMember {
             }
         }
         false
+    }
+
+    fn on_status(&self, status: Status) {
+        self.callers.metrics.status(&status);
+        self.status_log.on_status(&status);
+        self.published.outages.on_status(&status, self.clock.mono());
+        let is_online = status.online;
+        self.published.show(status);
+        if is_online && self.published.upkeep_when_online.swap(false, Ordering::SeqCst) {
+            self.request_upkeep();
+        }
     }
 
     pub(super) fn barrier(&self, barrier: u64) {
@@ -308,6 +330,18 @@ impl LocalMember {
             // The log now starts at a different snapshot, so open that one.
             self.store.submit(storage::Task::OpenSnapshot);
         }
+    }
+
+    /// Starts to end this member's workers, because the node shuts down.
+    pub(super) fn begin_drain(&self, stopping: Stopping) {
+        if self.drain.on_shutdown(stopping) {
+            self.request_upkeep();
+        }
+    }
+
+    /// Returns true if workers are still ending. A failed state machine cannot end them.
+    pub(super) fn is_draining(&self) -> bool {
+        self.drain.is_busy() && self.published.view.read(|view| view.fenced().is_none())
     }
 
     /// Fails all pending operations once the executor has finished its queued jobs.

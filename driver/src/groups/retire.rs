@@ -17,6 +17,7 @@ use super::{
         problem::{list, unreachable_voters},
         view::View,
     },
+    sessions::drain::Stopping,
 };
 use crate::sync::watch::Watched;
 
@@ -85,6 +86,8 @@ impl Retirement {
 
     async fn remove(&mut self) -> Result<(), RetireError> {
         let is_singleton = self.member.settings.retires_on_leave;
+        self.wait_for(|status| check(status, is_singleton)).await?;
+        self.drain().await;
         let status = self.wait_for(|status| check(status, is_singleton)).await?;
         self.demoted = true;
         self.member.change_handles(|handles| handles.demotions += 1);
@@ -98,13 +101,24 @@ impl Retirement {
             }
         } else if !is_voter(&status) {
             // The leader may have promoted this learner in an entry that has not arrived yet.
-            read_barrier::sync(&self.member).await.map_err(|_| RetireError::TimedOut)?;
+            read_barrier::sync(&self.member.callers).await.map_err(|_| RetireError::TimedOut)?;
         }
         let has_successor = |status: &Status| {
             if is_only_voter(status) { Err(RetireError::LastVoter) } else { Ok(()) }
         };
         self.wait_for(has_successor).await?;
         self.committed().await
+    }
+
+    /// Ends the member's workers, as a shutdown does.
+    async fn drain(&self) {
+        let now = self.member.clock.mono();
+        let stopping = Stopping::new(now, now + limits::DELIVERY);
+        if self.member.drain.on_retirement(Some(stopping)) {
+            self.member.request_upkeep();
+            let deadline = self.timer(stopping.ends_at.since(now));
+            select(pin!(self.member.drain.drained()), pin!(deadline)).await;
+        }
     }
 
     /// Waits until the core confirms that the removal is committed. The status alone is not enough,
@@ -156,10 +170,14 @@ impl Retirement {
 impl Drop for Retirement {
     fn drop(&mut self) {
         self.ended.change(|ended| *ended = true);
-        self.member.change_handles(|handles| {
+        let has_failed = self.member.change_handles(|handles| {
             handles.retirements -= 1;
             handles.demotions -= usize::from(self.demoted);
+            handles.retirements == 0 && !handles.retired
         });
+        if has_failed {
+            self.member.drain.on_retirement(None);
+        }
     }
 }
 

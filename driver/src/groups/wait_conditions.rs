@@ -185,6 +185,12 @@ impl When {
 /// For the collections of a store, which can be deleted one by one.
 #[doc(hidden)]
 impl When {
+    /// Resolves when the member has closed, or its types have turned out to be incompatible.
+    #[must_use]
+    pub fn closed_or_incompatible(&self) -> GroupFuture<()> {
+        self.until(|view| (view.closed || view.has_incompatible_types()).then_some(()))
+    }
+
     /// Returns true once the group was deleted.
     #[must_use]
     pub fn is_deleted(&self) -> bool {

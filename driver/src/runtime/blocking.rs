@@ -29,6 +29,10 @@ trait Backend: Send + Sync {
     fn run(&self, work: Work);
     fn call_at(&self, at: Instant, cancel: Cancel, call: Work);
 
+    fn spawn(&self, _: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        debug_assert!(false, "a store without a node spawns no task");
+    }
+
     fn checks_invariants(&self) -> bool {
         false
     }
@@ -84,6 +88,11 @@ impl Background {
         self.0.call_at(at, Box::pin(cancel), Box::new(call));
     }
 
+    /// Spawns a task. Only a node's runtime has tasks.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.spawn(Box::pin(task));
+    }
+
     /// Resolves after `time`, which must be short: the timer runs on if the future is dropped.
     pub(crate) async fn sleep(&self, time: Duration) {
         let over = Arc::new(Watched::new(false));
@@ -110,6 +119,10 @@ impl<R: Runtime> Backend for OnRuntime<R> {
 
     fn run(&self, work: Work) {
         self.0.spawn_blocking(work);
+    }
+
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.0.spawn(task);
     }
 
     fn checks_invariants(&self) -> bool {

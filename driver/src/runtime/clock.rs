@@ -1,6 +1,6 @@
 //! Type-erased access to the runtime's clocks.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use mosaik_proto::time::{Instant, Now};
 
@@ -13,6 +13,7 @@ pub(crate) struct Clock(Arc<dyn Clocks>);
 trait Clocks: Send + Sync {
     fn now(&self) -> Now;
     fn mono(&self) -> Instant;
+    fn uptime(&self) -> Duration;
 }
 
 impl Clock {
@@ -36,6 +37,11 @@ impl Clock {
     pub(crate) fn mono(&self) -> Instant {
         self.0.mono()
     }
+
+    /// See [`Runtime::uptime`].
+    pub(crate) fn uptime(&self) -> Duration {
+        self.0.uptime()
+    }
 }
 
 impl fmt::Debug for Clock {
@@ -54,6 +60,10 @@ impl<R: Runtime> Clocks for OfRuntime<R> {
     fn mono(&self) -> Instant {
         self.0.mono()
     }
+
+    fn uptime(&self) -> Duration {
+        self.0.uptime()
+    }
 }
 
 #[cfg(test)]
@@ -64,5 +74,9 @@ impl Clocks for Now {
 
     fn mono(&self) -> Instant {
         self.mono
+    }
+
+    fn uptime(&self) -> Duration {
+        self.mono.since(Instant::ZERO)
     }
 }

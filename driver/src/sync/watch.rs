@@ -41,6 +41,11 @@ impl<T> Watched<T> {
         result
     }
 
+    /// Changes a part of the value that no task waits for.
+    pub(crate) fn change_quietly<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
+        change(&mut lock(&self.value))
+    }
+
     /// Changes the value, and wakes waiting tasks only if `change` returns true.
     pub(crate) fn change_if(&self, change: impl FnOnce(&mut T) -> bool) {
         let changed = change(&mut lock(&self.value));

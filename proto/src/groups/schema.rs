@@ -123,11 +123,20 @@ impl Mismatch<'_> {
     pub fn explain(&self, place: impl fmt::Display) -> String {
         let Self { path, ours, stored } = self;
         format!(
-            "incompatible type change: `{path}` is `{ours}` in this program but `{stored}` {place}. The \
+            "{INCOMPATIBLE}: `{path}` is `{ours}` in this program but `{stored}` {place}. The \
              data is unchanged; deploy a compatible type, or migrate to a new collection"
         )
     }
+
+    /// Returns true if the text of a failure comes from [`explain`](Self::explain).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_explanation(text: &str) -> bool {
+        text.starts_with(INCOMPATIBLE)
+    }
 }
+
+const INCOMPATIBLE: &str = "incompatible type change";
 
 #[cfg(test)]
 mod tests {

@@ -16,6 +16,7 @@ use crate::{
         client::Client,
         member::{outbox::Outbox, view::Published},
         persist::snapshots::Snapshots,
+        sessions::{drain::Drain, renewal::Renewal},
     },
     runtime::{blocking::Background, clock::Clock},
 };
@@ -31,6 +32,8 @@ pub(crate) struct Environment {
     pub(crate) published: Arc<Published>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) callers: Arc<Client>,
+    pub(crate) renewal: Arc<Renewal>,
+    pub(crate) drain: Arc<Drain>,
     pub(crate) jobs: Arc<Jobs>,
     /// The gauge for the log index of the last applied command.
     pub(crate) committed: Gauge,

@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -22,7 +22,7 @@ use crate::{
             command_queue::{Completion, Proposal, Refused, Until},
             encoding::{self, Unsendable},
         },
-        maintenance::{Here, Upkeep},
+        maintenance::{Here, Requests, Upkeep},
         state_machine::StateMachine,
     },
     sync::watch::lock,
@@ -42,8 +42,7 @@ pub(crate) struct UpkeepTimers {
     /// Failures since the last log line, and when the next line is allowed.
     failures: u64,
     next_log: Instant,
-    /// The abilities that the state machine has passed to [`Here::require`].
-    required: Mutex<Abilities>,
+    requests: Requests,
 }
 
 impl UpkeepTimers {
@@ -51,12 +50,17 @@ impl UpkeepTimers {
     /// timer. Must not be called after the state machine has failed.
     pub(crate) fn run_upkeep<M: StateMachine>(&mut self, machine: &mut M, env: &Environment) {
         self.collect_outcomes(env);
-        let wanted = guarded(|| machine.upkeep(&Here(env, &self.required)));
+        let is_draining = env.drain.is_busy();
+        let wanted = guarded(|| machine.upkeep(&Here(env, &self.requests)));
         let Upkeep { commands, again } = wanted.unwrap_or_else(|why| {
             self.on_failure(&format_args!("`upkeep` {why}"), env);
             Upkeep::default()
         });
         commands.iter().for_each(|command| self.send(command, env));
+        if !std::mem::take(self.requests.delays_stop.get_mut()) && is_draining {
+            env.drain.on_drained();
+            env.out.notify();
+        }
         if let Some(at) = again {
             self.set(at, env);
         }
@@ -69,7 +73,7 @@ impl UpkeepTimers {
     /// Forgets that the state machine required upgraded members, after it was replaced by an empty
     /// one.
     pub(crate) fn reset(&mut self, env: &Environment) {
-        if std::mem::take(&mut *lock(&self.required)) != Abilities::NONE {
+        if std::mem::take(&mut *lock(&self.requests.abilities)) != Abilities::NONE {
             let abilities = Abilities::NONE;
             env.out.fact(Fact::RequireAbilities { group: env.out.group, abilities });
         }

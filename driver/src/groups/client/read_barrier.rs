@@ -4,8 +4,11 @@ use std::future::poll_fn;
 
 use mosaik_proto::groups::{Blocked, Index};
 
-use super::read_queue::{ReadOutcome, Refused};
-use crate::groups::member::{LocalMember, view::View};
+use super::{
+    Client,
+    read_queue::{ReadOutcome, Refused},
+};
+use crate::groups::member::view::View;
 
 /// A member could not confirm that its state is current. Local reads may be stale.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,22 +26,22 @@ pub enum SyncError {
 }
 
 /// Waits until this member has applied every write that was committed before the call.
-pub(crate) async fn sync(member: &LocalMember) -> Result<Index, SyncError> {
-    let view = &member.published.view;
+pub(crate) async fn sync(client: &Client) -> Result<Index, SyncError> {
+    let view = &client.published.view;
     let closed = || {
         let deleted = view.read(|view| view.deleted);
         if deleted { SyncError::Unavailable(Blocked::Deleted) } else { SyncError::Closed }
     };
-    let (mut waiter, first) = member.callers.reads.join().map_err(|refused| match refused {
+    let (mut waiter, first) = client.reads.join().map_err(|refused| match refused {
         Refused::Ended => closed(),
         Refused::Full => SyncError::Busy,
     })?;
     if first {
-        member.out.notify();
+        client.out.notify();
     }
     match poll_fn(|cx| waiter.poll(cx)).await {
         ReadOutcome::Ready if view.read(View::fenced).is_none() => {
-            Ok(member.published.applied.read(|at| at.index()))
+            Ok(client.published.applied.read(|at| at.index()))
         }
         ReadOutcome::Ended => Err(closed()),
         _ => Err(SyncError::Unavailable(view.read(View::blocked).unwrap_or(Blocked::NoLeader))),

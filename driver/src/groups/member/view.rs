@@ -4,17 +4,17 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use mosaik_proto::{
-    groups::{Blocked, Cursor, GroupConfig, Index, Notice, Status},
+    groups::{Blocked, Cursor, GroupConfig, Index, Mismatch, Notice, Status, StoreFault},
     limits,
     raft::{Role, Term},
 };
 
-use super::probes::Probes;
+use super::{outages::Outages, probes::Probes};
 use crate::sync::{broadcast::Broadcast, watch::Watched};
 
 /// The values that a group's handles can read and wait on.
@@ -29,6 +29,9 @@ pub(crate) struct Published {
     resets: AtomicU64,
     pub(crate) notices: Broadcast<Notice>,
     pub(crate) probes: Probes,
+    pub(crate) outages: Outages,
+    /// True if the state machine wants its upkeep to run when the member is online.
+    pub(crate) upkeep_when_online: AtomicBool,
 }
 
 impl Published {
@@ -40,6 +43,8 @@ impl Published {
             resets: AtomicU64::new(0),
             notices: Broadcast::new(limits::GROUP_NOTICES),
             probes: Probes::default(),
+            outages: Outages::default(),
+            upkeep_when_online: AtomicBool::new(false),
         }
     }
 
@@ -226,6 +231,16 @@ impl View {
             (Some(why), _) => Some(Arc::clone(why)),
             (None, Some(Blocked::Fenced(why))) => Some(why.as_str().into()),
             _ => None,
+        }
+    }
+
+    /// Returns true if the member's types are incompatible with its files or with the other members.
+    pub(crate) fn has_incompatible_types(&self) -> bool {
+        match &self.status.blocked {
+            Some(Blocked::Fenced(why) | Blocked::StoreFailed(StoreFault::Failed(why))) => {
+                Mismatch::is_explanation(why)
+            }
+            _ => false,
         }
     }
 
