@@ -21,10 +21,10 @@ use mosaik_proto::{
 use crate::{
     CollectionConfig, Error, Exchange, Key, ReadError, Undecodable, Value, Version, When,
     content::{
-        Content, SessionNumber,
+        Content, Kind, SessionNumber,
         map::{ALL, Entries, between, bounds},
     },
-    key::{EncodeError, encode_key},
+    key::{EncodeError, encode_key, encode_value},
     replica::Replica,
     store_binding::{Binding, Refusal},
     store_machine::StoreMachine,
@@ -87,7 +87,7 @@ pub(crate) fn sync(admin: &Admin) -> GroupFuture<Result<Version, SyncError>> {
 pub(crate) fn session(network: &Network) -> SessionNumber {
     let mut session = SessionNumber::default();
     session.copy_from_slice(&network.groups().draw().as_bytes()[..8]);
-    session
+    Session::number_from(session)
 }
 
 impl<C: Content> Handle<C> {
@@ -100,6 +100,10 @@ impl<C: Content> Handle<C> {
         let types = C::types().renamed(&config.renames);
         let replica = Replica::<C>::new(writes, 0, session(network)).with_types(types);
         let group = join(network, store, config, replica);
+        if writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
+            // The member may be that of an earlier handle, with another number.
+            group.admin().announce_session(group.read(Replica::session));
+        }
         let when = When::new(group.when());
         Self { peer: network.local().id(), location: Location::Standalone(group), when }
     }
@@ -322,6 +326,15 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
     pub(crate) fn ephemeral_step(&self, key: Blob, value: Blob) -> Step {
         let number = self.read(Entries::session);
         Step::Lend(key, value, Lease::While(Session { peer: self.peer, number }))
+    }
+
+    /// Restarts the TTL of an entry that has this value.
+    pub(crate) fn touch_if(&self, key: &K, expected: &V) -> WriteFuture<K, Exchange> {
+        let command = encode_key(key).and_then(|key| {
+            let condition = Condition::Is(key.clone(), Some(encode_value(expected)?));
+            Ok(Command::of(vec![condition], vec![Step::Renew(key)]))
+        });
+        self.call(key.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
     }
 
     /// Restarts the TTL of an entry.

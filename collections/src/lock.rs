@@ -3,11 +3,15 @@
 mod claim;
 mod guard;
 
+use std::time::Duration;
+
 use mosaik_driver::Network;
 use mosaik_proto::{
     PeerId,
     collections::Lease,
+    discovery::Abilities,
     ids::{GroupId, StoreId},
+    limits,
 };
 
 use self::claim::Claim;
@@ -21,7 +25,7 @@ use crate::{
 ///
 /// Callers get the lock in the order in which their requests were committed, also within one
 /// process. It is not reentrant. The lock is released when its [guard](LockGuard) is dropped, and
-/// about 3 s after its holder has crashed or become unreachable.
+/// a [timeout](Self::with_session_timeout) of 3 s after its holder has crashed or become unreachable.
 ///
 /// A standalone lock is a Raft group, in which every writer votes unless it is
 /// [non-voting](CollectionConfig::non_voting), so keep the handle for as long as the program runs. For
@@ -44,14 +48,20 @@ use crate::{
 /// # }
 /// ```
 #[doc(alias = "mutex")]
-pub struct Lock<const IS_WRITER: bool = true>(pub(crate) Handle<LockContent>);
+pub struct Lock<const IS_WRITER: bool = true>(pub(crate) Handle<LockContent>, pub(crate) Settings);
 
 /// A [`Lock`] that can be acquired.
 pub type LockWriter = Lock<true>;
 /// A [`Lock`] that can only be observed.
 pub type LockReader = Lock<false>;
 
-collection!(Lock [] [], LockReader, LockWriter);
+collection!(Lock [] [], LockReader, LockWriter; Settings);
+
+/// The settings of one handle.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Settings {
+    session_timeout: Duration,
+}
 
 impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     /// Returns true if the lock is held according to the local replica, which may be stale.
@@ -77,7 +87,18 @@ impl<const IS_WRITER: bool> Lock<IS_WRITER> {
 }
 
 impl Lock<true> {
-    /// Waits for the lock. A waiter whose node is unreachable for 3 s loses its place, and queues again.
+    /// Sets for how long this handle's holders and waiters may be out of contact, from 3 s, which is
+    /// the default, to an hour. It is rounded up to seconds. A longer time lets a holder block its
+    /// thread or survive an outage, and delays the takeover after a crash as much.
+    ///
+    /// While a member runs a version of mosaik without this method, 3 s applies and a warning is logged.
+    #[must_use]
+    pub const fn with_session_timeout(mut self, timeout: Duration) -> Self {
+        self.1.session_timeout = timeout;
+        self
+    }
+
+    /// Waits for the lock. A waiter whose node is unreachable for the timeout loses its place, and queues again.
     ///
     /// # Cancel safety
     /// If the future is dropped, the caller holds nothing and loses its place in the queue. That is
@@ -88,7 +109,7 @@ impl Lock<true> {
     /// deleted or the node shuts down. The caller holds nothing then.
     pub async fn lock(&self) -> Result<LockGuard, Error<()>> {
         loop {
-            let mut claim = Claim::submit(&self.0).await?;
+            let mut claim = self.submit().await?;
             if let Some(token) = claim.wait_for_turn().await? {
                 return Ok(LockGuard::new(claim, token));
             }
@@ -105,7 +126,7 @@ impl Lock<true> {
     /// As [`lock`](Self::lock).
     pub async fn try_lock(&self) -> Result<Option<LockGuard>, Error<()>> {
         loop {
-            let mut claim = Claim::submit(&self.0).await?;
+            let mut claim = self.submit().await?;
             if claim.is_waiting() {
                 // The next caller must not find this claim ahead of its own.
                 return claim.release().await.map(|()| None);
@@ -114,5 +135,22 @@ impl Lock<true> {
                 return Ok(Some(LockGuard::new(claim, token)));
             }
         }
+    }
+
+    /// COL-19: a guard may rely on a longer timeout only if every possible leader does.
+    async fn submit(&self) -> Result<Claim, Error<()>> {
+        let mut timeout = self.1.session_timeout;
+        if timeout > limits::MEMBER_AWAY {
+            let group = self.admin();
+            // The check needs the current voters. If this fails, so does the claim.
+            if !group.is_online() {
+                self.0.catch_up().await;
+            }
+            if let Err(error) = group.check_abilities(Abilities::SESSIONS).await {
+                tracing::warn!(%group, %error, "a lock uses the default session timeout of 3 s");
+                timeout = limits::MEMBER_AWAY;
+            }
+        }
+        Claim::submit(&self.0, timeout).await
     }
 }

@@ -336,6 +336,15 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.0.touch(key)
     }
 
+    /// Like [`touch`](Self::touch), but only if the entry has the value `expected`. A former holder
+    /// of a key then cannot renew it for its successor.
+    ///
+    /// # Errors
+    /// As [`touch`](Self::touch).
+    pub fn touch_if(&self, key: &K, expected: &V) -> WriteFuture<K, Exchange> {
+        self.0.touch_if(key, expected)
+    }
+
     /// Starts a [`Transaction`], which applies several writes atomically if its conditions hold.
     ///
     /// # Examples

@@ -81,6 +81,10 @@ impl<C: Content> Replica<C> {
         self.written = written;
     }
 
+    pub(crate) const fn session(&self) -> SessionNumber {
+        self.session
+    }
+
     pub(crate) const fn written(&self) -> Index {
         self.written
     }

@@ -24,6 +24,7 @@ use crate::{
     content::Content,
     delete::{delete_for_cli, delete_named},
     handle::{Handle, join, session, sync},
+    lock::Settings as LockSettings,
     store_binding::Binding,
     store_handles::prune,
     store_machine::StoreMachine,
@@ -230,7 +231,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// Opens the lock `name` in this store. A name that was locked keeps a record of a few hundred
     /// bytes, until the lock is [deleted](Lock::delete).
     pub fn lock(&self, name: impl Into<StoreId>) -> Lock<IS_WRITER> {
-        Lock(self.part(name))
+        Lock(self.part(name), LockSettings::default())
     }
 
     /// Opens the event log `name` in this store. A writer creates it if necessary, which needs a
@@ -333,6 +334,9 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         let renames = config.renames.clone();
         let group = join(network, store, config, StoreMachine::new(IS_WRITER, session(network)));
         group.read(|machine| _ = machine.handles().when.set(group.when().clone()));
+        if IS_WRITER {
+            group.admin().announce_session(group.read(StoreMachine::session));
+        }
         group.on_delete_collection(delete_for_cli);
         group.on_find_hidden(StoreMachine::hiding_collections);
         let (peer, when) = (network.local().id(), When::new(group.when()));

@@ -325,6 +325,10 @@ impl StoreMachine {
         self.generation
     }
 
+    pub(crate) const fn session(&self) -> SessionNumber {
+        self.session
+    }
+
     pub(crate) const fn handles(&self) -> &Arc<StoreHandles> {
         &self.handles
     }

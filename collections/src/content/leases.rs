@@ -1,9 +1,22 @@
 //! Expires the TTL and ephemeral entries of a map or set, from `StateMachine::upkeep`.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    cell::OnceCell,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use mosaik_driver::groups::{Here, Upkeep};
-use mosaik_proto::collections::{Expiry, Table, expiry::Env, table::v2::Command};
+use mosaik_proto::{
+    PeerId,
+    collections::{
+        Blob, Expiry, Table,
+        expiry::{Env, Member, Outage},
+        table::v2::Command,
+    },
+    groups::SessionState,
+    time::Instant,
+};
 
 use super::SessionNumber;
 
@@ -38,6 +51,16 @@ impl Leases {
     }
 
     pub(super) fn upkeep(&mut self, table: &Table, here: &Here<'_>) -> Upkeep<Command> {
+        self.upkeep_with_delays(table, here, |_| false)
+    }
+
+    /// Like [`upkeep`](Self::upkeep), for a table in which some keys time delays.
+    pub(super) fn upkeep_with_delays(
+        &mut self,
+        table: &Table,
+        here: &Here<'_>,
+        is_delay: impl Fn(&Blob) -> bool,
+    ) -> Upkeep<Command> {
         if table.has_versions() {
             here.require_upgraded();
         }
@@ -49,7 +72,41 @@ impl Leases {
         }
         let online_as = here.peer().filter(|_| here.is_online());
         let env = Env { now: here.now(), online_as, leads: online_as.is_some() && here.leads() };
-        let (commands, again) = self.expiry.poll(table, env, |peer| here.probe(peer));
+        let member = &mut LocalMember { here, is_delay, outage: OnceCell::new() };
+        let (commands, again) = self.expiry.poll_on(table, env, member);
         Upkeep { commands, again }
+    }
+}
+
+/// The member, during one upkeep.
+struct LocalMember<'a, F> {
+    here: &'a Here<'a>,
+    is_delay: F,
+    outage: OnceCell<Option<Outage>>,
+}
+
+impl<F: Fn(&Blob) -> bool> Member for LocalMember<'_, F> {
+    fn probe(&mut self, peer: &PeerId) -> (Duration, Option<SessionState>) {
+        self.here.probe_sessions(peer)
+    }
+
+    fn is_confirmed_since(&mut self, at: Instant) -> bool {
+        self.here.is_confirmed_since(at)
+    }
+
+    fn poll_when_online(&mut self) {
+        self.here.upkeep_when_online();
+    }
+
+    fn outage(&self) -> Option<Outage> {
+        *self.outage.get_or_init(|| self.here.outage())
+    }
+
+    fn can_vote(&self) -> bool {
+        self.here.can_vote()
+    }
+
+    fn is_delay(&self, key: &Blob) -> bool {
+        (self.is_delay)(key)
     }
 }

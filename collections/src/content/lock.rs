@@ -6,11 +6,10 @@ use std::{
     vec::Vec,
 };
 
-use futures_util::{FutureExt, task::AtomicWaker};
-use mosaik_driver::groups::{Admin, GroupFuture, Here, Index, SyncError, Upkeep};
+use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Growth, Lease, Leased, RestoreError, Table,
+        Blob, Decoder, Encoder, Exchanged, Growth, Lease, Leased, RestoreError, Session, Table,
         table::v2::{Command, Condition},
     },
     invariants::{Check, Invariants},
@@ -39,19 +38,6 @@ pub(crate) struct SharedClaims(Arc<Mutex<LocalClaims>>);
 pub(crate) struct LocalClaims {
     /// The keys of the claims that have a waiting caller or a guard.
     pub(crate) wanted: BTreeSet<Blob>,
-    pub(crate) heartbeat: Option<Heartbeat>,
-}
-
-/// LOCK-04: the linearizable reads by which a holder knows that the leader hears from it.
-pub(crate) struct Heartbeat {
-    pub(crate) key: Blob,
-    /// When the last successful read began.
-    pub(crate) confirmed: Instant,
-    admin: Admin,
-    started: Instant,
-    pending: Option<GroupFuture<Result<Index, SyncError>>>,
-    /// Woken when the confirmation is too old.
-    overdue: Arc<AtomicWaker>,
 }
 
 impl LockContent {
@@ -63,7 +49,7 @@ impl LockContent {
     /// LOCK-03: removes the claims that this process gave up, in case their release was lost.
     fn sweep(&self, local: &LocalClaims) -> Option<Command> {
         let abandoned = self.table.leases().filter(|(key, leased)| {
-            matches!(leased.lease, Lease::While(session) if session.number == self.session())
+            matches!(leased.lease, Lease::While(session) if session.is_derived_from(self.session()))
                 && !local.wanted.contains(*key)
         });
         let keys: Vec<_> = abandoned.map(|(key, _)| key.clone()).collect();
@@ -98,7 +84,7 @@ impl Content for LockContent {
             table: Table::default(),
             first: None,
             local: SharedClaims::default(),
-            leases: Leases::new(session.map(|byte| !byte)),
+            leases: Leases::new(Session::working_number(session)),
             next_sweep: Instant::ZERO,
         }
     }
@@ -188,13 +174,13 @@ impl Content for LockContent {
             return upkeep;
         }
         let now = here.now();
-        let local = &mut *self.local.lock();
         if now >= self.next_sweep {
             self.next_sweep = now + limits::LEASE_AGAIN;
-            upkeep.commands.extend(here.is_online().then(|| self.sweep(local)).flatten());
+            upkeep
+                .commands
+                .extend(here.is_online().then(|| self.sweep(&self.local.lock())).flatten());
         }
-        let heartbeat = local.heartbeat.as_mut().map(|heartbeat| heartbeat.poll(now));
-        upkeep.again = earliest([upkeep.again, Some(self.next_sweep), heartbeat]);
+        upkeep.again = earliest([upkeep.again, Some(self.next_sweep)]);
         upkeep
     }
 }
@@ -211,40 +197,5 @@ impl SharedClaims {
 
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl Heartbeat {
-    pub(crate) fn new(key: Blob, admin: Admin, at: Instant, overdue: Arc<AtomicWaker>) -> Self {
-        Self { key, confirmed: at, admin, started: at, pending: None, overdue }
-    }
-
-    /// Collects the outcome of the last read and starts the next. Returns when to call it again.
-    fn poll(&mut self, now: Instant) -> Instant {
-        self.collect();
-        if self.pending.is_none() && now.since(self.started) >= limits::MEMBER_PROBE {
-            self.started = now;
-            self.pending = Some(self.admin.sync());
-            // The first poll sends the request.
-            self.collect();
-        }
-        let deadline = self.confirmed + limits::LOCK_UNCONFIRMED;
-        let due = self.started + limits::MEMBER_PROBE;
-        let next = if due > now { due } else { now + limits::MEMBER_PROBE };
-        if now < deadline {
-            return next.min(deadline);
-        }
-        self.overdue.wake();
-        next
-    }
-
-    /// Takes the outcome of the pending read, if it has ended.
-    pub(crate) fn collect(&mut self) {
-        if let Some(outcome) = self.pending.as_mut().and_then(FutureExt::now_or_never) {
-            self.pending = None;
-            if outcome.is_ok() {
-                self.confirmed = self.started;
-            }
-        }
     }
 }

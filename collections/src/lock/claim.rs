@@ -1,28 +1,20 @@
 //! One request for a lock, from its submission to its release.
 
-use std::{
-    sync::Arc,
-    task::{Context, Poll},
-    vec::Vec,
-};
+use std::{sync::Arc, time::Duration, vec::Vec};
 
 use futures_util::{
     FutureExt,
     future::{Either, select},
-    task::AtomicWaker,
 };
-use mosaik_proto::{
-    collections::{
-        Blob, Lease, Session,
-        table::v2::{Command, Step},
-    },
-    limits,
-    time::Instant,
+use mosaik_driver::groups::SessionHold;
+use mosaik_proto::collections::{
+    Blob, Lease, Session,
+    table::v2::{Command, Step},
 };
 
 use crate::{
     Error,
-    content::lock::{Heartbeat, LockContent, SharedClaims},
+    content::lock::{LockContent, SharedClaims},
     handle::Handle,
 };
 
@@ -32,9 +24,10 @@ pub(super) struct Claim {
     /// Unique to this claim, so that a late command cannot affect another.
     pub(super) key: Blob,
     local: SharedClaims,
-    /// A time after which the leader has heard from this process.
-    confirmed: Instant,
-    overdue: Arc<AtomicWaker>,
+    /// The timeout of the claim's session.
+    timeout: Duration,
+    /// Present once the claim has held the lock.
+    hold: Option<SessionHold>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,18 +39,25 @@ enum Place {
 
 impl Claim {
     /// Commits a new claim.
-    pub(super) async fn submit(lock: &Handle<LockContent>) -> Result<Self, Error<()>> {
+    pub(super) async fn submit(
+        lock: &Handle<LockContent>,
+        timeout: Duration,
+    ) -> Result<Self, Error<()>> {
         loop {
             let admin = lock.admin();
             let (local, number) = lock.read(|content| (content.local.clone(), content.session()));
             let key = Blob::from([number, admin.next_serial().to_be_bytes()].concat());
-            let lease = Lease::While(Session { peer: lock.peer, number });
-            let step = Step::Lend(key.clone(), Blob::new(), lease);
+            let session = Session { peer: lock.peer, number }.with_timeout(timeout);
+            let step = Step::Lend(key.clone(), Blob::new(), Lease::While(session));
             local.lock().wanted.insert(key.clone());
-            let confirmed = admin.now();
-            let claim = Self { lock: lock.clone(), key, local, confirmed, overdue: Arc::default() };
+            let began = admin.uptime();
+            let timeout = session.timeout();
+            let claim = Self { lock: lock.clone(), key, local, timeout, hold: None };
             match lock.write((), Ok(Command::of(Vec::new(), vec![step]))).await {
-                Ok(_) => return Ok(claim),
+                Ok(_) => {
+                    admin.confirm_session(began);
+                    return Ok(claim);
+                }
                 // The claim is removed if it was committed after all.
                 Err(Error::Unknown(())) => {}
                 Err(Error::Unheard(_)) if lock.available().is_ok() => {}
@@ -81,8 +81,7 @@ impl Claim {
         let when = admin.when();
         loop {
             let changed = when.committed().changed();
-            let now = admin.now();
-            let is_recent = now.since(self.confirmed) < limits::LOCK_UNCONFIRMED / 2;
+            let is_recent = admin.is_session_confirmed();
             match self.place() {
                 Place::Gone => return Ok(None),
                 Place::Waiting => {
@@ -91,16 +90,14 @@ impl Claim {
                     }
                 }
                 Place::Holding(token) if is_recent => {
-                    let overdue = Arc::clone(&self.overdue);
-                    let heartbeat =
-                        Heartbeat::new(self.key.clone(), admin, self.confirmed, overdue);
-                    self.local.lock().heartbeat = Some(heartbeat);
+                    self.hold = Some(admin.hold_session());
                     return Ok(Some(token));
                 }
                 // A replica that is behind may show a turn that has passed.
                 Place::Holding(_) => {
+                    let began = admin.uptime();
                     admin.sync().await.map_err(|_| self.error())?;
-                    self.confirmed = now;
+                    admin.confirm_session(began);
                 }
             }
         }
@@ -109,12 +106,11 @@ impl Claim {
     /// LOCK-04: returns true if the claim no longer holds the lock, or may not. It is released then, so
     /// that the answer never changes.
     pub(super) fn is_lost(&self) -> bool {
-        let now = self.lock.admin().now();
-        let holds = !self.is_closed() && matches!(self.place(), Place::Holding(_));
-        let confirmed = self.local.lock().heartbeat.as_mut().is_some_and(|heartbeat| {
-            heartbeat.collect();
-            heartbeat.key == self.key && now < heartbeat.confirmed + limits::LOCK_UNCONFIRMED
-        });
+        // First, so that the replica has all that was committed before the confirmation.
+        let confirmed = self.hold.as_ref().is_some_and(|hold| !hold.is_overdue(self.timeout));
+        let holds = !self.is_closed()
+            && matches!(self.place(), Place::Holding(_))
+            && self.local.lock().wanted.contains(&self.key);
         let lost = !(holds && confirmed);
         if lost {
             self.abandon();
@@ -125,15 +121,13 @@ impl Claim {
     /// Resolves when [`is_lost`](Self::is_lost) is true.
     pub(super) async fn lost(self: Arc<Self>) {
         let when = self.lock.group_when();
+        let Some(hold) = &self.hold else { return };
         loop {
-            let event = select(when.committed().changed(), when.closed());
-            let lost = std::future::poll_fn(|cx: &mut Context<'_>| {
-                self.overdue.register(cx.waker());
-                if self.is_lost() { Poll::Ready(()) } else { Poll::Pending }
-            });
-            if let Either::Left(_) = select(lost, event).await {
+            let event = select(hold.tick(), select(when.committed().changed(), when.closed()));
+            if self.is_lost() {
                 return;
             }
+            event.await;
         }
     }
 
@@ -152,12 +146,7 @@ impl Claim {
 
     /// Returns false if the claim was given up before.
     fn give_up(&self) -> bool {
-        let mut local = self.local.lock();
-        local.heartbeat.take_if(|heartbeat| heartbeat.key == self.key);
-        let was_wanted = local.wanted.remove(&self.key);
-        drop(local);
-        self.overdue.wake();
-        was_wanted
+        self.local.lock().wanted.remove(&self.key)
     }
 
     fn is_closed(&self) -> bool {

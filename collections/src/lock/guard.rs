@@ -42,11 +42,12 @@ impl LockGuard {
     /// Returns true if another caller may hold the lock. The guard never holds it again then.
     ///
     /// That is so if the lock was taken away or deleted, the node has shut down, or no quorum has
-    /// confirmed the holder for 2.75 s. The leader waits for 3 s before it passes the lock on, so a holder
-    /// that is cut off or paused normally learns of the loss first.
+    /// confirmed the holder for 250 ms less than the [timeout](crate::Lock::with_session_timeout), so
+    /// 2.75 s by default. Time during which the host was suspended counts. A holder that is cut off or
+    /// paused therefore normally learns of the loss before the leader passes the lock on.
     ///
-    /// A pause of up to 2 s does not lose the lock, nor does a change of leader with default
-    /// timing.
+    /// A pause of up to a second less than the timeout does not lose the lock, nor does a change of
+    /// leader with default timing.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.claim.is_lost()
