@@ -15,8 +15,8 @@ mod tests;
 
 use std::{
     any::Any,
-    collections::BTreeMap,
-    sync::{Arc, PoisonError, RwLock},
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, PoisonError, RwLock},
     vec::Vec,
 };
 
@@ -293,6 +293,8 @@ pub(crate) struct StoreMachine {
     /// The index at which the change journals of all collections begin. `None` from a snapshot to the next command.
     unchanged_since: Option<Index>,
     histories: HistoryBudget,
+    /// The kinds of which all collections with data are in the catalog.
+    claimed_kinds: Mutex<BTreeSet<Kind>>,
 }
 
 impl StoreMachine {
@@ -309,6 +311,7 @@ impl StoreMachine {
             id_floor: IdFloor::default(),
             unchanged_since: Some(Index::ZERO),
             histories: HistoryBudget::default(),
+            claimed_kinds: Mutex::default(),
         }
     }
 
@@ -317,6 +320,7 @@ impl StoreMachine {
             parts: RwLock::new(parts),
             handles: Arc::clone(&self.handles),
             histories: self.histories.clone(),
+            claimed_kinds: Mutex::default(),
             ..*self
         }
     }
@@ -350,6 +354,16 @@ impl StoreMachine {
 
     /// True if a collection of this kind has data, is not in the catalog and is not open on this node.
     pub(crate) fn has_unclaimed_data(&self, kind: Kind) -> bool {
+        // The search reads the whole catalog, and a lock per entity opens a name for each call. Only
+        // releases without a catalog write such data, so a negative result is kept.
+        let mut claimed = self.claimed_kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        if !claimed.contains(&kind) && !self.find_unclaimed_data(kind) {
+            claimed.insert(kind);
+        }
+        !claimed.contains(&kind)
+    }
+
+    fn find_unclaimed_data(&self, kind: Kind) -> bool {
         let untyped = kind.untyped(0, self.session);
         let is_untyped = |replica: &dyn AnyReplica| {
             (replica as &dyn Any).type_id() == (&*untyped as &dyn Any).type_id()
