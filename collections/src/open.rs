@@ -1,4 +1,4 @@
-//! Creates a collection of a store whose kind older versions of mosaik cannot apply.
+//! Commits what older versions of mosaik cannot apply: a queue or a log in a store, or the job rules.
 
 use std::{pin::pin, time::Duration};
 
@@ -6,20 +6,23 @@ use futures_util::future::{Either, select};
 use mosaik_driver::groups::Blocked;
 use mosaik_proto::{discovery::Abilities, groups::Rejection};
 
-use crate::{Error, OperatorError, SyncError, content::Content, handle::Handle};
+use crate::{
+    Admin, Error, OperatorError, SyncError, When, content::Content, handle::Handle,
+    write::WriteFuture,
+};
 
 /// The time between two attempts to create a collection while the other members start.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// A queue or a log could not be opened in a store. It is safe to open it again.
+/// A queue or a log could not be opened in a store, or sessions could not be enabled. It is safe to retry.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The store has lost its quorum or cannot be read, or the types of the collection are incompatible with its data.
     #[error("the collection was not opened: {0}")]
     Unavailable(SyncError),
-    /// A member runs a version of mosaik without queues and logs, or a voter's version is unknown.
-    #[error("cannot add a queue or a log to the store: {0}")]
+    /// A member runs a version of mosaik without this feature, or a voter's version is unknown.
+    #[error("cannot add a queue, a log or the job rules: {0}")]
     Members(OperatorError),
     /// The write that creates the collection failed.
     #[error("creating the collection failed: {0}")]
@@ -57,27 +60,49 @@ impl<C: Content> Handle<C> {
     /// QUE-20: commits the command that `open` returns, unless the store has the collection. The
     /// command must be idempotent, and leave the digest permanently nonzero.
     pub(crate) async fn create(&self, open: impl Fn(&str) -> C::Command) -> Result<(), OpenError> {
-        let admin = self.admin();
+        let Some((_, binding)) = self.store() else { return Ok(()) };
+        let creation = Creation {
+            admin: self.admin(),
+            when: self.when(),
+            abilities: Abilities::QUEUES,
+            exists: || binding.has_data(),
+            write: || self.write((), Ok(open(&binding.reported_name()))),
+        };
+        creation.run().await
+    }
+}
+
+/// A write that is needed once, and that only members with some abilities can apply.
+pub(crate) struct Creation<'a, E, W> {
+    pub(crate) admin: Admin,
+    pub(crate) when: &'a When,
+    pub(crate) abilities: Abilities,
+    /// Returns true if the local replica has the effect of the write.
+    pub(crate) exists: E,
+    pub(crate) write: W,
+}
+
+impl<E: Fn() -> bool, W: Fn() -> WriteFuture<()>> Creation<'_, E, W> {
+    pub(crate) async fn run(self) -> Result<(), OpenError> {
         // Hosts start in any order, so a program must not fail for being the first.
-        let is_starting = admin.when().first_online().is_none();
+        let is_starting = self.admin.when().first_online().is_none();
         loop {
-            match self.try_create(&open).await {
+            match self.attempt().await {
                 Err(error) if is_starting && error.awaits_members() => {}
                 result => return result,
             }
-            admin.pause(RETRY).await;
+            self.admin.pause(RETRY).await;
         }
     }
 
-    async fn try_create(&self, open: impl Fn(&str) -> C::Command) -> Result<(), OpenError> {
-        let Some((_, binding)) = self.store() else { return Ok(()) };
-        if binding.has_data() {
+    async fn attempt(&self) -> Result<(), OpenError> {
+        if (self.exists)() {
             return Ok(());
         }
-        // A node that restarts from its data directory finds the collection without a quorum.
+        // A node that restarts from its data directory finds the effect without a quorum.
         let stored = async {
-            self.when().loaded().await;
-            if !binding.has_data() {
+            self.when.loaded().await;
+            if !(self.exists)() {
                 std::future::pending::<()>().await;
             }
         };
@@ -85,21 +110,26 @@ impl<C: Content> Handle<C> {
             Either::Left(_) => Ok(()),
             Either::Right((synced, _)) => synced,
         };
-        if binding.has_data() {
+        if (self.exists)() {
             return Ok(());
         }
         synced.map_err(OpenError::Unavailable)?;
-        self.admin().check_abilities(Abilities::QUEUES).await.map_err(OpenError::Members)?;
-        let command = open(&binding.reported_name());
-        self.write((), Ok(command)).await.map(drop).map_err(OpenError::Write)
+        self.admin.check_abilities(self.abilities).await.map_err(OpenError::Members)?;
+        (self.write)().await.map(drop).map_err(OpenError::Write)
     }
 
     /// A large store takes longer to load or to fetch than one linearizable read may wait.
     async fn sync_after_catching_up(&self) -> Result<(), SyncError> {
         loop {
-            match self.sync().await {
+            match self.admin.sync().await {
                 Err(SyncError::Unavailable(Blocked::Loading | Blocked::CatchingUp)) => {}
-                synced => return synced.map(drop),
+                Err(error) => return Err(error),
+                Ok(_) => {
+                    return self
+                        .when
+                        .blocked()
+                        .map_or(Ok(()), |why| Err(SyncError::Unavailable(why)));
+                }
             }
         }
     }

@@ -26,6 +26,8 @@ impl Part {
     /// The id under which a snapshot has the store's floor for offsets and job ids. The content is not a
     /// log's, so older versions refuse the snapshot.
     pub(crate) const ID_FLOOR: Self = Self { kind: Kind::Log, ..Self::reserved(3) };
+    /// QUE-23: the id of an empty, gated queue, which marks a store that has enabled sessions.
+    pub(crate) const SESSIONS: Self = Self { kind: Kind::Queue, id: UniqueId::zero() };
 
     const fn reserved(number: u8) -> Self {
         Self { kind: Kind::Entries, id: UniqueId::from_bytes([number; 32]) }
@@ -33,7 +35,7 @@ impl Part {
 
     /// Returns true if this is one of the store's own collections.
     pub(crate) fn is_reserved(&self) -> bool {
-        [Self::CATALOG, Self::TOMBSTONES, Self::GATE].contains(self)
+        [Self::CATALOG, Self::TOMBSTONES, Self::GATE, Self::SESSIONS].contains(self)
     }
 
     /// Derives the id of a collection from its name and the signature of the types that first wrote

@@ -1,5 +1,6 @@
 //! The durable job queue.
 
+mod gate;
 mod job;
 mod new_job;
 mod reports;

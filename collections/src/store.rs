@@ -279,7 +279,6 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         Ok(handle)
     }
 
-    #[cfg(test)]
     pub(crate) const fn group(&self) -> &Group<StoreMachine> {
         &self.group
     }

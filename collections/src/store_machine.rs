@@ -33,7 +33,7 @@ use mosaik_proto::{
     Digest,
     collections::{
         Blob, Decoder, Encoder, Exchanged, Expiry, RestoreError, Table,
-        queue::{Queue, Refusal},
+        queue::{self, Queue, Refusal},
         table::v2::Condition,
     },
     discovery::Abilities,
@@ -101,6 +101,8 @@ pub(crate) enum Command {
     Since(Index, Box<Self>),
     /// A deletion after which offsets and job ids continue above those of its collections.
     KeepIds(Box<Self>),
+    /// Permits the gated commands of queues. Older releases would skip those, but stop at this.
+    EnableSessions,
 }
 
 /// Type declarations are encoded as the first steps of a transaction, which older releases can
@@ -477,6 +479,9 @@ impl StoreMachine {
                 self.delete(&prefix, part, ids, at);
                 None
             }
+            (_, Command::EnableSessions) => {
+                self.write(Part::SESSIONS, &encoded(&queue::Command::EnableSessions)?, at)
+            }
         }
     }
 
@@ -586,6 +591,10 @@ impl StateMachine for StoreMachine {
             if part.kind.is_gated() && replica.digest() != 0 {
                 here.require(Abilities::QUEUES);
             }
+            if *part == Part::SESSIONS {
+                here.require(Abilities::SESSIONS);
+                continue;
+            }
             let Upkeep { commands, again } = replica.upkeep(here);
             let write = |command| Command::Write(*part, command).since(since);
             all.commands.extend(commands.into_iter().map(write));
@@ -623,8 +632,8 @@ impl StateMachine for StoreMachine {
             Command::Transact { then, or_else, .. } => {
                 then.iter().chain(or_else).any(|(part, command)| adds(part, command))
             }
-            Command::Delete { .. } => false,
             Command::Since(_, command) | Command::KeepIds(command) => Self::adds_data(command),
+            Command::Delete { .. } | Command::EnableSessions => false,
         }
     }
 

@@ -1,16 +1,16 @@
 //! The workers of a job queue on this node, and their commands that have not taken effect yet.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, PoisonError},
     vec::Vec,
 };
 
-use mosaik_driver::groups::{Here, Upkeep};
+use mosaik_driver::groups::{Here, SessionHold, Stopping, Upkeep};
 use mosaik_proto::{
-    collections::queue::{Command, Queue, WorkerId},
+    collections::queue::{Command, Failure, Queue, WorkerId},
     limits,
-    time::Instant,
+    time::{Instant, earliest},
 };
 
 use super::SessionNumber;
@@ -26,10 +26,15 @@ pub(crate) struct LocalWorkers(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     created: u32,
-    open: BTreeSet<WorkerId>,
+    /// The workers, each with the token of the last delivery that it has returned.
+    open: BTreeMap<WorkerId, u64>,
     /// At most one for each worker, and one for each delivery since the last check.
     pending: Vec<Pending>,
     next_check: Instant,
+    /// The time at which a stopping member has returned its running jobs.
+    released_at: Option<Instant>,
+    /// Present while jobs are assigned, so that a worker need not wait for a confirmation.
+    hold: Option<SessionHold>,
 }
 
 #[derive(Debug)]
@@ -46,38 +51,43 @@ impl LocalWorkers {
         state.created = state.created.wrapping_add(1);
         let number = generation << 32 | u64::from(state.created);
         let id = WorkerId(u64::from_le_bytes(session).wrapping_add(number));
-        state.open.insert(id);
+        state.open.insert(id, 0);
         id
     }
 
-    /// Replaces a worker's `Join` with its `Leave`, which the caller sends.
-    pub(crate) fn close(&self, worker: WorkerId, leave: &Command) {
-        let mut state = self.lock();
-        state.open.remove(&worker);
-        state.pending.retain(|it| !it.joins(worker));
-        state.pending.push(Pending { command: leave.clone(), is_late: false });
+    /// Returns the token of the worker's last job, or `None` if the worker has left.
+    pub(crate) fn started(&self, worker: WorkerId) -> Option<u64> {
+        self.lock().open.get(&worker).copied()
     }
 
-    /// Keeps a `Join`. Returns true if it is new, so that the caller must send it.
-    pub(crate) fn join(&self, worker: WorkerId, join: &Command) -> bool {
+    pub(crate) fn on_start(&self, worker: WorkerId, token: u64) {
+        self.lock().open.entry(worker).and_modify(|started| *started = token);
+    }
+
+    /// Returns the worker's `Leave`, which the caller sends, unless it has left before.
+    pub(crate) fn close(&self, worker: WorkerId) -> Option<Command> {
+        self.lock().close(worker)
+    }
+
+    /// Keeps a `Join`, in place of the worker's earlier one.
+    pub(crate) fn join(&self, worker: WorkerId, join: &Command) {
         let mut state = self.lock();
-        let is_new = !state.pending.iter().any(|it| it.joins(worker));
-        if is_new {
-            state.pending.push(Pending { command: join.clone(), is_late: false });
+        match state.pending.iter_mut().find(|pending| pending.joins(worker)) {
+            Some(pending) => pending.command.clone_from(join),
+            None => state.pending.push(Pending { command: join.clone(), is_late: false }),
         }
-        is_new
     }
 
     pub(crate) fn on_joined(&self, worker: WorkerId) {
         self.lock().pending.retain(|it| !it.joins(worker));
     }
 
-    /// Keeps a `Release`, which the caller sends.
-    pub(crate) fn release(&self, release: &Command) {
-        self.lock().pending.push(Pending { command: release.clone(), is_late: false });
+    /// Keeps a command that starts or ends a delivery, which the caller sends.
+    pub(crate) fn keep(&self, command: &Command) {
+        self.lock().pending.push(Pending { command: command.clone(), is_late: false });
     }
 
-    /// Returns the commands to repeat.
+    /// Returns the commands to repeat, and those that end the workers of a stopping member.
     pub(super) fn upkeep(
         &self,
         queue: &Queue,
@@ -93,7 +103,17 @@ impl LocalWorkers {
                 commands = state.check(queue, session);
             }
         }
-        Upkeep { commands, again: (!state.pending.is_empty()).then_some(state.next_check) }
+        let has_workers = state.created > 0;
+        if has_workers && queue.deliveries_to(session).next().is_some() {
+            state.hold.get_or_insert_with(|| here.hold_session());
+        } else {
+            state.hold = None;
+        }
+        let stopping = has_workers.then(|| here.stopping()).flatten();
+        let drain = stopping
+            .and_then(|stopping| state.drain(stopping, queue, session, here, &mut commands));
+        let check = (!state.pending.is_empty()).then_some(state.next_check);
+        Upkeep { commands, again: earliest([check, drain]) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -102,15 +122,65 @@ impl LocalWorkers {
 }
 
 impl State {
+    /// Replaces a worker's `Join` with its `Leave`.
+    fn close(&mut self, worker: WorkerId) -> Option<Command> {
+        let leave = Command::Leave { worker, started: self.open.remove(&worker)? };
+        self.pending.retain(|it| !it.joins(worker));
+        self.pending.push(Pending { command: leave.clone(), is_late: false });
+        Some(leave)
+    }
+
+    /// QUE-30: ends the workers, and delays the stop for their jobs. Returns when to call again.
+    fn drain(
+        &mut self,
+        stopping: Stopping,
+        queue: &Queue,
+        session: SessionNumber,
+        here: &Here<'_>,
+        commands: &mut Vec<Command>,
+    ) -> Option<Instant> {
+        while let Some(worker) = self.open.keys().next().copied() {
+            commands.extend(self.close(worker));
+        }
+        let now = here.now();
+        let mut deliveries = queue.deliveries_to(session).peekable();
+        let next = if deliveries.peek().is_none() {
+            // An idle worker waits out an election, but not an outage.
+            let gives_up = stopping.began + limits::MEMBER_PROBE_GAP;
+            let is_listed = queue.workers().any(|(_, owner)| owner.is_derived_from(session));
+            if !is_listed || now >= gives_up && !here.is_online() {
+                return None;
+            }
+            now + limits::MEMBER_PROBE
+        } else if now < stopping.release_at {
+            stopping.release_at
+        } else {
+            if self.released_at.replace(stopping.release_at) != Some(stopping.release_at) {
+                let release = |receipt| Command::Release {
+                    receipt,
+                    cause: Failure::Dropped,
+                    delay_ms: Some(0),
+                };
+                commands.extend(deliveries.map(release));
+            }
+            now + limits::MEMBER_PROBE
+        };
+        here.delay_stop();
+        Some(next)
+    }
+
     fn check(&mut self, queue: &Queue, session: SessionNumber) -> Vec<Command> {
-        let own = queue.workers().filter(|(_, owner)| owner.number == session);
+        let own = queue.workers().filter(|(_, owner)| owner.is_derived_from(session));
         let mut closed: BTreeSet<_> =
-            own.map(|(id, _)| id).filter(|id| !self.open.contains(id)).collect();
+            own.map(|(id, _)| id).filter(|id| !self.open.contains_key(id)).collect();
         self.pending.retain(|it| match &it.command {
             Command::Join { worker, .. } => !queue.is_active(*worker),
+            Command::JoinWith { worker, .. } => {
+                !(queue.is_active(*worker) && queue.has_joined_with(*worker))
+            }
             Command::Leave { worker, .. } => closed.remove(worker),
-            Command::Release { receipt, .. } => queue.is_running(*receipt),
-            _ => false,
+            Command::Start(receipt) => queue.awaits_start(*receipt),
+            command => command.receipt().is_some_and(|receipt| queue.is_running(receipt)),
         });
         // These workers were dropped before their `Join` was committed, or belong to an earlier replica.
         let mut commands: Vec<_> =
@@ -126,6 +196,6 @@ impl State {
 
 impl Pending {
     fn joins(&self, id: WorkerId) -> bool {
-        matches!(self.command, Command::Join { worker, .. } if worker == id)
+        matches!(self.command, Command::Join { worker, .. } | Command::JoinWith { worker, .. } if worker == id)
     }
 }

@@ -4,11 +4,13 @@ use std::{any::type_name, marker::PhantomData, sync::Arc, time::Duration};
 
 use mosaik_driver::groups::{Here, Index, QueueMetrics, Upkeep};
 use mosaik_proto::{
+    Short,
     collections::{
-        Decoder, Encoder, Expiry, Growth, RestoreError,
-        queue::{Answer, Command, Queue, Refusal},
+        Blob, Decoder, Encoder, Expiry, Growth, RestoreError, Session,
+        queue::{Answer, Command, Incident, Queue, Refusal},
         table::v2,
     },
+    discovery::Abilities,
     inspect::JobQueue,
     invariants::{Check, Invariants},
     time::{Instant, UnixMillis},
@@ -16,7 +18,7 @@ use mosaik_proto::{
 
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases, local_workers::LocalWorkers};
 use crate::{
-    Undecodable, Value,
+    JobFailure, Undecodable, Value,
     types::{Parameter, Types},
 };
 
@@ -55,6 +57,45 @@ impl<T> Jobs<T> {
         report.workers = self.queue.workers().count() as u64;
         report.dead_letters = counts.dead;
         report
+    }
+
+    fn log_incidents(&mut self, here: &Here<'_>) {
+        let incidents = self.queue.take_incidents();
+        // A member that replays the log would report old incidents again.
+        if incidents.is_empty() || !here.is_online() {
+            return;
+        }
+        let group = here.name();
+        let queue = String::from_utf8_lossy(self.queue.name());
+        let queue = if queue.is_empty() { group } else { &*queue };
+        for incident in incidents {
+            match incident {
+                Incident::DeadLetter { id, deliveries, cause } => tracing::warn!(
+                    group,
+                    queue,
+                    job = id.0,
+                    deliveries,
+                    cause = JobFailure::of(&cause).to_string(),
+                    "a job has become a dead letter; revive or remove it"
+                ),
+                Incident::WorkerLost { node, jobs } => tracing::warn!(
+                    group,
+                    queue,
+                    node = %Short(&node),
+                    jobs = ?jobs.iter().map(|id| id.0).collect::<Vec<_>>(),
+                    "a worker was lost, and its jobs are delivered again; if a job blocks its \
+                     thread, use `spawn_blocking` or `Worker::with_session_timeout`"
+                ),
+                Incident::Suspect { id, crashes } => tracing::warn!(
+                    group,
+                    queue,
+                    job = id.0,
+                    crashes,
+                    "a job may be crashing its workers; each process now runs only one such job"
+                ),
+                _ => {}
+            }
+        }
     }
 
     /// Updates the metrics if that is due. Returns when to call again.
@@ -103,7 +144,7 @@ impl<T: Value> Content for Jobs<T> {
         Self {
             queue: Queue::default(),
             local: Arc::default(),
-            leases: Leases::new(session),
+            leases: Leases::new(Session::working_number(session)),
             sampler: None,
             job: PhantomData,
         }
@@ -197,7 +238,12 @@ impl<T: Value> Content for Jobs<T> {
     }
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
-        let expired = self.leases.upkeep(self.queue.leases(), here);
+        if self.queue.is_gated() {
+            here.require(Abilities::SESSIONS);
+        }
+        self.log_incidents(here);
+        let is_delay = |key: &Blob| self.queue.is_delay(key);
+        let expired = self.leases.upkeep_with_delays(self.queue.leases(), here, is_delay);
         let mut upkeep = self.local.upkeep(&self.queue, self.session(), here);
         upkeep.commands.extend(expired.commands.into_iter().filter_map(|command| match command {
             v2::Command::End(keys) => Some(Command::Expire(keys)),

@@ -2,6 +2,8 @@
 
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
+use futures_util::{FutureExt, future::select};
+use mosaik_driver::groups::SessionHold;
 use mosaik_proto::{
     collections::queue::{Command, Failure, JobId, Receipt},
     limits,
@@ -56,14 +58,71 @@ impl<T: Value> Job<T> {
         self.claim.receipt.token
     }
 
+    /// Returns true if the work on this job should stop. That is so if
+    ///
+    /// - the delivery has ended: the job was removed, missed its deadline or went to another worker;
+    /// - no quorum has confirmed the worker for 250 ms less than its
+    ///   [session timeout](super::Worker::with_session_timeout), so that it may go to another;
+    /// - or the node has stopped, or the time of its shutdown or retirement is used up.
+    ///
+    /// The call returns nothing to the queue. After an outage the job may still be this worker's, and
+    /// can be confirmed.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.claim.is_lost()
+    }
+
+    /// Resolves within 250 ms after [`is_lost`](Self::is_lost) has become true. Cancel safe.
+    ///
+    /// # Examples
+    /// ```
+    /// # async fn export(_: &str) {}
+    /// # async fn example(job: mosaik::collections::Job<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// tokio::select! {
+    ///     () = export(&job) => _ = job.confirm().await?,
+    ///     () = job.lost() => eprintln!("gave up job {}", job.id()),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn lost(&self) {
+        loop {
+            let event = select(self.claim.hold.tick(), self.claim.handle.group_when().closed());
+            if self.is_lost() {
+                return;
+            }
+            event.await;
+        }
+    }
+
     /// Removes the job from the queue, because it was processed.
+    ///
+    /// If that fails for lack of a quorum, the node repeats it in the background, so that the job does
+    /// not run again. It does not if other writes of this node were pending, which may be the job's
+    /// effects.
     ///
     /// # Errors
     /// [`Error::JobLost`] if the job was delivered again or removed, or another [`Error`] if the
     /// write fails.
     pub fn confirm(self) -> WriteFuture<JobId> {
         let command = Command::Confirm(self.claim.receipt);
-        self.claim.finish(command)
+        let repeats = !self.claim.handle.admin().has_unsettled_writes();
+        self.claim.finish(command, repeats)
+    }
+
+    /// Returns the job, to be delivered again after at least `delay`. This does not count as a
+    /// delivery, so a job can wait for a condition as often as it has to.
+    ///
+    /// # Errors
+    /// As [`retry_after`](Self::retry_after). Without [`enable_sessions`](super::Queue::enable_sessions),
+    /// it fails with [`Error::Unavailable`], and the job counts as dropped.
+    #[doc(alias = "snooze")]
+    pub fn postpone(self, delay: Duration) -> WriteFuture<JobId> {
+        if !self.claim.handle.has_sessions() {
+            return self.claim.handle.needs_sessions(self.id());
+        }
+        let command = Command::Postpone { receipt: self.claim.receipt, delay_ms: millis(delay) };
+        self.claim.finish(command, true)
     }
 
     /// Returns the job, to be delivered again after at least `delay`. This counts as a failed
@@ -73,7 +132,7 @@ impl<T: Value> Job<T> {
     /// [`Error::JobLost`] if the delivery has ended, or another [`Error`] if the write fails.
     pub fn retry_after(self, delay: Duration) -> WriteFuture<JobId> {
         let command = self.claim.release(Failure::Retried, Some(millis(delay)));
-        self.claim.finish(command)
+        self.claim.finish(command, false)
     }
 
     /// Makes the job a dead letter at once. The first 1,024 bytes of `reason` are kept with it.
@@ -84,7 +143,7 @@ impl<T: Value> Job<T> {
         let reason = reason.to_string();
         let reason = &reason.as_bytes()[..reason.len().min(limits::QUEUE_REASON_BYTES)];
         let command = self.claim.release(Failure::Rejected(reason.into()), None);
-        self.claim.finish(command)
+        self.claim.finish(command, false)
     }
 
     /// Moves the deadline to at least `time` from now. Call it regularly during a long job. If the
@@ -134,9 +193,18 @@ impl StoreTransaction {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn confirming<T: Value>(self, job: &Job<T>) -> Self {
+    pub fn confirming<T: Value>(mut self, job: &Job<T>) -> Self {
         let receipt = job.claim.valid_receipt();
         let step = |command| encoded(&job.claim.handle, Ok(command));
+        // QUE-27: a queue that is not gated lets a dead letter be confirmed, after the jobs behind it.
+        let needs_check = job
+            .claim
+            .handle
+            .read(|jobs| !jobs.queue.is_gated() && jobs.queue.is_last_in_order(receipt));
+        if needs_check {
+            let is_running = || step(Command::Extend { receipt, time_ms: 0 });
+            self = self.in_branches(is_running(), is_running());
+        }
         self.in_branches(step(Command::Confirm(receipt)), step(Command::Check(receipt)))
     }
 }
@@ -146,8 +214,17 @@ pub(super) struct Claim<T: Value> {
     handle: Arc<Handle<Jobs<T>>>,
     local: Arc<LocalWorkers>,
     receipt: Receipt,
-    /// The reason to give when the claim is dropped. `None` if the delivery is known to have ended.
-    on_drop: Option<Failure>,
+    hold: SessionHold,
+    session_timeout: Duration,
+    on_drop: OnDrop,
+}
+
+/// What the drop of a claim sends if the delivery is still running.
+enum OnDrop {
+    Release,
+    Send(Box<Command>),
+    /// The delivery is known to have ended.
+    Nothing,
 }
 
 impl<T: Value> Claim<T> {
@@ -155,12 +232,28 @@ impl<T: Value> Claim<T> {
         handle: Arc<Handle<Jobs<T>>>,
         local: Arc<LocalWorkers>,
         receipt: Receipt,
+        hold: SessionHold,
+        session_timeout: Duration,
     ) -> Self {
-        Self { handle, local, receipt, on_drop: Some(Failure::Dropped) }
+        Self { handle, local, receipt, hold, session_timeout, on_drop: OnDrop::Release }
     }
 
-    pub(super) fn abandon(mut self, cause: Failure) {
-        self.on_drop = Some(cause);
+    /// Ends the delivery with this command.
+    pub(super) fn abandon(mut self, command: Command) {
+        self.on_drop = OnDrop::Send(Box::new(command));
+    }
+
+    fn is_lost(&self) -> bool {
+        self.hold.is_overdue(self.session_timeout)
+            || self.handle.admin().cancels_jobs()
+            || self.handle.group_when().closed().now_or_never().is_some()
+            || !self.is_running()
+    }
+
+    fn is_running(&self) -> bool {
+        self.handle.read(|jobs| {
+            Arc::ptr_eq(&jobs.local, &self.local) && jobs.queue.is_running(self.receipt)
+        })
     }
 
     const fn release(&self, cause: Failure, delay_ms: Option<u64>) -> Command {
@@ -189,31 +282,38 @@ impl<T: Value> Claim<T> {
         call(&self.handle, id, Ok(command), |version, _| Some(version))
     }
 
-    /// Sends the command that ends the delivery. If it fails, the claim's drop returns the job.
-    fn finish(mut self, command: Command) -> WriteFuture<JobId> {
-        let sent = self.send(command);
+    /// Sends the command that ends the delivery. If it fails, the claim's drop returns the job, or
+    /// `repeats` the command until it is applied.
+    fn finish(mut self, command: Command, repeats: bool) -> WriteFuture<JobId> {
+        let sent = self.send(command.clone());
         Box::pin(async move {
-            let version = sent.await?;
-            self.disarm();
-            Ok(version)
+            let result = sent.await;
+            self.on_result(result.is_ok(), repeats.then_some(command));
+            result
         })
     }
 
-    fn disarm(&mut self) {
-        self.on_drop = None;
+    fn on_result(&mut self, is_applied: bool, repeat: Option<Command>) {
+        if is_applied {
+            self.on_drop = OnDrop::Nothing;
+        } else if let Some(command) = repeat {
+            self.on_drop = OnDrop::Send(Box::new(command));
+        }
     }
 }
 
 impl<T: Value> Drop for Claim<T> {
     fn drop(&mut self) {
-        let Some(cause) = self.on_drop.take() else { return };
-        let is_held = self.handle.read(|jobs| {
-            Arc::ptr_eq(&jobs.local, &self.local) && jobs.queue.is_running(self.receipt)
-        });
-        if is_held {
-            let release = self.release(cause, None);
-            self.local.release(&release);
-            self.handle.write_in_background(&release);
-        }
+        let command = match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
+            OnDrop::Nothing => return,
+            _ if !self.is_running() => return,
+            OnDrop::Send(command) => *command,
+            // A job that a deployment interrupts needs no backoff.
+            OnDrop::Release => {
+                self.release(Failure::Dropped, self.handle.admin().is_stopping().then_some(0))
+            }
+        };
+        self.local.keep(&command);
+        self.handle.write_in_background(&command);
     }
 }

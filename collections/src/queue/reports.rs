@@ -59,14 +59,7 @@ pub struct DeadLetter<T> {
 
 impl<T: Value> DeadLetter<T> {
     pub(super) fn new(last: &Delivery, cause: &Failure) -> Self {
-        let cause = match cause {
-            Failure::Retried => JobFailure::Retried,
-            Failure::Deadline => JobFailure::Deadline,
-            Failure::WorkerLost => JobFailure::WorkerLost,
-            Failure::Undecodable => JobFailure::Undecodable,
-            Failure::Rejected(why) => JobFailure::Rejected(String::from_utf8_lossy(why).into()),
-            _ => JobFailure::Dropped,
-        };
+        let cause = JobFailure::of(cause);
         let job = Entry::of(&last.payload).value();
         Self { id: last.receipt.id, job, deliveries: last.deliveries, cause }
     }
@@ -88,6 +81,19 @@ pub enum JobFailure {
     Undecodable,
     /// The worker called [`reject`](super::Job::reject) with this reason.
     Rejected(String),
+}
+
+impl JobFailure {
+    pub(crate) fn of(cause: &Failure) -> Self {
+        match cause {
+            Failure::Retried => Self::Retried,
+            Failure::Deadline => Self::Deadline,
+            Failure::WorkerLost => Self::WorkerLost,
+            Failure::Undecodable => Self::Undecodable,
+            Failure::Rejected(why) => Self::Rejected(String::from_utf8_lossy(why).into()),
+            _ => Self::Dropped,
+        }
+    }
 }
 
 impl fmt::Display for JobFailure {

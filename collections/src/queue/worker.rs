@@ -3,6 +3,7 @@
 use std::{
     fmt,
     future::poll_fn,
+    num::NonZeroU8,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -10,10 +11,13 @@ use std::{
 };
 
 use futures_util::{Stream, stream::FusedStream};
-use mosaik_driver::groups::GroupFuture;
-use mosaik_proto::collections::{
-    Session,
-    queue::{Command, Delivery, Failure, WorkerId},
+use mosaik_driver::groups::{Admin, GroupFuture};
+use mosaik_proto::{
+    collections::{
+        Session,
+        queue::{Command, Delivery, Failure, Receipt, WorkerId},
+    },
+    limits,
 };
 
 use super::{
@@ -33,14 +37,21 @@ use crate::{
 /// The queue assigns jobs to the worker until its slots are full, whether or not
 /// [`next`](Self::next) is waiting. Dropping the worker returns the jobs that `next` has not
 /// returned, without counting a delivery. Those that it has returned can still be confirmed. If the
-/// process stops or is unreachable for 3 seconds, all its jobs are delivered again.
+/// process is unreachable or cannot apply the log for the
+/// [session timeout](Self::with_session_timeout), all its jobs are delivered again.
+///
+/// A [shutdown](mosaik_driver::Network::shutdown) or a retirement ends the worker in the same way as
+/// a drop, and waits for its running jobs.
 #[must_use = "a worker joins the queue at its first `next()`"]
 pub struct Worker<T: Value> {
     handle: Arc<Handle<Jobs<T>>>,
+    admin: Admin,
     slots: u32,
     timeout: Option<Duration>,
+    session_timeout: Duration,
+    max_crashes: NonZeroU8,
     registration: Option<Registration>,
-    /// Resolves when the replica has applied another command.
+    /// Resolves when the replica is worth reading again.
     changed: Option<GroupFuture<()>>,
     /// Resolves when the node has left the group. `None` once the worker has ended.
     closed: Option<GroupFuture<()>>,
@@ -50,24 +61,65 @@ pub struct Worker<T: Value> {
 struct Registration {
     local: Arc<LocalWorkers>,
     id: WorkerId,
-    /// The token of the last delivery that `next` has returned.
-    started: u64,
-    is_joining: bool,
+    session: Session,
+    /// The token of the last delivery for which a `Start` was sent.
+    starting: u64,
+    join: JoinState,
+}
+
+/// The progress of a worker's latest `Join`. The upkeep repeats it until it is applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JoinState {
+    Kept,
+    Sent,
+    Applied,
 }
 
 /// What a worker finds in the replica.
-enum Found {
-    Delivery(Delivery, Arc<LocalWorkers>),
-    /// The queue assigns no jobs to the worker until this command is applied.
-    Inactive(Command),
+enum Found<T: Value> {
+    Delivery(Delivery, Claim<T>),
+    /// There is a delivery, but the worker may have lost it without knowing.
+    Unconfirmed,
+    /// The worker has to join, which needs a quorum.
+    Offline,
+    /// The worker gets no job until this command is applied.
+    Command(Command),
+    Stopping,
     Nothing,
 }
 
 impl<T: Value> Worker<T> {
     pub(super) fn new(handle: Handle<Jobs<T>>, slots: u32) -> Self {
-        let closed = Some(handle.group_when().closed());
-        let handle = Arc::new(handle);
-        Self { handle, slots, timeout: None, registration: None, changed: None, closed }
+        Self {
+            admin: handle.admin(),
+            closed: Some(handle.group_when().closed_or_incompatible()),
+            handle: Arc::new(handle),
+            slots,
+            timeout: None,
+            session_timeout: limits::MEMBER_AWAY,
+            max_crashes: NonZeroU8::new(limits::QUEUE_CRASHES).unwrap_or(NonZeroU8::MIN),
+            registration: None,
+            changed: None,
+        }
+    }
+
+    /// Sets for how long the process may be out of contact before its jobs are delivered again, from
+    /// 3 s, which is the default, to an hour. It is rounded up to seconds.
+    ///
+    /// Raise it if a job can block the threads of the async runtime. The jobs of a crashed process
+    /// then wait as long. A leader that runs a version of mosaik without this method uses 3 s.
+    pub fn with_session_timeout(mut self, timeout: Duration) -> Self {
+        self.leave();
+        self.session_timeout = timeout;
+        self
+    }
+
+    /// Makes a job a dead letter when it has been running on this many workers that were lost, at
+    /// least one. The default is 5. It applies after [`enable_sessions`](super::Queue::enable_sessions).
+    pub fn with_max_crashes(mut self, crashes: u8) -> Self {
+        self.leave();
+        self.max_crashes = NonZeroU8::new(crashes).unwrap_or(NonZeroU8::MIN);
+        self
     }
 
     /// Delivers a job again if it is not confirmed within `timeout`. By default there is no deadline.
@@ -82,9 +134,12 @@ impl<T: Value> Worker<T> {
     }
 
     /// Waits for the next job. Returns `None` once the node has shut down or retired, or the queue
-    /// was deleted or has incompatible types. Without a quorum, it keeps waiting.
+    /// was deleted or has incompatible types. Without a quorum it keeps waiting, even if jobs were
+    /// assigned to it before.
     ///
-    /// A job that cannot be decoded is skipped, which counts as a failed delivery.
+    /// A job that cannot be decoded is skipped. After
+    /// [`enable_sessions`](super::Queue::enable_sessions) it is left to other workers; before, that
+    /// counts as a failed delivery.
     ///
     /// # Cancel safety
     /// Cancel safe: if the future is dropped, no job is lost.
@@ -105,68 +160,114 @@ impl<T: Value> Worker<T> {
             // Created before the read, so that no command falls between the two.
             let changed = self.handle.group_when().committed().changed();
             self.changed = None;
+            let is_confirmed = self.admin.is_session_confirmed();
+            let is_gated = self.handle.has_sessions();
             let handle = Arc::clone(&self.handle);
-            match handle.read_at(|replica, _| self.find(replica)) {
-                Found::Delivery(delivery, local) => {
-                    if let Some(job) = Self::decode(handle, local, &delivery) {
-                        return Poll::Ready(Some(job));
+            let found = handle.read_at(|replica, _| self.find(replica, is_confirmed, is_gated));
+            let changed: GroupFuture<()> = Box::pin(async move { _ = changed.await });
+            self.changed = match found {
+                Found::Delivery(delivery, claim) => {
+                    match Self::decode(claim, &delivery, is_gated) {
+                        Some(job) => return Poll::Ready(Some(job)),
+                        None => None,
                     }
-                    continue;
                 }
-                Found::Inactive(join) => {
-                    handle.write_in_background(&join);
+                Found::Unconfirmed => Some(self.admin.hold_session().confirmed()),
+                Found::Offline => {
+                    self.admin.request_upkeep();
+                    Some(handle.group_when().online())
+                }
+                Found::Command(command) => {
+                    handle.write_in_background(&command);
                     // Until the worker has joined, nothing else makes the replica repeat this.
-                    handle.admin().request_upkeep();
+                    if command.receipt().is_none() {
+                        self.admin.request_upkeep();
+                    }
+                    Some(changed)
                 }
-                Found::Nothing => {}
-            }
-            self.changed = Some(Box::pin(async move { _ = changed.await }));
+                Found::Stopping => Some(self.admin.resumed()),
+                Found::Nothing => Some(changed),
+            };
         }
     }
 
     /// QUE-09: reads the next assignment from the replica, because a response could be lost.
-    fn find(&mut self, replica: &Replica<Jobs<T>>) -> Found {
+    fn find(&mut self, replica: &Replica<Jobs<T>>, is_confirmed: bool, is_gated: bool) -> Found<T> {
         let jobs = replica.content();
-        self.registration.take_if(|it| !Arc::ptr_eq(&it.local, &jobs.local));
+        let current =
+            self.registration.as_ref().filter(|this| Arc::ptr_eq(&this.local, &jobs.local));
+        let started = current.and_then(|this| this.local.started(this.id));
+        if started.is_none() {
+            self.registration = None;
+            self.admin.register_worker();
+        }
+        // The upkeep that ends the workers cannot run during this read, so it misses none.
+        if self.admin.is_stopping() {
+            return Found::Stopping;
+        }
         let this = self.registration.get_or_insert_with(|| Registration {
             local: Arc::clone(&jobs.local),
             id: jobs.local.open(jobs.session(), replica.generation()),
-            started: 0,
-            is_joining: false,
+            session: Session { peer: self.handle.peer, number: jobs.session() }
+                .with_timeout(self.session_timeout),
+            starting: 0,
+            join: JoinState::Kept,
         });
-        let is_active = jobs.queue.is_active(this.id);
-        if is_active && std::mem::take(&mut this.is_joining) {
+        let is_active =
+            jobs.queue.is_active(this.id) && (!is_gated || jobs.queue.has_joined_with(this.id));
+        if is_active && std::mem::replace(&mut this.join, JoinState::Applied) != JoinState::Applied
+        {
             this.local.on_joined(this.id);
         }
-        if let Some(delivery) = jobs.queue.next_delivery(this.id, this.started) {
-            this.started = delivery.receipt.token;
-            return Found::Delivery(delivery, Arc::clone(&this.local));
+        if let Some(delivery) = jobs.queue.next_delivery(this.id, started.unwrap_or(0)) {
+            let receipt = delivery.receipt;
+            if jobs.queue.awaits_start(receipt) {
+                return this.send_start(receipt);
+            }
+            if !is_confirmed {
+                return Found::Unconfirmed;
+            }
+            this.local.on_start(this.id, receipt.token);
+            let (handle, local) = (Arc::clone(&self.handle), Arc::clone(&this.local));
+            let hold = self.admin.hold_session();
+            return Found::Delivery(
+                delivery,
+                Claim::new(handle, local, receipt, hold, this.session.timeout()),
+            );
         }
         if is_active {
             return Found::Nothing;
         }
-        this.is_joining = true;
-        let join = Command::Join {
-            worker: this.id,
-            session: Session { peer: self.handle.peer, number: jobs.session() },
-            slots: self.slots,
-            timeout_ms: self.timeout.map(millis),
+        let Registration { id: worker, session, .. } = *this;
+        let (slots, timeout_ms) = (self.slots, self.timeout.map(millis));
+        let join = if is_gated {
+            Command::JoinWith { worker, session, slots, timeout_ms, max_crashes: self.max_crashes }
+        } else {
+            Command::Join { worker, session, slots, timeout_ms }
         };
-        if this.local.join(this.id, &join) { Found::Inactive(join) } else { Found::Nothing }
+        this.local.join(worker, &join);
+        // A member that is offline could lose its session again at once.
+        if !self.admin.is_online() {
+            this.join = JoinState::Kept;
+            return Found::Offline;
+        }
+        match std::mem::replace(&mut this.join, JoinState::Sent) {
+            JoinState::Sent => Found::Nothing,
+            JoinState::Applied | JoinState::Kept => Found::Command(join),
+        }
     }
 
-    fn decode(
-        handle: Arc<Handle<Jobs<T>>>,
-        local: Arc<LocalWorkers>,
-        delivery: &Delivery,
-    ) -> Option<Job<T>> {
-        let claim = Claim::new(handle, local, delivery.receipt);
+    fn decode(claim: Claim<T>, delivery: &Delivery, is_gated: bool) -> Option<Job<T>> {
         match Entry::of(&delivery.payload).value() {
             Ok(value) => Some(Job::new(value, delivery.deliveries, claim)),
             Err(error) => {
-                let job = delivery.receipt.id.0;
-                tracing::error!(job, %error, "returning a job that this worker cannot decode");
-                claim.abandon(Failure::Undecodable);
+                let receipt = delivery.receipt;
+                tracing::error!(job = receipt.id.0, %error, "returning a job that this worker cannot decode");
+                claim.abandon(if is_gated {
+                    Command::Decline(receipt)
+                } else {
+                    Command::Release { receipt, cause: Failure::Undecodable, delay_ms: None }
+                });
                 None
             }
         }
@@ -174,11 +275,21 @@ impl<T: Value> Worker<T> {
 
     fn leave(&mut self) {
         self.changed = None;
-        if let Some(Registration { local, id, started, .. }) = self.registration.take() {
-            let leave = Command::Leave { worker: id, started };
-            local.close(id, &leave);
+        if let Some(leave) = self.registration.take().and_then(|this| this.local.close(this.id)) {
             self.handle.write_in_background(&leave);
         }
+    }
+}
+
+impl Registration {
+    /// QUE-24: returns the `Start` of a delivery, the first time only. The upkeep repeats it.
+    fn send_start<T: Value>(&mut self, receipt: Receipt) -> Found<T> {
+        if std::mem::replace(&mut self.starting, receipt.token) == receipt.token {
+            return Found::Nothing;
+        }
+        let start = Command::Start(receipt);
+        self.local.keep(&start);
+        Found::Command(start)
     }
 }
 

@@ -89,7 +89,10 @@ impl StoreMachine {
         match command {
             Command::Write(part, _) => _ = parts.insert(*part),
             Command::Delete { prefix, part: Some(_) } => _ = families.insert(prefix.clone()),
-            Command::Delete { part: None, .. } | Command::Since(..) | Command::KeepIds(_) => {
+            Command::Delete { part: None, .. }
+            | Command::Since(..)
+            | Command::KeepIds(_)
+            | Command::EnableSessions => {
                 return Ok(());
             }
             Command::Transact { when, then, or_else } => {

@@ -30,7 +30,7 @@ impl StoreMachine {
                 };
                 by_part.into_iter().map(growth).sum()
             }
-            Command::Delete { .. } => 0,
+            Command::Delete { .. } | Command::EnableSessions => 0,
             Command::Since(_, command) | Command::KeepIds(command) => self.growth(command),
         }
     }

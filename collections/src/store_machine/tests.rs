@@ -43,7 +43,10 @@ impl StateMachine for Released {
                 assert!(when.is_empty());
                 then
             }
-            Command::Delete { .. } | Command::Since(..) | Command::KeepIds(_) => {
+            Command::Delete { .. }
+            | Command::Since(..)
+            | Command::KeepIds(_)
+            | Command::EnableSessions => {
                 panic!("cannot decode {command:?}")
             }
         };

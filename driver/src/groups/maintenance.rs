@@ -168,6 +168,13 @@ impl Here<'_> {
         self.0.clock.now().wall
     }
 
+    /// Returns the name of the group, for logs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
     /// Creates the metrics of a job queue in this group.
     #[doc(hidden)]
     #[must_use]

@@ -38,6 +38,7 @@ impl Queue {
         for command in commands {
             match command {
                 Command::Confirm(receipt) => ids.extend([receipt.id]),
+                Command::Replace { job, .. } => ids.extend(self.leases.first_push(job)),
                 Command::Remove(removed) => ids.extend(removed),
                 _ => {}
             }
@@ -51,14 +52,15 @@ impl Growth for Queue {
     type Command = Command;
 
     fn adds_data(command: &Command) -> bool {
-        matches!(command, Command::Push { .. })
+        matches!(command, Command::Push { .. } | Command::Replace { .. })
     }
 
     /// A new job counts without its fixed fields, so that an item can move here from a map. Its
     /// deduplication key counts, although it expires.
     fn growth(&self, commands: Vec<Command>) -> i64 {
         let key = |job: &NewJob| job.once.as_ref().map_or(0, |(key, _)| key.len() as u64);
-        let new = pushed(&commands).filter(|job| self.leases.first_push(job).is_none());
+        let replaces = matches!(commands[..], [Command::Replace { .. }]);
+        let new = pushed(&commands).filter(|job| replaces || self.leases.first_push(job).is_none());
         let added: u64 = new.map(|job| size(job) - JOB_OVERHEAD + key(job) + 1).sum();
         let freed: u64 =
             self.removed(&commands).map(|size| size - JOB_OVERHEAD + jobs::FIELD_BYTES).sum();
@@ -69,6 +71,7 @@ impl Growth for Queue {
 fn pushed(commands: &[Command]) -> impl Iterator<Item = &NewJob> {
     commands.iter().flat_map(|command| match command {
         Command::Push { jobs, .. } => jobs.as_slice(),
+        Command::Replace { job, .. } => core::slice::from_ref(job),
         _ => &[],
     })
 }

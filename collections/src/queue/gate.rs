@@ -1,0 +1,101 @@
+//! The gate of the job rules that older versions of mosaik cannot apply (QUE-23).
+
+use mosaik_driver::groups::{Group, GroupFuture, WriteOptions};
+use mosaik_proto::{collections::queue::Command, discovery::Abilities};
+
+use super::Queue;
+use crate::{
+    Error, OpenError, Store, Value, When,
+    content::queue::Jobs,
+    handle::Handle,
+    open::Creation,
+    part_id::Part,
+    store_machine::{self, StoreMachine},
+    write::{WriteFuture, execute},
+};
+
+impl Store<true> {
+    /// Enables the current job rules for all queues of this store, permanently. Call it at each start,
+    /// before you open the queues. It returns at once if they are enabled, and otherwise needs a quorum.
+    ///
+    /// From then on:
+    ///
+    /// - a delivery that could make a job a dead letter counts only if the job was started;
+    /// - a job that [keeps crashing](crate::Worker::with_max_crashes) its workers is set aside;
+    /// - a worker leaves jobs that it cannot decode to other workers;
+    /// - a dead letter cannot be confirmed;
+    /// - [`postpone`](crate::Job::postpone), [`pause`](Queue::pause) and [`replace`](Queue::replace) work.
+    ///
+    /// Nodes that run a version of mosaik without this method can no longer join the store, including
+    /// those that are down now.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the rules may or may not be enabled.
+    ///
+    /// # Errors
+    /// [`OpenError`] without a quorum, or while a member runs such a version.
+    #[must_use = "the rules are enabled when the future is awaited"]
+    pub fn enable_sessions(&self) -> GroupFuture<Result<(), OpenError>> {
+        Box::pin(enable_in_store(self.group().clone()))
+    }
+}
+
+impl<T: Value> Queue<T, true> {
+    /// Enables the current job rules, as [`Store::enable_sessions`] describes. For a queue in a store,
+    /// it enables them for the whole store.
+    ///
+    /// # Errors
+    /// As [`Store::enable_sessions`].
+    #[must_use = "the rules are enabled when the future is awaited"]
+    pub fn enable_sessions(&self) -> GroupFuture<Result<(), OpenError>> {
+        if let Some((group, _)) = self.0.store() {
+            return Box::pin(enable_in_store(group.clone()));
+        }
+        let queue = self.0.clone();
+        Box::pin(async move {
+            let creation = Creation {
+                admin: queue.admin(),
+                when: queue.when(),
+                abilities: Abilities::SESSIONS,
+                exists: || queue.has_sessions(),
+                write: || queue.write((), Ok(Command::EnableSessions)),
+            };
+            creation.run().await
+        })
+    }
+}
+
+async fn enable_in_store(store: Group<StoreMachine>) -> Result<(), OpenError> {
+    let command = || Ok(store_machine::Command::EnableSessions);
+    let creation = Creation {
+        admin: store.admin(),
+        when: &When::new(store.when()),
+        abilities: Abilities::SESSIONS,
+        exists: || has_sessions(&store),
+        write: || execute(&store, (), command(), WriteOptions::default()),
+    };
+    creation.run().await
+}
+
+fn has_sessions(store: &Group<StoreMachine>) -> bool {
+    store.read(|machine| machine.has_data(&Part::SESSIONS))
+}
+
+impl<T: Value> Handle<Jobs<T>> {
+    /// Returns true if the local replica has passed the gate, so that gated commands may be sent.
+    pub(super) fn has_sessions(&self) -> bool {
+        match self.store() {
+            Some((store, _)) => has_sessions(store),
+            None => self.read(|jobs| jobs.queue.is_gated()),
+        }
+    }
+
+    /// Fails a write that needs the gate.
+    pub(super) fn needs_sessions<I: Send + Sync + 'static, R>(
+        &self,
+        input: I,
+    ) -> WriteFuture<I, R> {
+        let why = "this call needs the current job rules; await `enable_sessions()` of the store or the queue first";
+        self.refuse(Error::Unavailable(input, why.into()))
+    }
+}
