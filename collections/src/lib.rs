@@ -77,8 +77,8 @@ pub use self::{
         UnboundedPriorityQueue,
     },
     queue::{
-        DeadLetter, Job, JobFailure, JobId, NewJob, Queue, QueueReader, QueueStats, QueueWriter,
-        Worker,
+        DeadLetter, Job, JobFailure, JobId, JobInfo, JobState, NewJob, Queue, QueueReader,
+        QueueStats, QueueWriter, Worker,
     },
     set::{Set, SetReader, SetWriter},
     store::{Store, StoreReader, StoreWriter},

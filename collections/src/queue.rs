@@ -4,15 +4,17 @@ mod gate;
 mod job;
 mod new_job;
 mod reports;
+mod steering;
 mod worker;
 
 use std::{time::Duration, vec::Vec};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
-    collections::queue::{Answer, Command, Retries},
+    collections::queue::{self, Answer, Command, Retries},
     ids::{GroupId, StoreId},
     limits,
+    time::UnixMillis,
 };
 
 use crate::{
@@ -21,12 +23,12 @@ use crate::{
     key::EncodeError, store_transaction::encoded, write::WriteFuture,
 };
 
-pub use mosaik_proto::collections::queue::JobId;
+pub use mosaik_proto::collections::queue::{JobId, JobState};
 
 pub use self::{
     job::Job,
     new_job::NewJob,
-    reports::{DeadLetter, JobFailure, QueueStats},
+    reports::{DeadLetter, JobFailure, JobInfo, QueueStats},
     worker::Worker,
 };
 
@@ -167,7 +169,8 @@ impl<T: Value> Queue<T, true> {
     }
 
     /// Sets for how long the queue remembers the [`once`](NewJob::once) keys that this handle
-    /// pushes. The default is 10 minutes.
+    /// pushes. The default is 10 minutes. After [`enable_sessions`](Self::enable_sessions), a job's
+    /// delay is added to it.
     #[must_use]
     pub const fn with_dedup_window(mut self, window: Duration) -> Self {
         self.1.dedup_window = window;
@@ -237,10 +240,20 @@ impl<T: Value> Queue<T, true> {
     }
 
     fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
-        let Settings { max_bytes, retries, dedup_window } = self.1;
         let now = self.admin().wall_time();
-        let jobs = jobs.iter().map(|job| job.encode(retries, dedup_window, now));
-        Ok(Command::Push { jobs: jobs.collect::<Result<_, _>>()?, max_bytes })
+        let jobs = jobs.iter().map(|job| self.encode(job, now)).collect::<Result<_, _>>()?;
+        Ok(Command::Push { jobs, max_bytes: self.1.max_bytes })
+    }
+
+    fn encode(&self, job: &NewJob<T>, now: UnixMillis) -> Result<queue::NewJob, EncodeError> {
+        let mut job = job.encode(self.1.retries, self.1.dedup_window, now)?;
+        // The key has to outlast the delay, or the job could not be replaced.
+        if let Some((_, window_ms)) = job.once.as_mut().filter(|_| job.delay_ms > 0)
+            && self.0.has_sessions()
+        {
+            *window_ms = window_ms.saturating_add(job.delay_ms);
+        }
+        Ok(job)
     }
 }
 

@@ -66,7 +66,8 @@ impl<T> NewJob<T> {
 
     /// Skips the push if a job with this key was pushed within the
     /// [window](super::Queue::with_dedup_window), even if it has been confirmed since. The push then
-    /// returns the first job's id. In a transaction, the other steps still run.
+    /// returns the first job's id, even if that was removed; [`replace`](super::Queue::replace)
+    /// reschedules a job. In a transaction, the other steps still run.
     ///
     /// # Panics
     /// If the key fails to serialize.

@@ -1,9 +1,13 @@
 //! What the reads of a job queue return.
 
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use mosaik_proto::{
-    collections::queue::{Counts, Delivery, Failure, JobId, Queue},
+    PeerId,
+    collections::queue::{Counts, Delivery, Failure, JobId, JobState, Listed, Queue},
     time::UnixMillis,
 };
 
@@ -40,6 +44,45 @@ impl QueueStats {
         let oldest = age.or_else(|| (ready + running > 0).then_some(0)).map(Duration::from_millis);
         let workers = queue.workers().count() as u64;
         Self { ready, delayed, blocked, running, dead, bytes, workers, oldest }
+    }
+}
+
+/// One job of a [listing](super::Queue::jobs).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobInfo<T> {
+    /// The id with which the job can be removed.
+    pub id: JobId,
+    /// The job, or its bytes if this program cannot decode it.
+    pub job: Result<T, Undecodable>,
+    /// Its state.
+    pub state: JobState,
+    /// The deliveries that count, including a running one.
+    pub deliveries: u32,
+    /// The number of workers that were lost while they had it.
+    pub crashes: u8,
+    /// When it was first due, by its producer's clock.
+    pub due: SystemTime,
+    /// The node of the worker that has it.
+    pub node: Option<PeerId>,
+    /// Why it is a dead letter, or [`JobFailure::Undecodable`] if it waits for a worker that can
+    /// decode it.
+    pub cause: Option<JobFailure>,
+}
+
+impl<T: Value> JobInfo<T> {
+    pub(super) fn new(listed: &Listed) -> Self {
+        Self {
+            id: listed.last.receipt.id,
+            job: Entry::of(&listed.last.payload).value(),
+            state: listed.state,
+            deliveries: listed.last.deliveries,
+            crashes: listed.crashes,
+            // The clock of some systems cannot hold a delay of millennia.
+            due: UNIX_EPOCH.checked_add(Duration::from_millis(listed.due.0)).unwrap_or(UNIX_EPOCH),
+            node: listed.node,
+            cause: listed.cause.as_ref().map(JobFailure::of),
+        }
     }
 }
 

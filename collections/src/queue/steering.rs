@@ -1,0 +1,124 @@
+//! The calls by which operators see and steer the jobs of a queue.
+
+use mosaik_proto::{
+    collections::queue::{Command, JobId, JobState},
+    limits,
+};
+
+use super::{JobInfo, NewJob, Queue, call};
+#[cfg(doc)]
+use crate::Error;
+use crate::{Value, write::WriteFuture};
+
+impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
+    /// Lists up to `limit` jobs of the local replica by ascending id, at most 10,000: all, or those in
+    /// one state. For the next page, pass the last id as `after`.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik::collections::{JobState, Queue};
+    /// # fn example(mails: Queue<String>) {
+    /// let mut after = None;
+    /// while let page @ [.., last] = &mails.jobs(JobState::Delayed, after, 100)[..] {
+    ///     println!("{page:?}");
+    ///     after = Some(last.id);
+    /// }
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn jobs(
+        &self,
+        state: impl Into<Option<JobState>>,
+        after: Option<JobId>,
+        limit: usize,
+    ) -> Vec<JobInfo<T>> {
+        let state = state.into();
+        let listed: Vec<_> = self.0.read(|jobs| {
+            let listed = jobs.queue.list(state, after.unwrap_or(JobId(0)));
+            listed.take(limit.min(limits::QUEUE_PAGE)).collect()
+        });
+        listed.iter().map(JobInfo::new).collect()
+    }
+
+    /// Returns true if the queue is [paused](Queue::pause), according to the local replica.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.0.read(|jobs| jobs.queue.is_paused())
+    }
+}
+
+impl<T: Value> Queue<T, true> {
+    /// Stops the assignment of jobs to all workers, until [`resume`](Self::resume). Jobs that are
+    /// assigned already still run, pushes are accepted, and delays keep running.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] without [`enable_sessions`](Self::enable_sessions), or another [`Error`]
+    /// if the write fails.
+    pub fn pause(&self) -> WriteFuture<()> {
+        self.set_paused(true)
+    }
+
+    /// Ends a [`pause`](Self::pause).
+    ///
+    /// # Errors
+    /// As [`pause`](Self::pause).
+    pub fn resume(&self) -> WriteFuture<()> {
+        self.set_paused(false)
+    }
+
+    /// Pushes a job in place of the one with its [`once`](NewJob::once) key, and returns its id. The
+    /// earlier job is removed in any state. If there is none, or the new job has no key, this only pushes.
+    ///
+    /// # Errors
+    /// As [`push`](Self::push), and [`Error::Unavailable`] without
+    /// [`enable_sessions`](Self::enable_sessions). The earlier job then stays.
+    pub fn replace(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
+        let job = job.into();
+        if !self.0.has_sessions() {
+            return self.0.needs_sessions(job);
+        }
+        let max_bytes = self.1.max_bytes;
+        let encoded = self.encode(&job, self.admin().wall_time());
+        let command = encoded.map(|job| Command::Replace { job, max_bytes });
+        call(&self.0, job, command, |_, ids| ids.first().copied())
+    }
+
+    /// Removes all jobs, or those in one state, and returns their number. Jobs that are pushed after the
+    /// call has reached the leader stay. A job that starts during the call may still be removed.
+    ///
+    /// # Cancel safety
+    /// Nothing is sent until the future is polled, and large removals take several writes. If it is
+    /// dropped, some jobs may stay.
+    ///
+    /// # Errors
+    /// [`Error`] if a write fails. Some jobs may have been removed; it is safe to retry.
+    #[must_use = "the jobs are removed when the future is awaited"]
+    pub fn purge(&self, state: impl Into<Option<JobState>>) -> WriteFuture<(), u64> {
+        let (queue, state) = (self.0.clone(), state.into());
+        Box::pin(async move {
+            // A write, so that the replica is current and a failure has the usual errors.
+            call(&queue, (), Ok(Command::Remove(Vec::new())), |_, _| Some(())).await?;
+            let last = queue.read(|jobs| jobs.queue.last_id());
+            let mut after = JobId(0);
+            let mut removed = 0;
+            loop {
+                let ids: Vec<_> = queue.read(|jobs| {
+                    let ids = jobs.queue.list(state, after).map(|job| job.last.receipt.id);
+                    ids.take_while(|id| *id <= last).take(limits::QUEUE_PAGE).collect()
+                });
+                let Some(end) = ids.last() else { return Ok(removed) };
+                after = *end;
+                removed +=
+                    call(&queue, (), Ok(Command::Remove(ids)), |_, ids| Some(ids.len() as u64))
+                        .await?;
+            }
+        })
+    }
+
+    fn set_paused(&self, is_paused: bool) -> WriteFuture<()> {
+        if !self.0.has_sessions() {
+            return self.0.needs_sessions(());
+        }
+        self.0.write((), Ok(Command::SetPaused(is_paused)))
+    }
+}
