@@ -61,6 +61,14 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
         LogEntries::new(self.0.clone(), offset)
     }
 
+    /// Returns how far a consumer that has read up to `offset` is behind: the number of later entries
+    /// in the local replica. Offsets have gaps, so their difference does not say that.
+    #[must_use]
+    #[doc(alias = "lag")]
+    pub fn count_after(&self, offset: Option<u64>) -> usize {
+        self.0.read(|content| content.log.count_after(offset.unwrap_or(0)))
+    }
+
     /// Returns the offset of the oldest entry in the local replica.
     #[must_use]
     pub fn first_offset(&self) -> Option<u64> {

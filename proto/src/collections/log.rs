@@ -141,6 +141,12 @@ impl Log {
         self.entries.contains_key(&offset)
     }
 
+    /// Counts the entries after an offset, in logarithmic time.
+    #[must_use]
+    pub fn count_after(&self, offset: u64) -> usize {
+        self.entries.range(Bound::Excluded(&offset), Bound::Unbounded).len()
+    }
+
     /// Returns the entries after an offset, in order.
     pub fn after(&self, offset: u64) -> impl Iterator<Item = (u64, &Blob)> {
         let entries = self.entries.range(Bound::Excluded(&offset), Bound::Unbounded);
