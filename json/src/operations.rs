@@ -129,7 +129,7 @@ impl Kind {
             Self::Counter => &[VALUE_GET, WATCH, ADD],
             Self::PriorityQueue => &[GET, LIST, WATCH, RANKED_PUT, DEL, RANKED_POP],
             Self::Queue => QUEUE,
-            Self::Log => &[READ, APPEND],
+            Self::Log => &[READ, LAG, APPEND],
             Self::Lock => &[VALUE_GET],
             Self::EventualMap => &[GET, LIST_FROM, EVENTUAL_WATCH, EVENTUAL_MAP_PUT, DEL],
             Self::EventualSet => &[GET, LIST_FROM, EVENTUAL_WATCH, EVENTUAL_SET_PUT, DEL],
@@ -185,8 +185,24 @@ enum Access {
     Write,
 }
 
-const QUEUE: &[Operation] =
-    &[STATS, DEAD_LETTERS, PUSH, TAKE, CONFIRM, RELEASE, REJECT, EXTEND, REVIVE, REMOVE];
+const QUEUE: &[Operation] = &[
+    STATS,
+    DEAD_LETTERS,
+    JOBS,
+    PUSH,
+    TAKE,
+    CONFIRM,
+    RELEASE,
+    REJECT,
+    EXTEND,
+    REVIVE,
+    REMOVE,
+    POSTPONE,
+    REPLACE,
+    PAUSE,
+    RESUME,
+    PURGE,
+];
 
 operations! {
     GET = Read get(key: Json, key_text: String, stale: Bool) "Reads the value of a key.";
@@ -233,8 +249,17 @@ operations! {
     EXTEND = Write extend(receipt: String = required, timeout_ms: Unsigned = required) "Restarts the timeout of a job.";
     REVIVE = Write revive(id: Unsigned = required) "Pushes a dead letter again.";
     REMOVE = Write remove(id: Unsigned = required) "Removes a job in any state.";
+    JOBS = Stream jobs(state: String, after: Unsigned, limit: Unsigned, stale: Bool) "Lists a page of jobs, by ascending id.";
+    POSTPONE = Write postpone(receipt: String = required, delay_ms: Unsigned = required)
+        "Returns a job without counting its delivery.";
+    REPLACE = Write replace(value: Json = required, once: String = required, delay_ms: Unsigned, order_key: String, dry_run: Bool)
+        "Adds a job in place of the one with its key.";
+    PAUSE = Write pause() "Stops the assignment of jobs.";
+    RESUME = Write resume() "Ends a pause.";
+    PURGE = Write purge(state: String = required) "Removes the jobs in one state, or all.";
 
     READ = Stream read(after: Unsigned, follow: Bool, limit: Unsigned, stale: Bool) "Reads the entries after an offset.";
+    LAG = Read lag(after: Unsigned, stale: Bool) "Counts the entries after an offset.";
     APPEND = Write append(value: Json, values: Values, dry_run: Bool) "Appends one value, or several atomically.";
 
     TAIL = Stream tail() "Follows the items of the stream.";

@@ -41,6 +41,12 @@ impl Store<true> {
 }
 
 impl<T: Value> Queue<T, true> {
+    /// Returns true if the local replica has applied [`enable_sessions`](Self::enable_sessions).
+    #[must_use]
+    pub fn has_sessions(&self) -> bool {
+        self.0.has_sessions()
+    }
+
     /// Enables the current job rules, as [`Store::enable_sessions`] describes. For a queue in a store,
     /// it enables them for the whole store.
     ///

@@ -17,6 +17,12 @@ fn reads<T: Value + Json, const W: bool>(log: Log<T, W>) -> Resource {
     let replica = Replica::Raft(log.admin(), log.when().clone());
     Resource::new(Kind::Log, rust_type::<(T,)>("Log"), replica).reads(move |request| {
         let arguments = &request.arguments;
+        if request.operation == "lag" {
+            return Response::one(Object::of(
+                "entries",
+                &log.count_after(arguments.optional("after")?),
+            ));
+        }
         let after = request.cursor.or(arguments.optional("after")?);
         if !arguments.flag("follow")? {
             let lines = read_present(&log, after).take(arguments.limit()?).boxed();

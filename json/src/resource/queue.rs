@@ -1,5 +1,7 @@
 //! The operations of `Queue`. A job is taken without a worker, under a deadline (JSON-11).
 
+mod steering;
+
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, lock::Mutex, stream};
@@ -63,7 +65,7 @@ impl<T: Value> Waiters<T> {
         let turn = self.turn.lock().await;
         loop {
             let updated = self.queue.when().updated();
-            let ready = self.queue.stats().ready;
+            let ready = takeable(&self.queue);
             if ready >= Arc::strong_count(&turn) as u64 {
                 return Arc::clone(&turn);
             }
@@ -87,8 +89,12 @@ fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
                 .with("dead", &stats.dead)
                 .with("bytes", &stats.bytes)
                 .with("workers", &stats.workers)
-                .with("oldest_ms", &stats.oldest.map(millis));
+                .with("oldest_ms", &stats.oldest.map(millis))
+                .with_some("paused", queue.is_paused().then_some(true));
             return Response::one(line);
+        }
+        if request.operation == "jobs" {
+            return steering::list(&queue, &request.arguments);
         }
         let letters = queue.dead_letters().into_iter().take(request.arguments.limit()?);
         Ok(Response::all(letters.map(|letter| {
@@ -105,6 +111,9 @@ fn any_write<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<
     let arguments = &request.arguments;
     let command = match request.operation {
         "push" => return push(queue, arguments),
+        "postpone" | "replace" | "pause" | "resume" | "purge" => {
+            return steering::steer(queue, request);
+        }
         "take" => {
             let timeout = arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT);
             // The client does the waiting.
@@ -149,19 +158,8 @@ fn any_write<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<
 }
 
 fn push<T: Value + Json>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<Write> {
-    let delay = arguments.millis("delay_ms")?.unwrap_or_default();
-    let order_key: Option<String> = arguments.optional("order_key")?;
-    let once: Option<String> = arguments.optional("once")?;
     let is_batch = arguments.has("values");
-    if is_batch && once.is_some() {
-        return Err(arguments.invalid("once", "cannot be combined with `values`"));
-    }
-    let job = |value: T| {
-        let job = NewJob::new(value).after(delay);
-        let job = order_key.iter().fold(job, NewJob::ordered_by);
-        once.iter().fold(job, NewJob::once)
-    };
-    let jobs: Vec<_> = arguments.values()?.into_iter().map(job).collect();
+    let jobs = new_jobs(arguments)?;
     write(
         move || queue.push_many(jobs),
         move |ids| {
@@ -170,12 +168,36 @@ fn push<T: Value + Json>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<W
     )
 }
 
+fn new_jobs<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<NewJob<T>>> {
+    let delay = arguments.millis("delay_ms")?.unwrap_or_default();
+    let order_key: Option<String> = arguments.optional("order_key")?;
+    let once: Option<String> = arguments.optional("once")?;
+    if arguments.has("values") && once.is_some() {
+        return Err(arguments.invalid("once", "cannot be combined with `values`"));
+    }
+    // Usually an unset shell variable, which would make different jobs one.
+    if once.as_deref() == Some("") {
+        return Err(arguments.invalid("once", "must not be empty"));
+    }
+    let job = |value: T| {
+        let job = NewJob::new(value).after(delay);
+        let job = order_key.iter().fold(job, NewJob::ordered_by);
+        once.iter().fold(job, NewJob::once)
+    };
+    Ok(arguments.values()?.into_iter().map(job).collect())
+}
+
+/// Returns the number of jobs that a `take` can get.
+fn takeable<T: Value>(queue: &Queue<T>) -> u64 {
+    if queue.is_paused() { 0 } else { queue.stats().ready }
+}
+
 async fn take<T: Value + Json>(queue: Queue<T>, timeout: Duration) -> Result<String> {
     // A client that polls an empty queue writes nothing, so the replica must be current.
-    if queue.stats().ready == 0 {
+    if takeable(&queue) == 0 {
         Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
     }
-    while queue.stats().ready > 0 {
+    while takeable(&queue) > 0 {
         let command = Command::Take { count: 1, timeout_ms: millis(timeout) };
         let (_, answer) = queue.execute(command).await.map_err(write_error)?;
         let Answer::Taken(deliveries) = answer else { break };

@@ -122,3 +122,38 @@ fn json_09_a_job_without_a_json_form_becomes_a_dead_letter() {
         assert_eq!(letter.unwrap().unwrap_err().key(), Some(&*ids[0].to_string()));
     });
 }
+
+#[test]
+fn jobs_are_listed_paused_postponed_replaced_and_purged() {
+    simulate(|[service, tool]| async move {
+        let jobs = Queue::<u8>::new(&service.network, "jobs");
+        service.serve(service.api().with("jobs", jobs.clone()));
+        let client = tool.client();
+        let steps = r#"
+            jobs push {"value":1,"once":"a","delay_ms":3600000} => {"id":_}
+            jobs push {"value":1,"once":""} => Invalid once
+            jobs pause => Conflict
+            jobs replace {"value":2,"once":"a"} => Conflict
+            jobs purge => Invalid state
+            jobs jobs {"state":"waiting"} => Invalid state
+            jobs jobs {"limit":10001} => Invalid limit"#;
+        script(&client, steps).await;
+        jobs.enable_sessions().await.unwrap();
+        let steps = r#"
+            jobs pause => {"version":_}
+            jobs replace {"value":2} => Invalid once
+            jobs replace {"value":2,"once":"a"} => {"id":_}
+            jobs take {"wait_ms":2000} => {"job":null}
+            jobs jobs => {"id":_,"state":"ready","deliveries":0,"crashes":0,"due_ms":_,"value":2}
+            jobs resume => {"version":_}"#;
+        script(&client, steps).await;
+        let job = take(&client, "", 2, 1).await;
+        script(&client, &format!(r#"jobs postpone {job},"delay_ms":1000}} => {{"version":_}}"#))
+            .await;
+        take(&client, r#"{"wait_ms":5000}"#, 2, 1).await;
+        let steps = r#"
+            jobs purge {"state":"ready"} => {"count":0}
+            jobs purge {"state":"all"} => {"count":1}"#;
+        script(&client, steps).await;
+    });
+}

@@ -1,0 +1,111 @@
+//! The operations by which operators see and steer the jobs of a `Queue`.
+
+use std::time::UNIX_EPOCH;
+
+use futures::FutureExt;
+use mosaik_collections::{JobInfo, JobState, Queue, Value};
+use mosaik_proto::{collections::queue::Command, limits};
+
+use super::{
+    super::{Replica, Request, Response, Write, versioned, write},
+    millis, new_jobs, receipt,
+};
+use crate::{
+    arguments::{Arguments, Json},
+    convert::Object,
+    error::{Error, ErrorKind, Result},
+};
+
+/// The number of jobs in a page, unless the request says otherwise.
+const PAGE: usize = 100;
+const STATES: [(&str, JobState); 5] = [
+    ("ready", JobState::Ready),
+    ("delayed", JobState::Delayed),
+    ("blocked", JobState::Blocked),
+    ("running", JobState::Running),
+    ("dead", JobState::Dead),
+];
+
+pub(super) fn list<T: Value + Json, const W: bool>(
+    queue: &Queue<T, W>,
+    arguments: &Arguments<'_>,
+) -> Result<Response> {
+    let state = if arguments.has("state") { state(arguments)? } else { None };
+    let limit = arguments.optional("limit")?.unwrap_or(PAGE);
+    // A shorter page would look like the last one.
+    if limit > limits::QUEUE_PAGE {
+        let why = format_args!("must be at most {}; continue with `after`", limits::QUEUE_PAGE);
+        return Err(arguments.invalid("limit", why));
+    }
+    let jobs = queue.jobs(state, arguments.optional("after")?, limit);
+    Ok(Response::all(jobs.into_iter().map(line)))
+}
+
+fn line<T: Json>(job: JobInfo<T>) -> Result<String> {
+    let state = STATES.iter().find(|(_, state)| *state == job.state).map(|(name, _)| name);
+    let line = Object::of("id", &job.id)
+        .with("state", &state)
+        .with("deliveries", &job.deliveries)
+        .with("crashes", &job.crashes)
+        .with("due_ms", &millis(job.due.duration_since(UNIX_EPOCH).unwrap_or_default()))
+        .with_some("node", job.node.map(|node| node.to_string()))
+        .with_some("cause", job.cause.map(|cause| cause.to_string()));
+    // A job of a newer program still has to be found, and removed.
+    match job.job {
+        Ok(value) => line.with("value", &value).finish(),
+        Err(why) => line.with("undecodable", &why.to_string()).finish(),
+    }
+}
+
+pub(super) fn steer<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<Write> {
+    let arguments = &request.arguments;
+    let gate = require_sessions(queue.clone());
+    let gated = match request.operation {
+        "purge" => {
+            let state = state(arguments)?;
+            return write(move || queue.purge(state), |count| Ok(Object::of("count", &count)));
+        }
+        "pause" => write(move || queue.pause(), versioned)?,
+        "resume" => write(move || queue.resume(), versioned)?,
+        "replace" => {
+            let job =
+                new_jobs(arguments)?.pop().ok_or_else(|| arguments.invalid("value", "missing"))?;
+            arguments.required::<String>("once")?;
+            write(move || queue.replace(job), |id| Ok(Object::of("id", &id)))?
+        }
+        _ => {
+            let delay = arguments.millis("delay_ms")?;
+            let delay_ms = millis(delay.ok_or_else(|| arguments.invalid("delay_ms", "missing"))?);
+            let command = Command::Postpone { receipt: receipt(arguments)?, delay_ms };
+            write(move || queue.execute(command), |(version, _)| versioned(version))?
+        }
+    };
+    Ok(async move {
+        gate.await?;
+        gated.await
+    }
+    .boxed())
+}
+
+/// QUE-23: only the service can pass the gate, because that excludes nodes of older versions.
+async fn require_sessions<T: Value>(queue: Queue<T>) -> Result<()> {
+    if !queue.has_sessions() {
+        Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
+    }
+    let why =
+        "the service has to call `enable_sessions()` on its store or queue first; nothing changed";
+    if queue.has_sessions() { Ok(()) } else { Err(Error::new(ErrorKind::Conflict, why)) }
+}
+
+/// Reads `state`, which is `None` for "all".
+fn state(arguments: &Arguments<'_>) -> Result<Option<JobState>> {
+    let name: String = arguments.required("state")?;
+    match STATES.iter().find(|(known, _)| *known == name) {
+        Some((_, state)) => Ok(Some(*state)),
+        None if name == "all" => Ok(None),
+        None => {
+            Err(arguments
+                .invalid("state", "expected ready, delayed, blocked, running, dead or all"))
+        }
+    }
+}
