@@ -5,6 +5,7 @@
 
 mod arguments;
 mod import;
+mod jobs;
 mod print;
 mod read;
 mod session;
@@ -31,6 +32,14 @@ pub(crate) enum Command {
     Watch(read::Watch),
     /// Adds values to a queue, log or vector
     Push(write::Push),
+    /// Lists a page of the jobs of a queue
+    Jobs(jobs::Jobs),
+    /// Stops the assignment of a queue's jobs
+    Pause(jobs::Queue),
+    /// Ends the pause of a queue
+    Resume(jobs::Queue),
+    /// Removes the jobs of a queue that are in one state, or all
+    Purge(jobs::Purge),
     /// Sends values on a stream
     Pub(write::Pub),
     /// Prints the items of a stream or log as they arrive
@@ -49,6 +58,10 @@ pub(crate) fn run(command: &Command) -> Outcome {
         Command::Del(del) => del.run(),
         Command::Watch(watch) => watch.run(),
         Command::Push(push) => push.run(),
+        Command::Jobs(jobs) => jobs.run(),
+        Command::Pause(queue) => queue.write("pause", "{}"),
+        Command::Resume(queue) => queue.write("resume", "{}"),
+        Command::Purge(purge) => purge.run(),
         Command::Pub(publish) => publish.run(),
         Command::Tail(tail) => tail.run(),
         Command::Call(call) => call.run(),

@@ -83,6 +83,9 @@ pub(crate) struct Push {
     /// An idempotency key: a repeated push adds no second job
     #[arg(long, value_name = "TEXT", requires = "value")]
     once: Option<String>,
+    /// Remove the job that has the key of --once, and add this one in its place
+    #[arg(long, requires = "once")]
+    replace: bool,
     #[command(flatten)]
     nodes: Nodes,
 }
@@ -205,7 +208,8 @@ impl Push {
             .millis("delay_ms", self.delay)
             .string("order_key", self.order_key.as_deref())
             .string("once", self.once.as_deref());
-        write_values(&target, target.choose(&["push", "append"])?, arguments, self.value.as_deref())
+        let operations: &[_] = if self.replace { &["replace"] } else { &["push", "append"] };
+        write_values(&target, target.choose(operations)?, arguments, self.value.as_deref())
     }
 }
 

@@ -78,6 +78,30 @@ fn queues_functions_and_other_operations_are_reachable() {
 }
 
 #[test]
+fn jobs_are_listed_in_pages_paused_replaced_and_purged() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    host.ok("pause mails");
+    host.ok(r#"push mails {"to":"ann"} --once remind --delay 1h"#);
+    host.ok(r#"push mails {"to":"bob"}"#);
+    host.ok(r#"push mails {"to":"eve"} --once remind --delay 2h --replace"#);
+    assert_eq!(parse(&host.ok("get mails"))["paused"], true);
+    let first = parse(&host.ok("jobs mails --limit 1"));
+    assert_eq!((&first["state"], &first["value"]["to"]), (&json!("ready"), &json!("bob")));
+    let second = host.ok(&format!("jobs mails --after {}", first["id"]));
+    assert_eq!(parse(&second)["value"]["to"], "eve");
+    assert_eq!(host.ok("jobs mails --state delayed"), second);
+    host.mosaik("purge mails").fails(2, &["--state"]);
+    assert_eq!(host.ok("purge mails --state delayed"), r#"{"count":1}"#);
+    host.ok("resume mails");
+    assert_eq!(parse(&host.ok("request mails take"))["job"]["value"]["to"], "bob");
+
+    let offset = parse(&host.ok(r#"push events "opened""#))["offset"].clone();
+    host.ok(r#"push events "closed""#);
+    assert_eq!(host.ok(&format!(r#"request events lag {{"after":{offset}}}"#)), r#"{"entries":1}"#);
+}
+
+#[test]
 fn mistakes_change_nothing_and_are_explained() {
     let host = Host::new();
     let _service = Service::start(&host, "a");
