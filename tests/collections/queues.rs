@@ -1,6 +1,12 @@
 //! The job queue, standalone and in a store, over real connections.
 
+mod deployments;
 mod faults;
+mod refusals;
+mod rules;
+mod sessions;
+mod shop;
+mod steering;
 
 use std::time::Duration;
 

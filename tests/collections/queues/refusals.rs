@@ -1,0 +1,94 @@
+//! Writes that the state machine refuses after their futures were dropped (GRP-70).
+
+use mosaik::{
+    collections::{self, Error, Queue},
+    groups::Rejection,
+};
+
+use super::shop::{SECOND, next, shop};
+use crate::common::simulated_nodes::Nodes as _;
+
+/// The size of a job of one byte.
+const JOB: u64 = 193;
+
+fn is_reported<T, R>(result: Result<R, Error<T>>) -> bool {
+    matches!(result, Err(Error::Refused(_, Rejection::EarlierWriteFailed)))
+}
+
+#[test]
+fn a_loader_learns_of_a_full_queue_although_a_worker_drains_it() {
+    let (mut cluster, [server, _second, _third]) = shop(1);
+    let standalone = Queue::<u8>::new(&server.network, "alone");
+    cluster.wait(standalone.when().online());
+    for queue in [server.queue::<u8>(&mut cluster), standalone] {
+        let queue = queue.with_max_bytes(3 * JOB);
+        (0..5).for_each(|job| drop(queue.push(job)));
+        cluster.pass(SECOND);
+        let mut worker = queue.worker(1);
+        let confirmed = [(); 3].map(|()| {
+            let job = next(&mut cluster, &mut worker);
+            cluster.wait(job.confirm()).is_ok()
+        });
+        assert_eq!(
+            (confirmed, queue.len()),
+            ([false, true, true], 0),
+            "reported once, and committed"
+        );
+        assert!(is_reported(cluster.wait(queue.push(5))));
+        cluster.wait(queue.push(5)).expect("the refusal was reported");
+    }
+}
+
+#[test]
+fn a_write_in_flight_behind_a_refused_one_does_not_succeed() {
+    let (mut cluster, [server, _second, _third]) = shop(2);
+    let queue = server.queue::<u8>(&mut cluster).with_max_bytes(0);
+    drop(queue.push(1));
+    let last = cluster.wait(server.store.counter("visits").add(1));
+    assert!(matches!(last, Err(Error::Unknown(_))), "{last:?}");
+}
+
+#[test]
+fn each_kind_of_refusal_fails_the_next_awaited_write() {
+    let (mut cluster, [server, _second, _third]) = shop(3);
+    let store = &server.store;
+    let queue = server.queue::<u8>(&mut cluster).with_max_bytes(JOB);
+    let visits = store.counter("visits");
+    let steps: collections::Vec<u8> = store.vec("steps");
+    let id = cluster.wait(queue.push(1)).expect("committed");
+    let mut worker = queue.worker(1);
+    let job = next(&mut cluster, &mut worker);
+    let refusals: [&dyn Fn(); 5] = [
+        &|| drop(store.transact().then(&visits, 1).then(&queue, 2.into()).commit()),
+        &|| drop(queue.push_many([2, 3])),
+        // The first write of a collection also declares its types.
+        &|| drop(steps.insert(1, 0)),
+        &|| drop(steps.insert(1, 0)),
+        &|| {
+            drop(queue.remove(id));
+            drop(store.transact().then(&visits, 1).confirming(&job).commit());
+        },
+    ];
+    for (case, refuse) in refusals.into_iter().enumerate() {
+        refuse();
+        cluster.pass(SECOND);
+        assert!(is_reported(cluster.wait(visits.add(1))), "case {case}");
+    }
+
+    // Neither an awaited refusal nor an empty result is passed on.
+    assert!(matches!(cluster.wait(steps.insert(1, 0)), Err(Error::OutOfRange(_))));
+    drop(steps.pop_back());
+    cluster.wait(visits.add(1)).expect("committed");
+    assert_eq!(visits.get(), 2);
+}
+
+#[test]
+fn a_lock_does_not_take_the_report_of_a_failed_write() {
+    let (mut cluster, [server, _second, _third]) = shop(4);
+    let texts = server.store.map::<u8, String>("texts");
+    drop(texts.insert(1, "x".repeat(9 << 20)));
+    let lock = server.store.lock("reindex");
+    assert!(is_reported(cluster.wait(lock.lock())));
+    drop(cluster.wait(lock.lock()).expect("locked"));
+    assert!(is_reported(cluster.wait(texts.insert(2, String::new()))));
+}
