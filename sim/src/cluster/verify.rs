@@ -31,6 +31,7 @@ const SETTLE: Duration = Duration::from_secs(5);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time for which programs that have exited before are watched.
 const PROBATION: Duration = Duration::from_secs(60);
+/// The time in which a check has to end, or to note progress.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn verify(deployment: &mut Deployment, rng: Rng) -> Flow {
@@ -230,12 +231,22 @@ fn run_checks(deployment: &mut Deployment) -> Flow {
         pending.retain(|(workload, _)| deployment.workloads[*workload].state == State::Open);
         pending
     };
-    let limit = deployment.now() + CHECK_TIMEOUT;
-    deployment.run_until(limit, |deployment| unfinished(deployment).is_empty())?;
+    let mut since = deployment.now();
+    loop {
+        deployment
+            .run_until(since + CHECK_TIMEOUT, |deployment| unfinished(deployment).is_empty())?;
+        let checks = unfinished(deployment);
+        let progress = &deployment.shared.lock().ledger.progress;
+        match checks.iter().map(|check| progress.get(check).copied()).min().flatten() {
+            Some(slowest) if slowest > since => since = slowest,
+            _ => break,
+        }
+    }
     for (workload, host) in unfinished(deployment) {
         let why = deployment.shared.lock().ledger.errors.get(&(workload, host)).cloned();
         let why = why.unwrap_or_else(|| "none".into());
-        let what = format!("the check has not ended after {CHECK_TIMEOUT:?}; last error: {why}");
+        let what =
+            format!("the check has made no progress for {CHECK_TIMEOUT:?}; last error: {why}");
         let violation = Violation::new(Rule::Progress, deployment.now(), what);
         deployment.raise(violation.of(Some(workload)).on(host))?;
     }

@@ -112,12 +112,17 @@ impl Workload for Orders {
         let reader = <Store>::reader_with_config(node.network(), self.name.as_str(), node.config());
         let jobs = retry(&node, || reader.queue::<Order>("jobs")).await;
         let shipped = store.vec::<Shipment>("shipped");
+        let mut smallest = usize::MAX;
         let read = loop {
             let read = node.begin_read();
             retry(&node, || store.sync()).await;
-            let stats = jobs.stats();
-            if stats.ready + stats.delayed + stats.blocked + stats.running == 0 {
+            if jobs.is_empty() {
                 break read;
+            }
+            // The jobs of one customer run in turn, so a full queue can take minutes.
+            if jobs.len() < smallest {
+                smallest = jobs.len();
+                node.note_progress();
             }
             node.host().sleep(Duration::from_secs(1)).await;
         };
