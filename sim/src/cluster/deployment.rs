@@ -223,7 +223,6 @@ impl Deployment {
             factors: &self.factors,
             faults: &self.faults,
             members: &self.members,
-            shared: &self.shared,
         });
         let Some(known) = known.filter(|_| !self.is_strict) else {
             if let Some(known) = known {

@@ -155,6 +155,7 @@ impl Faults {
     fn begin(&mut self, site: &mut Site<'_>, kind: Kind, host: HostId, duration: Duration) {
         let Site { world, hosts, members } = site;
         let paths = paths(kind, host, world, members);
+        self.shared.lock().ledger.disruptions += 1;
         match kind {
             Kind::PacketLoss { percent } => world.inject(Fault::Loss(percent * 10_000)),
             Kind::ResetConnections => {

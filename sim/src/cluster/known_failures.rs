@@ -12,42 +12,11 @@ pub(super) use self::evidence::Evidence;
 use super::{
     environment::Factor,
     incident::Kind,
-    ledger::Rule::{Durability, IdleCost, Progress, Readiness},
+    ledger::Rule::{IdleCost, Progress, Readiness},
 };
 
 /// Of the entries that match, the first with the least effect applies.
 const LIST: &[KnownFailure] = &[
-    // --- jobs and locks ---
-    KnownFailure {
-        name: "unawaited-push-lost",
-        description: "if a full queue refuses a push whose future was dropped, a later one still \
-                      succeeds",
-        effect: Effect::None,
-        matches: |run| run.breaks(Durability) && run.misses_unawaited_push(),
-    },
-    KnownFailure {
-        name: "session-outlives-progress",
-        description: "a member that cannot apply the log keeps its locks and jobs, even after a restart",
-        effect: Effect::Workload,
-        matches: |run| {
-            let uses_sessions = run.is_kind("lock") || run.is_kind("queue");
-            run.says("no operation has completed") && uses_sessions && run.some_disk_fails()
-        },
-    },
-    KnownFailure {
-        name: "unstarted-dead-letter",
-        description: "a job that is assigned to a worker which stops counts as delivered",
-        effect: Effect::None,
-        matches: |run| run.breaks(Durability) && run.says("dead letter, but has never started"),
-    },
-    KnownFailure {
-        name: "late-confirmation",
-        description: "a dead letter can still be confirmed, after its successor",
-        effect: Effect::None,
-        matches: |run| {
-            run.breaks(Durability) && run.says("few retries, took effect after its successor")
-        },
-    },
     // --- TCP ---
     KnownFailure {
         name: "balancer-as-seed",

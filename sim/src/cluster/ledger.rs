@@ -3,10 +3,7 @@
 mod history;
 mod violation;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::{collections::BTreeMap, fmt};
 
 use mosaik_collections::Error;
 use mosaik_proto::{groups::Rejection, time::Instant};
@@ -24,8 +21,8 @@ pub(crate) struct Ledger {
     pub(super) progress: BTreeMap<(usize, HostId), Instant>,
     /// The last error of a workload on a host since then, which explains a lack of progress.
     pub(super) errors: BTreeMap<(usize, HostId), String>,
-    /// The ids of the pushes whose futures were dropped.
-    pub(super) unawaited: BTreeSet<u64>,
+    /// The incidents that have begun, and the hosts that were lost permanently.
+    pub(super) disruptions: usize,
     /// The time at which the quorum was last lost permanently.
     pub(super) last_recovery: Option<Instant>,
     /// Violations that the cluster has yet to look at.
@@ -93,6 +90,8 @@ pub enum Excuse {
     Clock,
     /// An eventual collection whose store is corrupt at a start loses the writes that no peer had.
     CorruptStore,
+    /// A worker that is lost between a job's `Start` and its first instruction is charged for it.
+    LostAtStart,
 }
 
 impl Ledger {
@@ -176,6 +175,7 @@ impl Excuse {
         Self::Redial,
         Self::Clock,
         Self::CorruptStore,
+        Self::LostAtStart,
     ];
 
     /// Returns the section of the manual that states the exception.
@@ -186,6 +186,7 @@ impl Excuse {
             Self::DiskFull => "docs/reference/guarantees.md#collections",
             Self::Clock => "docs/operations/operating-groups.md#leader-election-and-fencing",
             Self::CorruptStore => "docs/reference/guarantees.md#eventual-collections",
+            Self::LostAtStart => "docs/reference/guarantees.md#durable-job-queues",
             Self::Frozen => "docs/reference/signals.md#signals",
             Self::SeedDown | Self::Redial => "docs/reference/guarantees.md#discovery",
         }

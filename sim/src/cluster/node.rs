@@ -213,9 +213,13 @@ impl Node {
         is_corrupt
     }
 
-    /// Records that the future of a write was dropped, as evidence for the known failures.
-    pub(crate) fn note_unawaited(&self, write: &Write) {
-        self.shared.lock().ledger.unawaited.insert(write.id);
+    /// Excuses the `count`th job that has died without starting, if each can have had a disruption of
+    /// its own. Deployments are none.
+    pub(crate) fn excuse_lost_start(&self, count: usize) -> bool {
+        let ledger = &mut self.shared.lock().ledger;
+        let is_excused = count <= ledger.disruptions;
+        ledger.excuse(Excuse::LostAtStart, is_excused.into());
+        is_excused
     }
 
     /// Fails the run.

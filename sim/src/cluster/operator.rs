@@ -75,6 +75,7 @@ impl<'a> Operator<'a> {
 
     pub(super) fn destroy(&mut self, host: HostId) {
         self.deployment.record(Event::Note(format!("{host} is gone")));
+        self.deployment.shared.lock().ledger.disruptions += 1;
         self.deployment.hosts.destroy(&mut self.deployment.world, host);
     }
 

@@ -21,6 +21,7 @@ pub(super) struct LockUsers {
     home: Home,
     pause: Duration,
     longest_hold: Duration,
+    session_timeout: Duration,
     guards: Mutex<Vec<Weak<LockGuard>>>,
 }
 
@@ -29,13 +30,20 @@ impl Draw for LockUsers {
 
     fn draw(name: String, pause: Duration, rng: &mut Rng) -> Self {
         let longest_hold = Duration::from_millis(if rng.chance(500_000) { 4_000 } else { 300 });
-        Self { home: Home::draw(name, rng), pause, longest_hold, guards: Mutex::default() }
+        let session_timeout = Duration::from_secs(if rng.chance(250_000) { 10 } else { 3 });
+        Self {
+            home: Home::draw(name, rng),
+            pause,
+            longest_hold,
+            session_timeout,
+            guards: Mutex::default(),
+        }
     }
 }
 
 impl Workload for LockUsers {
     async fn run(&self, node: Node) {
-        let handle = self.open(&node);
+        let handle = self.open(&node).with_session_timeout(self.session_timeout);
         node.expect_progress();
         let mut rng = node.rng();
         loop {

@@ -1,11 +1,15 @@
 //! Producers and workers of a queue in a store.
 
+mod steering;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
+use futures_util::future::{Either, select};
 use mosaik_collections::{Job, JobId, NewJob, Queue, Store};
 use mosaik_proto::rng::Rng;
 use serde::{Deserialize, Serialize};
@@ -34,8 +38,17 @@ pub(super) struct Orders {
     retries: u32,
     has_deadline: bool,
     longest_work: Duration,
-    /// The orders that a worker has begun.
-    started: Arc<Mutex<BTreeSet<u64>>>,
+    /// True if the program calls `enable_sessions`.
+    is_gated: bool,
+    session_timeout: Duration,
+    starts: Arc<Mutex<Starts>>,
+}
+
+/// The orders that a worker has begun, and those that have died without that.
+#[derive(Debug, Default)]
+struct Starts {
+    begun: BTreeSet<u64>,
+    missed: BTreeSet<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,7 +73,8 @@ struct Shop {
     jobs: Queue<Order>,
     shipped: mosaik_collections::Vec<Shipment>,
     longest_work: Duration,
-    started: Arc<Mutex<BTreeSet<u64>>>,
+    is_gated: bool,
+    starts: Arc<Mutex<Starts>>,
 }
 
 impl Draw for Orders {
@@ -75,7 +89,9 @@ impl Draw for Orders {
             retries: ENDLESS,
             has_deadline: false,
             longest_work: 2 * ACK_TIMEOUT,
-            started: Arc::default(),
+            is_gated: rng.chance(750_000),
+            session_timeout: Duration::from_secs(if rng.chance(250_000) { 10 } else { 3 }),
+            starts: Arc::default(),
         };
         // With the settings above, a backlog builds up. With the others, workers keep up.
         if rng.chance(650_000) {
@@ -93,15 +109,16 @@ impl Workload for Orders {
     async fn run(&self, node: Node) {
         node.expect_progress();
         let shop = self.open(&node).await;
-        node.spawn(shop.clone().work(self.has_deadline));
-        if node.role() == Role::Server {
-            node.spawn(shop.clone().remove_dead_letters());
-        }
+        node.spawn(shop.clone().work(self.has_deadline, self.session_timeout));
         let mut rng = node.rng();
         loop {
             node.next_operation(self.pause).await;
             let count = if rng.chance(100_000) { 2 + rng.below(5) } else { 1 };
             self.push(&shop, count, &mut rng).await;
+            // In this task, because another could get the error of a push that was not awaited.
+            if node.role() == Role::Server && rng.chance(200_000) {
+                shop.steer(&mut rng).await;
+            }
         }
     }
 
@@ -119,6 +136,10 @@ impl Workload for Orders {
             if jobs.is_empty() {
                 break read;
             }
+            if jobs.is_paused() {
+                let writer = retry(&node, || store.queue::<Order>("jobs")).await;
+                retry(&node, || writer.resume()).await;
+            }
             // The jobs of one customer run in turn, so a full queue can take minutes.
             if jobs.len() < smallest {
                 smallest = jobs.len();
@@ -128,7 +149,7 @@ impl Workload for Orders {
         };
         let dead = jobs.dead_letters().into_iter().filter_map(|letter| Some(letter.job.ok()?.id));
         read.check_content(shipped.iter().map(|shipment| shipment.order).chain(dead));
-        check_order(&node, shipped.iter(), self.retries);
+        check_order(&node, shipped.iter());
         Ok(())
     }
 
@@ -154,6 +175,9 @@ impl Orders {
 
     async fn open(&self, node: &Node) -> Shop {
         let store = self.store(node);
+        if self.is_gated {
+            open_part(node, &store, || store.enable_sessions()).await;
+        }
         let jobs = open_part(node, &store, || store.queue::<Order>("jobs")).await;
         let jobs = jobs
             .with_max_bytes(self.capacity * (self.job_bytes as u64 + 256))
@@ -166,7 +190,8 @@ impl Orders {
             jobs,
             shipped,
             longest_work: self.longest_work,
-            started: Arc::clone(&self.started),
+            is_gated: self.is_gated,
+            starts: Arc::clone(&self.starts),
         }
     }
 
@@ -181,7 +206,6 @@ impl Orders {
         let earlier: Vec<_> = (1..count).map(|_| shop.node.begin_write()).collect();
         for write in &earlier {
             drop(shop.jobs.push(job(write.id())));
-            shop.node.note_unawaited(write);
         }
         let last = shop.node.begin_write();
         let result = shop.jobs.push(job(last.id())).await;
@@ -195,56 +219,55 @@ impl Orders {
 }
 
 impl Shop {
-    async fn work(self, has_deadline: bool) {
-        let mut worker = self.jobs.worker(2);
+    async fn work(self, has_deadline: bool, session_timeout: Duration) {
+        let mut worker = self.jobs.worker(2).with_session_timeout(session_timeout);
         if has_deadline {
             worker = worker.with_ack_timeout(ACK_TIMEOUT);
         }
         while let Some(job) = worker.next().await {
-            lock(&self.started).insert(job.id);
+            lock(&self.starts).begun.insert(job.id);
             self.node.spawn(self.clone().ship(job));
         }
     }
 
     async fn ship(self, job: Job<Order>) {
-        let is_slow = self.node.rng().chance(50_000);
-        self.node.sleep_up_to(if is_slow { 2 * ACK_TIMEOUT } else { self.longest_work }).await;
+        let mut rng = self.node.rng();
+        if self.is_gated && rng.chance(50_000) {
+            // If this fails, the node repeats it.
+            let _ = job.postpone(Duration::from_millis(500)).await;
+            return;
+        }
+        let is_slow = rng.chance(50_000);
+        let work = self.node.sleep_up_to(if is_slow { 2 * ACK_TIMEOUT } else { self.longest_work });
+        // Other jobs carry on, so that late confirmations occur too.
+        let heeds_loss = rng.chance(500_000);
+        let is_abandoned = match select(pin!(work), pin!(job.lost())).await {
+            Either::Right(((), work)) if !heeds_loss => {
+                work.await;
+                false
+            }
+            ended => matches!(ended, Either::Right(_)),
+        };
+        if is_abandoned {
+            return;
+        }
         let shipment = Shipment { order: job.id, customer: job.customer, job: Job::id(&job) };
         let result = self.store.transact().then(&self.shipped, shipment).confirming(&job).await;
         if let Err(error) = result {
             self.node.note_error(format_args!("confirming a job: {error}"));
         }
     }
-
-    async fn remove_dead_letters(self) {
-        loop {
-            self.node.next_operation(Duration::from_secs(20)).await;
-            for letter in self.jobs.dead_letters() {
-                let Ok(order) = letter.job else { continue };
-                if !lock(&self.started).contains(&order.id) {
-                    let what =
-                        format!("order {} is a dead letter, but has never started", order.id);
-                    self.node.fail(Rule::Durability, what);
-                }
-                let removal = self.node.begin_removal(order.id);
-                match self.jobs.remove(letter.id).await {
-                    Ok(false) => removal.finish(Outcome::Refused),
-                    result => removal.finish(&result),
-                }
-            }
-        }
-    }
 }
 
 /// Checks that the jobs of each customer took effect in the order of their ids.
-fn check_order(node: &Node, shipments: impl Iterator<Item = Shipment>, retries: u32) {
+fn check_order(node: &Node, shipments: impl Iterator<Item = Shipment>) {
     let mut latest = BTreeMap::new();
     for Shipment { order, customer, job } in shipments {
         if latest.insert(customer, job).is_some_and(|previous| previous > job) {
-            let limit = if retries < ENDLESS { "few" } else { "endless" };
-            let what =
-                format!("order {order}, with {limit} retries, took effect after its successor");
-            return node.fail(Rule::Durability, what);
+            return node.fail(
+                Rule::Durability,
+                format_args!("order {order} took effect after its successor"),
+            );
         }
     }
 }

@@ -7,7 +7,6 @@ use crate::cluster::{
     journal::{Event, Journal},
     ledger::{Rule, Violation},
     members::Members,
-    shared::Shared,
     workload::Slot,
 };
 
@@ -19,7 +18,6 @@ pub(in crate::cluster) struct Evidence<'a> {
     pub(in crate::cluster) factors: &'a Factors,
     pub(in crate::cluster) faults: &'a Faults,
     pub(in crate::cluster) members: &'a Members,
-    pub(in crate::cluster) shared: &'a Shared,
 }
 
 impl Evidence<'_> {
@@ -52,12 +50,6 @@ impl Evidence<'_> {
         self.violation.workload.is_some_and(|workload| self.journal.has(&Event::Deletion(workload)))
     }
 
-    /// Returns true if the first missing item is a push whose future was dropped.
-    pub(super) fn misses_unawaited_push(&self) -> bool {
-        let unawaited = &self.shared.lock().ledger.unawaited;
-        unawaited.iter().any(|id| self.says(&format!("such as item {id} of")))
-    }
-
     // --- the cluster -----------------------------------------------------------------------
 
     pub(super) fn has(&self, setting: Factor) -> bool {
@@ -74,11 +66,5 @@ impl Evidence<'_> {
     pub(super) fn seed_is_down(&self) -> bool {
         let seed = self.members.servers.get(self.members.seed);
         self.has(Factor::OneSeed) && seed.is_some_and(|seed| self.faults.of(*seed).next().is_some())
-    }
-
-    /// Returns true if a member cannot write to its disk now.
-    pub(super) fn some_disk_fails(&self) -> bool {
-        let mut factors = self.faults.factors();
-        factors.any(|factor| matches!(factor, Factor::FullVolumes | Factor::DiskErrors))
     }
 }
