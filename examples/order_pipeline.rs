@@ -77,6 +77,7 @@ impl Shop {
         let config = if votes { config } else { config.non_voting() };
         let store = <Store>::writer_with_config(network, "shop", config);
         store.when().online().await;
+        store.enable_sessions().await?;
         Ok(Self {
             orders: store.map("orders"),
             shipments: store.queue("shipments").await?,
