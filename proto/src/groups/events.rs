@@ -479,7 +479,7 @@ pub enum OperatorError {
     NotOpen {
         /// The name or the short id of the group.
         group: String,
-        /// The nodes that have to open it. Empty if it lacks founders.
+        /// The nodes that have to open it.
         peers: Vec<PeerId>,
     },
 }

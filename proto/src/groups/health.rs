@@ -292,18 +292,11 @@ pub(super) fn not_redundant(voters: usize, missing: &[PeerId]) -> String {
 
 /// Formats the message of [`OperatorError::NotOpen`](super::OperatorError::NotOpen).
 pub(super) fn not_open(group: &str, peers: &[PeerId]) -> String {
-    if peers.is_empty() {
-        format!(
-            "{group} is empty here, but is not open on enough founders to rule out that other nodes \
-             have its data; nothing changed: open it on the other writers too, and retry"
-        )
-    } else {
-        format!(
-            "{group} is not open on nodes that may have it on disk as a closed store: {}; nothing \
-             changed: open it there too, and retry",
-            list(peers)
-        )
-    }
+    format!(
+        "{group} is not open on nodes that may have it on disk as a closed store: {}; nothing \
+         changed: open it there too, and retry",
+        list(peers)
+    )
 }
 
 /// Formats the message of [`Blocked::HistoryAway`].

@@ -112,7 +112,8 @@ fn grp_132_a_name_without_its_founders_is_refused() {
     let other = [0, 1, 2].map(|at| Numbers::new(&hosts.node_at(at), "other"));
     hosts.fill(&other);
     let map = Numbers::new(&hosts.node_at(0), "job");
-    assert_refused(&mut hosts, map.delete());
+    let result = hosts.wait(map.delete());
+    assert!(matches!(result, Err(DeleteError::Group(OperatorError::NoQuorum))), "{result:?}");
     let _second = Numbers::new(&hosts.node_at(1), "job");
     hosts.delete(&map);
 }

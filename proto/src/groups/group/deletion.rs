@@ -208,7 +208,6 @@ impl Deletion {
             return self.end_deletion(member, Ok(()), cx);
         }
         let closed = closed_stores::closed_on(member, cx);
-        let closed = closed.or_else(|| closed_stores::lacks_founders(member, cx).then(Vec::new));
         let is_held_back = closed.is_some();
         let refusal = self.request_patience.refusal(member, closed, now);
         let allowed = Self::check_writer(member)

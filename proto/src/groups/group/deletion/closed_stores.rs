@@ -64,15 +64,6 @@ pub(super) fn closed_on(member: &LocalMember, cx: &mut Cx<'_>) -> Option<Vec<Pee
     (!peers.is_empty()).then(|| peers.into_iter().collect())
 }
 
-/// Returns true if this member leads an empty lineage that lacks founders, although its node has peers.
-pub(super) fn lacks_founders(member: &LocalMember, cx: &mut Cx<'_>) -> bool {
-    member.cluster.leader().is_some()
-        && member.cluster.is_blank()
-        && !cx.shared.links.is_empty()
-        && !cx.shared.is_searching()
-        && !are_founders(member, &empty_writers(member, cx))
-}
-
 /// Returns true if the group was deleted before, and enough nodes to found it are known to be without
 /// its data. They need not open it for a second deletion.
 pub(super) fn is_gone(member: &LocalMember, cx: &mut Cx<'_>) -> bool {
