@@ -70,8 +70,8 @@ impl Salvage {
             Some(reader) => reader.snapshot().clone(),
             None => stretches.iter().rev().find_map(|stretch| stretch.origin.clone())?,
         };
-        let continuing = stretches.iter().filter(|stretch| stretch.continues(&base));
-        let runs = continuing.last().map_or_else(Vec::new, |stretch| {
+        let continuing = stretches.iter().rfind(|stretch| stretch.continues(&base));
+        let runs = continuing.map_or_else(Vec::new, |stretch| {
             stretch.log.slice(base.last.index.next(), LogIndex(u64::MAX), usize::MAX)
         });
         let last = runs.last().map_or(base.last, Run::end).index;

@@ -96,8 +96,8 @@ impl DeletionClaim {
     #[doc(hidden)]
     #[must_use]
     pub fn floor(&self) -> u64 {
-        let floor =
-            self.end.map_or(self.at.0.saturating_add(1).saturating_mul(1_000), |end| end.last);
+        let by_time = self.at.0.saturating_add(1).saturating_mul(1_000);
+        let floor = self.end.map_or(by_time, |end| end.last);
         floor.min(limits::RESTORE_INDEX)
     }
 

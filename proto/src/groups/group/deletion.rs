@@ -212,7 +212,7 @@ impl Deletion {
         let refusal = self.request_patience.refusal(member, closed, now);
         let allowed = Self::check_writer(member)
             .and_then(|()| self.check_deletable(member, cx))
-            .and(refusal.map_or(Ok(()), Err));
+            .and_then(|()| refusal.map_or(Ok(()), Err));
         match (allowed, member.cluster.leader().zip(member.lineage())) {
             (Err(why), _) if !asked => self.end_deletion(member, Err(why), cx),
             _ if is_held_back => {}
