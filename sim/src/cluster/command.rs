@@ -31,7 +31,6 @@ pub(super) enum Command {
     Compact,
     Retire,
     RemoveMember(String),
-    Forget(String),
     Recover,
     Backup(PathBuf),
     Restore(PathBuf),
@@ -57,10 +56,6 @@ impl Command {
             Self::Compact => operator::compact(console, &target).await?,
             Self::Retire => operator::retire(console, &target).await?,
             Self::RemoveMember(peer) => operator::remove_member(console, &target, &peer).await?,
-            Self::Forget(group) => {
-                target.group = Some(group);
-                operator::forget(console, &target).await?;
-            }
             Self::Recover => operator::recover(console, &target).await?,
             Self::Backup(file) => {
                 operator::backup(console, dir, &file, false, TIMEOUT).await?;
@@ -97,7 +92,6 @@ impl fmt::Display for Command {
             Self::Compact => f.write_str("compact"),
             Self::Retire => f.write_str("retire"),
             Self::RemoveMember(_) => f.write_str("remove-member"),
-            Self::Forget(group) => write!(f, "forget {group:?}"),
             Self::Recover => f.write_str("recover"),
             Self::Backup(_) => f.write_str("backup"),
             Self::Restore(_) => f.write_str("restore"),

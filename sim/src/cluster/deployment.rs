@@ -121,7 +121,7 @@ impl Deployment {
     /// Changes what processes open at their start. A workload that is no longer open stops at once.
     pub(super) fn set_state(&mut self, workload: usize, state: State) {
         let slot = &mut self.workloads[workload];
-        if slot.state == State::Abandoned || slot.state == state {
+        if slot.state == state {
             return;
         }
         slot.state = state;
@@ -131,12 +131,9 @@ impl Deployment {
         }
     }
 
-    /// Starts a workload in a running process, unless it was abandoned.
+    /// Starts a workload in a running process.
     pub(super) fn open(&self, host: HostId, workload: usize) {
-        let slot = &self.workloads[workload];
-        if slot.state != State::Abandoned {
-            self.hosts.open(&self.world, host, workload, slot);
-        }
+        self.hosts.open(&self.world, host, workload, &self.workloads[workload]);
     }
 
     /// Opens a workload again where it got a handle of a collection that had been deleted, as on a
@@ -205,9 +202,6 @@ impl Deployment {
     /// Fails the run, unless the violation is a known failure.
     pub(super) fn raise(&mut self, violation: Violation) -> Flow {
         let slot = violation.workload.map(|number| &self.workloads[number]);
-        if slot.is_some_and(|slot| slot.state == State::Abandoned) {
-            return Ok(());
-        }
         let mut text = format!("{:?}", violation.rule);
         if let Some(slot) = slot {
             let _ = write!(text, " of {slot}");
@@ -218,7 +212,6 @@ impl Deployment {
         let _ = write!(text, ": {} (at {:?})", violation.what, violation.at);
         let known = KnownFailure::find(&Evidence {
             violation: &violation,
-            slot,
             journal: &self.journal,
             factors: &self.factors,
             faults: &self.faults,
@@ -236,12 +229,10 @@ impl Deployment {
         if self.known.insert(known.name()) || known.effect != Effect::None {
             self.record(Event::Note(format!("known failure {}: {text}", known.name())));
         }
-        match (known.effect, violation.workload) {
-            (Effect::None, _) => {}
-            (Effect::Workload, Some(number)) => self.set_state(number, State::Abandoned),
-            (Effect::Workload | Effect::Run, _) => return Err(Stop::Known),
+        match known.effect {
+            Effect::None => Ok(()),
+            Effect::Run => Err(Stop::Known),
         }
-        Ok(())
     }
 
     /// Adds the environment, the workloads and the journal to a failure's message.

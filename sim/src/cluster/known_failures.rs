@@ -65,7 +65,6 @@ pub struct KnownFailure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     None,
-    Workload,
     Run,
 }
 

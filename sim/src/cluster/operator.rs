@@ -17,7 +17,7 @@ use super::{
     journal::Event,
     ledger::{Moment, Rule, Violation},
     shared::lock,
-    workload::{Slot, State},
+    workload::State,
 };
 use crate::{clock::millis, net::HostId};
 
@@ -203,10 +203,9 @@ impl<'a> Operator<'a> {
             attempts.since = now;
         }
         if now > attempts.since.max(deployment.faults.calm_at()) + PATIENCE {
-            self.give_up(host, &message)?;
-            attempts.since = now;
+            return self.give_up(host, &message);
         }
-        if follow_remedy(self, host, failure)? {
+        if follow_remedy(self, failure)? {
             attempts.since = self.deployment.now();
         }
         self.deployment.run_for(RETRY_DELAY)
@@ -219,27 +218,15 @@ impl<'a> Operator<'a> {
             && !workloads.any(|slot| slot.state == State::Open && slot.collection.is_some())
     }
 
-    /// Raises a violation for each workload whose group the message names. The step can be tried
-    /// again only if these were abandoned.
+    /// Ends the run with a violation for the workload whose group the message names, if any.
     fn give_up(&mut self, host: HostId, message: &str) -> Flow {
         let deployment = &mut *self.deployment;
-        let violation = Violation::new(Rule::Progress, deployment.now(), message).on(host);
-        let mut named = deployment.workloads_in(&[State::Open, State::Closed, State::Deleted]);
-        named.retain(|number| {
-            let group = deployment.workloads[*number].group();
-            group.is_some_and(|group| message.contains(&format!("{group:?}")))
+        let named = deployment.workloads.iter().position(|slot| {
+            slot.group().is_some_and(|group| message.contains(&format!("{group:?}")))
         });
-        if named.is_empty() {
-            deployment.raise(violation)?;
-            return Err(Stop::Known);
-        }
-        for number in named {
-            deployment.raise(violation.clone().of(Some(number)))?;
-            if deployment.workloads[number].state != State::Abandoned {
-                return Err(Stop::Known);
-            }
-        }
-        Ok(())
+        let violation = Violation::new(Rule::Progress, deployment.now(), message);
+        deployment.raise(violation.on(host).of(named))?;
+        Err(Stop::Known)
     }
 }
 
@@ -267,28 +254,19 @@ pub(super) fn open_everywhere(operator: &mut Operator<'_>, workloads: &[usize]) 
     Ok(())
 }
 
-/// Opens the closed collections that a command has failed for, and forgets those that are abandoned.
-/// Returns true if there were any.
-pub(super) fn follow_remedy(
-    operator: &mut Operator<'_>,
-    host: HostId,
-    failure: &Failure,
-) -> Flow<bool> {
+/// Opens the closed collections that a command has failed for. Returns true if there were any.
+pub(super) fn follow_remedy(operator: &mut Operator<'_>, failure: &Failure) -> Flow<bool> {
     let mut has_acted = false;
     for title in closed_titles(failure) {
         let name = title.rsplit_once('#').map(|(name, _)| name);
         let workloads = &operator.deployment.workloads;
         let owner = workloads.iter().position(|slot| slot.group() == name);
-        let is_abandoned = |slot: &Slot| slot.state == State::Abandoned && slot.group().is_none();
-        match owner.map(|number| (number, workloads[number].state)) {
-            Some((number, State::Closed | State::Deleted)) => open_everywhere(operator, &[number])?,
-            Some((_, State::Abandoned)) => drop(operator.run(host, &Command::Forget(title))?),
-            None if workloads.iter().any(is_abandoned) => {
-                drop(operator.run(host, &Command::Forget(title))?);
-            }
-            _ => continue,
+        let is_closed =
+            |number: &usize| matches!(workloads[*number].state, State::Closed | State::Deleted);
+        if let Some(number) = owner.filter(is_closed) {
+            open_everywhere(operator, &[number])?;
+            has_acted = true;
         }
-        has_acted = true;
     }
     Ok(has_acted)
 }

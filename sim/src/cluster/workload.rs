@@ -86,8 +86,6 @@ pub(crate) enum State {
     Open,
     Closed,
     Deleted,
-    /// A known failure has damaged it, so it is neither opened nor checked again.
-    Abandoned,
 }
 
 impl Slot {

@@ -7,13 +7,11 @@ use crate::cluster::{
     journal::{Event, Journal},
     ledger::{Rule, Violation},
     members::Members,
-    workload::Slot,
 };
 
 /// A violation, and the cluster in which it has just occurred.
 pub(in crate::cluster) struct Evidence<'a> {
     pub(in crate::cluster) violation: &'a Violation,
-    pub(in crate::cluster) slot: Option<&'a Slot>,
     pub(in crate::cluster) journal: &'a Journal,
     pub(in crate::cluster) factors: &'a Factors,
     pub(in crate::cluster) faults: &'a Faults,
@@ -41,10 +39,6 @@ impl Evidence<'_> {
     }
 
     // --- its workload ----------------------------------------------------------------------
-
-    pub(super) fn is_kind(&self, kind: &str) -> bool {
-        self.slot.is_some_and(|slot| slot.kind == kind)
-    }
 
     pub(super) fn was_deleted(&self) -> bool {
         self.violation.workload.is_some_and(|workload| self.journal.has(&Event::Deletion(workload)))

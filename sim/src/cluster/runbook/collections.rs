@@ -88,7 +88,7 @@ pub(super) fn run_delete(
     let now = deployment.moment();
     let deletion = deployment.shared.lock().ledger.histories[workload].begin_deletion(now);
     let mut attempts = operator.attempts();
-    while operator.deployment.workloads[workload].state != State::Abandoned {
+    loop {
         operator.wait_until_up(server)?;
         // The command needs "a writer that has it open".
         if !operator.deployment.hosts.has_opened(server, workload) {

@@ -119,7 +119,7 @@ fn take_out(operator: &mut Operator<'_>, old: HostId, survivor: HostId) -> Flow 
 /// Returns true if a server has retired, if necessary after its closed collections were opened.
 fn retire(operator: &mut Operator<'_>, server: HostId) -> Flow<bool> {
     let Err(failure) = operator.run(server, &Command::Retire)? else { return Ok(true) };
-    if !follow_remedy(operator, server, &failure)? {
+    if !follow_remedy(operator, &failure)? {
         return Ok(false);
     }
     Ok(operator.run(server, &Command::Retire)?.is_ok())

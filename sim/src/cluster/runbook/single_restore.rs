@@ -43,9 +43,6 @@ pub(super) fn restore(
     }
     operator.deployment.record(Event::Note(format!("only {group:?} is restored")));
     delete_everywhere(operator, first, workload, &group)?;
-    if is_abandoned(operator, workload) {
-        return Ok(());
-    }
     operator.stop(&[first])?;
     let deployment = &mut *operator.deployment;
     deployment.shared.lock().ledger.restore_one(workload, backup.begun, backup.ended);
@@ -68,7 +65,7 @@ fn delete_everywhere(
     workload: usize,
     group: &str,
 ) -> Flow {
-    while !is_abandoned(operator, workload) {
+    loop {
         run_delete(operator, server, workload, Collection::named(group))?;
         operator.deployment.set_state(workload, State::Deleted);
         for _ in 0..LOOKS {
@@ -80,7 +77,6 @@ fn delete_everywhere(
         open_everywhere(operator, &[workload])?;
         wait_for_servers(operator)?;
     }
-    Ok(())
 }
 
 fn is_gone(operator: &mut Operator<'_>, group: &str) -> Flow<bool> {
@@ -125,7 +121,7 @@ fn open_until_online(
     let Some(&last) = servers.last() else { return Ok(()) };
     let command = Command::Groups(Some(Goal::Online));
     let mut attempts = operator.attempts();
-    while !is_abandoned(operator, workload) {
+    loop {
         for &server in servers {
             operator.wait_until_up(server)?;
             if !operator.deployment.hosts.has_opened(server, workload) {
@@ -145,8 +141,4 @@ fn open_until_online(
 
 fn has_data(groups: &[GroupState], name: &str) -> bool {
     groups.iter().any(|group| group.name.as_deref() == Some(name) && group.last > 0)
-}
-
-fn is_abandoned(operator: &Operator<'_>, workload: usize) -> bool {
-    operator.deployment.workloads[workload].state == State::Abandoned
 }
