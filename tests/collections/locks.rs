@@ -8,6 +8,7 @@ use mosaik::{
     declare::collection,
     *,
 };
+use mosaik_fixtures::suspend::Suspends;
 use mosaik_sim::{Cluster, Fault, HostId, Role};
 use mosaik_testkit::size::pick;
 
@@ -284,4 +285,16 @@ async fn a_restart_frees_the_lock_and_tokens_keep_rising() {
         Ok(())
     };
     across_a_restart(before, after).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_is_lost_as_soon_as_its_host_resumes_from_a_long_suspend() {
+    let suspends = Suspends::default();
+    let builder = driver::NetworkBuilder::new(NetworkId::random()).with_runtime(suspends.clone());
+    let node = builder.build().await.expect("a node");
+    let guard = Lock::new(&node, "reindex").lock().await.expect("the lock");
+    assert!(!guard.is_lost());
+
+    suspends.add(10);
+    assert!(guard.is_lost());
 }
