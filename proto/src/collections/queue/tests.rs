@@ -8,8 +8,7 @@ use self::model::{Model, ids};
 use mosaik_testkit::size;
 
 use super::*;
-use crate::collections::Decoder;
-use crate::{ids::PeerId, rng::Rng, wire};
+use crate::{collections::Decoder, ids::PeerId, rng::Rng, wire};
 
 /// A queue as one member has it.
 struct Member {
@@ -218,4 +217,75 @@ fn the_format_is_stable() {
     member.write(&[Command::Open("q".into()), push]).unwrap();
     let job = [3, b'j', b'o', b'b', 0, 20, 232, 7, 224, 167, 18, 7, 1, 0, 0, 0];
     assert_eq!(member.snapshot(), [&[1, 1, b'q', 1, 0, 0, 1, 1], &job[..]].concat());
+}
+
+/// Returns a command of a gated queue for one of the recent deliveries.
+fn random_gated_command(rng: &mut Rng, receipts: &[Receipt]) -> Command {
+    let recent = receipts.iter().rev().nth(rng.below(4) as usize);
+    match (rng.below(12), recent.copied(), random_command(rng, receipts)) {
+        (0 | 1, Some(receipt), _) => Command::Start(receipt),
+        (2, Some(receipt), _) => Command::Decline(receipt),
+        (3, Some(receipt), _) => Command::Postpone { receipt, delay_ms: rng.below(2) },
+        (4, ..) => Command::SetPaused(rng.chance(200_000)),
+        (5, ..) => Command::Replace { job: random_job(rng), max_bytes: 4_000 },
+        (.., Command::Join { worker, session, slots, timeout_ms }) => {
+            let max_crashes = core::num::NonZeroU8::MIN.saturating_add(2);
+            Command::JoinWith { worker, session, slots, timeout_ms, max_crashes }
+        }
+        (.., command) => command,
+    }
+}
+
+/// QUE-23, QUE-24: the gated state survives snapshots, and no job dies before its `Start`.
+#[test]
+fn random_gated_commands_kill_only_started_jobs() {
+    use crate::invariants::{Check, Invariants as _};
+
+    let mut dead_letters = 0;
+    for seed in 0..size::pick(8, 60) {
+        let rng = &mut Rng::new([seed; 32]);
+        let mut members = [Member::new(), Member::new()];
+        let mut receipts = Vec::new();
+        let mut started = BTreeSet::new();
+        for _ in 0..400 {
+            let queue = &members[0].queue;
+            let lease = queue.leases().leases().nth(rng.below(40) as usize);
+            let command = match (lease, random_gated_command(rng, &receipts)) {
+                (Some((key, leased)), _) => Command::Expire(vec![(key.clone(), leased.since)]),
+                // Only a worker that has started a job rejects it, and clients send no `Start`.
+                (
+                    _,
+                    Command::Release { cause: Failure::Rejected(_), .. } | Command::Take { .. },
+                ) => continue,
+                (_, command) => command,
+            };
+            let before = (members[0].snapshot(), queue.digest());
+            let results =
+                members.each_mut().map(|member| member.write(core::slice::from_ref(&command)));
+            assert_eq!(results[0], results[1], "{command:?}");
+            if let (Command::Start(receipt), Ok(_)) = (&command, &results[0]) {
+                started.insert(receipt.token);
+            }
+            members[1].restore();
+            let [after, restored] =
+                members.each_ref().map(|member| (member.snapshot(), member.queue.digest()));
+            assert_eq!(after, restored, "{command:?}");
+            assert_eq!(before.0 == after.0, before.1 == after.1, "{command:?}");
+
+            let queue = &mut members[0].queue;
+            queue.check_invariants(&Check::default());
+            for (letter, _) in queue.dead_letters() {
+                assert!(started.contains(&letter.receipt.token), "{letter:?} after {command:?}");
+            }
+            let incidents = queue.take_incidents();
+            dead_letters += incidents
+                .iter()
+                .filter(|incident| matches!(incident, Incident::DeadLetter { .. }))
+                .count();
+            let running = queue.list(Some(JobState::Running), JobId(0)).map(|job| job.last.receipt);
+            let new: Vec<_> = running.filter(|receipt| !receipts.contains(receipt)).collect();
+            receipts.extend(new);
+        }
+    }
+    assert!(dead_letters > 0);
 }
