@@ -35,7 +35,27 @@ impl Queues {
         }
         let turns = (round + 1) * usize::from(MEMBERS);
         self.pass_job_on(turns).await?;
+        #[cfg(feature = "current")]
+        self.enable_sessions(round == usize::from(MEMBERS)).await;
         self.take_turn(turns).await
+    }
+
+    /// QUE-23: the gate stays closed until the last released member has gone.
+    #[cfg(feature = "current")]
+    async fn enable_sessions(&self, is_upgraded: bool) {
+        use mosaik::collections::{OpenError, OperatorError};
+        loop {
+            match futures::join!(self.store.enable_sessions(), self.queue.enable_sessions()) {
+                (Ok(()), Ok(())) if is_upgraded => return,
+                (Ok(()), _) | (_, Ok(())) if !is_upgraded => panic!("a released member would stop"),
+                (
+                    Err(OpenError::Members(OperatorError::Outdated(_))),
+                    Err(OpenError::Members(OperatorError::Outdated(_))),
+                ) if !is_upgraded => return,
+                // The members have not all met yet.
+                _ => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
+            }
+        }
     }
 
     /// Pushes a job for the next member, and confirms that of the previous one in a transaction.
