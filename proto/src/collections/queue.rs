@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use self::{
     jobs::{Job, Jobs, State},
     leases::{Leases, Owner},
-    workers::{Rules, Worker, Workers},
+    workers::{Worker, Workers},
 };
 use super::{Blob, Expiry, Lease, Session, Table, checksum::hash, table::v2};
 use crate::{groups::Index, time::UnixMillis};
@@ -142,8 +142,8 @@ impl Queue {
             }
             Command::JoinWith { worker, session, slots, timeout_ms, max_crashes } => {
                 self.join(worker, Worker::new(session, slots.clamp(1, SLOTS), timeout_ms), step);
-                let rules = Rules { max_crashes, declined: JobId(0) };
-                self.workers.update(worker, |worker| _ = worker.rules.get_or_insert(rules));
+                self.workers
+                    .update(worker, |worker| _ = worker.max_crashes.get_or_insert(max_crashes));
             }
             Command::Leave { worker, started } => self.leave(worker, started, step),
             Command::Take { count, timeout_ms } => {
@@ -241,7 +241,7 @@ impl Queue {
     /// True if the worker has joined with [`Command::JoinWith`].
     #[must_use]
     pub fn has_joined_with(&self, worker: WorkerId) -> bool {
-        self.workers.get(worker).is_some_and(|worker| worker.rules.is_some())
+        self.workers.get(worker).is_some_and(|worker| worker.max_crashes.is_some())
     }
 
     /// Returns the deliveries of all workers of a process, including those that are leaving.
@@ -364,15 +364,15 @@ impl Queue {
 
     /// QUE-26: leaves a job to the workers that have not declined it.
     fn decline(&mut self, id: JobId, step: &mut Step<'_>) {
-        if let Some(&State::Running(Some(worker))) = self.jobs.get(id).map(|job| &job.state) {
-            self.workers.update(worker, |worker| {
-                if let Some(rules) = &mut worker.rules {
-                    rules.declined = rules.declined.max(id);
-                }
-            });
+        let Some(job) = self.jobs.get(id) else { return };
+        let mut declined_by = job.marks.declined_by.to_vec();
+        declined_by.retain(|worker| self.workers.get(*worker).is_some());
+        if let State::Running(Some(worker)) = job.state {
+            declined_by.push(worker);
+            declined_by.sort_unstable();
         }
         self.refund(id, 0, step);
-        self.jobs.update(id, |job| job.marks.is_declined = true);
+        self.jobs.update(id, |job| job.marks.declined_by = declined_by.into());
     }
 
     /// QUE-06: ends a delivery without success. The job is retried or becomes a dead letter.
@@ -406,7 +406,7 @@ impl Queue {
     /// QUE-25: returns the limit of the worker that holds a job.
     fn max_crashes(&self, job: &Job) -> Option<u8> {
         let State::Running(Some(worker)) = job.state else { return None };
-        Some(self.workers.get(worker)?.rules?.max_crashes.get())
+        Some(self.workers.get(worker)?.max_crashes?.get())
     }
 
     fn revive(&mut self, id: JobId, now: UnixMillis, step: &mut Step<'_>) -> Option<JobId> {
@@ -493,13 +493,14 @@ impl Queue {
 
     /// QUE-26: returns a declined job, with the least busy worker that may be able to decode it.
     fn next_declined(&self) -> Option<(JobId, WorkerId)> {
-        self.jobs.next_declined(JobId(0))?;
-        self.workers.free().find_map(|(worker_id, worker)| {
-            let id =
-                self.jobs.next_declined(worker.rules.map_or(JobId(0), |rules| rules.declined))?;
-            let is_barred = self.jobs.get(id)?.is_suspect() && self.workers.has_suspect(worker);
-            (!is_barred).then_some((id, worker_id))
-        })
+        let offers = self.jobs.next_declined().filter_map(|(id, declined_by)| {
+            let is_suspect = self.jobs.get(id)?.is_suspect();
+            let mut free = self.workers.free().filter(|(id, _)| !declined_by.contains(id));
+            let (worker, _) =
+                free.find(|(_, worker)| !(is_suspect && self.workers.has_suspect(worker)))?;
+            Some((id, worker))
+        });
+        offers.min()
     }
 
     fn deliver(

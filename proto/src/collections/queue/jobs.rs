@@ -1,6 +1,9 @@
 //! The jobs of a queue, and the indexes that are derived from them.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+};
 use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
@@ -10,7 +13,7 @@ use crate::{
     collections::{
         Blob, Decoder, Encoder, RestoreError,
         btree::{BulkLoader, Tree, drain::Drain},
-        checksum::Checksum,
+        checksum::{Checksum, hash},
     },
     invariants::{Check, Invariants},
     time::UnixMillis,
@@ -31,7 +34,8 @@ struct Indexes {
     /// The waiting jobs that no earlier job blocks, apart from those in the next two sets.
     ready: BTreeSet<JobId>,
     ready_suspects: BTreeSet<JobId>,
-    ready_declined: BTreeSet<JobId>,
+    /// The declined ones, by the workers that have declined them. No set is empty.
+    ready_declined: BTreeMap<Box<[WorkerId]>, BTreeSet<JobId>>,
     /// The jobs of each worker, by token.
     held: BTreeMap<(WorkerId, u64), JobId>,
     dead: BTreeSet<JobId>,
@@ -61,12 +65,12 @@ pub(super) struct Job {
 }
 
 /// The state of a job that only gated commands change.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Marks {
     /// QUE-24: true while the running delivery does not count yet.
     pub(super) awaits_start: bool,
-    /// QUE-26: true once a worker could not decode the job.
-    pub(super) is_declined: bool,
+    /// QUE-26: the workers that could not decode the job, in ascending order.
+    pub(super) declined_by: Box<[WorkerId]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,19 +130,20 @@ impl Jobs {
         if let Some(first) = self.index.first_with(key)
             && let Some(job) = self.all.get(&first).filter(|job| job.state == State::Waiting)
         {
-            self.index.ready_set(job).insert(first);
+            self.index.insert_ready(first, job);
         }
     }
 
     /// Returns the ready job with the lowest id.
     pub(super) fn next(&self) -> Option<JobId> {
-        let declined = self.next_declined(JobId(0));
+        let declined = self.next_declined().map(|(id, _)| id).min();
         [self.next_regular(), self.next_suspect(), declined].into_iter().flatten().min()
     }
 
-    /// Returns the first ready job above `after` that some worker has declined.
-    pub(super) fn next_declined(&self, after: JobId) -> Option<JobId> {
-        self.index.ready_declined.range((Bound::Excluded(after), Bound::Unbounded)).next().copied()
+    /// Returns each set of workers that has declined ready jobs, with the first of those jobs.
+    pub(super) fn next_declined(&self) -> impl Iterator<Item = (JobId, &[WorkerId])> {
+        let sets = self.index.ready_declined.iter();
+        sets.filter_map(|(workers, ids)| Some((*ids.first()?, &**workers)))
     }
 
     /// Returns the jobs above `after` by ascending id, each with its state.
@@ -147,7 +152,7 @@ impl Jobs {
         jobs.map(|(id, job)| {
             let state = match job.state {
                 State::Delayed => JobState::Delayed,
-                State::Waiting if self.index.is_ready(*id) => JobState::Ready,
+                State::Waiting if self.index.is_ready(*id, job) => JobState::Ready,
                 State::Waiting => JobState::Blocked,
                 State::Running(_) => JobState::Running,
                 State::Dead(_) => JobState::Dead,
@@ -246,8 +251,8 @@ impl Indexes {
         match job.state {
             State::Delayed => self.delayed += 1,
             State::Waiting => {
-                if job.order_key.as_ref().is_none_or(|key| self.first_with(key) == Some(id)) {
-                    self.ready_set(job).insert(id);
+                if self.is_ready(id, job) {
+                    self.insert_ready(id, job);
                 }
             }
             State::Running(worker) => {
@@ -262,7 +267,7 @@ impl Indexes {
         self.checksum.take([&job.progress(id), job.reason()]);
         match job.state {
             State::Delayed => self.delayed -= 1,
-            State::Waiting => _ = self.ready_set(job).remove(&id),
+            State::Waiting => self.remove_ready(id, job),
             State::Running(worker) => {
                 self.running -= 1;
                 if let Some(worker) = worker {
@@ -278,34 +283,47 @@ impl Indexes {
         (found == key).then_some(*id)
     }
 
-    const fn ready_set(&mut self, job: &Job) -> &mut BTreeSet<JobId> {
-        if job.marks.is_declined {
-            &mut self.ready_declined
+    fn insert_ready(&mut self, id: JobId, job: &Job) {
+        if !job.marks.declined_by.is_empty() {
+            self.ready_declined.entry(job.marks.declined_by.clone()).or_default().insert(id);
         } else if job.is_suspect() {
-            &mut self.ready_suspects
+            self.ready_suspects.insert(id);
         } else {
-            &mut self.ready
+            self.ready.insert(id);
+        }
+    }
+
+    fn remove_ready(&mut self, id: JobId, job: &Job) {
+        if let Some(ids) = self.ready_declined.get_mut(&job.marks.declined_by) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.ready_declined.remove(&job.marks.declined_by);
+            }
+        } else if job.is_suspect() {
+            self.ready_suspects.remove(&id);
+        } else {
+            self.ready.remove(&id);
         }
     }
 
     fn ready_sets(&self) -> impl Iterator<Item = &BTreeSet<JobId>> {
-        [&self.ready, &self.ready_suspects, &self.ready_declined].into_iter()
+        [&self.ready, &self.ready_suspects].into_iter().chain(self.ready_declined.values())
     }
 
-    fn is_ready(&self, id: JobId) -> bool {
-        self.ready_sets().any(|set| set.contains(&id))
+    /// Returns true if no earlier job blocks this waiting job.
+    fn is_ready(&self, id: JobId, job: &Job) -> bool {
+        job.order_key.as_ref().is_none_or(|key| self.first_with(key) == Some(id))
     }
 }
 
 impl Job {
-    pub(super) const fn new(
+    pub(super) fn new(
         payload: Blob,
         order_key: Option<Blob>,
         retries: Retries,
         due: UnixMillis,
         state: State,
     ) -> Self {
-        let marks = Marks { awaits_start: false, is_declined: false };
         Self {
             payload,
             order_key,
@@ -315,7 +333,7 @@ impl Job {
             token: 0,
             deliveries: 0,
             lost_workers: 0,
-            marks,
+            marks: Marks::default(),
         }
     }
 
@@ -357,17 +375,10 @@ impl Job {
             State::Dead(Failure::Rejected(_)) => 7,
             State::Running(worker) => worker.map_or(0, |it| it.0).wrapping_add(8),
         };
-        let Marks { awaits_start, is_declined } = self.marks;
-        let history = u64::from_le_bytes([
-            self.lost_workers,
-            awaits_start.into(),
-            is_declined.into(),
-            0,
-            0,
-            0,
-            0,
-            0,
-        ]);
+        let declined = self.marks.declined_by.iter().map(|worker| hash([&worker.0.to_le_bytes()]));
+        let history = declined.fold(0, u64::wrapping_add) << 9
+            | u64::from(self.marks.awaits_start) << 8
+            | u64::from(self.lost_workers);
         words([id.0, self.token, self.deliveries.into(), history, state])
     }
 

@@ -37,7 +37,7 @@ impl Queue {
             },
             cause: match &job.state {
                 State::Dead(cause) => Some(cause.clone()),
-                State::Waiting if job.marks.is_declined => Some(Failure::Undecodable),
+                State::Waiting if !job.marks.declined_by.is_empty() => Some(Failure::Undecodable),
                 _ => None,
             },
         })

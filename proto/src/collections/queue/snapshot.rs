@@ -1,12 +1,13 @@
 //! The snapshot of a [`Queue`] (QUE-01, QUE-23).
 
 use alloc::vec::Vec;
+use core::num::NonZeroU8;
 
 use super::{
     Queue,
     jobs::Jobs,
     leases::Leases,
-    workers::{Rules, Worker, Workers},
+    workers::{Worker, Workers},
 };
 use crate::collections::{Decoder, Encoder, RestoreError, Table};
 
@@ -19,10 +20,10 @@ impl Queue {
     #[must_use]
     pub fn encoder(&self) -> Encoder {
         let workers: Vec<_> = self.workers.iter().map(|(id, worker)| (id, *worker)).collect();
-        let rules: Vec<_> = workers.iter().map(|(_, worker)| worker.rules).collect();
+        let limits: Vec<_> = workers.iter().map(|(_, worker)| worker.max_crashes).collect();
         let head = (self.name.clone(), self.last_id, self.last_token, workers);
         let head = if self.is_gated {
-            Encoder::of((GATED, head, self.is_paused, rules))
+            Encoder::of((GATED, head, self.is_paused, limits))
         } else {
             Encoder::of(head)
         };
@@ -37,14 +38,14 @@ impl Queue {
     pub fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
         let is_gated = from.skip(&[GATED]);
         let (name, last_id, last_token, listed) = from.decode::<(_, _, _, Vec<(_, Worker)>)>()?;
-        let (is_paused, rules): (bool, Vec<Option<Rules>>) =
+        let (is_paused, limits): (bool, Vec<Option<NonZeroU8>>) =
             if is_gated { from.decode()? } else { Default::default() };
         let jobs = Jobs::decode(from, is_gated)?;
         let leases = Leases { table: Table::decode(from)? };
         let mut workers = Workers::default();
-        let mut rules = rules.into_iter();
+        let mut limits = limits.into_iter();
         for (id, mut worker) in listed {
-            worker.rules = rules.next().flatten();
+            worker.max_crashes = limits.next().flatten();
             workers.insert(id, worker);
         }
         let incidents = Vec::new();

@@ -289,3 +289,27 @@ fn random_gated_commands_kill_only_started_jobs() {
     }
     assert!(dead_letters > 0);
 }
+
+fn join_with(worker: u64, slots: u32, max_crashes: u8) -> Command {
+    let Command::Join { worker, session, slots, timeout_ms } = join(worker, slots, None) else {
+        unreachable!("a join");
+    };
+    let max_crashes = max_crashes.try_into().expect("not zero");
+    Command::JoinWith { worker, session, slots, timeout_ms, max_crashes }
+}
+
+#[test]
+fn que_26_declining_a_later_job_does_not_hide_an_earlier_one() {
+    let mut member = Member::new();
+    let ids = member.write(&[join_with(1, 1, 5), join_with(2, 1, 5), push(2, 999)]).unwrap();
+    let held = |member: &Member| {
+        [1, 2].map(|worker| Some(member.queue.next_delivery(WorkerId(worker), 0)?.receipt.id))
+    };
+    assert_eq!(held(&member), [Some(ids[0]), Some(ids[1])]);
+    let decline = |member: &mut Member, id| member.write(&[Command::Decline(member.receipt(id))]);
+    decline(&mut member, ids[1]).unwrap();
+    decline(&mut member, ids[0]).unwrap();
+    assert_eq!(held(&member), [Some(ids[1]), Some(ids[0])]);
+    decline(&mut member, ids[1]).unwrap();
+    assert_eq!(held(&member), [None, Some(ids[0])]);
+}

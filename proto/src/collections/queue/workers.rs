@@ -5,7 +5,7 @@ use core::num::NonZeroU8;
 
 use serde::{Deserialize, Serialize};
 
-use super::{JobId, WorkerId, jobs::words};
+use super::{WorkerId, jobs::words};
 use crate::{
     collections::{Session, checksum::Checksum},
     invariants::{Check, Invariants},
@@ -31,17 +31,10 @@ pub(super) struct Worker {
     held: u32,
     holds_suspect: bool,
     last_token: u64,
-    /// Only a gated snapshot has this, after the other fields.
+    /// Set if the worker has joined with [`JoinWith`](super::Command::JoinWith). Only a gated
+    /// snapshot has this, after the other fields.
     #[serde(skip)]
-    pub(super) rules: Option<Rules>,
-}
-
-/// The state of a worker that has joined with [`JoinWith`](super::Command::JoinWith).
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Rules {
-    pub(super) max_crashes: NonZeroU8,
-    /// QUE-26: the worker gets no declined job up to this one.
-    pub(super) declined: JobId,
+    pub(super) max_crashes: Option<NonZeroU8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,7 +118,7 @@ impl Worker {
             held: 0,
             holds_suspect: false,
             last_token: 0,
-            rules: None,
+            max_crashes: None,
         }
     }
 
@@ -164,14 +157,12 @@ impl Worker {
     fn numbers(&self, id: WorkerId) -> [u8; 40] {
         let load = u64::from(self.slots) << 32 | u64::from(self.held);
         let flags = (self.phase as u64) << 1 | u64::from(self.holds_suspect);
-        let rules = self
-            .rules
-            .map_or(0, |rules| rules.declined.0 << 8 | u64::from(rules.max_crashes.get()));
+        let max_crashes = self.max_crashes.map_or(0, |limit| u64::from(limit.get()));
         words([
             id.0,
             load,
             self.timeout_ms.unwrap_or(u64::MAX),
-            rules << 3 | flags,
+            max_crashes << 3 | flags,
             self.last_token,
         ])
     }
