@@ -516,13 +516,16 @@ impl Queue {
         }
         let receipt = Receipt { id, token: self.last_token };
         let mut delivery = Delivery { receipt, deliveries: 0, payload: Blob::new() };
-        let sends_start = worker.is_some_and(|worker| self.has_joined_with(worker));
+        let max_crashes = worker.and_then(|worker| self.workers.get(worker)?.max_crashes);
         self.jobs.update(id, |job| {
             job.state = State::Running(worker);
             job.token = receipt.token;
             job.deliveries = job.deliveries.saturating_add(1);
-            job.marks.awaits_start =
-                sends_start && (job.deliveries > 1 || job.is_on_last_delivery());
+            job.marks.awaits_start = max_crashes.is_some_and(|limit| {
+                job.deliveries > 1
+                    || job.is_on_last_delivery()
+                    || job.lost_workers >= limit.get() - 1
+            });
             delivery = job.delivery(id);
         });
         delivery

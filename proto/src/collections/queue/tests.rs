@@ -229,7 +229,7 @@ fn random_gated_command(rng: &mut Rng, receipts: &[Receipt]) -> Command {
         (4, ..) => Command::SetPaused(rng.chance(200_000)),
         (5, ..) => Command::Replace { job: random_job(rng), max_bytes: 4_000 },
         (.., Command::Join { worker, session, slots, timeout_ms }) => {
-            let max_crashes = core::num::NonZeroU8::MIN.saturating_add(2);
+            let max_crashes = core::num::NonZeroU8::MIN.saturating_add(rng.below(3) as u8);
             Command::JoinWith { worker, session, slots, timeout_ms, max_crashes }
         }
         (.., command) => command,
