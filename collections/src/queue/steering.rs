@@ -67,7 +67,11 @@ impl<T: Value> Queue<T, true> {
     }
 
     /// Pushes a job in place of the one with its [`once`](NewJob::once) key, and returns its id. The
-    /// earlier job is removed in any state. If there is none, or the new job has no key, this only pushes.
+    /// earlier job is removed in any state, also after its key's window. If there is none, or the new job
+    /// has no key, this only pushes.
+    ///
+    /// A running job [learns](super::Job::lost) of its removal, but the new one can start before it has
+    /// stopped, even with the same order key. Repeating the call after [`Error::Unknown`] can run the job twice.
     ///
     /// # Errors
     /// As [`push`](Self::push), and [`Error::Unavailable`] without

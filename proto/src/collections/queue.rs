@@ -14,10 +14,10 @@ mod snapshot;
 mod tests;
 mod workers;
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use self::{
-    jobs::{Job, Jobs, State},
+    jobs::{Job, Jobs, OnceHash, State},
     leases::{Leases, Owner},
     workers::{Worker, Workers},
 };
@@ -118,8 +118,8 @@ impl Queue {
     /// QUE-29: a replacement needs room only for what it adds.
     fn admits_replacement(&self, new: &NewJob, max_bytes: u64) -> Result<(), Refusal> {
         let first = self.leases.first_push(new);
-        let old = first.and_then(|id| self.jobs.get(id));
-        let freed = old.map_or(0, |job| jobs::size(&job.payload, job.order_key.as_ref()));
+        let old = self.replaced_by(new).into_iter().filter_map(|id| self.jobs.get(id));
+        let freed = old.map(|job| jobs::size(&job.payload, job.order_key.as_ref())).sum();
         let added = jobs::size(&new.payload, new.order_key.as_ref()).saturating_sub(freed);
         let fits = added == 0 || self.jobs.bytes() + added <= max_bytes;
         let remembers = first.is_some() || self.leases.table.bytes() < max_bytes.max(LEASE_BYTES);
@@ -313,17 +313,28 @@ impl Queue {
         }
         let state = self.wait(id, new.delay_ms, step);
         let due = UnixMillis(new.pushed.0.saturating_add(new.delay_ms));
-        self.jobs.insert(id, Job::new(new.payload, new.order_key, new.retries, due, state));
+        let once = if self.is_gated { OnceHash::of(&new) } else { None };
+        let mut job = Job::new(new.payload, new.order_key, new.retries, due, state);
+        job.marks.once = once;
+        self.jobs.insert(id, job);
         id
     }
 
-    /// QUE-29: removes the job with the new one's deduplication key, and pushes the new one.
+    /// QUE-29: removes the jobs with the new one's deduplication key, and pushes the new one.
     fn replace(&mut self, new: NewJob, step: &mut Step<'_>) -> JobId {
-        if let (Some(old), Some((key, _))) = (self.leases.first_push(&new), &new.once) {
+        for old in self.replaced_by(&new) {
             self.remove(old, step);
+        }
+        if let Some((key, _)) = &new.once {
             self.leases.forget(key, step);
         }
         self.push(new, step)
+    }
+
+    /// Returns the jobs with this one's key. For a job from before the gate, only the lease has it.
+    fn replaced_by(&self, new: &NewJob) -> BTreeSet<JobId> {
+        let marked = OnceHash::of(new).into_iter().flat_map(|once| self.jobs.with_once(once));
+        marked.chain(self.leases.first_push(new)).collect()
     }
 
     /// Starts the delay of a job, if it has one, and returns its state.
@@ -411,9 +422,11 @@ impl Queue {
 
     fn revive(&mut self, id: JobId, now: UnixMillis, step: &mut Step<'_>) -> Option<JobId> {
         self.jobs.get(id).filter(|job| matches!(job.state, State::Dead(_)))?;
-        let Job { payload, order_key, retries, .. } = self.jobs.remove(id)?;
+        let Job { payload, order_key, retries, marks, .. } = self.jobs.remove(id)?;
         let id = self.next_id(step.at);
-        self.jobs.insert(id, Job::new(payload, order_key, retries, now, State::Waiting));
+        let mut job = Job::new(payload, order_key, retries, now, State::Waiting);
+        job.marks.once = marks.once;
+        self.jobs.insert(id, job);
         Some(id)
     }
 

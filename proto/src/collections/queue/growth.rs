@@ -38,7 +38,7 @@ impl Queue {
         for command in commands {
             match command {
                 Command::Confirm(receipt) => ids.extend([receipt.id]),
-                Command::Replace { job, .. } => ids.extend(self.leases.first_push(job)),
+                Command::Replace { job, .. } => ids.extend(self.replaced_by(job)),
                 Command::Remove(removed) => ids.extend(removed),
                 _ => {}
             }

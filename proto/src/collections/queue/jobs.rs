@@ -8,7 +8,9 @@ use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Counts, Delivery, Failure, JOB_OVERHEAD, JobId, JobState, Receipt, Retries, WorkerId};
+use super::{
+    Counts, Delivery, Failure, JOB_OVERHEAD, JobId, JobState, NewJob, Receipt, Retries, WorkerId,
+};
 use crate::{
     collections::{
         Blob, Decoder, Encoder, RestoreError,
@@ -42,6 +44,7 @@ struct Indexes {
     /// The jobs that are not dead, by order key and by age.
     ordered: BTreeSet<(Blob, JobId)>,
     by_age: BTreeSet<(UnixMillis, JobId)>,
+    by_once: BTreeSet<(OnceHash, JobId)>,
     delayed: u64,
     running: u64,
     bytes: u64,
@@ -71,6 +74,19 @@ pub(super) struct Marks {
     pub(super) awaits_start: bool,
     /// QUE-26: the workers that could not decode the job, in ascending order.
     pub(super) declined_by: Box<[WorkerId]>,
+    /// QUE-29: its deduplication key, whose lease may end before the job does. It never changes.
+    pub(super) once: Option<OnceHash>,
+}
+
+/// The hash of a deduplication key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct OnceHash([u8; 16]);
+
+impl OnceHash {
+    pub(super) fn of(job: &NewJob) -> Option<Self> {
+        let (key, _) = job.once.as_ref()?;
+        blake3::hash(key).as_bytes().first_chunk().copied().map(Self)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +120,10 @@ impl Jobs {
         self.index.leave_state(id, &job);
         self.index.bytes -= size(&job.payload, job.order_key.as_ref());
         self.index.checksum.take([&job.settings(id), &job.payload, job.key()]);
+        if let Some(once) = job.marks.once {
+            self.index.by_once.remove(&(once, id));
+            self.index.checksum.take([&id.0.to_le_bytes(), &once.0]);
+        }
         self.release_key(id, &job);
         Some(job)
     }
@@ -179,6 +199,11 @@ impl Jobs {
         self.index.held.range(range).map(|((_, token), id)| (*token, *id))
     }
 
+    /// Returns the jobs that were pushed with this key after the queue was gated.
+    pub(super) fn with_once(&self, once: OnceHash) -> impl Iterator<Item = JobId> {
+        self.index.by_once.range((once, JobId(0))..=(once, JobId(u64::MAX))).map(|(_, id)| *id)
+    }
+
     pub(super) fn dead(&self) -> impl Iterator<Item = (JobId, &Job)> {
         self.index.dead.iter().filter_map(|id| Some((*id, self.get(*id)?)))
     }
@@ -239,6 +264,10 @@ impl Indexes {
     fn add(&mut self, id: JobId, job: &Job) {
         self.bytes += size(&job.payload, job.order_key.as_ref());
         self.checksum.add([&job.settings(id), &job.payload, job.key()]);
+        if let Some(once) = job.marks.once {
+            self.by_once.insert((once, id));
+            self.checksum.add([&id.0.to_le_bytes(), &once.0]);
+        }
         if !matches!(job.state, State::Dead(_)) {
             self.by_age.insert((job.due, id));
             self.ordered.extend(job.order_key.clone().map(|key| (key, id)));

@@ -313,3 +313,23 @@ fn que_26_declining_a_later_job_does_not_hide_an_earlier_one() {
     decline(&mut member, ids[1]).unwrap();
     assert_eq!(held(&member), [None, Some(ids[0])]);
 }
+
+#[test]
+fn que_29_a_job_is_replaced_after_its_window_and_after_a_revival() {
+    let keyed = || NewJob { once: Some(("key".into(), 1)), ..job() };
+    let replace = [Command::Replace { job: keyed(), max_bytes: 195 }];
+    let mut member = Member::new();
+    member.write(&replace).unwrap();
+    member.write(&[member.expire(&[2])]).unwrap();
+    let id = member.write(&replace).unwrap()[0];
+
+    member.write(&[Command::Take { count: 1, timeout_ms: 1 }]).unwrap();
+    let cause = Failure::Rejected("no".into());
+    member
+        .write(&[Command::Release { receipt: member.receipt(id), cause, delay_ms: None }])
+        .unwrap();
+    member.write(&[Command::Revive { ids: vec![id], now: UnixMillis(9) }]).unwrap();
+    member.restore();
+    let ids = member.write(&replace).unwrap();
+    assert_eq!(member.queue.jobs.iter().map(|(id, _)| id).collect::<Vec<_>>(), ids);
+}
