@@ -87,8 +87,8 @@ impl<T: Value> Queue<T, true> {
         call(&self.0, job, command, |_, ids| ids.first().copied())
     }
 
-    /// Removes all jobs, or those in one state, and returns their number. Jobs that are pushed after the
-    /// call has reached the leader stay. A job that starts during the call may still be removed.
+    /// Removes all jobs, or those in one state, and returns their number. It selects the jobs once, when
+    /// the call has reached the leader, and removes them even if their state then changes.
     ///
     /// # Cancel safety
     /// Nothing is sent until the future is polled, and large removals take several writes. If it is
@@ -102,20 +102,16 @@ impl<T: Value> Queue<T, true> {
         Box::pin(async move {
             // A write, so that the replica is current and a failure has the usual errors.
             call(&queue, (), Ok(Command::Remove(Vec::new())), |_, _| Some(())).await?;
-            let last = queue.read(|jobs| jobs.queue.last_id());
-            let mut after = JobId(0);
+            // One read, because each removal can move a further job into this state.
+            let ids: Vec<_> = queue.read(|jobs| {
+                jobs.queue.list(state, JobId(0)).map(|job| job.last.receipt.id).collect()
+            });
             let mut removed = 0;
-            loop {
-                let ids: Vec<_> = queue.read(|jobs| {
-                    let ids = jobs.queue.list(state, after).map(|job| job.last.receipt.id);
-                    ids.take_while(|id| *id <= last).take(limits::QUEUE_PAGE).collect()
-                });
-                let Some(end) = ids.last() else { return Ok(removed) };
-                after = *end;
-                removed +=
-                    call(&queue, (), Ok(Command::Remove(ids)), |_, ids| Some(ids.len() as u64))
-                        .await?;
+            for page in ids.chunks(limits::QUEUE_PAGE) {
+                let command = Ok(Command::Remove(page.to_vec()));
+                removed += call(&queue, (), command, |_, ids| Some(ids.len() as u64)).await?;
             }
+            Ok(removed)
         })
     }
 

@@ -36,7 +36,10 @@ fn jobs_are_listed_by_state_in_pages_and_purged() {
 
     assert_eq!(cluster.wait(queue.purge(JobState::Ready)).expect("purged"), 2);
     assert_eq!(values(None), [1, 2, 3, 4]);
-    assert_eq!(cluster.wait(queue.purge(None)).expect("purged"), 4);
+    // The next job takes the free slot, and stays.
+    assert_eq!(cluster.wait(queue.purge(JobState::Running)).expect("purged"), 1);
+    assert_eq!(values(Some(JobState::Running)), [3]);
+    assert_eq!(cluster.wait(queue.purge(None)).expect("purged"), 3);
     assert_eq!(queue.stats().bytes, 0);
 }
 

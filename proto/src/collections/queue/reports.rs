@@ -43,12 +43,6 @@ impl Queue {
         })
     }
 
-    /// Returns an id that no job has exceeded so far.
-    #[must_use]
-    pub const fn last_id(&self) -> JobId {
-        JobId(self.last_id)
-    }
-
     /// Returns the incidents since the last call, up to [`limits::QUEUE_INCIDENTS`].
     pub fn take_incidents(&mut self) -> Vec<Incident> {
         core::mem::take(&mut self.incidents)
