@@ -140,8 +140,8 @@ impl<T> fmt::Display for Error<T> {
                 f.write_str("the index is greater than the length of the vector; nothing changed")
             }
             Self::Unknown(_) => f.write_str(
-                "the write may have been committed: the leader, the quorum or the disk was lost; read the \
-                 value before retrying, after `sync()` on a Raft collection",
+                "the write may have been committed: the leader, the quorum or the disk was lost, or an \
+                 earlier write that was not awaited failed; read the value before retrying, after `sync()` on a Raft collection",
             ),
             Self::Unheard(_) => f.write_str("the write was committed, but its result is unknown on this node"),
             Self::NetworkDown => f.write_str("this node has shut down or retired from the collection"),

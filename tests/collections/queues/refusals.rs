@@ -40,6 +40,21 @@ fn a_loader_learns_of_a_full_queue_although_a_worker_drains_it() {
 }
 
 #[test]
+fn a_worker_learns_of_every_refusal_of_its_output() {
+    let (mut cluster, [server, _second, _third]) = shop(5);
+    let input = server.queue::<u8>(&mut cluster);
+    let output =
+        cluster.wait(server.store.queue::<u8>("output")).expect("opened").with_max_bytes(0);
+    cluster.wait(input.push_many(0..4)).expect("committed");
+    let mut worker = input.worker(1);
+    for _ in 0..4 {
+        let job = next(&mut cluster, &mut worker);
+        drop(output.push(*job));
+        assert!(matches!(cluster.wait(job.confirm()), Err(Error::Unknown(_))));
+    }
+}
+
+#[test]
 fn a_write_in_flight_behind_a_refused_one_does_not_succeed() {
     let (mut cluster, [server, _second, _third]) = shop(2);
     let queue = server.queue::<u8>(&mut cluster).with_max_bytes(0);

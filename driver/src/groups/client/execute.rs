@@ -124,7 +124,7 @@ enum Stage<M: StateMachine> {
     DiskFull(UnsentWrite),
     /// An earlier write failed unnoticed. This call reports that if it is polled, and is queued after
     /// all if it is dropped, so that a program which never awaits its writes recovers from an outage.
-    AfterGap { member: Arc<LocalMember>, refusal: u64, of_session: bool },
+    AfterGap { member: Arc<LocalMember>, refusal: u64, options: WriteOptions },
     /// The command at this position cannot be sent. Those before it are queued.
     Unsendable(Box<(usize, Unsendable<M::Command>, UnsentWrite)>),
     /// There are no commands.
@@ -193,7 +193,7 @@ impl<M: StateMachine> Stage<M> {
             }
             Err((_, Refused::Full)) => Self::Full { member: Arc::clone(member), of_session },
             Err((_, Refused::Gap(refusal))) => {
-                Self::AfterGap { member: Arc::clone(member), refusal, of_session }
+                Self::AfterGap { member: Arc::clone(member), refusal, options }
             }
             Err((at, Refused::Unwritten(why))) => {
                 Self::Unsendable(Box::new((at, why, queue.unsent())))
@@ -242,8 +242,8 @@ impl<M: StateMachine> Stage<M> {
             Self::Full { member, of_session } => {
                 reported(&member, of_session, Rejection::QueueFull)
             }
-            Self::AfterGap { member, of_session, .. } => {
-                reported(&member, of_session, Rejection::EarlierWriteFailed)
+            Self::AfterGap { member, options, .. } => {
+                reported(&member, options.of_session, Rejection::EarlierWriteFailed)
             }
         };
         Poll::Ready(Err(CommandError::Rejected(commands(), why)))
@@ -254,10 +254,13 @@ impl<M: StateMachine> Stage<M> {
     #[inline]
     fn abandon(&self, commands: &[M::Command]) {
         match self {
-            Self::AfterGap { member, refusal, .. } if member.callers.commands.readmit(*refusal) => {
-                // The earlier failure is still unreported, so a refusal of this write adds nothing.
-                let options = WriteOptions::default();
-                drop(Self::submit(member, Until::Applied, options, commands, false));
+            Self::AfterGap { member, refusal, options }
+                if member.callers.commands.readmit(*refusal) =>
+            {
+                // Workers may have reported the earlier failure, and must learn of this one too.
+                let until =
+                    if options.is_refusal.is_some() { Until::Answered } else { Until::Applied };
+                drop(Self::submit(member, until, *options, commands, false));
             }
             Self::Full { member, .. } => member.callers.commands.on_lost_to_overflow(),
             _ => {}

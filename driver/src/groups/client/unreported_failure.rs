@@ -72,8 +72,9 @@ impl UnreportedFailure {
     }
 
     pub(crate) fn open_without_blocking_sessions(&self, number: u64, cause: &dyn fmt::Display) {
-        self.sessions_from.fetch_min(number, Ordering::Relaxed);
-        if self.from.fetch_min(number, Ordering::Relaxed) == NONE {
+        self.from.fetch_min(number, Ordering::Relaxed);
+        // Every report clears this, so there is one warning for each error that a caller gets.
+        if self.sessions_from.fetch_min(number, Ordering::Relaxed) == NONE {
             tracing::warn!(
                 group = %self.group,
                 %cause,
