@@ -1,6 +1,6 @@
 //! Graceful shutdown: calls and jobs finish and accepted items are delivered before the node leaves.
 //!
-//! New calls are refused at once. Producers close when the calls in flight have ended, because a function may still send
+//! New calls are refused at once. Producers close when the calls and jobs in flight have ended, because they may still send
 //! items. The node stays in the network until its peers' transports have acknowledged the last responses and items, or the
 //! time is over. Only then the core is told to shut down.
 
@@ -15,7 +15,7 @@ pub(super) struct Shutdown {
     tombstone: Tombstone,
     /// The deadline at which the node stops even if deliveries are incomplete.
     by: Instant,
-    /// The time at which producers are closed even if calls are in flight. `None` once they are
+    /// The time at which producers are closed even if calls or jobs are in flight. `None` once they are
     /// closed.
     close_producers: Option<Instant>,
     /// The schedule of the workers of durable queues, which ends a little after `by`.
@@ -68,7 +68,8 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     }
 
     fn close_producers_if_due(&mut self) {
-        let due = |at: &mut Instant| self.functions.is_drained() || *at <= self.clock.now.mono;
+        let is_idle = || self.functions.is_drained() && !self.groups.is_draining();
+        let due = |at: &mut Instant| *at <= self.clock.now.mono || is_idle();
         if self
             .shutdown
             .as_mut()

@@ -141,3 +141,22 @@ fn col_21_delays_stay_exact_through_rolling_restarts() {
         drop(job.confirm());
     }
 }
+
+#[test]
+fn a_job_can_send_to_a_stream_while_its_node_drains() {
+    let (mut cluster, [server, second, _third]) = shop(9);
+    let queue = server.queue::<u8>(&mut cluster);
+    let mut producer = server.network.streams().produce::<u8>();
+    let mut consumer = second.network.streams().consume::<u8>();
+    cluster.wait(producer.when().subscribed());
+    cluster.wait(queue.push(7)).expect("committed");
+    let mut worker = queue.worker(1);
+    let job = next(&mut cluster, &mut worker);
+
+    let mut shutdown = Box::pin(server.network.shutdown());
+    cluster.assert_pending(SECOND, &mut shutdown);
+    cluster.wait(futures::SinkExt::send(&mut producer, *job)).expect("the producer is open");
+    cluster.wait(job.confirm()).expect("confirmed");
+    cluster.wait(shutdown);
+    assert_eq!(cluster.wait(futures::StreamExt::next(&mut consumer)), Some(7));
+}
