@@ -117,11 +117,13 @@ fn hosts_boot_before_their_names_resolve_and_restart_in_turn() {
     let secret = secret();
     let mut hosts = [0, 1, 2].map(|index| start(&lan, &dir, index, &secret));
     let ready = format!("curl -s {}/ready; true", variable("KV_METRICS"));
-    for (index, host) in (0..).zip(&hosts) {
+    for host in &hosts {
         eventually(|| {
             let reason = host.run(&ready);
             if reason.contains("seed") { Ok(()) } else { Err(reason) }
         });
+    }
+    for (index, host) in (0..).zip(&hosts) {
         host.set_names(&names(&lan, index));
     }
     let timeouts = host::timeout_variables().join(" ");

@@ -86,13 +86,13 @@ pub(crate) async fn next(lines: &mut Lines, count: usize) -> String {
     lines.take(count).map(show).collect::<Vec<_>>().await.join(" ")
 }
 
-/// Formats a line, with `_` for the numbers that depend on the Raft log.
+/// Formats a line, with `_` for the numbers that depend on the Raft log or the clock.
 fn show(line: Result<String, Error>) -> String {
     let mut line = line.unwrap_or_else(|error| {
         let details = [error.field(), error.key(), error.value()].into_iter().flatten();
         details.fold(format!("{:?}", error.kind()), |text, detail| format!("{text} {detail}"))
     });
-    for name in ["\"version\":", "\"offset\":", "\"id\":", "\"trimmed\":"] {
+    for name in ["\"version\":", "\"offset\":", "\"id\":", "\"trimmed\":", "\"due_ms\":"] {
         if let Some((start, rest)) = line.split_once(name) {
             line =
                 format!("{start}{name}_{}", rest.trim_start_matches(|c: char| c.is_ascii_digit()));
