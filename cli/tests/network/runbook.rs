@@ -1,6 +1,9 @@
 //! Runs the commands of `docs/operations/runbook.md` while a client writes.
 
-use std::fs;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use mosaik_testkit::{blocking::eventually, timeout};
 
@@ -11,14 +14,14 @@ use crate::{
 
 const RUNBOOK: &str = include_str!("../../../docs/operations/runbook.md");
 const CONFIRMED: &str = "MOSAIK_REMOVE_MEMBER_YES=1 MOSAIK_RETIRE_YES=1 MOSAIK_RESTORE_YES=1 \
-                         MOSAIK_RECOVER_YES=1 MOSAIK_YIELD_YES=1";
+                         MOSAIK_RECOVER_YES=1 MOSAIK_YIELD_YES=1 MOSAIK_DELETE_YES=1";
 
 #[tokio::test]
 async fn every_procedure_keeps_the_acknowledged_writes() {
     let mut cluster = Cluster::new();
     let (mut backed_up, mut after_backup) = (0, 0..0);
     let sections: Vec<_> = RUNBOOK.split("\n## ").skip(1).collect();
-    assert_eq!(sections.len(), 8);
+    assert_eq!(sections.len(), 9);
     for section in sections {
         match section.lines().next().unwrap() {
             "Rolling restart" => {
@@ -38,10 +41,17 @@ async fn every_procedure_keeps_the_acknowledged_writes() {
                 run(&mut cluster, section).await;
             }
             "Restore" => {
+                let (section, single) = section.split_once("### Restore one collection").unwrap();
                 let (stop, restore) = section.split_at(section.find("a$ mosaik restore").unwrap());
                 run(&mut cluster, stop).await;
                 after_backup = backed_up..cluster.sent() + 1;
                 run(&mut cluster, restore).await;
+                cluster.check(|key| after_backup.contains(key));
+                for host in ["a", "b", "c"] {
+                    cluster.serve(host, None);
+                }
+                after_backup = backed_up..cluster.sent() + 1;
+                run(&mut cluster, single).await;
             }
             "Lost quorum" => {
                 // Recovery keeps what has reached the survivor, which includes all that it acknowledged.
@@ -52,10 +62,41 @@ async fn every_procedure_keeps_the_acknowledged_writes() {
                 run(&mut cluster, section).await;
                 check_kept(&cluster, "a", "before-recover").await;
             }
+            "Corrupt files" => corrupt_log(section).await,
             "Split brain" => split_brain(&mut cluster, section).await,
             _ => run(&mut cluster, section).await,
         }
         cluster.check(|key| after_backup.contains(key));
+    }
+}
+
+/// Corrupts the middle of the log of a node that has the only copy.
+async fn corrupt_log(section: &str) {
+    let mut cluster = Cluster::new();
+    let server = cluster.spawn("a", "lan", 1);
+    for key in 0..40 {
+        eventually(|| request(server, &key.to_string()));
+    }
+    cluster.stop("a");
+    let used = |path: &PathBuf| fs::read(path).expect("a file").iter().rposition(|byte| *byte != 0);
+    let log = logs(&cluster.host.0.join("a")).into_iter().max_by_key(used).expect("a log");
+    let mut bytes = fs::read(&log).expect("a file");
+    bytes[used(&log).expect("entries") / 2] ^= 1;
+    fs::write(&log, bytes).expect("written");
+
+    run(&mut cluster, section).await;
+    let server = cluster.spawn("a", "lan", 1);
+    let kept = eventually(|| request(server, "keys"));
+    assert!((1..40).contains(&kept.len()), "{kept:?}");
+    assert_eq!(kept, (0..kept.len() as u64).collect());
+}
+
+/// Returns the log files below `path`.
+fn logs(path: &Path) -> Vec<PathBuf> {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().flat_map(|entry| logs(&entry.path())).collect(),
+        Err(_) if path.extension().is_some_and(|ending| ending == "wal") => vec![path.into()],
+        Err(_) => Vec::new(),
     }
 }
 
