@@ -6,12 +6,12 @@ use mosaik_proto::{
     ids::{RequestId, UniqueId},
     raft::Lineage,
     streams::Predicate,
-    time::UnixMillis,
 };
 
 use crate::{
     SECOND,
     cluster::{Cluster, config, group, peer},
+    peers::clock,
 };
 
 const CURRENT: Abilities = Abilities::OURS.and(Abilities::DELETION);
@@ -80,7 +80,9 @@ fn grp_118_a_claim_needs_the_key_the_lineage_and_an_admitted_sender() {
     let mut cluster = three(|_| config());
     let key = GroupKey::new(config().secret).group_of(&UniqueId::zero());
     let lineage = cluster.hosts[0].lineage().unwrap();
-    let claim = |key, lineage| Tombstone::new(key, [group(); 2], lineage, UnixMillis(1)).claim();
+    // GRP-130: a replica that was written after the deletion would stay.
+    let after_the_writes = clock(cluster.now).wall;
+    let claim = |key, lineage| Tombstone::new(key, [group(); 2], lineage, after_the_writes).claim();
     cluster.deletion(0, DeletionInput::Claim(peer(1), claim(group(), lineage)));
     cluster.deletion(0, DeletionInput::Claim(peer(1), claim(key, Lineage([9; 16]))));
     assert!(!cluster.hosts[0].closed);

@@ -58,9 +58,11 @@ fn col_32_offsets_and_job_ids_rise_across_a_deletion_and_a_snapshot() {
 #[test]
 fn col_33_a_batch_that_races_with_the_deletion_counts() {
     let mut cluster = start_hosts(2, 2, Role::Server);
-    let stores = [0, 1].map(|at| open(&mut cluster, at));
+    let mut stores = [0, 1].map(|at| open(&mut cluster, at));
     let mut raced = 0;
-    for delay_us in (0..4_000).step_by(500) {
+    for delay_us in (0..4_000).step_by(250) {
+        // Only a batch from the leader can overtake the deletion.
+        stores.reverse();
         let [deleter, writer] = stores.each_ref().map(|store| {
             cluster.wait(store.sync()).unwrap();
             log(&mut cluster, store)
