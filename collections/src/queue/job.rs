@@ -79,7 +79,7 @@ impl<T: Value> Job<T> {
     /// # async fn export(_: &str) {}
     /// # async fn example(job: mosaik::collections::Job<String>) -> Result<(), Box<dyn std::error::Error>> {
     /// tokio::select! {
-    ///     () = export(&job) => _ = job.confirm().await?,
+    ///     () = export(&job) => { job.confirm().await?; }
     ///     () = job.lost() => eprintln!("gave up job {}", job.id()),
     /// }
     /// # Ok(())

@@ -7,11 +7,11 @@ use mosaik_proto::{
     raft::Lineage,
     streams::Predicate,
 };
+use mosaik_testkit::peers::clock;
 
 use crate::{
     SECOND,
     cluster::{Cluster, config, group, peer},
-    peers::clock,
 };
 
 const CURRENT: Abilities = Abilities::OURS.and(Abilities::DELETION);
