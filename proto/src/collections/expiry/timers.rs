@@ -69,8 +69,10 @@ struct Timer {
 struct Schedule {
     began: Instant,
     next: Instant,
-    /// The range of the TTLs seen since `began`.
-    shortest_ms: u64,
+    /// When a timer was last started, and a lower bound for the TTLs that were running then.
+    last_start: Instant,
+    shortest: Duration,
+    /// The longest TTL since `began`.
     longest_ms: u64,
 }
 
@@ -270,21 +272,30 @@ impl Timers {
 impl Schedule {
     fn new(now: Instant) -> Self {
         let next = now + limits::TTL_CHECKPOINT_MIN;
-        Self { began: now, next, shortest_ms: u64::MAX, longest_ms: 0 }
+        Self { began: now, next, last_start: now, shortest: Duration::MAX, longest_ms: 0 }
     }
 
     fn on_ttl(&mut self, ttl_ms: u64, now: Instant) {
         self.longest_ms = self.longest_ms.max(ttl_ms);
-        if ttl_ms < self.shortest_ms {
-            self.shortest_ms = ttl_ms;
+        let ttl = Duration::from_millis(ttl_ms);
+        let before = self.shortest_running(now);
+        self.last_start = now;
+        self.shortest = before.min(ttl);
+        if ttl < before {
             self.next = self.next.min(now + self.interval(now));
         }
+    }
+
+    /// Returns a lower bound for the TTLs that have not run out. Without the second term, one short
+    /// TTL would cause frequent checkpoints for as long as any long one runs.
+    fn shortest_running(&self, now: Instant) -> Duration {
+        self.shortest.max(now.since(self.last_start))
     }
 
     /// Returns the time until the next checkpoint. It starts short, so that even a crash-looping
     /// process records most of its uptime.
     fn interval(&self, now: Instant) -> Duration {
-        let span = now.since(self.began).min(Duration::from_millis(self.shortest_ms));
+        let span = now.since(self.began).min(self.shortest_running(now));
         (span / 4).clamp(limits::TTL_CHECKPOINT_MIN, limits::TTL_CHECKPOINT_MAX)
     }
 }
@@ -296,5 +307,22 @@ impl Invariants for Timers {
             let actual = self.by_key.get(key).map(|timer| timer.wake);
             assert_eq!(actual, Some(*wake), "the timer of {key:?}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn col_03_checkpoints_become_rare_again_after_a_short_ttl() {
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        let mut schedule = Schedule::new(at(0));
+        schedule.on_ttl(86_400_000, at(0));
+        schedule.on_ttl(200, at(1_000));
+        assert_eq!(schedule.interval(at(1_001)), limits::TTL_CHECKPOINT_MIN);
+        assert_eq!(schedule.interval(at(1_040)), Duration::from_secs(10));
+        schedule.on_ttl(86_400_000, at(2_000));
+        assert_eq!(schedule.interval(at(2_000)), limits::TTL_CHECKPOINT_MAX);
     }
 }
