@@ -11,7 +11,7 @@ mod single_restore;
 use std::time::Duration;
 
 pub(super) use self::{
-    backups::{Backup, back_up},
+    backups::{Backup, back_up_as_it_is},
     corruption::corrupt,
 };
 pub(super) use super::operator::open_everywhere;
@@ -66,7 +66,7 @@ pub(super) fn apply(
         Action::Recreate => collections::recreate(operator, server, workload)?,
         Action::Replace => hosts::replace(operator)?,
         Action::Compact => operator.insist(server, &Command::Compact).map(drop)?,
-        Action::Backup => *backup = back_up(operator, server)?,
+        Action::Backup => *backup = backups::back_up(operator, server)?,
         Action::Restore if may_be_single && operator.rng.chance(SINGLE_RESTORE_PPM) => {
             single_restore::restore(operator, server, workload, backup)?;
         }

@@ -128,7 +128,7 @@ fn require_answers(operator: &mut Operator<'_>, victim: Option<HostId>) -> Flow 
     let mut healthy = operator.deployment.members.servers.clone();
     healthy.retain(|server| Some(*server) != victim);
     if let Some(server) = operator.choose(&healthy) {
-        runbook::back_up(operator, server)?;
+        runbook::back_up_as_it_is(operator, server)?;
     }
     let deployment = &*operator.deployment;
     let Some(victim) = victim.filter(|victim| deployment.hosts.is_up(*victim)) else {

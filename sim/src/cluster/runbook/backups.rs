@@ -28,12 +28,23 @@ pub(in crate::cluster) struct Backup {
 }
 
 /// Backs up a running server. Returns `None` if it has no data.
-pub(in crate::cluster) fn back_up(
-    operator: &mut Operator<'_>,
-    server: HostId,
-) -> Flow<Option<Backup>> {
+pub(super) fn back_up(operator: &mut Operator<'_>, server: HostId) -> Flow<Option<Backup>> {
     // The copy of a closed collection may lack its last writes, or be on other hosts.
     let closed = closed::open_all(operator)?;
+    back_up_and_close(operator, server, &closed)
+}
+
+/// Backs up a running server without opening closed collections, which needs every server.
+pub(in crate::cluster) fn back_up_as_it_is(operator: &mut Operator<'_>, server: HostId) -> Flow {
+    back_up_and_close(operator, server, &[]).map(drop)
+}
+
+/// Takes the backup, and then closes the workloads that were opened for it.
+fn back_up_and_close(
+    operator: &mut Operator<'_>,
+    server: HostId,
+    opened: &[usize],
+) -> Flow<Option<Backup>> {
     let mut attempts = operator.attempts();
     loop {
         operator.wait_until_up(server)?;
@@ -44,7 +55,7 @@ pub(in crate::cluster) fn back_up(
             Err(failure) if operator.has_nothing_to_do(&failure) => return Ok(None),
             Err(failure) => operator.retry(&mut attempts, server, &command, &failure)?,
             Ok(_) => {
-                closed::close_again(operator, &closed);
+                closed::close_again(operator, opened);
                 let deployment = &mut *operator.deployment;
                 deployment.record(Event::Note(format!("backup of {server}")));
                 let bytes = deployment.world.volume(server).read(&file);

@@ -7,7 +7,7 @@ use std::{
 
 use mosaik_driver::groups::control::{Condition, GroupState};
 
-use super::{back_up, open_everywhere, wait_for_servers};
+use super::{backups::back_up, open_everywhere, wait_for_servers};
 use crate::{
     cluster::{
         command::Command,
