@@ -383,6 +383,7 @@ fn load_key(dir: &Path, given: Option<&SecretKey>) -> Result<SecretKey, OpenErro
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(failed(error)),
     };
+    let is_stored = stored.is_some();
     let key = match (stored, given) {
         (Some(stored), _) => stored,
         (None, Some(given)) => given.clone(),
@@ -401,8 +402,14 @@ fn load_key(dir: &Path, given: Option<&SecretKey>) -> Result<SecretKey, OpenErro
         let (key_of, given) = if given == peer { (owner, peer) } else { (peer, given) };
         return Err(OpenError::OtherKey { data_dir: dir.to_owned(), key_of, given });
     }
-    if name.is_none_or(|text| text.trim() != peer.to_string()) {
-        lock::replace(&public, &format!("{peer}\n")).map_err(failed)?;
+    if name.is_none_or(|text| text.trim() != peer.to_string())
+        && let Err(error) = lock::replace(&public, &format!("{peer}\n"))
+    {
+        // With a stored key the file is only informational, so a full disk does not stop the node.
+        if !is_stored {
+            return Err(failed(error));
+        }
+        tracing::warn!(path = %public.display(), %error, "cannot record the node's id");
     }
     Ok(key)
 }

@@ -251,14 +251,16 @@ impl About {
         Self { network, name: name.map(str::to_owned) }
     }
 
-    /// Rewrites the `about` file if its contents differ. It needs no sync, because every start does
-    /// this.
+    /// Rewrites the `about` file if its contents differ. It is synced, because a collection that stays
+    /// closed has no other record of its name and its zone.
     pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
         let Some(network) = self.network.filter(|_| Self::read(path) != *self) else {
             return Ok(());
         };
         let name = self.name.as_ref().map(|name| format!("name: {name}\n")).unwrap_or_default();
-        fs::write(path.join(ABOUT), format!("network: {network}\n{name}"))
+        let mut file = File::create(path.join(ABOUT))?;
+        file.write_all(format!("network: {network}\n{name}").as_bytes())?;
+        file.sync_all()
     }
 }
 
