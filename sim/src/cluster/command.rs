@@ -32,6 +32,7 @@ pub(super) enum Command {
     Retire,
     RemoveMember(String),
     Recover,
+    RecoverGroup(String),
     Backup(PathBuf),
     Restore(PathBuf),
     CheckGroup { file: PathBuf, group: String },
@@ -57,6 +58,10 @@ impl Command {
             Self::Retire => operator::retire(console, &target).await?,
             Self::RemoveMember(peer) => operator::remove_member(console, &target, &peer).await?,
             Self::Recover => operator::recover(console, &target).await?,
+            Self::RecoverGroup(group) => {
+                target.group = Some(group);
+                operator::recover(console, &target).await?;
+            }
             Self::Backup(file) => {
                 operator::backup(console, dir, &file, false, TIMEOUT).await?;
                 operator::check_backup(console, &file, None, &RestoreOptions::default())?;
@@ -93,6 +98,7 @@ impl fmt::Display for Command {
             Self::Retire => f.write_str("retire"),
             Self::RemoveMember(_) => f.write_str("remove-member"),
             Self::Recover => f.write_str("recover"),
+            Self::RecoverGroup(group) => write!(f, "recover --group {group:?}"),
             Self::Backup(_) => f.write_str("backup"),
             Self::Restore(_) => f.write_str("restore"),
             Self::CheckGroup { group, .. } => write!(f, "restore --check --group {group:?}"),

@@ -148,12 +148,21 @@ fn recover_running(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
         let is_stuck = |group: &GroupState| {
             group.last > 0 && matches!(group.condition, Condition::NoQuorum | Condition::Offline)
         };
+        let first_unjoined = groups.iter().flatten().find_map(awaits_lost_members);
         let is_done = groups.is_ok_and(|groups| !groups.iter().any(is_stuck));
         if is_done && describe(&failure).contains("no group to recover") {
-            return Ok(());
+            let Some(group) = first_unjoined else { return Ok(()) };
+            // The loop checks the result.
+            let _ = operator.run(survivor, &Command::RecoverGroup(group))?;
         }
         operator.retry(&mut attempts, survivor, Command::Recover, &failure)?;
     }
+}
+
+/// Returns the name of a group that the survivor had not joined when its other members were lost.
+fn awaits_lost_members(group: &GroupState) -> Option<String> {
+    let why = group.blocked.as_deref()?;
+    group.name.clone().filter(|_| why.contains("waiting for known members"))
 }
 
 fn recover_stopped(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
