@@ -53,6 +53,8 @@ pub(crate) struct Repairs {
     open: Mutex<BTreeMap<GroupId, Entry>>,
     /// The open stores in which a read has failed.
     suspects: Watched<BTreeSet<GroupId>>,
+    /// The open stores whose repair has failed.
+    retries: Watched<BTreeSet<GroupId>>,
     /// The stores with damage that was logged and remains.
     unrepaired: Mutex<BTreeSet<GroupId>>,
 }
@@ -144,6 +146,7 @@ impl Repairs {
             count,
             open: Mutex::default(),
             suspects: Watched::default(),
+            retries: Watched::default(),
             unrepaired: Mutex::default(),
         }
     }
@@ -193,6 +196,9 @@ impl Repairs {
             return (bytes, Ok(()));
         };
         let result = self.rewrite(id, bytes).await;
+        if result.is_err() && is_open {
+            self.retries.change_if(|retries| retries.insert(id));
+        }
         match &result {
             Ok(()) => {
                 lock(&self.unrepaired).remove(&id);

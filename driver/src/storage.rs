@@ -105,7 +105,7 @@ pub use self::{
     wal::Wal,
 };
 #[doc(hidden)]
-pub use self::{scan::ReadOnly, space::Space};
+pub use self::{scan::ReadOnly, space::Space, wal::Reopened};
 
 /// The contents of a store at the time it was opened.
 #[derive(Clone, Debug)]
@@ -296,6 +296,13 @@ pub trait LogStore: Send + 'static {
     #[doc(hidden)]
     fn rewrite_log(&mut self, _lineage: Lineage, _runs: &[Run]) -> Result<(), StoreError> {
         Ok(())
+    }
+
+    /// Continues at the last successful sync, after [`load`](Self::load) has found a store corrupt that
+    /// was open before (STORE-87). Returns `None` if the store cannot do that.
+    #[doc(hidden)]
+    fn resume(&mut self) -> Result<Option<Reopened>, StoreError> {
+        Ok(None)
     }
 
     /// Performs deferred work, such as lazy syncs. Called when the store has been idle for a while.

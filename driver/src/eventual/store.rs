@@ -202,6 +202,11 @@ impl Store {
             Report::Loaded(Ok(loaded)) => self.on_opened(*loaded),
             Report::Opened(Ok(snapshot)) => self.load(snapshot),
             Report::Loaded(Err(error)) | Report::Opened(Err(error)) => self.fail(&error),
+            Report::Failed(StoreError::Damaged { .. }) => {
+                if let Some(registration) = &self.registration {
+                    registration.suspect();
+                }
+            }
             Report::Failed(error) => {
                 self.fail(&error);
                 if let (StoreError::Misplaced(_), Some(registration)) = (&error, &self.registration)

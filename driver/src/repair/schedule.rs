@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use mosaik_proto::{host::fs, ids::GroupId};
 
 use super::{Pace, Repairs};
@@ -17,8 +17,9 @@ use crate::sync::watch::lock;
 /// The pause before the first pass, and the shortest one between two.
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// The longest pause while an open store is corrupt.
-const PAUSE_MAX_UNREPAIRED: Duration = Duration::from_secs(600);
+/// The first and the longest pause before a failed repair of an open store is repeated.
+const RETRY_MIN: Duration = Duration::from_secs(10);
+const RETRY_MAX: Duration = Duration::from_secs(600);
 /// The bytes of a pass for which the next one waits a second. This bounds the average cost.
 const AVERAGE_RATE: u64 = 64 * 1024;
 /// The least that a store counts as, for the cost of opening its files.
@@ -33,7 +34,8 @@ impl Repairs {
     /// Checks the node's files for as long as the future is polled. `node_files` blocks, repairs the
     /// files that belong to no store, and returns their paths.
     pub(crate) async fn run(&self, node_files: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static) {
-        join(self.check_periodically(Arc::new(node_files)), self.check_suspects()).await;
+        let periodic = self.check_periodically(Arc::new(node_files));
+        join3(periodic, self.check_suspects(), self.retry_repairs()).await;
     }
 
     async fn check_periodically(&self, node_files: Arc<dyn Fn() -> Vec<PathBuf> + Send + Sync>) {
@@ -62,15 +64,27 @@ impl Repairs {
     /// Makes one pass, and returns the pause before the next.
     async fn check_all(&self, stores: BTreeSet<GroupId>) -> Duration {
         let mut total = 0;
-        let mut longest = PAUSE_MAX;
         for id in stores {
-            let (bytes, result) = self.check(id, Pace::Background).await;
+            let (bytes, _) = self.check(id, Pace::Background).await;
             total += bytes.max(STORE_LEAST_BYTES);
-            if result.is_err() && self.find(&id).is_some() {
-                longest = PAUSE_MAX_UNREPAIRED;
+        }
+        Duration::from_secs(total / AVERAGE_RATE).clamp(PAUSE_MIN, PAUSE_MAX)
+    }
+
+    /// Repeats failed repairs, because a full disk may have room by then.
+    async fn retry_repairs(&self) {
+        loop {
+            self.retries.until(|retries| (!retries.is_empty()).then_some(())).await;
+            let mut pause = RETRY_MIN;
+            while self.retries.read(|retries| !retries.is_empty()) {
+                self.sleep(pause).await;
+                for id in self.retries.change(take) {
+                    // Another failure adds the store again.
+                    let _ = self.check(id, Pace::Background).await;
+                }
+                pause = (2 * pause).min(RETRY_MAX);
             }
         }
-        Duration::from_secs(total / AVERAGE_RATE).clamp(PAUSE_MIN, longest)
     }
 
     async fn check_suspects(&self) {

@@ -48,6 +48,17 @@ impl RecordIndex {
         self.last = run.end().index;
     }
 
+    /// Forgets the records from `end` on, and the entries after `last`.
+    pub(super) fn truncate(&mut self, end: Place, last: LogIndex) {
+        self.last = self.last.min(last);
+        let is_gone = |place: &Place| (place.segment, place.at) >= (end.segment, end.at);
+        while let Some((first, _)) =
+            self.points.pop_back_if(|(first, place)| is_gone(place) || *first > self.last)
+        {
+            self.last = self.last.min(first.prev());
+        }
+    }
+
     /// Returns the first entry that is indexed.
     pub(super) fn first(&self) -> Option<LogIndex> {
         self.points.front().map(|(first, _)| *first)

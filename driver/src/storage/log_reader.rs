@@ -135,6 +135,11 @@ impl LogReader {
         (shared.index, shared.weights) = (index, weights);
     }
 
+    /// Records that the log was cut back to `end`, where its last entry is `last`.
+    pub(super) fn on_resumed(&self, end: Place, last: LogIndex) {
+        lock(&self.shared).index.truncate(end, last);
+    }
+
     pub(super) fn erases(&self) -> bool {
         lock(&self.shared).erases
     }

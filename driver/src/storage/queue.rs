@@ -79,7 +79,7 @@ pub enum Report {
         error: StoreError,
     },
     /// The store has failed temporarily. It is reopened until it works, and pending writes are
-    /// reported then.
+    /// reported then. [`StoreError::Damaged`] here means that it works again, but needs a repair.
     Failed(StoreError),
     /// The chunk of a [`Task::SnapshotChunk`] was written, so there is room for another.
     ChunkWritten,

@@ -1,6 +1,6 @@
 //! Crash recovery: replays the write-ahead log, truncates a torn tail and detects corruption.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::RangeInclusive};
 
 use mosaik_proto::raft::{LogIndex, Run};
 
@@ -57,23 +57,14 @@ pub(super) fn recover(
         let (reader, root) = Reader::open(disk, state.seat, &state.base, file)?;
         reader.verify(root, file)?;
     }
-    let active_number = active.header.number;
-    let is_used = |name: &str| {
-        segment::number_of(name, ".wal").is_some_and(|n| (first..=active_number).contains(&n))
-            || state.file.as_ref().is_some_and(|file| file.name() == name)
-            || staged == Some(name)
-    };
-    let left = names.iter().filter(|name| is_ours(name) && !is_used(name));
+    let left = unused_files(&names, first..=active.header.number, &state, staged).into_iter();
     if state.is_replacement() && state.boot == 0 {
         // The crash came before these files were renamed.
         quarantine::set_aside(disk, left, first);
     } else {
         left.for_each(|name| remove(disk, name));
     }
-    let snapshots = names
-        .iter()
-        .filter_map(|name| segment::number_of(name.strip_suffix(".tmp").unwrap_or(name), ".snap"));
-    let next_snapshot = snapshots.max().map_or(1, |highest| highest.saturating_add(1));
+    let next_snapshot = next_snapshot(&names);
     let loaded = Loaded {
         seat: state.seat,
         boot: state.boot,
@@ -89,6 +80,29 @@ pub(super) fn recover(
         Open { reader: reader.cloned(), state, active, sealed, next_snapshot, writing, stale },
         loaded,
     ))
+}
+
+/// The segments and snapshots among these files that a log does not need.
+pub(super) fn unused_files<'a>(
+    names: &'a [String],
+    segments: RangeInclusive<u64>,
+    state: &State,
+    staged: Option<&str>,
+) -> Vec<&'a String> {
+    let is_used = |name: &str| {
+        segment::number_of(name, ".wal").is_some_and(|number| segments.contains(&number))
+            || state.file.as_ref().is_some_and(|file| file.name() == name)
+            || staged == Some(name)
+    };
+    names.iter().filter(|name| is_ours(name) && !is_used(name)).collect()
+}
+
+/// A number above those of all snapshots among these files.
+pub(super) fn next_snapshot(names: &[String]) -> u64 {
+    let snapshots = names
+        .iter()
+        .filter_map(|name| segment::number_of(name.strip_suffix(".tmp").unwrap_or(name), ".snap"));
+    snapshots.max().map_or(1, |highest| highest.saturating_add(1))
 }
 
 /// The numbers of the segments among these files, in ascending order.

@@ -4,6 +4,7 @@
 
 mod invariants;
 mod repair;
+mod resume;
 
 use std::{
     mem::take,
@@ -19,6 +20,8 @@ use mosaik_proto::{
     raft::{Lineage, Position, Run, Seat, Snapshot, Write},
 };
 
+pub use self::resume::Reopened;
+use self::resume::Synced;
 use super::{
     Loaded, LogReader, LogStore, SnapshotReader, StoreError,
     active_segment::{Open, initialize},
@@ -52,6 +55,8 @@ pub struct Wal {
     path: Option<PathBuf>,
     segment_bytes: u64,
     open: Option<Open>,
+    /// Where the log continues if it fails and its files are corrupt.
+    synced: Option<Synced>,
     /// The active segment in `path`. It stays pinned after a failure, so that only the same files are
     /// reopened, and `failed` keeps it open meanwhile.
     pinned: Option<PinnedFile>,
@@ -101,6 +106,7 @@ impl Wal {
             path: None,
             segment_bytes,
             open: None,
+            synced: None,
             pinned: None,
             failed: None,
             pinned_lock: None,
@@ -160,8 +166,9 @@ impl Wal {
         copy_detection::detect(dir, loaded.seat, loaded.last_command(), fs::now())
     }
 
-    /// STORE-35: pins the active segment.
+    /// STORE-35: pins the active segment, which has just been opened or created.
     fn pin(&mut self) -> Result<(), StoreError> {
+        self.note_synced();
         let (Some(dir), Some(open)) = (&self.path, &self.open) else { return Ok(()) };
         match PinnedFile::synced(&dir.join(segment::name(open.active.header.number))) {
             Ok(pinned) => (self.pinned, self.failed) = (Some(pinned), None),
@@ -186,6 +193,7 @@ impl Wal {
             let space = &self.reserve.space;
             let frugal = space.spent.load(Relaxed) || space.is_short();
             self.run(|open, _| open.active.sync(frugal))?;
+            self.note_synced();
         }
         self.check_pinned()?;
         if let Some(open) = self.open.as_mut().filter(|_| dirty) {
@@ -229,7 +237,7 @@ impl Wal {
     fn reinitialize(&mut self, lost: bool) -> Result<(), StoreError> {
         self.check_pinned()?;
         (self.open, self.staged, self.spent) = (None, None, false);
-        (self.pinned, self.failed) = (None, None);
+        (self.pinned, self.failed, self.synced) = (None, None, None);
         self.lock()?;
         if let Some(reader) = &self.reader {
             reader.on_wiped();
@@ -477,6 +485,11 @@ impl LogStore for Wal {
 
     fn rewrite_log(&mut self, lineage: Lineage, runs: &[Run]) -> Result<(), StoreError> {
         self.replace_segments(lineage, runs)
+    }
+
+    fn resume(&mut self) -> Result<Option<Reopened>, StoreError> {
+        let Some(synced) = self.synced.clone() else { return Ok(None) };
+        self.resume_at(synced).map(Some).inspect_err(|error| self.on_error(error))
     }
 
     fn wipe(&mut self) -> Result<(), StoreError> {

@@ -10,7 +10,7 @@
 //!
 //! After a failed write or sync, the state of the disk is unknown. The worker reopens the store, as
 //! a restart would, and rewrites everything since the last successful sync before reporting it as
-//! durable.
+//! durable. A node's store that is corrupt by then continues from memory (STORE-87).
 
 use std::{
     mem::take,
@@ -28,7 +28,7 @@ use mosaik_proto::{
 };
 
 use super::{
-    Damage, Loaded, LogStore, ReadOnly, SnapshotReader, Space, StoreError,
+    Damage, Loaded, LogStore, ReadOnly, Reopened, SnapshotReader, Space, StoreError,
     queue::{Hints, Queue, Report, Request, StoreFn, Task},
     snapshot_turn::SnapshotTurn,
 };
@@ -273,12 +273,12 @@ impl Worker {
     }
 
     /// Makes the boot number durable that was reported when the store was read.
-    fn record_boot(&mut self, loaded: &Loaded) -> Result<(), StoreError> {
+    fn record_boot(&mut self, log: &Reopened) -> Result<(), StoreError> {
         let Some(Unwritable { boot, last, .. }) = self.unwritable else { return Ok(()) };
-        if last_index(&loaded.stored) < last {
+        if log.last < last {
             return Err(StoreError::Misfit("the disk has lost unsynced entries; restart the node"));
         }
-        if loaded.boot < boot {
+        if log.boot < boot {
             self.call(LogStore::raise_boot)?;
         }
         self.unwritable = None;
@@ -290,56 +290,59 @@ impl Worker {
             self.call(|store| if aside { store.set_aside() } else { store.wipe() })?;
             self.wipe = None;
         }
-        let known = self.seat;
+        if let Some(seat) = self.seat {
+            let log = self.reopen(seat)?;
+            self.record_boot(&log)?;
+            return self.write_again(&log);
+        }
         let loaded = self.call(|store| {
             let mut loaded = store.load()?;
-            if known.is_none() {
-                loaded.boot = store.raise_boot()?;
-            }
+            loaded.boot = store.raise_boot()?;
             Ok(Box::new(loaded))
         })?;
-        match known {
-            None => {
-                let hints = self.call(|store| {
-                    let (commit, copied) = (store.saved_commit(), store.copied());
-                    Ok(Hints { commit, copied, boot_pending: false })
-                })?;
-                *lock(&self.queue.hints) = hints;
-                self.seat = Some(loaded.seat);
-                let early = (!self.unsynced.is_empty()).then(|| loaded.stored.clone());
-                (self.report)(Report::Loaded(Ok(loaded)));
-                early.map_or(Ok(()), |stored| self.write_again(&stored))
-            }
-            Some(seat) if seat == loaded.seat => {
-                self.record_boot(&loaded)?;
-                self.write_again(&loaded.stored)
-            }
+        let hints = self.call(|store| {
+            let (commit, copied) = (store.saved_commit(), store.copied());
+            Ok(Hints { commit, copied, boot_pending: false })
+        })?;
+        *lock(&self.queue.hints) = hints;
+        self.seat = Some(loaded.seat);
+        let early = (!self.unsynced.is_empty()).then(|| extent(&loaded));
+        (self.report)(Report::Loaded(Ok(loaded)));
+        early.map_or(Ok(()), |log| self.write_again(&log))
+    }
+
+    /// Opens a store again whose contents have been reported, and are therefore in memory.
+    fn reopen(&mut self, seat: SeatId) -> Result<Reopened, StoreError> {
+        match self.call(LogStore::load) {
+            Ok(loaded) if loaded.seat == seat => Ok(extent(&loaded)),
             // The replica id has changed, so the directory was deleted or replaced.
-            Some(_) => Err(StoreError::damaged("the directory", 0, Damage::Entries)),
+            Ok(_) => Err(StoreError::damaged("the directory", 0, Damage::Entries)),
+            Err(damage @ StoreError::Damaged { .. }) => {
+                let Some(log) = self.call(LogStore::resume)? else { return Err(damage) };
+                (self.report)(Report::Failed(damage));
+                Ok(log)
+            }
+            Err(error) => Err(error),
         }
     }
 
     /// STORE-07: repeats the unsynced operations on a reopened store.
-    fn write_again(&mut self, stored: &Stored) -> Result<(), StoreError> {
+    fn write_again(&mut self, log: &Reopened) -> Result<(), StoreError> {
         let unsynced = take(&mut self.unsynced);
-        let result = self.try_write_again(&unsynced, stored);
+        let result = self.try_write_again(&unsynced, log);
         self.unsynced = unsynced;
         result?;
         self.all_durable();
         Ok(())
     }
 
-    fn try_write_again(
-        &mut self,
-        unsynced: &[Unsynced],
-        stored: &Stored,
-    ) -> Result<(), StoreError> {
-        let base = stored.base.last.index;
-        let mut last = last_index(stored);
+    fn try_write_again(&mut self, unsynced: &[Unsynced], log: &Reopened) -> Result<(), StoreError> {
+        let base = log.base.last.index;
+        let mut last = log.last;
         // The store may already hold some of these writes. Skip those before a reset that it holds.
         let has = |unsynced: &Unsynced| {
             matches!(unsynced, Unsynced::Write(_, write)
-            if base > LogIndex(0) && write.reset.as_ref() == Some(&stored.base))
+            if base > LogIndex(0) && write.reset.as_ref() == Some(&log.base))
         };
         let from = unsynced.iter().rposition(has);
         for (at, unsynced) in unsynced.iter().enumerate() {
@@ -359,10 +362,12 @@ impl Worker {
                     Err(error) if !matches!(error, StoreError::NoSnapshot(_)) => return Err(error),
                     compacted => (self.report)(Report::Compacted(compacted.map(|()| *position))),
                 },
-                Unsynced::OpenSnapshot => {
-                    let opened = self.call(LogStore::open_snapshot)?;
-                    (self.report)(Report::Opened(Ok(opened)));
-                }
+                Unsynced::OpenSnapshot => match self.call(LogStore::open_snapshot) {
+                    Err(error) if !matches!(error, StoreError::Damaged { .. }) => {
+                        return Err(error);
+                    }
+                    opened => (self.report)(Report::Opened(opened)),
+                },
             }
         }
         self.sync()
@@ -597,6 +602,11 @@ impl Worker {
             }
         }
     }
+}
+
+fn extent(loaded: &Loaded) -> Reopened {
+    let stored = &loaded.stored;
+    Reopened { boot: loaded.boot, base: stored.base.clone(), last: last_index(stored) }
 }
 
 fn last_index(stored: &Stored) -> LogIndex {

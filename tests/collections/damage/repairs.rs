@@ -1,8 +1,11 @@
 //! STORE-80 to STORE-84: a running node rewrites damaged files from memory.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
@@ -73,6 +76,33 @@ fn store_84_the_backup_command_has_the_node_repair_an_open_group() {
     server.harm(".snap", Harm::Flip(30_000));
     let output = server.backup_command().expect_err("the group is closed");
     assert!(output.contains("not open") && output.contains("is corrupt"), "{output}");
+}
+
+#[test]
+fn store_87_a_failed_write_to_a_corrupt_store_keeps_the_state() {
+    for (ending, harm) in [HARMS[0], HARMS[2], HARMS[3], HARMS[5], HARMS[6]] {
+        let mut server = Server::new();
+        let orders = server.fill();
+        server.harm(ending, harm);
+        let volume = server.cluster.world().volume(server.host);
+        volume.set_copy_on_write(true);
+        volume.set_capacity(Some(0));
+        let _ = server.cluster.within(Duration::from_secs(3), orders.remove(&0));
+        // There is room for the log, but not for a snapshot.
+        volume.set_copy_on_write(false);
+        volume.set_capacity(Some(volume.used() + 20_000));
+        server.pass(15);
+        server.cluster.wait(orders.remove(&0)).expect("committed");
+        server.cluster.wait(orders.remove(&1)).expect("committed");
+        assert_eq!(orders.len(), 28, "{ending} {harm:?}");
+
+        volume.set_capacity(None);
+        server.pass(25);
+        server.cluster.crash(server.host);
+        server.network = server.cluster.start(server.host);
+        assert_eq!(server.count_orders(), 28, "{ending} {harm:?}");
+        assert!(server.files(".damaged").is_empty(), "{ending} {harm:?}");
+    }
 }
 
 #[test]

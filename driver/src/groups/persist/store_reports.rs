@@ -47,6 +47,7 @@ fn route_report(report: Report, snapshots: &Arc<Snapshots>) {
             }
             snapshots.on_loaded(*loaded);
         }
+        Report::Failed(StoreError::Damaged { .. }) => store.suspect(),
         Report::Loaded(Err(error)) | Report::Failed(error) => {
             tracing::error!(group = %out.group, %error, "the group's storage failed");
             out.report(Input::StoreFailed(fault_of(&error)));

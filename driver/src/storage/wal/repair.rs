@@ -1,7 +1,6 @@
 //! Replaces the corrupt or missing files of an open write-ahead log (STORE-81, STORE-82).
 //!
-//! A failure must leave the store open if at all possible: reopening it would find the damage, and
-//! give up what is still in memory.
+//! A failure leaves the store open if at all possible, so that it keeps taking writes.
 
 use std::{io, path::PathBuf};
 
