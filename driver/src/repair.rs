@@ -56,7 +56,7 @@ pub(crate) struct Repairs {
     /// The open stores whose repair has failed.
     retries: Watched<BTreeSet<GroupId>>,
     /// The stores with damage that was logged and remains.
-    unrepaired: Mutex<BTreeSet<GroupId>>,
+    unrepaired: Mutex<BTreeMap<GroupId, StoreError>>,
 }
 
 /// The store of a group or an eventual collection, whose contents are also in memory.
@@ -105,6 +105,8 @@ impl Registration {
 
     /// Makes a store that has been loaded available for repairs.
     pub(crate) fn on_loaded(&self, store: Weak<dyn OpenStore>) {
+        // Loading has verified the files, or replaced them.
+        lock(&self.repairs.unrepaired).remove(&self.id);
         lock(&self.repairs.open).insert(self.id, Entry { path: self.path.clone(), store });
     }
 
@@ -156,6 +158,11 @@ impl Repairs {
         self.check(id, Pace::Unlimited).await.1
     }
 
+    /// Returns the damage that the last check of a store has found and not repaired.
+    pub(crate) fn unrepaired(&self, id: &GroupId) -> Option<StoreError> {
+        lock(&self.unrepaired).get(id).cloned()
+    }
+
     /// STORE-82: repairs the files of an open store that need no check of its log.
     async fn repair_files(&self, id: GroupId) {
         let Some((_, store)) = self.find(&id) else { return };
@@ -205,13 +212,15 @@ impl Repairs {
                 self.count.increment(1);
                 tracing::warn!(?path, %damage, "a store was corrupt, and was rewritten from memory; check the disk");
             }
-            Err(why) if lock(&self.unrepaired).insert(id) => tracing::error!(
-                ?path,
-                %damage,
-                why,
-                "a store is corrupt and was not repaired; when it is next opened, it is set aside and \
-                 refilled by other members. If there are none, `mosaik recover` keeps its intact part"
-            ),
+            Err(why) if lock(&self.unrepaired).insert(id, damage.clone()).is_none() => {
+                tracing::error!(
+                    ?path,
+                    %damage,
+                    why,
+                    "a store is corrupt and was not repaired; when it is next opened, it is set aside and \
+                     refilled by other members. If there are none, `mosaik recover` keeps its intact part"
+                )
+            }
             Err(_) => {}
         }
         (bytes, result)

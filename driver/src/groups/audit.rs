@@ -128,13 +128,17 @@ impl<'a> Audit<'a> {
         risks
     }
 
-    /// Returns the closed stores that one more lost host could lose or leave without a quorum, and
-    /// the empty collections that hide data.
+    /// Returns the closed stores that one more lost host could lose or leave without a quorum, the
+    /// corrupt stores, and the empty collections that hide data.
     pub(crate) async fn of_redundancy(&self) -> Vec<DataAtRisk> {
         let mut risks = Vec::from_iter(self.failure.clone());
         let needed: Vec<_> = self.closed.iter().filter(|store| self.is_needed(store)).collect();
         let peers = self.probe(needed.iter().flat_map(|store| self.holders(store)).collect()).await;
         for store in needed {
+            if let Some(error) = self.verify(store).await {
+                risks.push(at_risk(store, &unreadable(&error)));
+                continue;
+            }
             let holds = |peer: &PeerEntry| may_hold(peer, store);
             let why = match &store.content {
                 Content::Raft => self.missing_voters(store, &peers),
@@ -146,6 +150,7 @@ impl<'a> Audit<'a> {
             };
             risks.extend(why.map(|why| at_risk(store, &why)));
         }
+        risks.extend(self.unrepaired());
         risks.extend(self.hidden_data());
         risks
     }
@@ -208,6 +213,31 @@ impl<'a> Audit<'a> {
 
     fn is_needed(&self, store: &ClosedStore) -> bool {
         store.content != Content::Raft || store.summary.voters.contains(&self.registry.shared.me)
+    }
+
+    /// Reads all files of a closed store, of which its summary says nothing, and returns any damage.
+    async fn verify(&self, store: &ClosedStore) -> Option<String> {
+        if !store.summary.is_in_data_dir || self.failure.is_some() {
+            return None;
+        }
+        if ![store.id, store.summary.key].iter().any(|id| self.on_disk.contains(id)) {
+            return Some("its directory is missing".into());
+        }
+        let repairs = &self.registry.shared.repairs;
+        repairs.repair(store.id).await.err()?;
+        repairs.unrepaired(&store.id).map(|damage| damage.to_string())
+    }
+
+    /// Returns the open groups that would not survive a restart.
+    fn unrepaired(&self) -> Vec<DataAtRisk> {
+        let risk = |group: &OpenGroup| {
+            let damage = self.registry.shared.repairs.unrepaired(&group.id)?;
+            Some(group.at_risk(format!(
+                "its files are not repaired yet ({damage}). The node's log has the reason; free disk \
+                 space if that is it"
+            )))
+        };
+        self.open.iter().filter_map(risk).collect()
     }
 
     /// Returns the other nodes that should have a copy of a store.

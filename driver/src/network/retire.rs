@@ -57,8 +57,9 @@ impl Network {
     /// Call it on every host before you stop or replace one, and continue only if the result is empty.
     ///
     /// It returns the stored groups that are not open, if they have fewer than three voters or one
-    /// that is unreachable or no longer stores them. It also returns the open collections that are
-    /// empty while other types have data under their name. Cancel safe.
+    /// that is unreachable or no longer stores them. It reads their files, and returns those
+    /// that are corrupt. It also returns the open collections that have damage which is not repaired
+    /// yet, or are empty while other types have data under their name. Cancel safe.
     ///
     /// # Examples
     /// ```no_run

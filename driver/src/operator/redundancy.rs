@@ -10,7 +10,10 @@ use super::{
     session::Session,
     target::{self, Target, is_stored},
 };
-use crate::groups::control::{Condition, Findings, GroupState, Response, Scope};
+use crate::groups::{
+    audit::{closed_reason, unreadable},
+    control::{Condition, Findings, GroupState, Response, Scope},
+};
 
 /// The result of one check of the selected groups.
 #[derive(Default)]
@@ -32,10 +35,15 @@ pub(super) async fn wait(session: &Session<'_>) -> Fallible<(Vec<GroupState>, Ve
     let report = session.poll("redundancy", |node| check(target, node), passed).await?;
     let mut groups = Vec::new();
     let mut late = Vec::new();
-    for Checked { mut group, reasons } in report.groups {
+    for Checked { mut group, mut reasons } in report.groups {
         if is_stored(&group) {
-            // The reasons already say so if the store cannot be read.
-            group = target.read(&group).ok().flatten().unwrap_or(group);
+            match target.read(&group) {
+                Ok(stored) => group = stored.unwrap_or(group),
+                Err(error) if reasons.is_empty() => {
+                    reasons.push(closed_reason(&group.id, &unreadable(&error.to_string())));
+                }
+                Err(_) => {}
+            }
         }
         if !reasons.is_empty() {
             late.push(title(&group));

@@ -56,7 +56,7 @@ impl Repairs {
                 self.on_files_repaired(&repaired);
                 stores.extend(stored);
             }
-            lock(&self.unrepaired).retain(|id| stores.contains(id));
+            lock(&self.unrepaired).retain(|id, _| stores.contains(id));
             pause = self.check_all(stores).await;
         }
     }

@@ -106,6 +106,17 @@ impl Site {
         }
     }
 
+    /// Flips a bit in the last file of a host that has this extension.
+    pub(super) fn corrupt(&mut self, host: usize, extension: &str) {
+        let volume = self.cluster.world().volume(HostId(host));
+        let mut files = volume.files().into_iter();
+        let path = files.rfind(|path| path.extension().is_some_and(|end| end == extension));
+        let path = path.expect("such a file");
+        let mut bytes = volume.read(&path).expect("readable");
+        *bytes.iter_mut().rfind(|byte| **byte != 0).expect("data") ^= 1;
+        volume.write(path, bytes).expect("written");
+    }
+
     pub(super) fn close<T>(&mut self, handles: T) {
         drop(handles);
         self.cluster.pass(SETTLE);

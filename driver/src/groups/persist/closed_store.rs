@@ -49,6 +49,7 @@ impl ClosedStore {
             name: about.name().map(str::to_owned),
             key: Label::read(path).map_or(id, |label| label.key()),
             is_zoned: matches!(about.kind(), Some(StoreKind::Zoned | StoreKind::Eventual)),
+            is_in_data_dir: true,
             voters: Vec::new(),
         };
         let content = if about.is_eventual() {

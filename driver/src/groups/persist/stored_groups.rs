@@ -72,6 +72,8 @@ pub(crate) struct Summary {
     /// The id that all groups of its key share.
     pub(crate) key: GroupId,
     pub(crate) is_zoned: bool,
+    /// False if the program has chosen another place for the store.
+    pub(crate) is_in_data_dir: bool,
     pub(crate) voters: Vec<PeerId>,
 }
 
@@ -187,7 +189,13 @@ impl StoredGroups {
             }
             Remains::Data(voters) => {
                 let name = group.name.as_deref().map(str::to_owned);
-                let summary = Summary { name, key: key(group), is_zoned: group.is_zoned(), voters };
+                let summary = Summary {
+                    name,
+                    key: key(group),
+                    is_zoned: group.is_zoned(),
+                    is_in_data_dir: group.store_dir.is_some(),
+                    voters,
+                };
                 let summary = Some(Arc::new(summary));
                 Some(Store { item: item(group), state: State::Closed, summary })
             }

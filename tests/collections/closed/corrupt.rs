@@ -1,0 +1,47 @@
+//! The operator's commands on a host with a corrupt store.
+
+use std::time::Duration;
+
+use mosaik::proto::host::fs;
+use mosaik_sim::HostId;
+
+use super::hosts::{Command, Site};
+use crate::common::simulated_nodes::Nodes;
+
+#[test]
+fn grp_120_a_corrupt_closed_map_is_not_redundant() {
+    let mut site = Site::new(1);
+    let november = site.filled("november");
+    site.cluster.wait(november[0].compact()).expect("compacted");
+    site.cluster.wait(november[0].insert(2, 2)).expect("committed");
+    let store = format!("/data/{}", november[0].group_id());
+    site.close(november);
+    site.expect(0, Command::WaitRedundant, 0, &[]);
+    site.corrupt(0, "snap");
+    site.corrupt(1, "wal");
+    let removal = async move { fs::remove_dir_all(store) };
+    site.cluster.world().run_on(HostId(2), removal).expect("ended").expect("removed");
+    for host in 0..3 {
+        let node = site.node(host);
+        let risks = site.cluster.wait(node.data_at_risk());
+        assert!(risks.len() == 1 && risks[0].reason.contains("cannot be read"), "{risks:?}");
+    }
+    site.expect(0, Command::WaitRedundant, 1, &["november#", "is corrupt"]);
+}
+
+#[test]
+fn grp_120_an_open_map_is_at_risk_until_it_is_repaired() {
+    let mut site = Site::new(2);
+    let november = site.filled("november");
+    site.cluster.wait(november[0].compact()).expect("compacted");
+    site.corrupt(0, "snap");
+    let volume = site.cluster.world().volume(HostId(0));
+    volume.set_capacity(Some(0));
+    let node = site.node(0);
+    site.cluster.pass(Duration::from_secs(65));
+    let risks = site.cluster.wait(node.data_at_risk());
+    assert!(risks.len() == 1 && risks[0].reason.contains("not repaired"), "{risks:?}");
+    volume.set_capacity(None);
+    site.cluster.pass(Duration::from_secs(30));
+    assert_eq!(site.cluster.wait(node.data_at_risk()), []);
+}
