@@ -34,16 +34,19 @@ pub(super) fn find<'a>(manifest: &'a Manifest, name: &str) -> Result<&'a GroupIn
     }
 }
 
-/// Returns the stores of `dir` that would hide the restored group. A change of types renames a store, so
-/// that includes one of the same name which the backup does not know.
+/// Returns the stores of `dir` that would hide the restored group. A change of types renames the store of
+/// a Raft group, so that includes one of the same name which the backup does not know.
 pub(super) fn predecessors(
     manifest: &Manifest,
     group: &GroupInfo,
     dir: &Path,
 ) -> Result<Vec<Source>, Error> {
     let is_renamed = |source: &Source| {
-        group.name.is_some()
-            && About::read(&source.path).name() == group.name.as_deref()
+        let about = About::read(&source.path);
+        !group.eventual
+            && !about.is_eventual()
+            && group.name.is_some()
+            && about.name() == group.name.as_deref()
             && manifest.groups.iter().all(|saved| saved.id != source.id)
     };
     let mut sources = Source::all(dir)?;
@@ -64,13 +67,16 @@ pub(super) fn check(
     if group.eventual {
         return if replace || sources.is_empty() { Ok(()) } else { Err(Error::NotEmpty { dir }) };
     }
-    let stored = match dir_reader::read(&sources, Phase::Verifying, &mut |_| {}, &mut |_| Ok(())) {
-        // A member whose copy is corrupt may be unable to delete the group.
-        Err(Error::Store { error: StoreError::Damaged { .. }, .. }) if replace => return Ok(()),
-        stored => stored?,
-    };
-    if let Some(live) = stored.iter().find(|stored| !stored.last.is_zero()) {
-        return Err(Error::NotDeleted { dir, group: live.id });
+    for source in sources {
+        let stored =
+            match dir_reader::read(&[source], Phase::Verifying, &mut |_| {}, &mut |_| Ok(())) {
+                // A member whose copy is corrupt may be unable to delete the group.
+                Err(Error::Store { error: StoreError::Damaged { .. }, .. }) if replace => continue,
+                stored => stored?,
+            };
+        if let Some(live) = stored.iter().find(|stored| !stored.last.is_zero()) {
+            return Err(Error::NotDeleted { dir, group: live.id });
+        }
     }
     let is_unused = !data_dir::has_data(&dir).map_err(Error::io(&dir))?;
     if replace || is_unused || time_after_deletion(&dir, group.id).is_some() {

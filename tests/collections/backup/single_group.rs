@@ -148,3 +148,39 @@ fn store_73_an_eventual_collection_is_replaced_on_request() {
         (eventual::Map::<u32, u32>::new(&node, "notes"), Numbers::new(&node, "other"));
     cluster.wait_until(|| notes.get(&1) == Some(1) && other.get(&2) == Some(2));
 }
+
+#[test]
+fn store_73_a_collection_of_the_other_kind_keeps_its_data() {
+    let mut cluster = modelled(5);
+    let host = cluster.add_server();
+    let node = cluster.start(host);
+    let cart = eventual::Map::<u32, u32>::new(&node, "cart");
+    cluster.wait(cart.insert(1, 1)).unwrap();
+    let file = cluster.back_up(host);
+    let namesake = Numbers::new(&node, "cart");
+    cluster.wait(namesake.insert(2, 2)).unwrap();
+    cluster.stop(host);
+
+    cluster.restore(host, &file, only("cart").with_replace(true)).unwrap();
+    let namesake = Numbers::new(&cluster.start(host), "cart");
+    cluster.wait(namesake.when().online());
+    assert_eq!(namesake.get(&2), Some(2));
+}
+
+#[test]
+fn store_73_a_corrupt_copy_does_not_excuse_a_live_namesake() {
+    let mut cluster = modelled(6);
+    let host = cluster.add_server();
+    let node = cluster.start(host);
+    let orders = Numbers::new(&node, "orders");
+    cluster.wait(orders.insert(1, 1)).unwrap();
+    let file = cluster.back_up(host);
+    let namesake = Map::<u32, String>::new(&node, "orders");
+    cluster.wait(namesake.insert(2, String::new())).unwrap();
+    cluster.stop(host);
+    let segment = format!("/data/{}/{:016x}.wal", orders.group_id(), 1);
+    cluster.world().volume(host).write(segment, [7; 4_096]).unwrap();
+
+    let result = cluster.restore(host, &file, only("orders").with_replace(true));
+    assert!(matches!(result, Err(Error::NotDeleted { .. })), "{result:?}");
+}
