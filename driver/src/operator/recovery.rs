@@ -28,6 +28,10 @@ use crate::{
 const WARNING: &str = "This forces a new cluster. Writes that this member does not have are lost. If the dropped \
                        voters are still running, it causes a split brain.";
 
+/// Nodes do not compare their prefixes, because a corrupt store that is set aside takes no part in its group.
+const COMPARE: &str = "Other voters may have a longer intact part, which they discard when they join this one. \
+                       Read this plan on each voter first, and confirm it only where it keeps the highest index.";
+
 /// Forces a new cluster from a running or stopped member, after quorum was lost permanently.
 pub async fn recover(console: &dyn Console, target: &Target) -> Result<(), Failure> {
     let session = Session { console, target };
@@ -42,6 +46,7 @@ async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallibl
     let mut plan = Plan::new();
     let mut steps = Vec::new();
     let mut problems = Problems::default();
+    let mut text = WARNING.to_owned();
     for group in settled(session, node).await? {
         let salvaged = (group.condition == Condition::Waiting)
             .then(|| Salvaged::find(group.id, &target.dir.join(group.id.to_string())));
@@ -52,6 +57,9 @@ async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallibl
         };
         match step {
             Ok(step) => {
+                if prefix.is_some_and(|prefix| !was_alone(&prefix, target)) {
+                    text = format!("{WARNING}\n{COMPARE}");
+                }
                 steps.push(format!("{}: {step}", title(&group)));
                 let operation = Operation::Recover(group.missing());
                 plan.push((group, operation));
@@ -76,7 +84,7 @@ async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallibl
     if plan.is_empty() {
         return Err("no group to recover; nothing was changed".into());
     }
-    ask(console, WARNING, &steps).await?;
+    ask(console, &text, &steps).await?;
     save_and_recheck(session, node, &plan, "recover").await?;
     problems.and(session.execute(node, &plan, "recovered").await?).into_result()
 }
@@ -122,14 +130,17 @@ fn step(group: &GroupState, named: bool) -> Result<String, &'static str> {
 
 /// Like [`step`], for a running member that has set a corrupt store aside.
 fn salvage_step(prefix: &Prefix, target: &Target) -> Result<String, &'static str> {
-    let was_alone = prefix.group.voters.iter().all(|voter| Some(*voter) == target.peer());
-    if was_alone || target.group.is_some() {
+    if was_alone(prefix, target) || target.group.is_some() {
         Ok(clean(&prefix.to_string()))
     } else {
         Err(
             "its store was corrupt, and other voters may have its data; name it with --group to continue from the intact part",
         )
     }
+}
+
+fn was_alone(prefix: &Prefix, target: &Target) -> bool {
+    prefix.group.voters.iter().all(|voter| Some(*voter) == target.peer())
 }
 
 async fn recover_offline(console: &dyn Console, target: &Target) -> Fallible<()> {
@@ -157,7 +168,10 @@ async fn recover_offline(console: &dyn Console, target: &Target) -> Fallible<()>
         format!("{}: {step}", title(group))
     };
     let steps: Vec<_> = groups.iter().map(step).collect();
-    let text = format!("{WARNING}\nThe node is stopped, so the other voters were not checked.");
+    let mut text = format!("{WARNING}\nThe node is stopped, so the other voters were not checked.");
+    if groups.iter().filter_map(prefix).any(|prefix| !was_alone(prefix, target)) {
+        text = format!("{text}\n{COMPARE}");
+    }
     ask(console, &text, &steps).await?;
     let only = target.group.as_ref().map(|_| groups[0].id);
     let recovered = backup::force_new_cluster(&target.dir, only, console.progress())?;

@@ -45,3 +45,23 @@ fn grp_120_an_open_map_is_at_risk_until_it_is_repaired() {
     site.cluster.pass(Duration::from_secs(30));
     assert_eq!(site.cluster.wait(node.data_at_risk()), []);
 }
+
+#[test]
+fn store_85_recovery_says_that_other_voters_may_have_a_longer_prefix() {
+    let mut site = Site::new(3);
+    let november = site.filled("november");
+    for key in 2..5 {
+        site.cluster.wait(november[0].insert(key, key)).expect("committed");
+    }
+    site.close(november);
+    for host in 0..3 {
+        site.cluster.stop(HostId(host));
+        site.corrupt(host, "wal");
+    }
+    let advice = ["a longer intact part", "on each voter"];
+    site.expect(2, Command::RecoverGroup("november"), 0, &advice);
+    site.cluster.start(HostId(0));
+    let _november = site.open("november", &[0]);
+    site.cluster.pass(Duration::from_secs(10));
+    site.expect(0, Command::RecoverGroup("november"), 0, &advice);
+}

@@ -41,6 +41,7 @@ pub(super) enum Command {
     Backup,
     RestoreInPlace,
     Recover,
+    RecoverGroup(&'static str),
 }
 
 /// The exit code of a command, all that it has printed, and how long it took.
@@ -206,6 +207,10 @@ impl Command {
             Self::RestoreInPlace => {
                 let options = RestoreOptions::default().with_replace(true);
                 operator::restore(console, file, &target.dir, &options).await.map(drop)
+            }
+            Self::RecoverGroup(name) => {
+                target.group = Some(name.into());
+                operator::recover(console, &target).await
             }
             Self::Recover => operator::recover(console, &target).await,
         }
