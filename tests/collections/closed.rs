@@ -4,6 +4,7 @@ mod advertising;
 mod corrupt;
 mod hidden_data;
 mod hosts;
+mod migrated;
 mod procedures;
 mod redundancy;
 mod retiring;

@@ -1,6 +1,6 @@
 //! The manual's steps from a plain type to `Cbor`.
 
-mod recipe;
+pub(super) mod recipe;
 
 use std::time::Duration;
 
@@ -56,10 +56,13 @@ fn a_migrated_map_gains_a_field_in_a_rolling_deployment() {
     let hosts = hosts_with_plain_items(&mut nodes);
     let maps = migrate_all(&mut nodes, hosts);
     assert!(maps.iter().all(|(_, new)| new.len() == ENTRIES as usize));
-    nodes.wait(maps[1].0.delete()).expect("deleted");
+    for host in hosts {
+        nodes.stop(host);
+    }
+    let maps = hosts.map(|host| Map::<String, Cbor<Item>>::new(&nodes.start(host), "stock"));
 
     let mut upgraded = Vec::new();
-    for (host, (_, previous)) in hosts.into_iter().zip(&maps) {
+    for (host, previous) in hosts.into_iter().zip(&maps) {
         nodes.wait(previous.admin().redundant());
         nodes.stop(host);
         let network = nodes.start(host);
