@@ -49,6 +49,25 @@ fn grp_132_closed_voters_are_named_and_opening_one_is_the_remedy() {
 }
 
 #[test]
+fn grp_132_voters_that_have_just_closed_are_named_and_nothing_is_deleted_later() {
+    for survivor in 0..3 {
+        let mut hosts = three_servers(6);
+        let maps = open_job(&hosts);
+        hosts.fill(&maps);
+        let mut maps = Vec::from(maps);
+        let map = maps.swap_remove(survivor);
+        let entries = map.len();
+        drop(maps);
+        hosts.pass(SECOND);
+        assert_refused(&mut hosts, map.delete());
+
+        let reopened = Numbers::new(&hosts.node_at((survivor + 1) % 3), "job");
+        hosts.pass(10 * SECOND);
+        assert!(reopened.is_online() && entries > 0 && reopened.len() == entries);
+    }
+}
+
+#[test]
 fn grp_132_a_collection_of_a_closed_store_is_refused_in_the_same_way() {
     let mut hosts = three_servers(2);
     let open = |hosts: &Cluster, at| <Store>::new(&hosts.node_at(at), "job");

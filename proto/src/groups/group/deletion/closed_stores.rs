@@ -55,6 +55,7 @@ pub(super) fn closed_on(member: &LocalMember, cx: &mut Cx<'_>) -> Option<Vec<Pee
             peers = member.bonds.peers_with_stores(cx);
             peers.retain(|peer| !is_voter(peer) && !member.bonds.is_store_settled(peer));
         }
+        peers.extend(closed_quorum(member, cx));
     } else if !member.cluster.is_loading() {
         peers = member.bonds.peers_with_stores(cx);
         peers.retain(|peer| {
@@ -62,6 +63,21 @@ pub(super) fn closed_on(member: &LocalMember, cx: &mut Cx<'_>) -> Option<Vec<Pee
         });
     }
     (!peers.is_empty()).then(|| peers.into_iter().collect())
+}
+
+/// Returns the voters that have the group closed, if the others are no quorum. A leader is still known
+/// for a while then, and an entry that it appends would take effect when they open the group.
+fn closed_quorum(member: &LocalMember, cx: &mut Cx<'_>) -> BTreeSet<PeerId> {
+    let Some(raft) = member.cluster.raft() else { return BTreeSet::new() };
+    let voters: BTreeSet<_> = raft.membership().seats().iter().map(|seat| seat.peer).collect();
+    let mut closed = member.bonds.peers_with_stores(cx);
+    closed.retain(|peer| voters.contains(peer) && is_closed_on(member, peer, cx));
+    // Only the leader needs a bond with each voter that responds.
+    let is_lost = |peer: &PeerId| {
+        member.cluster.leads() && *peer != cx.me && member.bonds.get(peer).is_none()
+    };
+    let absent = voters.iter().filter(|peer| closed.contains(peer) || is_lost(peer)).count();
+    if 2 * absent >= voters.len() { closed } else { BTreeSet::new() }
 }
 
 /// Returns true if the group was deleted before, and enough nodes to found it are known to be without
