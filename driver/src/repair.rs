@@ -44,6 +44,9 @@ const ATTEMPTS: usize = 3;
 /// How long a repair may take, in addition to the time of reading the store at [`READ_RATE`].
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// The reason why a closed store is not repaired.
+pub(crate) const CLOSED: &str = "the group is not open on this node";
+
 /// The stores of a node that are open, and the damage that was found in its files.
 #[derive(Debug)]
 pub(crate) struct Repairs {
@@ -228,7 +231,7 @@ impl Repairs {
 
     /// Replaces the snapshot and the log of a store, and checks the new files.
     async fn rewrite(&self, id: GroupId, bytes: u64) -> Result<(), String> {
-        let (path, store) = self.find(&id).ok_or("the group is not open on this node")?;
+        let (path, store) = self.find(&id).ok_or(CLOSED)?;
         let (done, rewritten) = oneshot::channel();
         store.rewrite(done);
         drop(store);

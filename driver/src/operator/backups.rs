@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use chrono::{DateTime, Utc};
-use mosaik_proto::PeerId;
+use mosaik_proto::{PeerId, Short};
 
 use super::{
     console::{Console, ask},
@@ -17,6 +17,7 @@ use super::{
 use crate::{
     backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
     groups::control::{GroupState, Operation, Response, Scope},
+    repair,
 };
 
 /// Saves a running or stopped member to `file`. Unless `allow_stale` is set, a running member first
@@ -79,8 +80,17 @@ pub(super) async fn save_repairing(
                 "The node has repaired the corrupt files of group {group}; check the disk."
             )),
             Err(why) => {
+                let advice = if why == repair::CLOSED {
+                    format!(
+                        "Have the program open it here and on its other members, which refill it, or give \
+                         this copy up with `mosaik forget DIR --group {}`. Then repeat the command",
+                        Short(&group)
+                    )
+                } else {
+                    "Repeat the command once its log reports a repair".into()
+                };
                 console.err(&format!(
-                    "The node has not repaired group {group}: {}. Repeat the command once its log reports a repair.",
+                    "The node has not repaired group {group}: {}. {advice}.",
                     format::clean(&why)
                 ));
                 return Err(error);

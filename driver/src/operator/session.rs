@@ -60,7 +60,7 @@ impl<'a> Session<'a> {
             let _waiting = self.console.waiting("the node");
             node.groups().await?
         };
-        groups.extend(self.target.stored_except(&groups)?);
+        groups.extend(self.target.readable_except(&groups)?);
         self.target.select(groups)
     }
 

@@ -43,25 +43,17 @@ impl Target {
         .into())
     }
 
-    /// All groups that have storage in the directory.
+    /// All groups that have storage in the directory. A corrupt one is marked as blocked.
     pub(super) fn stored(&self) -> Fallible<Vec<GroupState>> {
         match backup::list(&self.dir) {
             Err(backup::Error::NoGroups { .. }) => Ok(Vec::new()),
+            Err(error) if error.damaged_group().is_some() => self.readable_except(&[]),
             groups => Ok(groups?.iter().map(closed).collect()),
         }
     }
 
-    /// The groups that have storage in the directory, and are not among the `open` ones.
-    pub(super) fn stored_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
-        let mut groups = Vec::new();
-        for group in self.named_except(open)? {
-            groups.extend(self.read(&group)?);
-        }
-        Ok(groups)
-    }
-
-    /// Like [`stored_except`](Self::stored_except), with only ids and names. It reads no log, so it
-    /// is fast and works on corrupt stores.
+    /// The ids and names of the groups that have storage in the directory, and are not among the `open`
+    /// ones. It reads no log, so it is fast and works on corrupt stores.
     pub(super) fn named_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
         let open: BTreeSet<_> = open.iter().map(|group| group.id).collect();
         let mut stores = closed_store::all(&self.dir)?;
@@ -73,7 +65,7 @@ impl Target {
         Ok(groups.collect())
     }
 
-    /// Like [`stored_except`](Self::stored_except), but a corrupt store is only marked as blocked.
+    /// Like [`named_except`](Self::named_except), with what the logs say. A corrupt store is marked as blocked.
     pub(super) fn readable_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
         let read = |group: GroupState| match self.read(&group) {
             Ok(stored) => stored,

@@ -65,3 +65,24 @@ fn store_85_recovery_says_that_other_voters_may_have_a_longer_prefix() {
     site.cluster.pass(Duration::from_secs(10));
     site.expect(0, Command::RecoverGroup("november"), 0, &advice);
 }
+
+#[test]
+fn a_corrupt_closed_map_is_listed_and_a_backup_names_remedies_that_work() {
+    let mut site = Site::new(4);
+    let november = site.filled("november");
+    site.close(november);
+    site.corrupt(0, "wal");
+    let _december = site.filled("december");
+    let listing = ["december", "november", "is corrupt"];
+    site.expect(0, Command::Groups, 0, &listing);
+    site.expect(0, Command::Backup, 2, &["open it", "mosaik forget"]);
+    site.cluster.stop(HostId(0));
+    site.expect(0, Command::Groups, 0, &listing);
+
+    site.cluster.start(HostId(0));
+    let _reopened = site.open("december", &[0]);
+    let november = site.open("november", &[0, 1, 2]);
+    site.expect(0, Command::WaitRedundant, 0, &[]);
+    site.assert_filled(&november[0]);
+    site.expect(0, Command::Backup, 0, &["november#"]);
+}

@@ -34,6 +34,7 @@ pub(super) struct Site {
 
 #[derive(Clone, Debug)]
 pub(super) enum Command {
+    Groups,
     WaitRedundant,
     Retire,
     RemoveMember(String),
@@ -185,6 +186,12 @@ impl Command {
         let mut target = Target { dir: "/data".into(), group: None, timeout: TIMEOUT };
         let file = Path::new(BACKUP);
         match self {
+            Self::Groups => {
+                for group in operator::groups(console, &target, None).await? {
+                    console.out(&format!("{:?}: {:?}", group.name, group.blocked));
+                }
+                Ok(())
+            }
             Self::WaitRedundant => {
                 for group in operator::groups(console, &target, Some(Goal::Redundant)).await? {
                     console.out(&format!(
