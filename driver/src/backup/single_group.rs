@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use mosaik_proto::{ids::GroupId, time::UnixMillis};
+use mosaik_proto::{groups::Tombstone, ids::GroupId, time::UnixMillis};
 
 use super::{
     dir_reader::{self, Source},
@@ -13,7 +13,7 @@ use super::{
     manifest::{GroupInfo, Manifest, Phase},
 };
 use crate::{
-    groups::persist::{store_label::About, tombstone_file::StoredTombstones},
+    groups::persist::{store_label::About, store_removal, tombstone_file::StoredTombstones},
     shared::data_dir,
     storage::{StoreError, directory::Directory},
 };
@@ -79,15 +79,30 @@ pub(super) fn check(
         }
     }
     let is_unused = !data_dir::has_data(&dir).map_err(Error::io(&dir))?;
-    if replace || is_unused || time_after_deletion(&dir, group.id).is_some() {
+    if replace || is_unused || is_deleted(manifest, group, &dir)? {
         return Ok(());
     }
     Err(Error::NoDeletionRecord { dir, group: group.id })
 }
 
+/// Returns true if `dir` has a tombstone of the group, and no sign of a generation after it.
+fn is_deleted(manifest: &Manifest, group: &GroupInfo, dir: &Path) -> Result<bool, Error> {
+    let forgotten = store_removal::last_set_aside(dir, group.id).map_err(Error::io(dir))?;
+    Ok(tombstones(dir, group.id).iter().any(|tombstone| {
+        let follows_backup =
+            Some(tombstone.lineage) == group.lineage || tombstone.at >= manifest.created;
+        follows_backup && forgotten.is_none_or(|time_ms| time_ms < tombstone.at.0)
+    }))
+}
+
+fn tombstones(dir: &Path, group: GroupId) -> Vec<Tombstone> {
+    let mut tombstones = StoredTombstones::load(&Directory::read_only(dir)).tombstones;
+    tombstones.retain(|tombstone| tombstone.ids.contains(&group));
+    tombstones
+}
+
 /// Returns a time that, in microseconds, exceeds all indexes of the deleted group, if `dir` has its tombstone.
 pub(super) fn time_after_deletion(dir: &Path, group: GroupId) -> Option<UnixMillis> {
-    let tombstones = StoredTombstones::load(&Directory::read_only(dir)).tombstones;
-    let own = tombstones.into_iter().filter(|tombstone| tombstone.ids.contains(&group));
+    let own = tombstones(dir, group).into_iter();
     own.map(|tombstone| UnixMillis(tombstone.claim().floor() / 1_000 + 1)).max()
 }

@@ -31,14 +31,15 @@ pub async fn backup(
 ) -> Result<Manifest, Failure> {
     let target = &Target { dir: dir.to_owned(), group: None, timeout };
     let session = Session { console, target };
-    let (synced, elsewhere) =
-        if allow_stale { Default::default() } else { barrier(&session).await? };
+    let barrier = if allow_stale { None } else { barrier(&session).await? };
+    let has_barrier = barrier.is_some();
+    let (synced, elsewhere) = barrier.unwrap_or_default();
     let manifest = save_repairing(&session, file).await?;
     for group in &manifest.groups {
         let confirmed = synced.iter().any(|synced| synced.id == group.id);
         let caveat = if confirmed { "" } else { " (other members may have later writes)" };
         console.out(&format!("{}{caveat}", describe(group)));
-        if !confirmed && !synced.is_empty() && !group.eventual && !group.last.is_zero() {
+        if !confirmed && has_barrier && !group.eventual && !group.last.is_zero() {
             let name = title(&target::closed(group));
             console.err(&format!(
                 "{name}: warning: it is not open, so no quorum has confirmed this copy. To be sure \
@@ -100,12 +101,12 @@ pub(super) async fn save_repairing(
 }
 
 /// Waits until a running node has every acknowledged write on disk, and returns its open groups
-/// and the fellow voters that store others.
-async fn barrier(session: &Session<'_>) -> Fallible<(Vec<GroupState>, Vec<PeerId>)> {
+/// and the fellow voters that store others. Returns `None` for a stopped node.
+async fn barrier(session: &Session<'_>) -> Fallible<Option<(Vec<GroupState>, Vec<PeerId>)>> {
     const ADVICE: &str = "No backup was written. Pass --allow-stale to save what this member has";
     let Some(node) = session.connect()? else {
         session.target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
-        return Ok(Default::default());
+        return Ok(None);
     };
     let groups = {
         let _waiting = session.console.waiting("the node");
@@ -117,7 +118,7 @@ async fn barrier(session: &Session<'_>) -> Fallible<(Vec<GroupState>, Vec<PeerId
     for (group, result) in groups.iter().zip(results) {
         result.map_err(|why| format!("{}: {}. {ADVICE}", title(group), format::clean(&why)))?;
     }
-    Ok((groups, findings.unwrap_or_default().elsewhere))
+    Ok(Some((groups, findings.unwrap_or_default().elsewhere)))
 }
 
 /// Verifies a backup and lists its contents. With a `dir`, also checks that it can be restored there.

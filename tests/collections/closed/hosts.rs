@@ -41,6 +41,7 @@ pub(super) enum Command {
     Forget(&'static str),
     Backup,
     RestoreInPlace,
+    RestoreGroup(&'static str),
     Recover,
     RecoverGroup(&'static str),
 }
@@ -213,6 +214,10 @@ impl Command {
             }
             Self::RestoreInPlace => {
                 let options = RestoreOptions::default().with_replace(true);
+                operator::restore(console, file, &target.dir, &options).await.map(drop)
+            }
+            Self::RestoreGroup(name) => {
+                let options = RestoreOptions::default().with_group(name);
                 operator::restore(console, file, &target.dir, &options).await.map(drop)
             }
             Self::RecoverGroup(name) => {

@@ -145,3 +145,20 @@ fn removing_a_voter_does_not_wait_for_an_empty_group_that_it_led() {
     let output = site.expect(survivor, Command::RemoveMember(leader), 2, &["no quorum"]);
     assert!(output.elapsed < Duration::from_secs(10), "{output:?}");
 }
+
+#[test]
+fn store_73_a_tombstone_says_nothing_of_a_later_generation() {
+    let mut site = Site::new(8);
+    let first = site.filled("november");
+    site.expect(0, Command::Backup, 0, &[]);
+    site.cluster.wait(first[0].delete()).expect("deleted");
+    site.close(first);
+    let second = site.filled("november");
+    site.close(second);
+    site.expect(1, Command::Backup, 0, &["november#", "it is not open"]);
+    for host in [0, 1] {
+        site.cluster.stop(HostId(host));
+        site.expect(host, Command::Forget("november"), 0, &[]);
+        site.expect(host, Command::RestoreGroup("november"), 2, &["has no record"]);
+    }
+}

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{Fsync, host::fs};
+use mosaik_proto::{Fsync, host::fs, ids::GroupId};
 
 use super::{store_dir, store_label::store_id};
 use crate::storage::file_lock::FileLock;
@@ -44,6 +44,18 @@ pub(crate) fn set_aside(store: &Path, time_ms: u64) -> io::Result<()> {
 /// Returns the path to which [`set_aside`] moves a store.
 pub(crate) fn aside(store: &Path, time_ms: u64) -> PathBuf {
     store.with_extension(format!("forgotten-{time_ms}"))
+}
+
+/// Returns the time at which a store was last [set aside](set_aside), if its files are still there.
+pub(crate) fn last_set_aside(data_dir: &Path, id: GroupId) -> io::Result<Option<u64>> {
+    let prefix = format!("{id}.forgotten-");
+    let mut last = None;
+    for entry in fs::read_dir(data_dir)? {
+        let name = entry?.file_name();
+        let time_ms = name.to_str().and_then(|name| name.strip_prefix(&prefix)?.parse().ok());
+        last = last.max(time_ms);
+    }
+    Ok(last)
 }
 
 /// Finishes the removals in a data directory that a crash has interrupted.
