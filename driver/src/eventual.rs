@@ -21,6 +21,7 @@
 //! | `loop_handler` | moves inputs and reports between the members and the protocol core |
 
 mod conflicts;
+pub(crate) mod copies;
 pub(crate) mod loop_handler;
 mod member;
 mod metrics;

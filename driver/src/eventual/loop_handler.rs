@@ -304,6 +304,11 @@ impl Running {
             self.changes.drain(..).for_each(|changes| view.record(changes));
             view.unavailable = unavailable;
             view.fault.clone_from(&self.fault);
+            for old in &view.status.neighbours {
+                if status.neighbours.iter().all(|new| new.peer != old.peer) {
+                    view.copies.add(old);
+                }
+            }
             (replace(&mut view.content, content), replace(&mut view.status, status))
         });
     }

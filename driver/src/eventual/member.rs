@@ -17,6 +17,7 @@ use mosaik_proto::{
 };
 
 use super::{
+    copies::Copies,
     store::{Event, Store},
     write_queue::{Failure, WriteQueue},
 };
@@ -75,6 +76,8 @@ pub struct View {
     pub not_handed_over: u64,
     /// The reason why the storage is failing.
     pub(super) fault: Option<String>,
+    /// What the former neighbors store.
+    pub(super) copies: Copies,
     /// The number of lists of changes and resets so far.
     pub(super) version: Index,
     /// The number of watches, and the recent changes. `None` while there is no watch.
@@ -203,11 +206,25 @@ impl Member {
     /// Fails the writes that are not applied, ends the watches, and closes the store.
     pub(super) fn close(&self) {
         self.writes.refuse(Some(Failure::Closed));
-        self.change(|view| {
-            (view.closed, view.status.neighbours) = (true, Vec::new());
+        let copies = self.change(|view| {
+            view.closed = true;
             (view.status.joined, view.status.synced) = (false, false);
+            for neighbour in std::mem::take(&mut view.status.neighbours) {
+                view.copies.add(&neighbour);
+            }
+            std::mem::take(&mut view.copies)
         });
-        self.store.get().into_iter().for_each(Store::close);
+        if let Some(store) = self.store.get() {
+            store.save_copies(copies);
+            store.close();
+        }
+    }
+
+    /// Has this many neighbors confirm the writes that are on their disks.
+    pub(super) fn track_persisted(&self, members: usize) {
+        if self.durable_wanted.fetch_max(members, Ordering::SeqCst) < members {
+            self.writes.notify();
+        }
     }
 }
 

@@ -6,8 +6,8 @@ use std::{
 };
 
 use mosaik_proto::{
-    discovery::EntryError,
-    eventual::{Config, collection_id},
+    discovery::{Abilities, EntryError},
+    eventual::{Config, Neighbour, collection_id},
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
     inspect::{Cause, Membership, Role, Topic},
@@ -285,12 +285,21 @@ impl Eventual for Registry {
 
     fn replicated(&self, id: &GroupId) -> GroupFuture<()> {
         let member = self.first(id);
+        let catalog = self.shared.catalog();
+        // An older version does not say whether it has storage.
+        let is_older = move |peer: &Neighbour| {
+            let entry = catalog.get(&peer.peer);
+            entry.is_some_and(|entry| !entry.abilities().has(Abilities::EVENTUAL_RESUME))
+        };
         Box::pin(async move {
             let Some(member) = member else { return std::future::pending().await };
             let seen =
                 member.until(|view| view.is_online().then(|| view.content.seen().clone())).await;
-            let has_all =
-                |view: &View| view.status.neighbours.iter().any(|peer| peer.has.covers(&seen));
+            member.track_persisted(1);
+            let stores_all = |peer: &Neighbour| {
+                peer.persisted.covers(&seen) || peer.has.covers(&seen) && is_older(peer)
+            };
+            let has_all = |view: &View| view.status.neighbours.iter().any(stores_all);
             member.until(|view| (seen.is_empty() || has_all(view)).then_some(())).await;
         })
     }

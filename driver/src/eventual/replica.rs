@@ -1,6 +1,6 @@
 //! The untyped handle of an eventual collection.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use mosaik_proto::{
     collections::Growth,
@@ -108,9 +108,7 @@ impl Observer {
 
     /// Makes the replica find this many members with storage, and track what they have synced.
     pub fn track_persisted(&self, members: usize) {
-        if self.0.durable_wanted.fetch_max(members, Ordering::SeqCst) < members {
-            self.0.writes.notify();
-        }
+        self.0.track_persisted(members);
     }
 
     /// Waits until `ready` returns true. Cancel safe.

@@ -18,6 +18,7 @@ use mosaik_proto::{
     },
 };
 
+use super::copies::Copies;
 use crate::{
     repair::{self, OpenStore, Registration, Rewritten},
     runtime::blocking::Background,
@@ -166,6 +167,15 @@ impl Store {
             (now.snapshot > before || now.failed || now.closed).then_some(now.snapshot > before)
         };
         async move { self.progress.until(begun).await && self.flushed().await }
+    }
+
+    /// Records what other members store.
+    pub(super) fn save_copies(&self, copies: Copies) {
+        lock(&self.state).send(Request::Call(Box::new(move |store| {
+            if let Some(Err(error)) = store.directory().map(|path| copies.save(path)) {
+                tracing::debug!(%error, "cannot record the copies of the collection");
+            }
+        })));
     }
 
     /// Closes the store when its jobs are done, or after a timeout if the disk hangs.
@@ -442,7 +452,7 @@ impl State {
 }
 
 /// Merges a snapshot and the records after it.
-fn read(
+pub(super) fn read(
     snapshot: Option<&dyn SnapshotReader>,
     runs: &[Run],
 ) -> Result<eventual::State, StoreError> {

@@ -10,6 +10,7 @@ use std::{
 
 use mosaik_proto::host::fs;
 
+use super::copies::Copies;
 use crate::{
     groups::{
         Versioned,
@@ -71,6 +72,9 @@ impl Owner for StoreDir {
         }
         if let Err(error) = self.about.write(path) {
             tracing::debug!(?path, %error, "cannot record the name of the collection");
+        }
+        if let Err(error) = Copies::create(path) {
+            tracing::debug!(?path, %error, "cannot record the copies of the collection");
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ use super::{
     state_machine::StateMachine as _,
     wait_conditions::GroupFuture,
 };
-use crate::discovery::Discovery;
+use crate::{discovery::Discovery, eventual::copies};
 
 /// The time in which a node that is said to hold a store has to respond.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,7 +51,7 @@ pub(crate) trait Eventual: Send + Sync {
     /// Returns the collections that are open.
     fn list(&self) -> Vec<OpenGroup>;
 
-    /// Resolves when another member has all that this replica has now.
+    /// Resolves when another member has on its disk all that this replica has now.
     fn replicated(&self, id: &GroupId) -> GroupFuture<()>;
 
     /// Starts the compaction of a collection, if it is open.
@@ -119,8 +119,8 @@ impl<'a> Audit<'a> {
         let results = join_all(waits).await;
         for (group, _) in eventual.iter().zip(results).filter(|(_, result)| result.is_none()) {
             let reason = format!(
-                "no other member has all writes of this eventual collection. Open it on a host \
-                 that stays, and retry. If it is no longer needed, close it and run {}",
+                "no other member has all writes of this eventual collection on its disk. Open it on a host \
+                 that has a data directory and stays, and retry. If it is no longer needed, close it and run {}",
                 forget(&group.id)
             );
             risks.push(group.at_risk(reason));
@@ -133,23 +133,28 @@ impl<'a> Audit<'a> {
     pub(crate) async fn of_redundancy(&self) -> Vec<DataAtRisk> {
         let mut risks = Vec::from_iter(self.failure.clone());
         let needed: Vec<_> = self.closed.iter().filter(|store| self.is_needed(store)).collect();
-        let peers = self.probe(needed.iter().flat_map(|store| self.holders(store)).collect()).await;
+        let raft = needed.iter().filter(|store| store.content == Content::Raft);
+        let peers = self.probe(raft.flat_map(|store| self.other_voters(store)).collect()).await;
+        let mut eventual = Vec::new();
         for store in needed {
             if let Some(error) = self.verify(store).await {
                 risks.push(at_risk(store, &unreadable(&error)));
                 continue;
             }
-            let holds = |peer: &PeerEntry| may_hold(peer, store);
             let why = match &store.content {
                 Content::Raft => self.missing_voters(store, &peers),
-                // Such a store is not advertised, so there is nothing to compare it with.
-                Content::Eventual if store.summary.is_zoned => None,
-                Content::Eventual if peers.iter().any(holds) => None,
-                Content::Eventual => Some("no other reachable node stores it".into()),
+                Content::Eventual => {
+                    eventual.push((store, self.complete_copies(store).await));
+                    None
+                }
                 Content::Unreadable(error) => Some(unreadable(error)),
             };
             risks.extend(why.map(|why| at_risk(store, &why)));
         }
+        let checks = eventual.into_iter().map(|(store, copies)| async move {
+            Some(at_risk(store, &self.missing_copy(store, copies).await?))
+        });
+        risks.extend(join_all(checks).await.into_iter().flatten());
         risks.extend(self.unrepaired());
         risks.extend(self.hidden_data());
         risks
@@ -240,16 +245,42 @@ impl<'a> Audit<'a> {
         self.open.iter().filter_map(risk).collect()
     }
 
-    /// Returns the other nodes that should have a copy of a store.
-    fn holders(&self, store: &ClosedStore) -> Vec<PeerId> {
+    fn other_voters(&self, store: &ClosedStore) -> Vec<PeerId> {
+        let voters = store.summary.voters.iter().copied();
+        voters.filter(|peer| *peer != self.registry.shared.me).collect()
+    }
+
+    /// Returns the members that had all writes of an eventual store, if that was recorded.
+    async fn complete_copies(&self, store: &ClosedStore) -> Option<Vec<PeerId>> {
         let shared = &self.registry.shared;
-        let is_other = |peer: &PeerId| *peer != shared.me;
-        if store.content != Content::Eventual {
-            return store.summary.voters.iter().copied().filter(is_other).collect();
+        let path = shared.data_dir.as_ref()?.dir().join(store.id.to_string());
+        let copies = shared.background.run_and_wait(move || copies::complete(&path)).await;
+        copies.unwrap_or(Some(Vec::new()))
+    }
+
+    /// Says why the writes of an eventual store may be on this node alone.
+    async fn missing_copy(
+        &self,
+        store: &ClosedStore,
+        complete: Option<Vec<PeerId>>,
+    ) -> Option<String> {
+        // A store in a zone is not advertised, so only its own record names other members.
+        let is_zoned = store.summary.is_zoned;
+        if is_zoned && complete.is_none() {
+            return None;
         }
-        let catalog = shared.catalog();
-        let holders = catalog.peers().filter(|peer| may_hold(peer, store));
-        holders.map(PeerEntry::id).filter(is_other).take(EVENTUAL_PROBES).collect()
+        let holds = |peer: &PeerEntry| {
+            peer.id() != self.registry.shared.me
+                && complete.as_ref().is_none_or(|complete| complete.contains(&peer.id()))
+                && (is_zoned || may_hold(peer, store))
+        };
+        let holders = {
+            let catalog = self.registry.shared.catalog();
+            let holders = catalog.peers().filter(|peer| holds(peer));
+            holders.map(PeerEntry::id).take(EVENTUAL_PROBES).collect()
+        };
+        let is_held = self.probe(holders).await.iter().any(holds);
+        (!is_held).then(|| "no other reachable node is known to store all of its writes".into())
     }
 
     /// Returns the current records of the peers that respond. The catalog alone is not enough,
@@ -268,7 +299,7 @@ impl<'a> Audit<'a> {
     /// Says why the voters of a closed store cannot lose one of them.
     fn missing_voters(&self, store: &ClosedStore, peers: &[PeerEntry]) -> Option<String> {
         let voters = store.summary.voters.len();
-        let mut missing = self.holders(store);
+        let mut missing = self.other_voters(store);
         missing.retain(|id| !peers.iter().any(|peer| peer.id() == *id && may_hold(peer, store)));
         if missing.is_empty() {
             return (voters < 3)

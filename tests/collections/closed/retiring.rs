@@ -4,6 +4,7 @@ use mosaik::collections::eventual;
 use mosaik_sim::HostId;
 
 use super::hosts::{Command, Site};
+use crate::common::simulated_nodes::Nodes;
 
 #[test]
 fn grp_120_retiring_fails_until_a_closed_map_is_opened() {
@@ -87,4 +88,51 @@ fn an_eventual_collection_is_handed_over_before_a_node_retires() {
     site.cluster.stop(HostId(0));
     let node = site.node(1);
     assert_eq!(site.cluster.wait(node.data_at_risk()), []);
+}
+
+#[test]
+fn grp_120_a_member_without_storage_does_not_take_over_an_eventual_collection() {
+    let mut site = Site::new(5);
+    let seen = eventual::Set::<u32>::new(&site.node(0), "seen");
+    let client = site.cluster.start_node(|builder| builder).network;
+    let in_memory = eventual::Set::<u32>::new(&client, "seen");
+    site.cluster.wait(seen.insert(7)).expect("stored");
+    site.cluster.wait_until(|| in_memory.contains(&7));
+    site.expect(0, Command::Retire, 1, &["seen#", "on its disk"]);
+    let _durable = eventual::Set::<u32>::new(&site.node(1), "seen");
+    site.expect(0, Command::Retire, 0, &[]);
+}
+
+#[test]
+fn grp_120_stale_copies_do_not_make_a_closed_eventual_collection_redundant() {
+    for crashes in [false, true] {
+        let mut site = Site::new(6);
+        let open = |site: &Site, host| eventual::Set::<u32>::new(&site.node(host), "seen");
+        let risks = |site: &mut Site, host| {
+            let node = site.node(host);
+            site.cluster.wait(node.data_at_risk())
+        };
+        let seen = open(&site, 0);
+        let copies = [open(&site, 1), open(&site, 2)];
+        site.cluster.wait(seen.insert(1)).expect("stored");
+        site.cluster.wait_until(|| copies.iter().all(|copy| copy.contains(&1)));
+        site.close(copies);
+        site.cluster.wait(seen.insert(2)).expect("stored");
+        if crashes {
+            site.cluster.crash(HostId(0));
+            site.cluster.start(HostId(0));
+        }
+        site.close(seen);
+        let found = risks(&mut site, 0);
+        assert!(found.len() == 1 && found[0].reason.contains("all of its writes"), "{found:?}");
+        assert_eq!(risks(&mut site, 1), []);
+
+        let seen = open(&site, 0);
+        let copy = open(&site, 1);
+        site.cluster.wait_until(|| copy.contains(&2));
+        site.close(copy);
+        site.restart(0);
+        site.close(seen);
+        assert_eq!(risks(&mut site, 0), []);
+    }
 }
