@@ -134,7 +134,7 @@ impl JsonUsers {
         let follower = Follower::start(node, &self.home.name, self.shape);
         let mut rng = node.rng();
         // The keys that this process has tried to insert, and not to remove.
-        let mut keys = Vec::new();
+        let mut keys: Vec<Inserted> = Vec::new();
         loop {
             node.next_operation(self.pause).await;
             let key = (!keys.is_empty()).then(|| rng.below(keys.len() as u64) as usize);
@@ -144,14 +144,14 @@ impl JsonUsers {
                         node.note_error(error);
                     }
                 }
-                (1..=3, Some(_)) => self.get(node, &client, keys[keys.len() - 1]).await,
+                (1..=3, Some(_)) => self.get(node, &client, keys[keys.len() - 1].id).await,
                 (4, Some(at)) => self.remove(node, &client, &follower, keys.remove(at)).await,
                 _ => keys.push(self.insert(node, &client, &follower).await),
             }
         }
     }
 
-    async fn insert(&self, node: &Node, client: &Client, follower: &Follower) -> u64 {
+    async fn insert(&self, node: &Node, client: &Client, follower: &Follower) -> Inserted {
         let name = &self.home.name;
         let position = follower.position();
         let request = node.begin_read();
@@ -166,17 +166,20 @@ impl JsonUsers {
             }
         };
         write.finish(outcome(node, &result));
+        let is_acknowledged = result.is_ok();
         if let Ok(offset) = result {
             follower.expect(position, id, true);
             if let Some(offset) = offset {
                 request.check_token(offset);
             }
         }
-        id
+        Inserted { id, is_acknowledged }
     }
 
-    async fn remove(&self, node: &Node, client: &Client, follower: &Follower, id: u64) {
-        let position = follower.position();
+    async fn remove(&self, node: &Node, client: &Client, follower: &Follower, item: Inserted) {
+        let Inserted { id, is_acknowledged } = item;
+        // An insert without a result may still take effect after the removal.
+        let position = follower.position().filter(|_| is_acknowledged || follower.has(id));
         let removal = node.begin_removal(id);
         let result = client.map::<u64, u64>(&self.home.name).del(&id).await;
         removal.finish(outcome(node, &result));
@@ -231,4 +234,10 @@ fn outcome<T>(node: &Node, result: &Result<T, Error>) -> Outcome {
         _ if error.message().contains(&Rejection::DiskFull.to_string()) => Outcome::DiskFull,
         _ => Outcome::Refused,
     }
+}
+
+/// An item that a client has tried to insert.
+struct Inserted {
+    id: u64,
+    is_acknowledged: bool,
 }

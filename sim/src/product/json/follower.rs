@@ -51,6 +51,10 @@ impl Follower {
         state.is_open.then_some(Position(state.interruptions))
     }
 
+    pub(super) fn has(&self, id: u64) -> bool {
+        lock(&self.state).items.contains_key(&id)
+    }
+
     /// Demands the insert or the removal that was just acknowledged.
     pub(super) fn expect(&self, position: Option<Position>, id: u64, is_insert: bool) {
         if position.is_none() {
