@@ -33,6 +33,8 @@
 
 extern crate alloc;
 
+#[doc(hidden)]
+pub mod address;
 mod authorization;
 pub mod books;
 mod budget;

@@ -17,6 +17,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{
     NetworkId, PeerId,
+    address::Address,
     crypto::SecretKey,
     discovery::{self, LocalEntry},
     ids::{ChannelId, LinkId, Side},
@@ -221,8 +222,7 @@ impl Transport for StandaloneTransport {
         self.state.read(|state| {
             state.polled.as_ref().ok_or(DialError::Transport)?.local().dial(
                 peer,
-                addrs,
-                Vec::new(),
+                addrs.into_iter().map(Address::Udp).collect(),
                 false,
             )
         })?;

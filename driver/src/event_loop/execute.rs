@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 
 use mosaik_proto::{
-    PeerId, discovery,
+    PeerId,
+    address::Address,
+    discovery,
     node::{Action, Event, Output},
     streams::{Change, Report},
 };
@@ -123,8 +125,12 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             self.members.iter().for_each(|members| members.locate(peer));
         }
         let urgent = self.node.is_missing_member(&peer);
-        let tcp = self.node.catalog().get(&peer).map(|entry| entry.access().tcp);
-        self.links.dial(peer, addrs, tcp.unwrap_or_default(), urgent, self.books.resolver(peer));
+        // The released action carries only UDP addresses.
+        let mut addrs: Vec<_> = addrs.into_iter().map(Address::Udp).collect();
+        if let Some(entry) = self.node.catalog().get(&peer) {
+            addrs.extend(entry.addresses().filter(|addr| addr.is_tcp()));
+        }
+        self.links.dial(peer, addrs, urgent, self.books.resolver(peer));
     }
 }
 

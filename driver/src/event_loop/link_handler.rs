@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::Either;
 use mosaik_proto::{
     PeerId,
+    address::Address,
     ids::{self, ChannelId, LinkId},
     links::{Counter, LinkLimits},
     node::Event,
@@ -80,8 +81,7 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
     pub(crate) fn dial(
         &self,
         peer: PeerId,
-        addrs: Vec<SocketAddr>,
-        tcp: Vec<SocketAddr>,
+        mut addrs: Vec<Address>,
         urgent: bool,
         known: impl FnOnce(bool) -> BTreeSet<SocketAddr> + Send + 'static,
     ) {
@@ -94,14 +94,19 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
             Backend::Tasks(tasks) => Either::Right(Arc::clone(&tasks.registry)),
         };
         self.runtime.spawn(async move {
-            let (no_addrs, mut all) = (addrs.is_empty(), addrs);
-            let known = shared.background.run_and_wait(move || known(no_addrs)).await;
-            all.extend(known.into_iter().filter(|addr| !all.contains(addr)).collect::<Vec<_>>());
+            let no_udp = addrs.iter().all(|addr| addr.is_tcp());
+            let known = shared.background.run_and_wait(move || known(no_udp)).await;
+            for addr in known.into_iter().map(Address::Udp) {
+                if !addrs.contains(&addr) {
+                    addrs.push(addr);
+                }
+            }
             let failed = match dialler {
-                Either::Left(endpoint) => endpoint.dial(peer, all, tcp, urgent).err(),
+                Either::Left(endpoint) => endpoint.dial(peer, addrs, urgent).err(),
                 Either::Right(registry) => {
                     let Some(transport) = transport.upgrade() else { return };
-                    let dialled = transport.dial(peer, all).await;
+                    let udp = addrs.into_iter().filter_map(Address::udp).collect();
+                    let dialled = transport.dial(peer, udp).await;
                     dialled
                         .map(|link| link_task::start(&runtime, &registry, link, ids::Side::Dialer))
                         .err()

@@ -12,6 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use super::{Abilities, EndpointAddr, extensions::Functions, zone_only::Hidden};
 use crate::{
+    address::Address,
     crypto::{SecretKey, Signature},
     ids::{
         Digest, FunctionId, GroupId, NetworkId, PeerId, StreamId, Tag, TicketClass, TypeMark,
@@ -108,6 +109,13 @@ impl PeerEntry {
     #[must_use]
     pub fn address(&self) -> &EndpointAddr {
         &self.0.address
+    }
+
+    /// Returns the addresses at which the peer may be dialled, those for UDP first.
+    #[doc(hidden)]
+    pub fn addresses(&self) -> impl Iterator<Item = Address> {
+        let udp = self.address().addrs.iter().copied().map(Address::Udp);
+        udp.chain(self.access().tcp.into_iter().map(Address::Tcp))
     }
 
     /// Returns the tags that the peer advertises.

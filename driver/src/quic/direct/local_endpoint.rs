@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use mosaik_proto::{PeerId, crypto::SecretKey, links::DialError, reach::Route};
+use mosaik_proto::{PeerId, address::Address, crypto::SecretKey, links::DialError, reach::Route};
 use quinn::{AsyncUdpSocket as _, ClientConfig, ServerConfig};
 
 use super::{
@@ -139,7 +139,7 @@ impl LocalEndpoint {
 
     // --- dials -----------------------------------------------------------------------------
 
-    /// Asks the event loop to dial a peer at its UDP and TCP addresses. The loop reports the outcome
+    /// Asks the event loop to dial a peer at these addresses. The loop reports the outcome
     /// to the node.
     ///
     /// # Errors
@@ -147,54 +147,59 @@ impl LocalEndpoint {
     pub(crate) fn dial(
         &self,
         peer: PeerId,
-        addrs: Vec<SocketAddr>,
-        mut tcp: Vec<SocketAddr>,
+        mut addrs: Vec<Address>,
         urgent: bool,
     ) -> Result<(), DialError> {
-        tcp.extend(lock(&self.tcp_seeds).iter().filter(|(_, it)| **it == peer).map(|it| *it.0));
-        let (addrs, tcp) = (self.host.in_dial_order(addrs), self.host.in_dial_order(tcp));
-        if addrs.is_empty() && tcp.is_empty() {
+        for (addr, responder) in &*lock(&self.tcp_seeds) {
+            if *responder == peer {
+                addrs.push(Address::Tcp(*addr));
+            }
+        }
+        let addrs = self.in_dial_order(&addrs);
+        if addrs.is_empty() {
             return Err(DialError::NoAddress);
         }
         if self.system.simulated().is_some_and(SimulatedHost::fails_dial) {
             return Err(DialError::Transport);
         }
-        let udp = addrs.into_iter().filter_map(|addr| self.target(addr));
-        let targets = udp.chain(tcp.into_iter().map(|addr| self.tcp_target(addr))).collect();
+        let targets = addrs.into_iter().filter_map(|addr| self.target(addr)).collect();
         self.dial_requests
             .add(DialPurpose::Link { peer, urgent }, targets)
             .map_err(|_| DialError::Transport)
     }
 
-    /// Asks the event loop for the id of the peer that listens at an address.
-    pub(super) async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        self.identify_at(self.target(addr).ok_or(DialError::NoAddress)?).await
-    }
-
-    /// Like [`identify`](Self::identify) over TCP. Later dials of that peer try the address too.
-    pub(super) async fn identify_over_tcp(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        let peer = self.identify_at(self.tcp_target(addr)).await?;
-        let mut seeds = lock(&self.tcp_seeds);
-        if seeds.len() >= TCP_SEEDS {
-            seeds.pop_first();
-        }
-        seeds.insert(addr, peer);
-        Ok(peer)
-    }
-
-    async fn identify_at(&self, target: DialTarget) -> Result<PeerId, DialError> {
+    /// Asks the event loop for the id of the peer that listens at an address. Later dials of that
+    /// peer try a TCP address too.
+    pub(super) async fn identify(&self, addr: Address) -> Result<PeerId, DialError> {
+        let target = self.target(addr).ok_or(DialError::NoAddress)?;
         let answer = Arc::new(Watched::new(None));
         let purpose = DialPurpose::Identify(Arc::clone(&answer));
         self.dial_requests
             .add(purpose, VecDeque::from([target]))
             .map_err(|_| DialError::Transport)?;
-        answer.until(Option::take).await
+        let peer = answer.until(Option::take).await?;
+        if let Address::Tcp(addr) = addr {
+            let mut seeds = lock(&self.tcp_seeds);
+            if seeds.len() >= TCP_SEEDS {
+                seeds.pop_first();
+            }
+            seeds.insert(addr, peer);
+        }
+        Ok(peer)
     }
 
-    /// Sorts addresses for dialling and selects a socket for each. Unroutable addresses are
+    /// Sorts UDP addresses for dialling and selects a socket for each. Unroutable addresses are
     /// omitted.
     pub(super) fn targets(&self, addrs: Vec<SocketAddr>) -> VecDeque<DialTarget> {
-        self.host.in_dial_order(addrs).into_iter().filter_map(|addr| self.target(addr)).collect()
+        let addrs = self.host.in_dial_order(addrs).into_iter().map(Address::Udp);
+        addrs.filter_map(|addr| self.target(addr)).collect()
+    }
+
+    /// Sorts addresses for dialling, those for UDP first. Each transport has its own limit.
+    fn in_dial_order(&self, addrs: &[Address]) -> Vec<Address> {
+        let udp = self.host.in_dial_order(addrs.iter().filter_map(|addr| addr.udp()).collect());
+        let tcp = self.host.in_dial_order(addrs.iter().filter_map(|addr| addr.tcp()).collect());
+        udp.into_iter().map(Address::Udp).chain(tcp.into_iter().map(Address::Tcp)).collect()
     }
 
     /// Returns the parameters for dialling an address from a socket that was added after startup.
@@ -207,14 +212,16 @@ impl LocalEndpoint {
         DialTarget { carrier: Carrier::Port(port), addr, config: config.clone() }
     }
 
-    fn tcp_target(&self, addr: SocketAddr) -> DialTarget {
-        DialTarget { carrier: Carrier::Tcp, addr, config: self.client.tcp.clone() }
-    }
-
-    fn target(&self, addr: SocketAddr) -> Option<DialTarget> {
-        let config = self.system.for_path(&self.client, addr.ip()).clone();
-        let port = self.system.select_socket(&lock(&self.bound), addr)?;
-        Some(DialTarget { carrier: Carrier::Port(port), addr, config })
+    /// Returns the parameters for dialling an address, or `None` if no UDP socket has a route to it.
+    fn target(&self, address: Address) -> Option<DialTarget> {
+        let (carrier, config) = match address {
+            Address::Udp(addr) => {
+                let port = self.system.select_socket(&lock(&self.bound), addr)?;
+                (Carrier::Port(port), self.system.for_path(&self.client, addr.ip()))
+            }
+            Address::Tcp(_) => (Carrier::Tcp, &self.client.tcp),
+        };
+        Some(DialTarget { carrier, addr: address.socket(), config: config.clone() })
     }
 
     // --- sockets ---------------------------------------------------------------------------

@@ -10,6 +10,7 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
+    address::Address,
     crypto::SecretKey,
     links::{DialError, LinkLimits},
     wire::CloseCode,
@@ -113,11 +114,11 @@ impl Transport for PolledTransport {
     }
 
     async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        self.local.identify(addr).await
+        self.local.identify(Address::Udp(addr)).await
     }
 
     async fn identify_over_tcp(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        self.local.identify_over_tcp(addr).await
+        self.local.identify(Address::Tcp(addr)).await
     }
 
     /// Always returns `None`, because the event loop accepts links directly.
