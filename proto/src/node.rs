@@ -37,10 +37,13 @@ mod events;
 mod inspect;
 mod route;
 
+use alloc::{collections::BTreeSet, vec::Vec};
+
 use self::events::StepOutput;
 pub use self::events::{Action, Event, Output};
 use self::route::{Routed, Router};
 use crate::{
+    address::Address,
     core::{Core, Outbox},
     discovery::{self, Catalog, DiscoveryCore, EndpointAddr},
     eventual::{self, Collection, Replicas},
@@ -239,7 +242,22 @@ impl Node {
     /// The peers that groups need links to, with their last known addresses. A host may save them,
     /// and report them as [`Event::Found`] after a restart.
     pub fn members(&self) -> impl Iterator<Item = EndpointAddr> {
-        self.links.members()
+        let udp = |addrs: &BTreeSet<Address>| addrs.iter().filter_map(|addr| addr.udp()).collect();
+        self.links
+            .members()
+            .iter()
+            .map(move |(id, addrs)| EndpointAddr { id: *id, addrs: udp(addrs) })
+    }
+
+    /// Returns the last known addresses of a peer, which may have left the catalog.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_addresses(&self, peer: &PeerId) -> Vec<Address> {
+        let mut addrs = self.catalog().last_addrs(peer);
+        if addrs.is_empty() {
+            addrs.extend(self.links.members().get(peer).into_iter().flatten());
+        }
+        addrs
     }
 
     /// A counter that advances when [`members`](Self::members) has new addresses.

@@ -127,9 +127,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         let urgent = self.node.is_missing_member(&peer);
         // The released action carries only UDP addresses.
         let mut addrs: Vec<_> = addrs.into_iter().map(Address::Udp).collect();
-        if let Some(entry) = self.node.catalog().get(&peer) {
-            addrs.extend(entry.addresses().filter(|addr| addr.is_tcp()));
-        }
+        addrs.extend(self.node.last_addresses(&peer).into_iter().filter(|addr| addr.is_tcp()));
         self.links.dial(peer, addrs, urgent, self.books.resolver(peer));
     }
 }

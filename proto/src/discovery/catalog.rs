@@ -18,6 +18,7 @@ use super::{
     zone_only::Hidden,
 };
 use crate::{
+    address::Address,
     ids::{NetworkId, PeerId},
     limits,
     time::{Instant, Now},
@@ -239,9 +240,9 @@ impl Catalog {
     }
 
     /// Returns the last known addresses of a peer, even if it is marked down.
-    pub(crate) fn last_addrs(&self, peer: &PeerId) -> alloc::vec::Vec<core::net::SocketAddr> {
+    pub(crate) fn last_addrs(&self, peer: &PeerId) -> alloc::vec::Vec<Address> {
         match self.records.get(peer).map(|record| &record.held) {
-            Some(Stored::Entry(entry)) => entry.address().addrs.iter().copied().collect(),
+            Some(Stored::Entry(entry)) => entry.addresses().collect(),
             Some(Stored::Tombstone(_) | Stored::Floor(_)) | None => alloc::vec::Vec::new(),
         }
     }

@@ -8,6 +8,7 @@ use core::time::Duration;
 
 use super::{DiscoveryCore, Step, Timer, connect_reasons::ConnectReason};
 use crate::{
+    address::Address,
     ids::PeerId,
     limits,
     time::{Backoff, Instant},
@@ -181,7 +182,8 @@ impl DiscoveryCore {
         }
         self.timers.set(Timer::Redialled(peer), Some(step.now.mono + limits::ATTEMPT));
         // The record is hidden, so the links core cannot look up its addresses.
-        self.wants.add(peer, ConnectReason::Revive, self.catalog.last_addrs(&peer), step.out);
+        let udp = self.catalog.last_addrs(&peer).into_iter().filter_map(Address::udp);
+        self.wants.add(peer, ConnectReason::Revive, udp.collect(), step.out);
     }
 
     fn arm_budget(&mut self, step: &Step<'_>) {

@@ -141,8 +141,9 @@ impl LinksCore {
                 continue;
             }
             let known = env.catalog.get(&peer).map(|entry| &entry.address().addrs);
-            let known = known.or_else(|| self.urgent.members.get(&peer));
-            if let Some(addrs) = self.dialing.start(&peer, known, env.now.mono) {
+            let last = self.urgent.members.get(&peer);
+            let last = last.map(|addrs| addrs.iter().filter_map(|addr| addr.udp()).collect());
+            if let Some(addrs) = self.dialing.start(&peer, known.or(last.as_ref()), env.now.mono) {
                 self.paths.set_dialling(peer, Some(env.now.mono));
                 out.push(Output::Dial { peer, addrs });
             }

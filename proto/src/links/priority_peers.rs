@@ -1,10 +1,9 @@
 //! Group members and seeds, which are dialled without backoff for as long as they are wanted (LINK-19).
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use core::net::SocketAddr;
 
 use super::{Env, LinksCore};
-use crate::{discovery::EndpointAddr, ids::PeerId, limits};
+use crate::{address::Address, ids::PeerId, limits};
 
 /// The group members and seeds, which are redialled without backoff because a group may depend on
 /// them.
@@ -12,7 +11,7 @@ use crate::{discovery::EndpointAddr, ids::PeerId, limits};
 pub(super) struct Urgent {
     seeds: BTreeSet<PeerId>,
     /// Peers that groups want, with their last addresses, which outlive their catalog entries.
-    pub(super) members: BTreeMap<PeerId, BTreeSet<SocketAddr>>,
+    pub(super) members: BTreeMap<PeerId, BTreeSet<Address>>,
     version: u64,
 }
 
@@ -30,8 +29,8 @@ impl LinksCore {
         self
     }
 
-    pub(crate) fn members(&self) -> impl Iterator<Item = EndpointAddr> {
-        self.urgent.members.iter().map(|(id, addrs)| EndpointAddr { id: *id, addrs: addrs.clone() })
+    pub(crate) const fn members(&self) -> &BTreeMap<PeerId, BTreeSet<Address>> {
+        &self.urgent.members
     }
 
     pub(crate) const fn members_version(&self) -> u64 {
