@@ -5,11 +5,18 @@ pub(crate) mod links;
 pub(crate) mod nat_traversal;
 pub(crate) mod portmap;
 
-use std::{collections::BTreeSet, future::Future, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    future::Future,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use mosaik_proto::{
     PeerId,
+    address::Address,
     links::{DialError, DownReason, LinkLimits},
     wire::{CloseCode, Head},
 };
@@ -19,6 +26,16 @@ use crate::quic::Sockets;
 /// A callback that receives the close code of each connection refused before its handshake
 /// completes.
 pub type Refused = Arc<dyn Fn(CloseCode) + Send + Sync>;
+
+/// The flow in which a probe is sent. A load balancer chooses one backend for each flow.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flow {
+    /// The UDP socket or TCP connection that dials use.
+    Usual,
+    /// A UDP socket or TCP connection of its own.
+    New,
+}
 
 /// A transport, which dials and accepts connections. Each node has one.
 pub trait Transport: Send + Sync + 'static {
@@ -40,14 +57,16 @@ pub trait Transport: Send + Sync + 'static {
         std::future::ready(Err(DialError::Transport))
     }
 
-    /// Like [`identify`](Self::identify), for a seed that is reached over TCP.
+    /// Like [`identify`](Self::identify), at an address of either transport protocol. The next dial
+    /// of the peer also tries the TCP address or the new flow at which it has answered.
     #[doc(hidden)]
-    fn identify_over_tcp(
+    fn identify_at(
         &self,
-        addr: SocketAddr,
+        addr: Address,
+        flow: Flow,
     ) -> impl Future<Output = Result<PeerId, DialError>> + Send {
-        let _ = addr;
-        std::future::ready(Err(DialError::Transport))
+        let _ = flow;
+        async move { self.identify(addr.udp().ok_or(DialError::Transport)?).await }
     }
 
     /// Accepts the next incoming connection, whose peer has been authenticated. Returns `None`
@@ -63,6 +82,13 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Returns the addresses at which other nodes can reach this one.
     fn local_addrs(&self) -> BTreeSet<SocketAddr>;
+
+    /// Returns the IP addresses of the host as of the last [`local_addrs`](Self::local_addrs), that
+    /// of the default route first.
+    #[doc(hidden)]
+    fn host_ips(&self) -> Vec<IpAddr> {
+        Vec::new()
+    }
 
     /// Sets the resource limits for incoming connections; existing connections are kept. Until the
     /// first call, [`LinkLimits::default`] applies.

@@ -155,10 +155,14 @@ impl ReachCore {
                 self.mode = config.mode();
                 self.relay = Relay::new(config.relay_rate);
                 self.publisher.begin(config.first_advert(&interfaces));
-                self.addresses = Addresses::new(&config, interfaces);
+                self.addresses = Addresses::new(&config, &interfaces);
                 self.review(cx);
             }
-            Request::Interfaces(addrs) => self.on_interfaces(addrs, cx),
+            Request::Interfaces(addrs) => self.on_interfaces(&addrs, cx),
+            Request::HostIps(ips) => {
+                self.addresses.host_ips = ips;
+                self.review_soon(cx);
+            }
             Request::Woke => self.on_woke(cx),
             Request::Mapped(addr) => {
                 self.addresses.mapped = addr;
@@ -169,6 +173,9 @@ impl ReachCore {
             }
             Request::ArrivingOverTcp { link, peer, side, remote } => {
                 self.on_arriving_over_tcp(link, peer, side, remote, cx);
+            }
+            Request::ArrivingInSeparateFlow { link, peer, route } => {
+                self.on_arriving_in_separate_flow(link, peer, route, cx);
             }
             Request::BulkOverTcp { link, active } => self.on_bulk_over_tcp(link, active, cx),
             Request::Migrated { link, remote } => self.on_migrated(link, remote, cx),

@@ -14,6 +14,7 @@ use futures_util::{
 };
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
+    address::Address,
     books::dns::{Event, Operation, Peers, SeedFinder},
     discovery::{EndpointAddr, SearchEvent, SignedPeerEntry},
 };
@@ -23,7 +24,7 @@ use crate::{
     discovery::Catalog,
     runtime::Runtime,
     shared::Shared,
-    transport::{Transport, nat_traversal::state::ReachState},
+    transport::{Flow, Transport, nat_traversal::state::ReachState},
 };
 
 /// Resolves a seed's host name and probes the addresses whose peers are not connected,
@@ -34,19 +35,21 @@ pub(crate) async fn watch<R: Runtime, T: Transport>(
     reach: Arc<ReachState>,
     name: Name,
 ) {
-    let (mut finder, mut out) = (SeedFinder::new(name.unresolved()), Outbox::new());
+    let mut finder = SeedFinder::new(name.unresolved()).with_new_flows();
+    let mut out = Outbox::new();
     let (mut timer, mut running) = (runtime.timer(), FuturesUnordered::new());
     let (mut event, mut moves) = (Event::Changed, 0);
     while reach.is_running() {
         let changed = reach.status.listen();
         let moved = reach.moves.read(|now| std::mem::replace(&mut moves, *now) != *now);
-        let peers = Snapshot { local: reach.shared.me(), catalog: reach.shared.catalog() };
+        let peers =
+            Snapshot { local: reach.shared.me(), catalog: reach.shared.catalog(), reach: &reach };
         for event in moved.then_some(Event::Moved).into_iter().chain([event]) {
             finder.handle((runtime.mono(), &peers), event, &mut out);
         }
         drop(peers);
         for operation in out.drain() {
-            running.extend(execute(operation, &name, &reach.shared, &runtime, &transport));
+            running.extend(execute(operation, &finder, &name, &reach.shared, &runtime, &transport));
         }
         let done = pin!(async {
             match running.next().await {
@@ -62,6 +65,7 @@ pub(crate) async fn watch<R: Runtime, T: Transport>(
 /// Executes an operation, or returns a future for it if it has a result.
 fn execute<R: Runtime, T: Transport>(
     operation: Operation,
+    finder: &SeedFinder,
     name: &Name,
     shared: &Shared,
     runtime: &Arc<R>,
@@ -77,17 +81,10 @@ fn execute<R: Runtime, T: Transport>(
             }));
         }
         Operation::Identify(addr) => {
-            let (transport, is_tcp) = (transport.upgrade()?, name.is_tcp());
-            return Some(Box::pin(async move {
-                let result = match is_tcp {
-                    true => transport.identify_over_tcp(addr).await,
-                    false => transport.identify(addr).await,
-                };
-                if let Err(error) = &result {
-                    tracing::debug!(%addr, %error, "failed to connect to a seed address");
-                }
-                Event::Identified(addr, result)
-            }));
+            return Some(identify(transport.upgrade()?, finder.address(addr), Flow::Usual));
+        }
+        Operation::IdentifyInNewFlow(addr) => {
+            return Some(identify(transport.upgrade()?, finder.address(addr), Flow::New));
         }
         Operation::Update(seed) => shared.report_search(SearchEvent::Seed(seed)),
         Operation::Found(peer) => shared.found(vec![peer]),
@@ -97,13 +94,28 @@ fn execute<R: Runtime, T: Transport>(
     None
 }
 
-/// The node's own entry and its catalog at one point in time.
-struct Snapshot {
-    local: SignedPeerEntry,
-    catalog: Catalog,
+fn identify<T: Transport>(
+    transport: Arc<T>,
+    addr: Address,
+    flow: Flow,
+) -> BoxFuture<'static, Event> {
+    Box::pin(async move {
+        let result = transport.identify_at(addr, flow).await;
+        if let Err(error) = &result {
+            tracing::debug!(%addr, %error, "failed to connect to a seed address");
+        }
+        Event::Identified(addr.socket(), result)
+    })
 }
 
-impl Peers for Snapshot {
+/// The node's own entry and its catalog at one point in time.
+struct Snapshot<'a> {
+    local: SignedPeerEntry,
+    catalog: Catalog,
+    reach: &'a ReachState,
+}
+
+impl Peers for Snapshot<'_> {
     fn local(&self) -> &EndpointAddr {
         self.local.address()
     }
@@ -122,5 +134,23 @@ impl Peers for Snapshot {
 
     fn count(&self) -> usize {
         self.catalog.peers_count()
+    }
+
+    fn is_local(&self, addr: Address) -> bool {
+        self.reach.status.read(|status| status.local.contains(&addr))
+    }
+
+    fn is_external(&self, addr: Address) -> bool {
+        // The entry also has addresses that peers have confirmed. Its TCP addresses may be guesses.
+        let is_listed = addr.udp().is_some_and(|addr| self.local().addrs.contains(&addr));
+        is_listed || self.reach.status.read(|status| status.external.contains(&addr))
+    }
+
+    fn advertises(&self, peer: &PeerId, addr: Address) -> Option<bool> {
+        // A monitoring client bootstraps nothing, so one peer at an address is enough for it.
+        if self.local.is_guest() {
+            return Some(true);
+        }
+        Some(self.catalog.get(peer)?.addresses().any(|listed| listed == addr))
     }
 }

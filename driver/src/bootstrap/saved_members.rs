@@ -1,10 +1,11 @@
 //! The addresses of group members, saved in the data directory so that a restarted node finds its
 //! voters without a seed (DISC-59).
 
+mod file;
+
 use std::{
-    collections::BTreeMap,
-    io::{self, Read as _},
-    path::{Path, PathBuf},
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
     pin::pin,
     sync::{Arc, Weak},
     time::Duration,
@@ -16,24 +17,18 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use mosaik_proto::{
-    PeerId,
-    discovery::EndpointAddr,
-    host::fs::{self, File},
-    limits,
-    node::Node,
-    time::Instant,
+    PeerId, address::Address, discovery::EndpointAddr, limits, node::Node, time::Instant,
 };
 
+use self::file::Member;
 use crate::{
     shared::{Lifecycle, Shared},
     sync::watch::Watched,
-    transport::Transport,
+    transport::{Flow, Transport},
 };
 
-/// The name of the file, which has one `id@addr,addr` per line.
+/// The name of the file in the data directory.
 const FILE: &str = "peers";
-/// The maximum number of bytes read from the file.
-const FILE_BYTES: u64 = 1_024 * limits::SAVED_MEMBERS as u64;
 /// Shortest interval between two attempts to reach a saved member.
 const RETRY: Duration = Duration::from_millis(1_500);
 
@@ -45,7 +40,7 @@ pub(crate) struct SavedMembers {
 
 #[derive(Default)]
 struct Requests {
-    save: Vec<EndpointAddr>,
+    save: Vec<Member>,
     locate: Vec<PeerId>,
 }
 
@@ -70,7 +65,10 @@ impl SavedMembers {
     /// Saves the node's members if their addresses have changed.
     pub(crate) fn follow(&mut self, node: &Node) {
         if std::mem::replace(&mut self.version, node.members_version()) != self.version {
-            let members = node.members().filter(|member| !member.addrs.is_empty());
+            let members = node.members().map(|member| member.id);
+            let members = members
+                .map(|id| Member { id, addrs: BTreeSet::from_iter(node.last_addresses(&id)) });
+            let members = members.filter(|member| !member.addrs.is_empty());
             self.requests.change(|it| it.save = members.take(limits::SAVED_MEMBERS).collect());
         }
     }
@@ -88,8 +86,9 @@ async fn serve<T: Transport>(
     requests: &Watched<Requests>,
     path: PathBuf,
 ) {
-    let file = path.clone();
-    let mut saved = shared.background.run_and_wait(move || read(&file).unwrap_or_default()).await;
+    let source = path.clone();
+    let read = move || file::read(&source).unwrap_or_default();
+    let mut saved = shared.background.run_and_wait(read).await;
     let (mut retry_at, mut probes) = (BTreeMap::<PeerId, Instant>::new(), FuturesUnordered::new());
     loop {
         let next = pin!(requests.until(|it| {
@@ -103,8 +102,8 @@ async fn serve<T: Transport>(
         retry_at.retain(|_, at| *at > now);
         for member in saved.iter().filter(|member| locate.contains(&member.id)) {
             retry_at.entry(member.id).or_insert_with(|| {
-                let addrs = member.addrs.iter().take(limits::ADDRS_PER_PEER);
-                probes.extend(addrs.map(|addr| probe(shared, transport, member.id, *addr)));
+                let addrs = member.addrs.iter().take(2 * limits::ADDRS_PER_PEER);
+                probes.extend(addrs.map(|addr| probe(shared, transport, member.clone(), *addr)));
                 now + RETRY
             });
         }
@@ -112,9 +111,9 @@ async fn serve<T: Transport>(
             saved.retain(|old| save.iter().all(|new| new.id != old.id));
             saved.splice(0..0, save);
             saved.truncate(limits::SAVED_MEMBERS);
-            let (file, members) = (path.clone(), saved.clone());
-            if let Err(error) = shared.background.run_and_wait(move || write(&file, &members)).await
-            {
+            let (target, members) = (path.clone(), saved.clone());
+            let write = move || file::write(&target, &members);
+            if let Err(error) = shared.background.run_and_wait(write).await {
                 tracing::info!(?path, %error, "cannot save member addresses; a restart will need a seed");
             }
         }
@@ -123,29 +122,16 @@ async fn serve<T: Transport>(
 
 /// Reports an address only once the peer answers there: a dial to a stale address would delay the
 /// dial to the current one.
-async fn probe<T: Transport>(
-    shared: &Shared,
-    transport: &Weak<T>,
-    peer: PeerId,
-    addr: std::net::SocketAddr,
-) {
+async fn probe<T: Transport>(shared: &Shared, transport: &Weak<T>, member: Member, addr: Address) {
     let Some(transport) = transport.upgrade() else { return };
-    if !shared.me().address().addrs.contains(&addr) && transport.identify(addr).await == Ok(peer) {
-        shared.found(vec![EndpointAddr::new(peer, [addr])]);
+    let is_ours = shared.me().addresses().any(|ours| ours == addr);
+    if is_ours || transport.identify_at(addr, Flow::Usual).await != Ok(member.id) {
+        return;
     }
-}
-
-/// Reads the saved members. Corrupt lines are skipped, because the file only holds hints.
-fn read(path: &Path) -> io::Result<Vec<EndpointAddr>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes);
-    Ok(text.lines().filter_map(|line| line.parse().ok()).take(limits::SAVED_MEMBERS).collect())
-}
-
-fn write(path: &Path, members: &[EndpointAddr]) -> io::Result<()> {
-    let lines: Vec<_> = members.iter().map(|member| format!("{member}\n")).collect();
-    let new = path.with_extension("new");
-    fs::write(&new, lines.concat())?;
-    fs::rename(new, path)
+    // The transport adds a TCP address that has answered to the dial, after the head start of UDP.
+    let udp: Vec<_> = match addr {
+        Address::Udp(addr) => vec![addr],
+        Address::Tcp(_) => member.addrs.iter().filter_map(|addr| addr.udp()).collect(),
+    };
+    shared.found(vec![EndpointAddr::new(member.id, udp)]);
 }

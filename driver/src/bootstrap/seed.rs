@@ -8,6 +8,7 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
+    address::TCP_PREFIX as TCP,
     discovery::{EndpointAddr, NamedSeed},
 };
 
@@ -15,9 +16,6 @@ use crate::shared::one_or_many::{OneOrMany, Variant};
 
 /// The port of a seed that is listed without one, which is that of `mosaik node`.
 const DEFAULT_PORT: u16 = 4400;
-
-/// The prefix of a seed that is reached over TCP.
-const TCP: &str = "tcp://";
 
 /// A bootstrap peer: a peer id with optional addresses, or a host name and port.
 #[derive(Clone, Debug, PartialEq, Eq)]

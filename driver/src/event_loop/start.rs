@@ -45,11 +45,16 @@ fn check(config: &mut Config) -> Result<(), Error> {
     if config.memory_budget < limits::MEMORY_BUDGET_MIN {
         return Err(Error::MemoryBudget(config.memory_budget));
     }
-    let is_invalid = |addr: &&SocketAddr| {
+    let is_invalid = |addr: &SocketAddr| {
         addr.port() == 0 || addr.ip().is_unspecified() || addr.ip().is_multicast()
     };
-    if let Some(addr) = config.reach.stated.iter().find(is_invalid) {
-        return Err(Error::ExternalAddr(*addr));
+    if let Some(addr) = config.reach.external.iter().map(|addr| addr.socket()).find(is_invalid) {
+        return Err(Error::ExternalAddr(addr));
+    }
+    let external_tcp = config.reach.external.iter().find_map(|addr| addr.tcp());
+    if let Some(addr) = external_tcp.filter(|_| config.reach.tcp.is_empty()) {
+        let problem = format!("TCP {addr}: an external address needs a TCP listener");
+        return Err(Error::Bind(io::Error::new(io::ErrorKind::InvalidInput, problem)));
     }
     let undialable = |peer: &&EndpointAddr| peer.undialable().is_some();
     let peer = config.discovery.core.bootstrap.iter().find(undialable);
@@ -110,7 +115,7 @@ fn prepare_search(
     shared: &Shared,
     discovery: &discovery::Config,
     peer_sources: &BootstrapConfig,
-    bound: &BTreeSet<SocketAddr>,
+    has_fixed_port: bool,
 ) {
     let sources = usize::from(!discovery.no_automatic_bootstrap);
     #[cfg(feature = "dht")]
@@ -131,7 +136,7 @@ fn prepare_search(
     if peer_sources.solo {
         shared.report_search(SearchEvent::Solo);
     }
-    if bound.iter().any(|addr| addr.port() != 0) {
+    if has_fixed_port {
         shared.report_search(SearchEvent::FixedPort);
     }
 }
@@ -143,6 +148,7 @@ fn sockets(
     config: &mut Config,
 ) -> Result<Option<Sockets>, Error> {
     let mut sockets = transport.polled();
+    config.reach.host_ips = transport.host_ips();
     if let Some((sockets, tcp)) = sockets.as_mut().zip(runtime.tcp()) {
         config.reach.tcp =
             sockets.add_tcp(tcp, &config.reach.tcp, config.bulk_over_tcp).map_err(Error::Bind)?;
@@ -167,8 +173,9 @@ pub fn start<R: Runtime, T: Transport>(
     let runtime = Arc::new(runtime);
     let transport = Arc::new(transport);
     let now = runtime.now();
-    let (interfaces, sockets) =
-        (transport.local_addrs(), sockets(&*runtime, &*transport, &mut config)?);
+    let has_fixed_port = config.listen_addrs().any(|addr| addr.socket().port() != 0);
+    let interfaces = transport.local_addrs();
+    let sockets = sockets(&*runtime, &*transport, &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), now.wall)?;
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
@@ -185,7 +192,7 @@ pub fn start<R: Runtime, T: Transport>(
     guard_tickets(&shared);
     config.secrets.reloader(&shared).into_iter().for_each(|task| runtime.spawn(task));
     let sources = config.peer_sources;
-    prepare_search(&shared, &discovery, &sources, &config.addrs);
+    prepare_search(&shared, &discovery, &sources, has_fixed_port);
     configure_transport(&*transport, &shared);
     let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
     let seed = runtime.entropy();

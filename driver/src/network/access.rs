@@ -1,8 +1,8 @@
 //! Checks a node's access settings at startup, and enforces strict access (LINK-30).
 
-use std::{env, net::SocketAddr};
+use std::env;
 
-use mosaik_proto::inspect::GUEST;
+use mosaik_proto::{address::Address, inspect::GUEST};
 
 use super::{config::Config, error::Error};
 use crate::shared::env_flags::is_switched_off;
@@ -32,8 +32,8 @@ pub(crate) fn check_open(config: &Config) -> Result<(), Error> {
     if config.strict && !config.discovery.tags.contains(&GUEST) {
         return Err(Error::OpenNetwork);
     }
-    let is_loopback = |addr: &SocketAddr| addr.ip().to_canonical().is_loopback();
-    if config.addrs.is_empty() || !config.addrs.iter().all(is_loopback) {
+    let is_loopback = |addr: Address| addr.socket().ip().to_canonical().is_loopback();
+    if config.addrs.is_empty() || !config.listen_addrs().all(is_loopback) {
         tracing::warn!(
             "this network is open: the node listens beyond loopback and requires no secret or ticket, so any host that knows the network's name can join it, and read and write its data; make it private with `with_secret` or MOSAIK_SECRET"
         );

@@ -7,6 +7,7 @@ use std::{
 
 use mosaik_proto::{
     NetworkId,
+    address::Address,
     crypto::SecretKey,
     discovery::PeerEntry,
     ids::Tag,
@@ -193,7 +194,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Adds addresses that the node advertises in addition to those of its interfaces, such as the
     /// address of a router or container host that forwards packets to it.
     pub fn with_announced_addresses<V>(mut self, addrs: impl OneOrMany<SocketAddr, V>) -> Self {
-        self.config.reach.stated.extend(addrs.into_items());
+        self.config.reach.external.extend(addrs.into_items().map(Address::Udp));
         self
     }
 
@@ -204,7 +205,17 @@ impl<L: Launch> NetworkBuilder<L> {
     /// ([`Network::reachability`]). This is
     /// [`with_announced_addresses`](Self::with_announced_addresses) for a single address.
     pub fn with_external_addr(mut self, addr: SocketAddr) -> Self {
-        self.config.reach.stated.insert(addr);
+        self.config.reach.external.insert(Address::Udp(addr));
+        self
+    }
+
+    /// Adds an address that is forwarded to the node's [TCP address](Self::with_tcp_address), such
+    /// as a published port of a container. The node must listen on TCP.
+    ///
+    /// Without one, a node that has the same port for UDP and TCP advertises its
+    /// [external addresses](Self::with_external_addr) for both.
+    pub fn with_external_tcp_addr(mut self, addr: SocketAddr) -> Self {
+        self.config.reach.external.insert(Address::Tcp(addr));
         self
     }
 

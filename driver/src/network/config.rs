@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use mosaik_proto::{
     NetworkId,
+    address::Address,
     crypto::SecretKey,
     ids::Tag,
     limits,
@@ -99,6 +100,12 @@ pub(super) struct DiscoveryExtras {
 }
 
 impl Config {
+    /// Returns the configured local addresses. Without any for UDP, the node binds all interfaces.
+    pub(crate) fn listen_addrs(&self) -> impl Iterator<Item = Address> {
+        let udp = self.addrs.iter().copied().map(Address::Udp);
+        udp.chain(self.reach.tcp.iter().copied().map(Address::Tcp))
+    }
+
     /// Creates the default configuration for a network: a new key, and a free port on all
     /// interfaces.
     #[must_use]

@@ -78,6 +78,11 @@ impl InterfaceCache {
         reachable(bound, &host, || false)
     }
 
+    /// Returns the addresses in order of preference.
+    pub(super) fn ips(&self) -> Vec<IpAddr> {
+        lock(&self.0).iter().map(|addr| addr.ip).collect()
+    }
+
     /// Sorts a peer's addresses for dialling (REACH-05). Addresses of local container bridges come
     /// last, because other hosts use the same ones. Loopback addresses also come last unless the
     /// peer has an address of this host.

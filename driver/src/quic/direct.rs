@@ -32,12 +32,14 @@ mod dial_requests;
 mod engine;
 mod fault_injection;
 mod flow_windows;
+mod flows;
 mod invariants;
 mod link;
 mod local_endpoint;
 mod nat_traversal;
 mod reassembly;
 mod rebind;
+mod responders;
 mod scheduler;
 mod sending;
 mod shutdown;
@@ -64,6 +66,7 @@ use mosaik_proto::{
 use quinn::{ConnectionError, Dir, StreamId};
 use quinn_proto::{Event as QuicEvent, StreamEvent};
 
+pub(super) use self::flows::without_label;
 pub(crate) use self::system::System;
 use self::{
     accept::IncomingHandshakes,
@@ -73,6 +76,7 @@ use self::{
     engine::{Engine, stream_io::ReadState},
     fault_injection::FaultInjector,
     flow_windows::{Direction, MIN_SEND_WINDOW, Windows},
+    flows::Flows,
     link::{HandshakeResult, Link},
     local_endpoint::LocalEndpoint,
     nat_traversal::Paths,
@@ -101,6 +105,7 @@ pub(crate) struct PolledDriver {
     bulk: Bulk,
     incoming: IncomingHandshakes,
     dials: Dials,
+    flows: Flows,
     links: BTreeMap<LinkId, Link>,
     channels: Channels,
     windows: Windows,
@@ -120,6 +125,7 @@ impl PolledDriver {
             tcp: tcp.map(|tcp| TcpLinks::new(tcp, &mut engine, &local)).unwrap_or_default(),
             engine,
             rebinder: Rebinder::default(),
+            flows: Flows::default(),
             paths: Paths::default(),
             incoming: IncomingHandshakes::new(&local),
             windows: Windows::new(local.buffer_budget),
@@ -155,13 +161,15 @@ impl PolledDriver {
             self.engine.on_timeout(now);
         }
         more |= self.incoming.accept_one(&mut self.engine, now);
-        for (purpose, targets) in self.local.dial_requests.take() {
+        for (purpose, mut targets) in self.local.dial_requests.take() {
+            self.flows.assign(&mut targets, &mut self.engine, &self.local, now);
             let failed = self.dials.begin(purpose, targets, &mut self.engine, now);
             self.dial_failed(failed);
         }
         while let Some(failed) = self.dials.next_due(&mut self.engine, now) {
             self.dial_failed(Some(failed));
         }
+        self.flows.expire(&mut self.engine, now);
         self.watch_paths(now);
         self.watch_tcp();
         more |= self.receive_bulk();
@@ -207,6 +215,7 @@ impl PolledDriver {
         let all = [
             self.engine.deadline(),
             self.dials.deadline(),
+            self.flows.deadline(),
             self.rebinder.deadline(),
             self.paths.stall_timers.next(),
             self.windows.deadline(),

@@ -33,7 +33,7 @@ pub(super) fn addrs() -> io::Result<Vec<HostAddr>> {
 }
 
 fn in_order(mut addrs: Vec<(IpAddr, String)>, default: &[String]) -> Vec<HostAddr> {
-    addrs.sort_by_key(|(_, name)| (is_bridge(name), !default.contains(name)));
+    addrs.sort_by_key(|(_, name)| (!default.contains(name), is_bridge(name)));
     addrs.into_iter().map(|(ip, name)| HostAddr { ip, bridge: is_bridge(&name) }).collect()
 }
 

@@ -26,7 +26,7 @@ use quinn::{
 };
 
 use self::connection::Connection;
-use super::{handshake_limit::Handshakes, relay_socket::Writable};
+use super::{direct::without_label, handshake_limit::Handshakes, relay_socket::Writable};
 use crate::{
     runtime::tcp::{Listener, Tcp},
     sync::{ready_set::ReadySet, watch::lock},
@@ -162,7 +162,10 @@ impl AsyncUdpSocket for TcpSocket {
         let (connections, addr) = (&mut lock(&self.state).connections, transmit.destination);
         if let Some(tcp) = &self.dialler {
             connections.entry(addr).or_insert_with(|| {
-                Connection::dialled(tcp.connect(addr), self.ready.waker(Source::Connection(addr)))
+                Connection::dialled(
+                    tcp.connect(without_label(addr)),
+                    self.ready.waker(Source::Connection(addr)),
+                )
             });
         }
         if let Some(connection) = connections.get_mut(&addr) {

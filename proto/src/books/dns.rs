@@ -3,13 +3,21 @@
 //! This core runs separately from the [`Node`](crate::node::Node). It decides when the name is
 //! resolved and when its addresses are probed; the driver does both.
 
+mod sampler;
 #[cfg(test)]
 mod tests;
 
-use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
 use core::{net::SocketAddr, time::Duration};
 
+use self::sampler::Sampler;
 use crate::{
+    address::{Address, TCP_PREFIX},
     core::{Core, Outbox},
     discovery::{EndpointAddr, NamedSeed, SeedAnswer},
     ids::PeerId,
@@ -33,6 +41,8 @@ const LOOKUP_BACKOFF_MAX: Duration = Duration::from_secs(15);
 const REFRESH_MAX: Duration = Duration::from_secs(30);
 /// The same in a large network, where many nodes share the same name server.
 const LARGE_NETWORK_REFRESH_MAX: Duration = Duration::from_secs(300);
+/// The attempts per new flow to a silent address. Its usual flow may lead to a backend that is gone.
+const ATTEMPTS_PER_NEW_FLOW: usize = 4;
 /// The number of running probes at which no new ones are started.
 const PROBES_MAX: usize = 6 * limits::SEED_DIALS;
 
@@ -48,6 +58,26 @@ pub trait Peers {
     fn is_alone(&self) -> bool;
     /// Returns the number of peers in the catalog.
     fn count(&self) -> usize;
+
+    /// Returns true if this node listens at `addr` on its own host.
+    #[doc(hidden)]
+    fn is_local(&self, addr: Address) -> bool {
+        addr.udp().is_some_and(|addr| self.local().addrs.contains(&addr))
+    }
+
+    /// Returns true if `addr` is said to be forwarded to this node.
+    #[doc(hidden)]
+    fn is_external(&self, addr: Address) -> bool {
+        let _ = addr;
+        false
+    }
+
+    /// Returns true if the record of `peer` has `addr`, or `None` if there is no record yet.
+    #[doc(hidden)]
+    fn advertises(&self, peer: &PeerId, addr: Address) -> Option<bool> {
+        let _ = (peer, addr);
+        Some(true)
+    }
 }
 
 /// An input to the [`SeedFinder`].
@@ -72,6 +102,9 @@ pub enum Operation {
     Resolve,
     /// Find out which peer listens at this address.
     Identify(SocketAddr),
+    /// Like [`Identify`](Self::Identify), from a new UDP socket or in a new TCP connection.
+    #[doc(hidden)]
+    IdentifyInNewFlow(SocketAddr),
     /// Pass the seed's new state to the node.
     Update(NamedSeed),
     /// Pass this peer's address to discovery.
@@ -89,6 +122,10 @@ pub struct SeedFinder {
     seed: NamedSeed,
     /// The peers behind the name that need no probe.
     present: BTreeSet<PeerId>,
+    /// The addresses that have answered, each of which may lead to several peers.
+    samplers: BTreeMap<SocketAddr, Sampler>,
+    /// True if the driver executes [`Operation::IdentifyInNewFlow`].
+    has_new_flows: bool,
     resolving: bool,
     probes: usize,
     /// The current search, while a peer is missing.
@@ -105,6 +142,7 @@ struct Search {
     began: Instant,
     last_attempt: Instant,
     next_lookup: Instant,
+    attempts: usize,
 }
 
 impl SeedFinder {
@@ -114,6 +152,8 @@ impl SeedFinder {
         Self {
             seed,
             present: BTreeSet::new(),
+            samplers: BTreeMap::new(),
+            has_new_flows: false,
             resolving: false,
             probes: 0,
             search: None,
@@ -123,10 +163,26 @@ impl SeedFinder {
         }
     }
 
+    /// Makes the finder look for several peers at one address (DISC-64), for which the driver must
+    /// execute [`Operation::IdentifyInNewFlow`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_new_flows(mut self) -> Self {
+        self.has_new_flows = true;
+        self
+    }
+
+    /// Returns an address of the seed with its transport.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn address(&self, addr: SocketAddr) -> Address {
+        if self.seed.name.contains(TCP_PREFIX) { Address::Tcp(addr) } else { Address::Udp(addr) }
+    }
+
     /// Starts an attempt if one is due. Returns when to check again.
     fn check(&mut self, now: Instant, peers: &dyn Peers, out: &mut Outbox<Operation>) -> Instant {
         let alone = peers.is_alone();
-        let large = !alone && peers.count() > limits::FULL_MESH_PEERS;
+        let large = is_large(peers);
         // Large networks close idle links, so there a seed stays present while it is in the catalog.
         let is_present = |peer: &PeerId| {
             *peer == peers.local().id
@@ -144,8 +200,8 @@ impl SeedFinder {
             }
             return now + SLOW_INTERVAL;
         }
-        let mut search =
-            self.search.unwrap_or(Search { began: now, last_attempt: now, next_lookup: now });
+        let first = Search { began: now, last_attempt: now, next_lookup: now, attempts: 0 };
+        let mut search = self.search.unwrap_or(first);
         let elapsed = now.since(search.began);
         let interval = match elapsed < FAST_PERIOD {
             _ if large => LARGE_NETWORK_INTERVAL,
@@ -156,9 +212,11 @@ impl SeedFinder {
             return search.last_attempt + interval;
         }
         search.last_attempt = now;
+        search.attempts += 1;
         // A slow name server must not delay probes of the addresses that are already known.
         if self.resolving || now < search.next_lookup {
-            self.probe_missing(peers, out);
+            self.search = Some(search);
+            self.probe_missing(now, peers, out);
         } else {
             search.next_lookup = now + LOOKUP_BACKOFF_MAX.min(elapsed / 2);
             self.resolve(now, out);
@@ -173,7 +231,7 @@ impl SeedFinder {
         let Some((first, latest)) = self.lookups else { return false };
         let longest = if large { LARGE_NETWORK_REFRESH_MAX } else { REFRESH_MAX };
         let interval = (latest.since(first) / 2).clamp(SLOW_INTERVAL, longest);
-        let host = self.seed.name.trim_start_matches("tcp://");
+        let host = self.seed.name.trim_start_matches(TCP_PREFIX);
         let is_fixed = || self.seed.pinned.is_some() || host.parse::<SocketAddr>().is_ok();
         !self.resolving && now >= latest + interval && !is_fixed()
     }
@@ -186,46 +244,136 @@ impl SeedFinder {
 
     fn on_resolved(
         &mut self,
+        now: Instant,
         result: Result<Vec<SocketAddr>, String>,
         peers: &dyn Peers,
         out: &mut Outbox<Operation>,
     ) {
         self.resolving = false;
-        let known = self.seed.addrs.get_or_insert_default();
+        let mut known = self.seed.addrs.take().unwrap_or_default();
         match result {
             Ok(mut addrs) => {
                 // Name servers rotate their answers. Keep the same ones each time, and our own.
-                addrs.sort_by_key(|addr| (!peers.local().addrs.contains(addr), *addr));
+                addrs.sort_by_key(|addr| (!is_ours(self.address(*addr), peers), *addr));
                 let answer = |addr| (addr, *known.get(&addr).unwrap_or(&SeedAnswer::Pending));
-                *known = addrs.into_iter().take(limits::SEED_DIALS).map(answer).collect();
+                known = addrs.into_iter().take(limits::SEED_DIALS).map(answer).collect();
             }
             Err(error) => self.warn(format!("cannot be resolved: {error}"), peers, out),
         }
+        self.samplers.retain(|addr, _| known.contains_key(addr));
+        self.seed.addrs = Some(known);
         out.push(Operation::Update(self.seed.clone()));
-        self.probe_missing(peers, out);
+        self.probe_missing(now, peers, out);
     }
 
     /// Probes all missing addresses at once, so that a dead one does not delay the others.
-    fn probe_missing(&mut self, peers: &dyn Peers, out: &mut Outbox<Operation>) {
+    fn probe_missing(&mut self, now: Instant, peers: &dyn Peers, out: &mut Outbox<Operation>) {
         if self.probes >= PROBES_MAX {
             return;
         }
+        let me = peers.local().id;
+        let attempts = self.search.map_or(1, |search| search.attempts);
         let is_missing =
             |answer: &SeedAnswer| answer.peer().is_none_or(|it| !self.present.contains(&it));
         let missing = self.seed.addrs.iter().flatten().filter(|(_, answer)| is_missing(answer));
         for addr in missing.map(|(addr, _)| *addr).collect::<Vec<_>>() {
-            // A node behind a NAT may be unable to dial its own external address.
-            if peers.local().addrs.contains(&addr) {
-                self.on_identified(addr, Ok(peers.local().id), peers, out);
-            } else {
-                self.probes += 1;
-                out.push(Operation::Identify(addr));
+            // A node behind a NAT may be unable to dial its own external address, so it counts as
+            // the answer. The sampler finds out whether other nodes have that address too.
+            if is_ours(self.address(addr), peers) {
+                self.on_identified(now, addr, Ok(me), peers, out);
+                if self.answer(addr) == Some(me) || peers.is_local(self.address(addr)) {
+                    continue;
+                }
             }
+            self.probes += 1;
+            out.push(Operation::Identify(addr));
+            let new_flows = match self.samplers.get_mut(&addr) {
+                Some(sampler) if sampler.is_shared() => sampler.next_burst(),
+                _ => usize::from(attempts.is_multiple_of(ATTEMPTS_PER_NEW_FLOW)),
+            };
+            self.probe_in_new_flows(addr, new_flows, out);
+        }
+    }
+
+    fn probe_in_new_flows(&mut self, addr: SocketAddr, count: usize, out: &mut Outbox<Operation>) {
+        if self.has_new_flows && self.probes < PROBES_MAX {
+            self.probes += count;
+            out.extend(core::iter::repeat_n(Operation::IdentifyInNewFlow(addr), count));
+        }
+    }
+
+    /// Probes the addresses that may lead to further peers. Returns when to do so again.
+    fn sample(
+        &mut self,
+        now: Instant,
+        peers: &dyn Peers,
+        out: &mut Outbox<Operation>,
+    ) -> Option<Instant> {
+        if !self.has_new_flows || self.seed.pinned.is_some() {
+            return None;
+        }
+        for addr in self.samplers.keys().copied().collect::<Vec<_>>() {
+            let address = self.address(addr);
+            let Some(peer) = self.answer(addr) else { continue };
+            let is_shared = if peer == peers.local().id {
+                Some(!peers.is_local(address))
+            } else if peers.is_external(address) {
+                Some(true)
+            } else {
+                peers.advertises(&peer, address).map(|is_listed| !is_listed)
+            };
+            let Some(sampler) = self.samplers.get_mut(&addr) else { continue };
+            let count = sampler.poll(now, is_shared, peers);
+            self.probe_in_new_flows(addr, count, out);
+        }
+        let is_sampling = self.samplers.values().any(|sampler| sampler.delays_bootstrap(now));
+        if core::mem::replace(&mut self.seed.is_sampling, is_sampling) != is_sampling {
+            out.push(Operation::Update(self.seed.clone()));
+        }
+        self.samplers.values().filter_map(|sampler| sampler.deadline(now)).min()
+    }
+
+    /// Returns the peer that stands for an address.
+    fn answer(&self, addr: SocketAddr) -> Option<PeerId> {
+        self.seed.addrs.as_ref()?.get(&addr)?.peer()
+    }
+
+    /// Records that a peer is at an address. If several are, one that is present stands for it, and
+    /// this node only if it seems to be alone there.
+    fn record(&mut self, now: Instant, addr: SocketAddr, peer: PeerId, peers: &dyn Peers) {
+        let me = peers.local().id;
+        let is_local = peers.is_local(self.address(addr));
+        let before = self.answer(addr).filter(|before| *before != me && self.has_new_flows);
+        let sampler = self.samplers.entry(addr).or_insert_with(|| Sampler::new(now));
+        let is_chosen = match self.seed.pinned {
+            Some(pinned) if pinned != peer => {
+                sampler.mark_shared();
+                false
+            }
+            Some(_) => true,
+            None if peer == me => {
+                let seems_alone = !is_local && sampler.on_own_answer();
+                is_local || before.is_none() || seems_alone
+            }
+            None => {
+                sampler.on_other_answer();
+                before.is_none_or(|before| !self.present.contains(&before))
+            }
+        };
+        // Set with the answer, so that no group bootstraps between two updates.
+        self.seed.is_sampling |=
+            self.has_new_flows && self.seed.pinned.is_none() && sampler.delays_bootstrap(now);
+        let Some(answer) = self.seed.addrs.as_mut().and_then(|all| all.get_mut(&addr)) else {
+            return;
+        };
+        if is_chosen {
+            *answer = SeedAnswer::Peer(peer);
         }
     }
 
     fn on_identified(
         &mut self,
+        now: Instant,
         addr: SocketAddr,
         result: Result<PeerId, DialError>,
         peers: &dyn Peers,
@@ -234,14 +382,19 @@ impl SeedFinder {
         let Some(answer) = self.seed.addrs.as_mut().and_then(|it| it.get_mut(&addr)) else {
             return;
         };
-        let pinned = self.seed.pinned;
-        let peer = result.ok().filter(|peer| pinned.is_none_or(|it| it == *peer));
-        *answer = peer.or_else(|| answer.peer()).map_or(SeedAnswer::Silent, SeedAnswer::Peer);
+        if *answer == SeedAnswer::Pending {
+            *answer = SeedAnswer::Silent;
+        }
+        if let Ok(peer) = result {
+            self.record(now, addr, peer, peers);
+        }
         out.push(Operation::Update(self.seed.clone()));
+        let pinned = self.seed.pinned;
         let problem = match (result, pinned) {
             (Ok(other), Some(pinned)) if other != pinned => {
                 format!("has peer id {other}, but {pinned} is expected")
             }
+            // Most nodes have the same port for both transports, so UDP is worth a try for any seed.
             (Ok(peer), _) => return out.push(Operation::Found(EndpointAddr::new(peer, [addr]))),
             // A name with addresses in both families is usable if one of them is.
             (Err(DialError::NoAddress), _) if self.has_ipv4_alternative(addr) => return,
@@ -252,7 +405,7 @@ impl SeedFinder {
                      {family} listen address and an {family} route"
                 )
             }
-            (Err(_), _) if self.seed.name.contains("tcp://") => {
+            (Err(_), _) if self.address(addr).is_tcp() => {
                 "does not respond: check that a node accepts TCP there (`--listen-tcp`, \
                  `with_tcp_address`) and that its port is reachable"
                     .into()
@@ -279,6 +432,15 @@ impl SeedFinder {
     }
 }
 
+/// Returns true if many nodes share the seed, and close their idle links.
+fn is_large(peers: &dyn Peers) -> bool {
+    peers.count() > limits::FULL_MESH_PEERS && !peers.is_alone()
+}
+
+fn is_ours(addr: Address, peers: &dyn Peers) -> bool {
+    peers.is_local(addr) || peers.is_external(addr)
+}
+
 impl Core for SeedFinder {
     type Env<'a> = (Instant, &'a dyn Peers);
     type Event = Event;
@@ -288,13 +450,18 @@ impl Core for SeedFinder {
         match event {
             Event::Changed => {}
             Event::Moved => self.search = None,
-            Event::Resolved(result) => self.on_resolved(result, peers, out),
+            Event::Resolved(result) => self.on_resolved(now, result, peers, out),
             Event::Identified(addr, result) => {
                 self.probes = self.probes.saturating_sub(1);
-                self.on_identified(addr, result, peers, out);
+                self.on_identified(now, addr, result, peers, out);
+                if result.is_ok() {
+                    self.samplers.entry(addr).and_modify(Sampler::on_response);
+                }
             }
         }
-        self.next_check = self.check(now, peers, out);
+        let next_attempt = self.check(now, peers, out);
+        self.next_check =
+            self.sample(now, peers, out).map_or(next_attempt, |at| at.min(next_attempt));
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -168,7 +168,7 @@ impl DiscoveryCore {
                 let syncing = (!search.pending.is_empty()).then(|| at + limits::SEARCH_TIMEOUT);
                 let until = syncing.max(self.listen_until(now, connected)).filter(|at| *at > now);
                 self.timers.set(Timer::Search, until);
-                Some(until.is_some())
+                Some(until.is_some() || self.search.seeds.is_sampling() && !self.search.solo)
             }
         };
         let awaited = seeds.as_ref().map(|_| self.search.seeds.ids().collect());

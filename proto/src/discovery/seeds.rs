@@ -50,6 +50,11 @@ impl Seeds {
         self.contains(peer) && self.known.len() + self.unknown.len() == 1
     }
 
+    /// Returns true while more peers may be found at the address of a seed.
+    pub(super) fn is_sampling(&self) -> bool {
+        self.by_name.values().any(|seed| seed.is_sampling)
+    }
+
     /// Returns true if nothing is known about some seed.
     pub(super) fn lacks_any(&self, me: PeerId, is_unknown: impl Fn(&PeerId) -> bool) -> bool {
         !self.unknown.is_empty() || self.known.keys().any(|peer| *peer != me && is_unknown(peer))
@@ -135,13 +140,15 @@ pub struct NamedSeed {
     pub pinned: Option<PeerId>,
     /// The addresses of the name: `None` until the first lookup ends, empty if that failed.
     pub addrs: Option<BTreeMap<SocketAddr, SeedAnswer>>,
+    /// True while further probes may find more peers at an address (DISC-64).
+    pub(crate) is_sampling: bool,
 }
 
 impl NamedSeed {
     /// A seed that has not been resolved yet.
     #[must_use]
     pub const fn new(name: String, pinned: Option<PeerId>) -> Self {
-        Self { name, pinned, addrs: None }
+        Self { name, pinned, addrs: None, is_sampling: false }
     }
 
     /// Returns one address for each host of this name that has not answered or fails `present`. A

@@ -1,7 +1,7 @@
 //! The node's own addresses by source: configured, interface, port-mapped and observed by peers.
 
 use alloc::{collections::BTreeSet, vec::Vec};
-use core::net::SocketAddr;
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::{
     address_votes::{Seen, Vote, is_private},
@@ -9,40 +9,123 @@ use super::{
     neighbours::{Neighbour, Neighbours},
     status::Way,
 };
-use crate::limits;
+use crate::{address::Address, limits};
 
 /// The addresses at which this node may be reached.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
-    pub(super) configured: BTreeSet<SocketAddr>,
-    pub(super) interfaces: BTreeSet<SocketAddr>,
-    /// The addresses to which TCP listeners are bound.
-    pub(super) tcp: BTreeSet<SocketAddr>,
+    /// The external addresses that were configured.
+    pub(super) configured: BTreeSet<Address>,
+    /// The interface addresses of the UDP sockets, and the addresses of the TCP listeners, which may
+    /// be unspecified.
+    bound: BTreeSet<Address>,
+    /// The host's IP addresses in order of preference, if the driver reports them.
+    pub(super) host_ips: Vec<IpAddr>,
     pub(super) mapped: Option<SocketAddr>,
     pub(super) seen: Seen,
 }
 
 impl Addresses {
-    pub(super) fn new(config: &Config, interfaces: BTreeSet<SocketAddr>) -> Self {
-        let (configured, tcp) = (config.stated.clone(), config.tcp.clone());
-        Self { configured, interfaces, tcp, ..Self::default() }
+    pub(super) fn new(config: &Config, interfaces: &BTreeSet<SocketAddr>) -> Self {
+        let stated = config.stated.iter().copied().map(Address::Udp);
+        let mut addresses = Self {
+            configured: stated.chain(config.external.iter().copied()).collect(),
+            bound: config.tcp.iter().copied().map(Address::Tcp).collect(),
+            host_ips: config.host_ips.clone(),
+            ..Self::default()
+        };
+        addresses.set_interfaces(interfaces);
+        addresses
     }
 
-    /// Returns the TCP addresses to advertise (TCP-02). A listener on all interfaces is advertised
-    /// with the IP address of each configured address and each interface, loopback last.
+    pub(super) fn set_interfaces(&mut self, interfaces: &BTreeSet<SocketAddr>) {
+        self.bound.retain(|addr| addr.is_tcp());
+        self.bound.extend(interfaces.iter().copied().map(Address::Udp));
+    }
+
+    /// Returns the addresses of the UDP sockets on local interfaces.
+    pub(super) fn interfaces(&self) -> impl Iterator<Item = SocketAddr> {
+        self.bound.iter().filter_map(|addr| addr.udp())
+    }
+
+    /// Returns true if a UDP socket has this address on a local interface.
+    pub(super) fn is_interface(&self, addr: SocketAddr) -> bool {
+        self.bound.contains(&Address::Udp(addr))
+    }
+
+    /// Returns the configured external UDP addresses.
+    pub(super) fn stated(&self) -> impl Iterator<Item = SocketAddr> {
+        self.configured.iter().filter_map(|addr| addr.udp())
+    }
+
+    pub(super) fn listens_on_tcp(&self) -> bool {
+        self.listeners().next().is_some()
+    }
+
+    fn listeners(&self) -> impl Iterator<Item = SocketAddr> {
+        self.bound.iter().filter_map(|addr| addr.tcp())
+    }
+
+    /// Returns every address on this host at which the node listens.
+    pub(super) fn local(&self) -> BTreeSet<Address> {
+        let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        let tcp = self.listeners_at(self.local_ips().into_iter().chain(loopback));
+        self.interfaces().map(Address::Udp).chain(tcp.into_iter().map(Address::Tcp)).collect()
+    }
+
+    /// Returns the addresses outside this host that are forwarded to the node. A forwarded UDP port
+    /// is taken to be forwarded for TCP too if the node has one port for both, unless an external
+    /// TCP address is configured.
+    pub(super) fn external(&self) -> BTreeSet<Address> {
+        let mut addrs = self.configured.clone();
+        if !addrs.iter().any(|addr| addr.is_tcp()) {
+            let shares_port = |listener: &SocketAddr| {
+                !listener.ip().is_loopback()
+                    && self.interfaces().any(|udp| udp.port() == listener.port())
+            };
+            for listener in self.listeners().filter(shares_port) {
+                let stated = self.stated().filter(|addr| addr.is_ipv4() == listener.is_ipv4());
+                addrs.extend(stated.map(Address::Tcp));
+            }
+        }
+        addrs
+    }
+
+    /// Returns the TCP addresses to advertise, the most useful first (TCP-02).
     pub(super) fn dialable_over_tcp(&self) -> Vec<SocketAddr> {
-        let (everywhere, mut addrs): (Vec<SocketAddr>, Vec<_>) =
-            self.tcp.iter().partition(|bound| bound.ip().is_unspecified());
-        for ours in self.configured.iter().chain(&self.interfaces) {
-            for bound in everywhere.iter().filter(|bound| bound.is_ipv4() == ours.is_ipv4()) {
-                let addr = SocketAddr::new(ours.ip(), bound.port());
-                if !addrs.contains(&addr) {
-                    addrs.push(addr);
-                }
+        let mut ips = self.local_ips();
+        if !self.configured.iter().any(|addr| addr.is_tcp()) {
+            // A cloud VM's public IP address forwards every port.
+            ips.splice(0..0, self.stated().map(|addr| addr.ip()));
+        }
+        let external = self.external().into_iter().filter_map(Address::tcp);
+        let mut addrs = Vec::new();
+        for addr in external.chain(self.listeners_at(ips.into_iter())) {
+            if !addrs.contains(&addr) {
+                addrs.push(addr);
             }
         }
         addrs.sort_by_key(|addr| addr.ip().is_loopback());
         addrs.truncate(limits::TCP_ADDRS);
+        addrs
+    }
+
+    /// Returns the host's IP addresses in order of preference, with duplicates.
+    fn local_ips(&self) -> Vec<IpAddr> {
+        let mut ips = self.host_ips.clone();
+        ips.sort_by_key(|ip| self.interfaces().all(|addr| addr.ip() != *ip));
+        ips.extend(self.interfaces().map(|addr| addr.ip()));
+        ips
+    }
+
+    /// Returns the addresses of the TCP listeners. One on all interfaces has each of `ips`.
+    fn listeners_at(&self, ips: impl Iterator<Item = IpAddr>) -> Vec<SocketAddr> {
+        let (everywhere, mut addrs): (Vec<_>, Vec<_>) =
+            self.listeners().partition(|bound| bound.ip().is_unspecified());
+        for ip in ips {
+            let same_family = everywhere.iter().filter(|bound| bound.is_ipv4() == ip.is_ipv4());
+            addrs.extend(same_family.map(|bound| SocketAddr::new(ip, bound.port())));
+        }
         addrs
     }
 
@@ -54,14 +137,12 @@ impl Addresses {
 
     /// Returns the public addresses that a NAT has assigned to the node.
     pub(super) fn translated(&self) -> impl Iterator<Item = SocketAddr> {
-        self.seen.public.iter().copied().filter(|addr| !self.interfaces.contains(addr))
+        self.seen.public.iter().copied().filter(|addr| !self.is_interface(*addr))
     }
 
     /// Returns true if a neighbour is outside our local network.
     pub(super) fn is_outside(&self, neighbour: &Neighbour) -> bool {
-        neighbour
-            .observed
-            .is_some_and(|addr| !is_private(addr.ip()) || !self.interfaces.contains(&addr))
+        neighbour.observed.is_some_and(|addr| !is_private(addr.ip()) || !self.is_interface(addr))
     }
 
     /// Returns a neighbour's vote on our public address. Neighbours on the local network have no
@@ -78,8 +159,9 @@ impl Addresses {
     pub(super) fn count(&mut self, neighbours: &Neighbours) {
         let mut votes: Vec<_> = neighbours.iter().filter_map(|(_, it)| self.vote(it)).collect();
         // Peers that connected through a forwarded port do not reveal the NAT's own mapping.
-        let own =
-            |vote: &Vote| !self.configured.contains(&vote.addr) && self.mapped != Some(vote.addr);
+        let own = |vote: &Vote| {
+            !self.configured.contains(&Address::Udp(vote.addr)) && self.mapped != Some(vote.addr)
+        };
         if votes.iter().any(own) {
             votes.retain(own);
         }
@@ -91,13 +173,13 @@ impl Addresses {
     /// Returns the address that this voter can check, which must have the IP address that it
     /// observes (REACH-03).
     pub(super) fn checkable(&self, vote: Vote) -> Option<SocketAddr> {
-        let all = self.configured.iter().chain(&self.mapped).chain(&self.seen.public);
-        all.copied().find(|addr| addr.ip() == vote.addr.ip())
+        let mut all = self.stated().chain(self.mapped).chain(self.seen.public.iter().copied());
+        all.find(|addr| addr.ip() == vote.addr.ip())
     }
 
     /// Returns true if the address is still configured, mapped or observed.
     pub(super) fn has(&self, addr: &SocketAddr) -> bool {
-        self.configured.contains(addr)
+        self.configured.contains(&Address::Udp(*addr))
             || self.mapped == Some(*addr)
             || self.seen.public.contains(addr)
     }
@@ -108,8 +190,8 @@ impl Addresses {
         &self,
         checked: impl Iterator<Item = SocketAddr>,
     ) -> BTreeSet<SocketAddr> {
-        let mut addrs = self.configured.clone();
-        for addr in checked.chain(self.interfaces.iter().copied()) {
+        let mut addrs: BTreeSet<_> = self.stated().collect();
+        for addr in checked.chain(self.interfaces()) {
             if addrs.len() < limits::ADDRS_PER_PEER {
                 addrs.insert(addr);
             }

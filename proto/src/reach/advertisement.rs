@@ -57,7 +57,7 @@ impl Config {
     #[must_use]
     pub fn first_advert(&self, interfaces: &BTreeSet<SocketAddr>) -> Advert {
         let hidden = self.mode == RelayMode::Only;
-        let addresses = Addresses::new(self, interfaces.clone());
+        let addresses = Addresses::new(self, interfaces);
         Advert {
             addrs: if hidden { BTreeSet::new() } else { addresses.dialable([].into_iter()) },
             access: Access {
@@ -66,6 +66,31 @@ impl Config {
                 tcp: if hidden { Vec::new() } else { addresses.dialable_over_tcp() },
                 ..Access::default()
             },
+        }
+    }
+
+    /// Returns the status of a node that has not started yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn first_status(&self, interfaces: &BTreeSet<SocketAddr>) -> Reachability {
+        Reachability { mode: self.mode, ..Addresses::new(self, interfaces).status() }
+    }
+}
+
+impl Addresses {
+    /// Returns a status that has only the node's addresses.
+    fn status(&self) -> Reachability {
+        Reachability {
+            nat: self.is_translated(),
+            varies: self.seen.varies,
+            interfaces: self.interfaces().collect(),
+            stated: self.stated().collect(),
+            tcp: self.dialable_over_tcp().into_iter().collect(),
+            local: self.local(),
+            external: self.external(),
+            mapped: self.mapped,
+            public: self.seen.public.iter().copied().collect(),
+            ..Reachability::default()
         }
     }
 }
@@ -155,7 +180,7 @@ impl ReachCore {
 
     /// Returns true if this node needed TCP to reach a peer, and accepts no TCP itself (TCP-05).
     fn only_dials_tcp(&self) -> bool {
-        self.addresses.tcp.is_empty() && self.neighbours.iter().any(|(_, it)| it.way == Way::Tcp)
+        !self.addresses.listens_on_tcp() && self.neighbours.iter().any(|(_, it)| it.way == Way::Tcp)
     }
 
     /// Connects to a random relay from the catalog. In a large network no neighbour may be one.
@@ -200,24 +225,18 @@ impl ReachCore {
     }
 
     fn status(&self) -> Reachability {
-        let Addresses { configured, interfaces, mapped, seen, .. } = &self.addresses;
-        let uncheckable = self.mode == RelayMode::Only || seen.varies && self.is_closed();
+        let uncheckable =
+            self.mode == RelayMode::Only || self.addresses.seen.varies && self.is_closed();
         let bulk = self.neighbours.iter().filter(|(_, it)| it.bulk_over_tcp);
         Reachability {
             mode: self.mode,
             open: self.checks.open().or_else(|| uncheckable.then_some(false)),
-            nat: self.addresses.is_translated(),
-            varies: seen.varies,
-            interfaces: interfaces.clone(),
-            stated: configured.clone(),
-            tcp: self.addresses.dialable_over_tcp().into_iter().collect(),
-            mapped: *mapped,
-            public: seen.public.iter().copied().collect(),
             confirmed: self.checks.passed().collect(),
             via: self.publisher.via.clone(),
             links: self.neighbours.iter().map(|(peer, it)| (*peer, it.way)).collect(),
             bulk_over_tcp: bulk.map(|(peer, _)| *peer).collect(),
             relaying: self.relay.pairs(),
+            ..self.addresses.status()
         }
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::status::{Reachability, RelayMode};
 use crate::{
+    address::Address,
     channels::ChannelEvent,
     discovery::{Access, Catalog, PeerEntry},
     ids::{ChannelId, LinkId, PeerId, Side},
@@ -29,6 +30,12 @@ pub struct Config {
     pub relay_rate: u64,
     /// The local addresses on which the node accepts TCP connections.
     pub tcp: BTreeSet<SocketAddr>,
+    /// External addresses of either transport, in addition to [`stated`](Self::stated).
+    #[doc(hidden)]
+    pub external: BTreeSet<Address>,
+    /// The host's IP addresses at the start, as in [`Request::HostIps`].
+    #[doc(hidden)]
+    pub host_ips: Vec<IpAddr>,
 }
 
 impl Default for Config {
@@ -38,6 +45,8 @@ impl Default for Config {
             stated: BTreeSet::new(),
             relay_rate: limits::RELAY_RATE,
             tcp: BTreeSet::new(),
+            external: BTreeSet::new(),
+            host_ips: Vec::new(),
         }
     }
 }
@@ -79,6 +88,10 @@ pub enum Request {
     },
     /// The node's interface addresses have changed to these.
     Interfaces(BTreeSet<SocketAddr>),
+    /// The host's IP addresses have changed to these, in order of preference. A TCP listener may
+    /// have more of them than the UDP sockets.
+    #[doc(hidden)]
+    HostIps(Vec<IpAddr>),
     /// The host may have slept: its wall clock jumped ahead by at least [`limits::SLEEP_MIN`].
     Woke,
     /// A port mapping with this external address was created, or with `None` was lost.
@@ -104,6 +117,17 @@ pub enum Request {
         side: Side,
         /// The remote address of the TCP connection.
         remote: SocketAddr,
+    },
+    /// Like [`Arriving`](Self::Arriving), for a link that this node dialled from a UDP socket of its
+    /// own, through a load balancer (DISC-64).
+    #[doc(hidden)]
+    ArrivingInSeparateFlow {
+        /// The id of the new link.
+        link: LinkId,
+        /// The peer, as authenticated by the transport.
+        peer: PeerId,
+        /// The path of the link.
+        route: Route,
     },
     /// TCP has begun or ceased to carry bulk data of a link that uses UDP.
     BulkOverTcp {

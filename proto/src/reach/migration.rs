@@ -20,9 +20,9 @@ use crate::{
 impl ReachCore {
     /// Handles an interface change by redialling the incoming links that used a lost address.
     /// Outgoing links migrate by themselves.
-    pub(super) fn on_interfaces(&mut self, addrs: BTreeSet<SocketAddr>, cx: &mut Cx<'_>) {
-        let before = core::mem::replace(&mut self.addresses.interfaces, addrs);
-        let present = &self.addresses.interfaces;
+    pub(super) fn on_interfaces(&mut self, present: &BTreeSet<SocketAddr>, cx: &mut Cx<'_>) {
+        let before: BTreeSet<_> = self.addresses.interfaces().collect();
+        self.addresses.set_interfaces(present);
         let has =
             |addrs: &BTreeSet<SocketAddr>, ip: IpAddr| addrs.iter().any(|addr| addr.ip() == ip);
         let lost = |ip: IpAddr| has(&before, ip) && !has(present, ip);
@@ -69,7 +69,7 @@ impl ReachCore {
         let moved = before.filter(|_| {
             neighbour.side == Side::Dialer && neighbour.try_charge(limits::CHECK_SPACING, cx.now)
         });
-        if let Some(before) = moved.filter(|before| !self.addresses.interfaces.contains(before)) {
+        if let Some(before) = moved.filter(|before| !self.addresses.is_interface(*before)) {
             self.on_mapping_lost(before, addr, cx);
         }
         self.review_soon(cx);

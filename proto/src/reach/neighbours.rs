@@ -37,6 +37,8 @@ pub(super) struct Neighbour {
     pub(super) stale: Option<Instant>,
     /// True while TCP carries bulk data to or from the peer.
     pub(super) bulk_over_tcp: bool,
+    /// True if the link has a UDP socket of its own, at which the node does not listen.
+    is_separate: bool,
     /// The rate limit for the peer's introduction and check requests.
     requests: Bucket,
 }
@@ -58,7 +60,7 @@ impl Neighbour {
     /// Returns the peer's address if it is on another host and the link uses UDP. Only such a link
     /// says something about this node's UDP addresses.
     pub(super) fn udp_remote(&self) -> Option<SocketAddr> {
-        self.external_remote().filter(|_| self.way != Way::Tcp)
+        self.external_remote().filter(|_| self.way != Way::Tcp && !self.is_separate)
     }
 
     /// Charges a request to the peer's rate limit. Returns false if the limit is exceeded.
@@ -77,6 +79,7 @@ impl Neighbour {
 /// A connection that is not admitted yet.
 #[derive(Debug)]
 struct PendingLink {
+    is_separate: bool,
     peer: PeerId,
     side: Side,
     route: Route,
@@ -153,7 +156,11 @@ impl ReachCore {
             },
         };
         let wanted = self.attempts.contains_key(&peer);
-        self.track(link, PendingLink { peer, side, route, way, wanted, since: cx.now }, cx);
+        self.track(
+            link,
+            PendingLink { peer, side, route, way, wanted, since: cx.now, is_separate: false },
+            cx,
+        );
     }
 
     pub(super) fn on_arriving_over_tcp(
@@ -166,7 +173,24 @@ impl ReachCore {
     ) {
         let (route, way) = (Route::Direct { remote, local: None }, Way::Tcp);
         let wanted = self.attempts.contains_key(&peer);
-        self.track(link, PendingLink { peer, side, route, way, wanted, since: cx.now }, cx);
+        self.track(
+            link,
+            PendingLink { peer, side, route, way, wanted, since: cx.now, is_separate: false },
+            cx,
+        );
+    }
+
+    pub(super) fn on_arriving_in_separate_flow(
+        &mut self,
+        link: LinkId,
+        peer: PeerId,
+        route: Route,
+        cx: &mut Cx<'_>,
+    ) {
+        self.on_arriving(link, peer, Side::Dialer, route, cx);
+        if let Some(pending) = self.neighbours.arriving.get_mut(&link) {
+            pending.is_separate = true;
+        }
     }
 
     fn track(&mut self, link: LinkId, pending: PendingLink, cx: &mut Cx<'_>) {
@@ -191,7 +215,7 @@ impl ReachCore {
     }
 
     pub(super) fn on_connected(&mut self, link: LinkId, entry: &PeerEntry, cx: &mut Cx<'_>) {
-        let Some(PendingLink { peer, side, route, way, wanted, .. }) =
+        let Some(PendingLink { peer, side, route, way, wanted, is_separate, .. }) =
             self.neighbours.arriving.remove(&link)
         else {
             return;
@@ -208,6 +232,7 @@ impl ReachCore {
             observed: None,
             stale: None,
             bulk_over_tcp: false,
+            is_separate,
             requests,
         };
         neighbour.send_observed(cx);

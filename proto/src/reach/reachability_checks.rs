@@ -101,7 +101,7 @@ impl ReachCore {
             if before != Some(true) {
                 self.retry_hole_punching(cx);
             }
-        } else if before != Some(false) && self.addresses.configured.contains(&addr) {
+        } else if before != Some(false) && self.addresses.stated().any(|ours| ours == addr) {
             tracing::warn!(%addr, "a peer could not reach this node at its configured external address, which is still advertised; \
                     allow UDP to that port in the firewall and forward it to the node's listen port");
         }
@@ -111,7 +111,7 @@ impl ReachCore {
     /// Returns true if peers need an introducer to reach this node (REACH-04). Behind a NAT this is
     /// assumed until a check succeeds, unless an external address is configured.
     pub(super) fn is_closed(&self) -> bool {
-        let presumed = self.addresses.is_translated() && self.addresses.configured.is_empty();
+        let presumed = self.addresses.is_translated() && self.addresses.stated().next().is_none();
         self.mode == RelayMode::Only || self.checks.open().map_or(presumed, |open| !open)
     }
 }

@@ -9,6 +9,7 @@ use core::{fmt, net::SocketAddr, str::FromStr};
 
 use crate::{
     Short,
+    address::Address,
     ids::{PeerId, trim},
 };
 
@@ -114,6 +115,12 @@ pub struct Reachability {
     pub stated: BTreeSet<SocketAddr>,
     /// The addresses at which the node accepts TCP connections.
     pub tcp: BTreeSet<SocketAddr>,
+    /// Every address on this host at which the node listens.
+    #[doc(hidden)]
+    pub local: BTreeSet<Address>,
+    /// The addresses that are forwarded to the node according to its configuration.
+    #[doc(hidden)]
+    pub external: BTreeSet<Address>,
     /// The external address obtained from the gateway by port mapping.
     pub mapped: Option<SocketAddr>,
     /// The addresses at which peers outside the local network observe the node.

@@ -13,6 +13,7 @@ use quinn::Dir;
 use super::{
     PolledDriver,
     channel::{Channel, Phase},
+    flows::without_label,
     link::{HandshakeResult, Link},
     nat_traversal::route,
     scheduler::State,
@@ -36,13 +37,15 @@ impl PolledDriver {
         self.shared.metrics.links.opened.increment(1);
         let route = route(conn);
         let distant = matches!(route, Route::Direct { remote, .. } if !remote.ip().is_loopback());
-        let tcp = self.engine.tcp_remote(id);
+        let tcp = self.engine.tcp_remote(id).map(without_label);
         let flow = (distant && side == Side::Dialer && tcp.is_none()).then(Flow::default);
         let mut link = Link::new(side, permit, flow, self.now);
         link.source = self.local.source_for(route);
         self.links.insert(id, link);
+        let is_separate = self.engine.port_of(id).is_some_and(|port| self.flows.has_port(port));
         self.events.push_back(Event::Reach(match tcp {
             Some(remote) => Request::ArrivingOverTcp { link: id, peer, side, remote },
+            None if is_separate => Request::ArrivingInSeparateFlow { link: id, peer, route },
             None => Request::Arriving { link: id, peer, side, route },
         }));
         self.events.push_back(Event::LinkUp { link: id, peer, side, rtt, binding });

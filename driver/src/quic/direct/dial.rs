@@ -17,7 +17,10 @@ use mosaik_proto::{
 use quinn::ClientConfig;
 
 use crate::{
-    quic::{direct::engine::Engine, tls},
+    quic::{
+        direct::{engine::Engine, flows::FlowId},
+        tls,
+    },
     sync::watch::Watched,
 };
 
@@ -74,6 +77,8 @@ pub(super) struct DialTarget {
     pub(super) carrier: Carrier,
     pub(super) addr: SocketAddr,
     pub(super) config: ClientConfig,
+    /// The separate flow to dial in, if not the usual one.
+    pub(super) flow: Option<FlowId>,
 }
 
 /// What carries the packets of a dial.
@@ -181,7 +186,7 @@ impl Dials {
     fn advance(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<Failed> {
         let dial = self.dials.get_mut(&number)?;
         loop {
-            let DialTarget { carrier, addr, config } = match dial.race.poll(now) {
+            let DialTarget { carrier, addr, config, .. } = match dial.race.poll(now) {
                 Ok(Some(target)) => target,
                 Ok(None) => break,
                 Err(error) => return self.end(number, engine, now).map(|purpose| (purpose, error)),

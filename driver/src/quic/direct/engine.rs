@@ -233,6 +233,16 @@ impl Engine {
         self.ports.iter().position(EndpointSocket::is_dead)
     }
 
+    /// Returns true if a connection uses the socket with this index.
+    pub(super) fn has_connection_at(&self, port: usize) -> bool {
+        self.conns.values().any(|conn| conn.port == port)
+    }
+
+    /// Returns the index of a connection's socket.
+    pub(super) fn port_of(&self, id: LinkId) -> Option<usize> {
+        self.conns.get(&id).map(|conn| conn.port)
+    }
+
     /// Returns true if all connections have closed and finished draining.
     pub(super) fn is_idle(&self) -> bool {
         self.conns.is_empty()

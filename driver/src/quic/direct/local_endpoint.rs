@@ -1,7 +1,7 @@
 //! A node's local addresses and QUIC configurations, shared between the event loop and other tasks.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     fmt, io,
     net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex},
@@ -13,6 +13,7 @@ use quinn::{AsyncUdpSocket as _, ClientConfig, ServerConfig};
 use super::{
     dial::{Carrier, DialPurpose, DialTarget},
     dial_requests::DialRequests,
+    responders::Responders,
     system::{SimulatedHost, System, unspecified},
 };
 use crate::{
@@ -28,10 +29,8 @@ use crate::{
         tcp_socket::TcpSocket,
     },
     sync::watch::{Watched, lock},
+    transport::Flow,
 };
-
-/// The maximum number of addresses of TCP seeds that are remembered.
-const TCP_SEEDS: usize = 256;
 
 /// The part of the polled transport that is shared with tasks outside the event loop. It does not
 /// keep the node's sockets open.
@@ -50,9 +49,7 @@ pub(crate) struct LocalEndpoint {
     /// The original address of each socket. `bound` holds the current ones.
     original_addrs: Vec<SocketAddr>,
     bound: Mutex<Vec<SocketAddr>>,
-    /// The peer that last responded at each address of a TCP seed. Its record may not have that
-    /// address, for example behind a proxy.
-    tcp_seeds: Mutex<BTreeMap<SocketAddr, PeerId>>,
+    responders: Mutex<Responders>,
 }
 
 impl LocalEndpoint {
@@ -79,7 +76,7 @@ impl LocalEndpoint {
             host: InterfaceCache::default(),
             bound: Mutex::new(original_addrs.clone()),
             original_addrs,
-            tcp_seeds: Mutex::default(),
+            responders: Mutex::default(),
         };
         Ok((Arc::new(this), sockets))
     }
@@ -126,6 +123,10 @@ impl LocalEndpoint {
         addrs
     }
 
+    pub(super) fn host_ips(&self) -> Vec<IpAddr> {
+        self.host.ips()
+    }
+
     /// Returns the configuration for an incoming connection from this address.
     pub(super) fn server_for(&self, ip: IpAddr, over_tcp: bool) -> Arc<ServerConfig> {
         if over_tcp {
@@ -150,41 +151,37 @@ impl LocalEndpoint {
         mut addrs: Vec<Address>,
         urgent: bool,
     ) -> Result<(), DialError> {
-        for (addr, responder) in &*lock(&self.tcp_seeds) {
-            if *responder == peer {
-                addrs.push(Address::Tcp(*addr));
-            }
-        }
+        let flows = lock(&self.responders).take(peer, &mut addrs);
         let addrs = self.in_dial_order(&addrs);
-        if addrs.is_empty() {
+        if addrs.is_empty() && flows.is_empty() {
             return Err(DialError::NoAddress);
         }
         if self.system.simulated().is_some_and(SimulatedHost::fails_dial) {
             return Err(DialError::Transport);
         }
-        let targets = addrs.into_iter().filter_map(|addr| self.target(addr)).collect();
+        let mut targets: VecDeque<_> =
+            addrs.into_iter().filter_map(|addr| self.target(addr)).collect();
+        for (addr, flow) in flows {
+            targets
+                .extend(self.target(addr).map(|target| DialTarget { flow: Some(flow), ..target }));
+        }
         self.dial_requests
             .add(DialPurpose::Link { peer, urgent }, targets)
             .map_err(|_| DialError::Transport)
     }
 
-    /// Asks the event loop for the id of the peer that listens at an address. Later dials of that
-    /// peer try a TCP address too.
-    pub(super) async fn identify(&self, addr: Address) -> Result<PeerId, DialError> {
-        let target = self.target(addr).ok_or(DialError::NoAddress)?;
+    /// Asks the event loop for the id of the peer that listens at an address, and remembers how that
+    /// peer was reached.
+    pub(super) async fn identify(&self, addr: Address, flow: Flow) -> Result<PeerId, DialError> {
+        let flow = (flow == Flow::New).then(|| lock(&self.responders).new_flow());
+        let target = DialTarget { flow, ..self.target(addr).ok_or(DialError::NoAddress)? };
         let answer = Arc::new(Watched::new(None));
         let purpose = DialPurpose::Identify(Arc::clone(&answer));
         self.dial_requests
             .add(purpose, VecDeque::from([target]))
             .map_err(|_| DialError::Transport)?;
         let peer = answer.until(Option::take).await?;
-        if let Address::Tcp(addr) = addr {
-            let mut seeds = lock(&self.tcp_seeds);
-            if seeds.len() >= TCP_SEEDS {
-                seeds.pop_first();
-            }
-            seeds.insert(addr, peer);
-        }
+        lock(&self.responders).record(peer, addr, flow);
         Ok(peer)
     }
 
@@ -209,7 +206,7 @@ impl LocalEndpoint {
         } else {
             &self.client.other
         };
-        DialTarget { carrier: Carrier::Port(port), addr, config: config.clone() }
+        DialTarget { carrier: Carrier::Port(port), addr, config: config.clone(), flow: None }
     }
 
     /// Returns the parameters for dialling an address, or `None` if no UDP socket has a route to it.
@@ -221,7 +218,7 @@ impl LocalEndpoint {
             }
             Address::Tcp(_) => (Carrier::Tcp, &self.client.tcp),
         };
-        Some(DialTarget { carrier, addr: address.socket(), config: config.clone() })
+        Some(DialTarget { carrier, addr: address.socket(), config: config.clone(), flow: None })
     }
 
     // --- sockets ---------------------------------------------------------------------------

@@ -14,6 +14,7 @@ use quinn_proto::Connection;
 use super::{
     PolledDriver,
     dial::{DialPurpose, DialTarget},
+    flows::without_label,
 };
 use crate::quic::{
     relay_socket::{self, Tunnels},
@@ -34,7 +35,7 @@ pub(super) struct Paths {
 
 /// Returns whether a connection is direct or relayed, with its addresses.
 pub(super) fn route(conn: &Connection) -> Route {
-    let (remote, local) = (conn.remote_address(), conn.local_ip());
+    let (remote, local) = (without_label(conn.remote_address()), conn.local_ip());
     relay_socket::at(remote.ip()).map_or(Route::Direct { remote, local }, Route::Tunnel)
 }
 

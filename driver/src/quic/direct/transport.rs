@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeSet,
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex},
 };
 
@@ -25,7 +25,7 @@ use crate::{
     quic::{QuicLink, config::Settings, socket::ResilientSocket},
     runtime::tcp::Tcp,
     sync::watch::lock,
-    transport::{Refused, Transport},
+    transport::{Flow, Refused, Transport},
 };
 
 /// The default QUIC transport. The event loop takes its sockets and drives them directly, so its
@@ -114,11 +114,11 @@ impl Transport for PolledTransport {
     }
 
     async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        self.local.identify(Address::Udp(addr)).await
+        self.local.identify(Address::Udp(addr), Flow::Usual).await
     }
 
-    async fn identify_over_tcp(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        self.local.identify(Address::Tcp(addr)).await
+    async fn identify_at(&self, addr: Address, flow: Flow) -> Result<PeerId, DialError> {
+        self.local.identify(addr, flow).await
     }
 
     /// Always returns `None`, because the event loop accepts links directly.
@@ -128,6 +128,10 @@ impl Transport for PolledTransport {
 
     fn local_addrs(&self) -> BTreeSet<SocketAddr> {
         self.local.local_addrs()
+    }
+
+    fn host_ips(&self) -> Vec<IpAddr> {
+        self.local.host_ips()
     }
 
     fn set_limits(&self, limits: LinkLimits) {

@@ -1,7 +1,12 @@
 //! The event loop's NAT traversal handler: detects interface changes and system sleep, and updates
 //! the addresses in the node's entry.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use mosaik_proto::{
     limits,
@@ -24,6 +29,9 @@ pub(crate) struct Handler<T> {
     /// The configuration, until it has been passed to the core.
     config: Option<Config>,
     interfaces: BTreeSet<SocketAddr>,
+    host_ips: Vec<IpAddr>,
+    /// A change of `host_ips` that has not been passed to the core.
+    new_host_ips: Option<Request>,
     /// The addresses that this handler has put into the node's entry.
     advertised: BTreeSet<SocketAddr>,
     last_check: Now,
@@ -37,15 +45,14 @@ impl<T: Transport> Handler<T> {
         config: Config,
         interfaces: BTreeSet<SocketAddr>,
     ) -> Self {
-        let mut status = Reachability::default();
-        (status.mode, status.stated, status.interfaces) =
-            (config.mode, config.stated.clone(), interfaces.clone());
-        status.tcp = config.first_advert(&interfaces).access.tcp.into_iter().collect();
+        let status = config.first_status(&interfaces);
         Self {
             state: Arc::new(ReachState::new(shared, status)),
             transport: Arc::clone(transport),
             metrics: ReachMetrics::new(&shared.metrics.network),
             advertised: config.first_advert(&interfaces).addrs,
+            host_ips: config.host_ips.clone(),
+            new_host_ips: None,
             config: Some(config),
             interfaces,
             last_check: shared.clock.now(),
@@ -56,13 +63,15 @@ impl<T: Transport> Handler<T> {
         &self.state
     }
 
-    /// Returns the next pending event: the start of the node or a port mapping change.
+    /// Returns the next pending event: the start of the node, or a change of the host's IP addresses
+    /// or of the port mapping.
     pub(crate) fn next(&mut self) -> Option<Event> {
         let start = self
             .config
             .take()
             .map(|config| Request::Start { config, interfaces: self.interfaces.clone() });
-        start.or_else(|| self.state.take_mapped().map(Request::Mapped)).map(Event::Reach)
+        let request = start.or_else(|| self.new_host_ips.take());
+        request.or_else(|| self.state.take_mapped().map(Request::Mapped)).map(Event::Reach)
     }
 
     /// Returns the time at which [`on_time`](Self::on_time) must be called.
@@ -77,6 +86,12 @@ impl<T: Transport> Handler<T> {
         }
         let before = std::mem::replace(&mut self.last_check, now);
         let found = self.transport.local_addrs();
+        let host_ips = self.transport.host_ips();
+        if host_ips != self.host_ips {
+            self.host_ips.clone_from(&host_ips);
+            self.new_host_ips = Some(Request::HostIps(host_ips));
+            self.state.shared.reschedule();
+        }
         if found != self.interfaces {
             self.interfaces.clone_from(&found);
             return Some(Event::Reach(Request::Interfaces(found)));
