@@ -153,3 +153,84 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: '{alertname="MosaikNodeIsolated", instance="a"}', value: 1}
+
+  - name: deployments that differ only by cluster neither raise nor hide each other's alerts
+    interval: 30s
+    input_series:
+      - series: 'mosaik_groups_is_leader{cluster="prod", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_is_leader{cluster="staging", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_online{cluster="prod", instance="a", network="n", group="g", name="config"}'
+        values: 0x20
+      - series: 'mosaik_groups_online{cluster="staging", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_voters{cluster="staging", instance="a", network="n", group="g", name="config"}'
+        values: 3x20
+      - series: 'mosaik_groups_usable_voters{cluster="staging", instance="a", network="n", group="g", name="config"}'
+        values: 2x20
+      - series: 'mosaik_groups_disk_slow_syncs{cluster="prod", instance="a", network="n", group="g", name="config"}'
+        values: 0x20
+      - series: 'mosaik_groups_disk_slow_syncs{cluster="staging", instance="a", network="n", group="g", name="config"}'
+        values: 0+3x20
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="MosaikGroupUnavailable", cluster="prod"}', value: 1}
+          - {labels: '{alertname="MosaikVoterUnusable", cluster="staging"}', value: 1}
+          - {labels: '{alertname="MosaikSlowDisk", cluster="staging"}', value: 1}
+
+  - name: deployments that differ only by namespace neither raise nor hide each other's alerts
+    interval: 30s
+    input_series:
+      - series: 'mosaik_groups_is_leader{namespace="prod", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_is_leader{namespace="staging", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_online{namespace="prod", instance="a", network="n", group="g", name="config"}'
+        values: 0x20
+      - series: 'mosaik_groups_online{namespace="staging", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_voters{namespace="staging", instance="a", network="n", group="g", name="config"}'
+        values: 3x20
+      - series: 'mosaik_groups_usable_voters{namespace="staging", instance="a", network="n", group="g", name="config"}'
+        values: 2x20
+      - series: 'mosaik_groups_disk_slow_syncs{namespace="prod", instance="a", network="n", group="g", name="config"}'
+        values: 0x20
+      - series: 'mosaik_groups_disk_slow_syncs{namespace="staging", instance="a", network="n", group="g", name="config"}'
+        values: 0+3x20
+    promql_expr_test:
+      - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="MosaikGroupUnavailable", namespace="prod"}', value: 1}
+          - {labels: '{alertname="MosaikVoterUnusable", namespace="staging"}', value: 1}
+          - {labels: '{alertname="MosaikSlowDisk", namespace="staging"}', value: 1}
+
+  - name: deployments that differ only by job neither raise nor hide each other's alerts
+    interval: 30s
+    input_series:
+      - series: 'mosaik_groups_is_leader{job="prod", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_is_leader{job="staging", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_online{job="prod", instance="a", network="n", group="g", name="config"}'
+        values: 0x20
+      - series: 'mosaik_groups_online{job="staging", instance="a", network="n", group="g", name="config"}'
+        values: 1x20
+      - series: 'mosaik_groups_voters{job="staging", instance="a", network="n", group="g", name="config"}'
+        values: 3x20
+      - series: 'mosaik_groups_usable_voters{job="staging", instance="a", network="n", group="g", name="config"}'
+        values: 2x20
+      - series: 'mosaik_groups_disk_slow_syncs{job="prod", instance="a", network="n", group="g", name="config"}'
+        values: 0x20
+      - series: 'mosaik_groups_disk_slow_syncs{job="staging", instance="a", network="n", group="g", name="config"}'
+        values: 0+3x20
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="MosaikGroupUnavailable", job="prod"}', value: 1}
+          - {labels: '{alertname="MosaikVoterUnusable", job="staging"}', value: 1}
+          - {labels: '{alertname="MosaikSlowDisk", job="staging"}', value: 1}

@@ -1,11 +1,14 @@
 # Prometheus alerting rules; see docs/reference/metrics.md. List this file under `rule_files`.
 # After a change, run `promtool test rules alerts.test.yml`.
+#
+# `network` and `group` are hashes of names, so deployments can share them. The rules tell deployments apart by `cluster`, `namespace`
+# and `job`; a label that is absent does no harm. If yours differ by another label, add it to each list.
 
 groups:
   - name: mosaik
     rules:
       - alert: MosaikGroupUnavailable
-        expr: max by (network, group, name) (mosaik_groups_online) == 0
+        expr: max by (cluster, namespace, job, network, group, name) (mosaik_groups_online) == 0
         for: 1m
         labels:
           severity: critical
@@ -14,7 +17,7 @@ groups:
           description: "Run `mosaik groups DIR` on a member for the reason."
 
       - alert: MosaikMemberOffline
-        expr: mosaik_groups_online == 0 and on (network, group) mosaik_groups_online == 1
+        expr: mosaik_groups_online == 0 and on (cluster, namespace, job, network, group) mosaik_groups_online == 1
         for: 5m
         labels:
           severity: warning
@@ -34,7 +37,7 @@ groups:
       # The leader knows the state of every voter.
       - alert: MosaikVoterUnusable
         expr: >-
-          max by (network, group, name)
+          max by (cluster, namespace, job, network, group, name)
           ((mosaik_groups_voters - mosaik_groups_usable_voters) and mosaik_groups_is_leader == 1) > 0
         for: 5m
         labels:
@@ -44,7 +47,7 @@ groups:
           description: "Do not restart another member. Run `mosaik members DIR`."
 
       - alert: MosaikSeveralLeaders
-        expr: sum by (network, group, name) (mosaik_groups_is_leader) > 1
+        expr: sum by (cluster, namespace, job, network, group, name) (mosaik_groups_is_leader) > 1
         for: 2m
         labels:
           severity: critical
@@ -62,7 +65,7 @@ groups:
           description: "Its local reads are stale. Check its state machine, processor and network."
 
       - alert: MosaikSlowDisk
-        expr: sum by (instance) (increase(mosaik_groups_disk_slow_syncs[5m])) > 5
+        expr: sum by (cluster, namespace, job, instance) (increase(mosaik_groups_disk_slow_syncs[5m])) > 5
         for: 5m
         labels:
           severity: warning

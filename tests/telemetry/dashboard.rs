@@ -101,6 +101,9 @@ async fn the_manual_lists_what_is_exported() {
 /// Every query of the dashboard, as Grafana would send it, with the title of its panel and its legend.
 fn queries() -> Vec<[String; 3]> {
     let board = include_str!("../../deploy/grafana.json")
+        .replace("$cluster", ".*")
+        .replace("$namespace", ".*")
+        .replace("$job", ".+")
         .replace("$network", ".+")
         .replace("$instance", ".+")
         .replace("$__rate_interval", "1m");
@@ -117,6 +120,14 @@ fn queries() -> Vec<[String; 3]> {
             })
         })
         .collect()
+}
+
+#[test]
+fn no_panel_merges_deployments() {
+    for [title, query, _] in queries() {
+        let kept = query.matches(" by (cluster, namespace, job, ").count();
+        assert!(kept > 0 && kept == query.matches(" by (").count(), "{title}: {query}");
+    }
 }
 
 /// Starts a Prometheus that scrapes `target`, if it is installed.
