@@ -15,8 +15,11 @@
 //! writes to its QUIC stream only while it has no unacknowledged record, which keeps its bytes in
 //! order. So the link and its channels do not notice a switch.
 //!
-//! Each direction has its own TCP connection, for which the sender listens.
+//! Each direction has its own TCP connection, for which the sender listens. The node's
+//! `admission` core decides which links get one.
 
+#[doc(hidden)]
+pub mod admission;
 mod channel_kind;
 mod frames;
 mod receiver;

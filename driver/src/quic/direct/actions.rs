@@ -149,9 +149,7 @@ impl PolledDriver {
 
     /// Closes a link on the transport's own initiative, and tells the node.
     pub(super) fn close_for(&mut self, id: LinkId, code: CloseCode) {
-        if let Some(link) = self.links.get_mut(&id) {
-            link.bulk = None;
-        }
+        self.close_bulk(id);
         self.engine.close(id, self.now, code);
         self.events.push_back(Event::LinkDown { link: id, reason: DownReason::Closed(code) });
     }
@@ -169,7 +167,7 @@ impl PolledDriver {
         let link = self.links.get_mut(&id).filter(|link| !link.is_admitted());
         if let Some((link, conn)) = link.zip(self.engine.conn(id)) {
             link.admit(conn);
-            self.enable_bulk(id);
+            self.admit_bulk(id);
         }
     }
 
@@ -184,7 +182,7 @@ impl PolledDriver {
     pub(super) fn forget_link(&mut self, id: LinkId) -> bool {
         let Some(link) = self.links.remove(&id) else { return false };
         self.faults.on_link_down(id);
-        self.bulk.forget(id);
+        self.close_bulk(id);
         for channel in link.channels.values().chain(&link.waiting) {
             self.channels.by_id.remove(channel);
             self.channels.settling.remove(channel);

@@ -1,5 +1,6 @@
 //! Bulk data over TCP: runs the [`BulkCore`] of each link, and executes its actions.
 
+mod admission;
 mod channels;
 mod cipher;
 mod control;
@@ -9,26 +10,26 @@ mod outgoing;
 use std::{
     collections::{BTreeSet, VecDeque},
     io,
-    net::SocketAddr,
     sync::Arc,
     task::{Poll, Waker},
 };
 
 use mosaik_proto::{
     Core as _, Outbox,
-    ids::{ChannelId, LinkId, Side},
+    ids::{ChannelId, LinkId},
     invariants::{Check, Invariants},
-    limits,
     node::Event as NodeEvent,
-    reach::Request,
-    tcp::bulk::{BulkCore, Event, Operation, Reason},
+    reach,
+    tcp::bulk::{
+        BulkCore, Event, Operation, Reason,
+        admission::{Admission, Invitation, Request},
+    },
     time::TimerQueue,
     wire::CloseCode,
 };
-use quinn::{Dir, VarInt};
 
 pub(super) use self::channels::ChannelBulk;
-use self::{cipher::Secret, control::ControlStreams, incoming::Incoming, outgoing::Outgoing};
+use self::{control::ControlStreams, incoming::Incoming, outgoing::Outgoing};
 use super::{PolledDriver, local_endpoint::LocalEndpoint};
 use crate::{runtime::tcp::Tcp, sync::ready_set::ReadySet};
 
@@ -43,8 +44,7 @@ pub(super) struct Bulk {
     /// The links that may be able to receive, and to send.
     pub(super) readable: BTreeSet<LinkId>,
     writable: BTreeSet<LinkId>,
-    /// The links that have a listener or a connection for sending.
-    senders: BTreeSet<LinkId>,
+    admission: Admission,
     /// True if a record was read or written since this was last taken.
     is_busy: bool,
     pub(super) timers: TimerQueue<LinkId>,
@@ -66,19 +66,14 @@ pub(super) struct LinkBulk {
 impl Bulk {
     pub(super) fn new(tcp: Option<Arc<dyn Tcp>>, local: &LocalEndpoint) -> Self {
         Self {
+            admission: Admission::new(tcp.is_some(), local.memory_budget),
             tcp,
             ready: ReadySet::new(Arc::clone(&local.dial_requests.owner)),
             readable: BTreeSet::new(),
             writable: BTreeSet::new(),
-            senders: BTreeSet::new(),
             is_busy: false,
             timers: TimerQueue::new(),
         }
-    }
-
-    pub(super) fn forget(&mut self, id: LinkId) {
-        self.senders.remove(&id);
-        self.timers.cancel(&id);
     }
 }
 
@@ -90,26 +85,6 @@ impl Invariants for LinkBulk {
 }
 
 impl PolledDriver {
-    /// Lets the peer of an admitted link open a control stream, which tells it that this node
-    /// supports bulk data over TCP (TCP-07).
-    pub(super) fn enable_bulk(&mut self, id: LinkId) {
-        let is_udp = self.engine.tcp_remote(id).is_none();
-        let Some((link, conn)) = self.links.get_mut(&id).zip(self.engine.conn(id)) else { return };
-        if self.bulk.tcp.is_none() || !is_udp || !link.is_to_other_host(conn) {
-            return;
-        }
-        conn.set_max_concurrent_streams(Dir::Uni, VarInt::from_u32(1));
-        link.bulk = Some(Box::new(LinkBulk {
-            core: BulkCore::default(),
-            waker: self.bulk.ready.waker(id),
-            control: ControlStreams::default(),
-            outgoing: None,
-            incoming: None,
-            queue: VecDeque::new(),
-            is_active: false,
-        }));
-    }
-
     /// Receives records and delivers them. Returns true if more may be waiting.
     pub(super) fn receive_bulk(&mut self) -> bool {
         if self.bulk.tcp.is_none() {
@@ -147,7 +122,8 @@ impl PolledDriver {
         bulk.core.handle(now, event, &mut out);
         let (deadline, active) = (bulk.core.deadline(), bulk.core.is_active());
         if std::mem::replace(&mut bulk.is_active, active) != active {
-            self.events.push_back(NodeEvent::Reach(Request::BulkOverTcp { link: id, active }));
+            self.events
+                .push_back(NodeEvent::Reach(reach::Request::BulkOverTcp { link: id, active }));
         }
         // A timer that fires early does nothing, so it is only ever moved earlier.
         if deadline.is_some_and(|at| self.bulk.timers.at(&id).is_none_or(|armed| at < armed)) {
@@ -160,6 +136,8 @@ impl PolledDriver {
         self.links.get_mut(&id)?.bulk.as_deref_mut()
     }
 
+    // `Operation` is not exhaustive outside its crate. The lint finds a missing arm.
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn execute_bulk(&mut self, id: LinkId, action: Operation) {
         let Some(bulk) = self.bulk_of(id) else { return };
         match action {
@@ -173,67 +151,26 @@ impl PolledDriver {
                 self.write_control(id);
             }
             Operation::Acknowledged(stream) => self.on_record_acknowledged(id, stream),
-            Operation::Measure => self.measure(id),
-            Operation::Listen(number) => {
-                let event = self.listen(id, number).map_or(Event::SendFailed, Event::Listening);
-                self.step_bulk(id, event);
-            }
+            Operation::Measure => self.step_admission(Request::Measure(id)),
+            Operation::Listen(number) => self.step_admission(Request::Listen(id, number)),
             Operation::Connect { number, port } => {
-                let connecting = self.connect(id, number, port);
-                if connecting.is_none() {
-                    self.step_bulk(id, Event::ReceiveFailed);
-                }
+                self.step_admission(Request::Connect(id, Invitation { number, port }));
             }
             Operation::CloseSender(reason) => {
                 let was_open = bulk.outgoing.take().is_some_and(|it| it.is_open());
                 let is_failure = was_open && reason != Reason::Idle;
                 self.shared.metrics.links.bulk_failures.increment(is_failure.into());
                 tracing::debug!(link = ?id, ?reason, "bulk data uses UDP");
-                self.bulk.senders.remove(&id);
+                self.step_admission(Request::SenderClosed(id));
                 self.return_channels(id);
             }
-            Operation::CloseReceiver => bulk.incoming = None,
+            Operation::CloseReceiver => {
+                bulk.incoming = None;
+                self.step_admission(Request::ReceiverClosed(id));
+            }
             Operation::Violation => self.close_for(id, CloseCode::PROTOCOL_VIOLATION),
-            _ => {}
+            _ => unreachable!("every operation has an arm"),
         }
-    }
-
-    fn measure(&mut self, id: LinkId) {
-        // The windows of all senders may take half of the transport's memory budget.
-        let most = self.local.buffer_budget / (2 * limits::BULK_WINDOW as u64);
-        if self.bulk.senders.len() as u64 >= most || !self.open_control(id) {
-            return;
-        }
-        let Some(conn) = self.engine.conn(id) else { return };
-        let (min_rtt, path) = (conn.min_rtt(), conn.stats().path);
-        let (sent, lost) = (path.sent_packets, path.lost_packets);
-        self.step_bulk(id, Event::Measured { min_rtt, sent, lost });
-    }
-
-    /// Listens on the local address of a link, and returns the port.
-    fn listen(&mut self, id: LinkId, number: u32) -> Option<u16> {
-        let (link, conn) = self.links.get_mut(&id).zip(self.engine.conn(id))?;
-        let secret = Secret::of(conn, self.local.suite, link.side, number)?;
-        let addr = SocketAddr::new(self.local.ip_of(conn, link.source), 0);
-        let listener = self.bulk.tcp.as_ref()?.listen(addr).inspect_err(log).ok()?;
-        let port = listener.local_addr().ok()?.port();
-        link.bulk.as_mut()?.outgoing = Some(Outgoing::new(listener, secret));
-        self.bulk.senders.insert(id);
-        self.bulk.writable.insert(id);
-        Some(port)
-    }
-
-    /// Connects to a port at the address that the link's packets come from (INV-REACH-3).
-    fn connect(&mut self, id: LinkId, number: u32, port: u16) -> Option<()> {
-        let (link, conn) = self.links.get_mut(&id).zip(self.engine.conn(id))?;
-        let sender = if link.side == Side::Dialer { Side::Listener } else { Side::Dialer };
-        let secret = Secret::of(conn, self.local.suite, sender, number)?;
-        let mut addr = conn.remote_address();
-        addr.set_port(port);
-        let connecting = self.bulk.tcp.as_ref()?.connect(addr);
-        link.bulk.as_mut()?.incoming = Some(Incoming::new(connecting, secret));
-        self.bulk.readable.insert(id);
-        Some(())
     }
 
     /// Returns true if the event loop should let other tasks run, because records have kept it busy.

@@ -15,6 +15,7 @@ impl Invariants for PolledDriver {
         self.engine.check_invariants(check);
         self.dials.check_invariants(check);
         self.windows.check_invariants(check);
+        self.check_bulk_sockets(check);
 
         let mut channels = 0;
         for (id, link) in check.each(&self.links) {

@@ -21,8 +21,7 @@ use super::{
     scheduler::Scheduler,
 };
 use crate::quic::{
-    config::LINK_WINDOW, handshake_limit::HandshakePermit, relay_socket, stream_limit::LimitState,
-    tls,
+    config::LINK_WINDOW, handshake_limit::HandshakePermit, stream_limit::LimitState, tls,
 };
 
 /// The interval at which an active link's round-trip time is sampled.
@@ -110,12 +109,6 @@ impl Link {
 
     pub(super) const fn is_admitted(&self) -> bool {
         self.receive_window.is_open()
-    }
-
-    /// Returns true if the link is direct and leaves this host.
-    pub(super) fn is_to_other_host(&self, conn: &Connection) -> bool {
-        let remote = conn.remote_address().ip().to_canonical();
-        !remote.is_loopback() && relay_socket::at(remote).is_none() && self.source != Some(remote)
     }
 
     /// Returns true if a record of bulk data waits for earlier bytes of its channel.

@@ -45,6 +45,8 @@ pub(crate) struct LocalEndpoint {
     pub(super) suite: rustls::quic::Suite,
     /// The memory, in bytes, that links share for windows above their minimum size.
     pub(super) buffer_budget: u64,
+    /// The memory budget of the whole node, in bytes.
+    pub(super) memory_budget: u64,
     host: InterfaceCache,
     /// The original address of each socket. `bound` holds the current ones.
     original_addrs: Vec<SocketAddr>,
@@ -73,6 +75,7 @@ impl LocalEndpoint {
             client: config::client(key, profile)?,
             suite: crypto::record_suite(settings.provider.as_deref()).map_err(io::Error::other)?,
             buffer_budget: settings.buffer_budget(),
+            memory_budget: settings.memory_budget,
             host: InterfaceCache::default(),
             bound: Mutex::new(original_addrs.clone()),
             original_addrs,

@@ -79,6 +79,20 @@ fn bulk_data_stays_on_udp_if_an_end_or_the_path_says_so() -> Result<(), Failure>
     Ok(())
 }
 
+/// TCP-08
+#[test]
+fn a_receiver_without_memory_declines_and_the_stream_continues() -> Result<(), Failure> {
+    let mut stage = Stage::new(2, LAN_US);
+    stage.add(node(&[Produces]));
+    stage.add(Node { memory_budget: Some(24 << 20), ..node(&[Consumes]) });
+    limit_links(&mut stage);
+    stage.grows(2_000, |notes| notes.items)?;
+    stage.notes().is_busy = true;
+    stage.within(1_000, |stage| stage.notes().items > 150)?;
+    assert_eq!((stage.world().tcp_sockets(), stage.world().tcp_bytes()), (0, 0));
+    Ok(())
+}
+
 /// TCP-08: QUIC takes a packet for lost when three later ones have overtaken it.
 #[test]
 fn a_path_that_shuffles_packets_counts_as_lossy() -> Result<(), Failure> {

@@ -36,6 +36,7 @@ pub(super) struct Node {
     pub(super) roles: &'static [Role],
     pub(super) listens: bool,
     pub(super) without_bulk: bool,
+    pub(super) memory_budget: Option<u64>,
 }
 
 /// The load, and the findings of all programs.
@@ -171,6 +172,9 @@ async fn program(
     }
     if node.listens {
         builder = builder.with_tcp_address((Ipv4Addr::UNSPECIFIED, 443).into());
+    }
+    if let Some(bytes) = node.memory_budget {
+        builder = builder.with_memory_budget(bytes);
     }
     let network = builder.with_bulk_over_tcp(!node.without_bulk).build().await?;
     for role in node.roles {
