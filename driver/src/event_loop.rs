@@ -52,7 +52,7 @@ use crate::{
     runtime::{Runtime, Timer},
     streams,
     sync::event_source::Source,
-    transport::{Transport, nat_traversal, portmap},
+    transport::{nat_traversal, portmap},
 };
 
 /// The number of rounds after which the loop yields. It is small, so that applications read bulk
@@ -69,19 +69,19 @@ const RECEIVE_EVERY: usize = 8;
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 /// The event loop, as a future that ends when the node has stopped.
-struct EventLoop<R: Runtime, T> {
+struct EventLoop<R: Runtime> {
     clock: LoopTimer<R>,
     node: Node,
     out: Outbox<node::Output>,
     requests: NodeRequests,
-    links: link_handler::LinkHandler<R, T>,
+    links: link_handler::LinkHandler<R>,
     streams: streams::loop_handler::LoopHandler,
     functions: functions::loop_handler::LoopHandler<R>,
     groups: groups::loop_handler::LoopHandler<R>,
     eventual: eventual::loop_handler::LoopHandler,
     books: bootstrap::loop_handler::Handler,
     members: Option<bootstrap::saved_members::SavedMembers>,
-    reach: nat_traversal::loop_handler::Handler<T>,
+    reach: nat_traversal::loop_handler::Handler,
     /// The graceful shutdown in progress, from its request until everything is delivered.
     shutdown: Option<Shutdown>,
     stopped: bool,
@@ -90,7 +90,7 @@ struct EventLoop<R: Runtime, T> {
     tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
 }
 
-impl<R: Runtime, T: Transport> EventLoop<R, T> {
+impl<R: Runtime> EventLoop<R> {
     /// Feeds one event to the node and executes the resulting actions.
     fn step(&mut self, event: node::Event) {
         self.observe(&event);
@@ -304,7 +304,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
 
 /// Resolves every handle if the loop dies before the node has stopped, by a bug or with its
 /// runtime.
-impl<R: Runtime, T> Drop for EventLoop<R, T> {
+impl<R: Runtime> Drop for EventLoop<R> {
     fn drop(&mut self) {
         if !self.stopped {
             self.requests.shared.end();
@@ -317,9 +317,9 @@ impl<R: Runtime, T> Drop for EventLoop<R, T> {
     }
 }
 
-impl<R: Runtime, T: Transport> Unpin for EventLoop<R, T> {}
+impl<R: Runtime> Unpin for EventLoop<R> {}
 
-impl<R: Runtime, T: Transport> Future for EventLoop<R, T> {
+impl<R: Runtime> Future for EventLoop<R> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {

@@ -95,7 +95,7 @@ pub mod udp;
 pub use self::direct::{LinkHook, PolledTransport, SimulatedHost, Sockets};
 pub(crate) use self::{
     bind_retry::wait_until_free,
-    direct::{PolledDriver, System},
+    direct::{LocalEndpoint, PolledDriver, System},
 };
 pub use self::{
     config::{

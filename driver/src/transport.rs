@@ -1,43 +1,29 @@
 //! The interface between the event loop and a transport: authenticated connections (links) that
 //! carry ordered byte streams (channels).
 
+mod endpoint;
 pub(crate) mod links;
 pub(crate) mod nat_traversal;
 pub(crate) mod portmap;
 
-use std::{
-    collections::BTreeSet,
-    future::Future,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mosaik_proto::{
     PeerId,
-    address::Address,
     links::{DialError, DownReason, LinkLimits},
     wire::{CloseCode, Head},
 };
 
+pub(crate) use self::endpoint::{Endpoint, Flow};
 use crate::quic::Sockets;
 
 /// A callback that receives the close code of each connection refused before its handshake
 /// completes.
 pub type Refused = Arc<dyn Fn(CloseCode) + Send + Sync>;
 
-/// The flow in which a probe is sent. A load balancer chooses one backend for each flow.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Flow {
-    /// The UDP socket or TCP connection that dials use.
-    Usual,
-    /// A UDP socket or TCP connection of its own.
-    New,
-}
-
-/// A transport, which dials and accepts connections. Each node has one.
+/// A transport, which dials and accepts connections. A node that is [started](crate::start) with one
+/// uses it in place of the default, whose sockets its event loop polls.
 pub trait Transport: Send + Sync + 'static {
     /// A connection to a peer.
     type Link: Link;
@@ -57,24 +43,22 @@ pub trait Transport: Send + Sync + 'static {
         std::future::ready(Err(DialError::Transport))
     }
 
-    /// Like [`identify`](Self::identify), at an address of either transport protocol. The next dial
-    /// of the peer also tries the TCP address or the new flow at which it has answered.
+    /// Like [`identify`](Self::identify), for a seed that is reached over TCP.
     #[doc(hidden)]
-    fn identify_at(
+    fn identify_over_tcp(
         &self,
-        addr: Address,
-        flow: Flow,
+        addr: SocketAddr,
     ) -> impl Future<Output = Result<PeerId, DialError>> + Send {
-        let _ = flow;
-        async move { self.identify(addr.udp().ok_or(DialError::Transport)?).await }
+        let _ = addr;
+        std::future::ready(Err(DialError::Transport))
     }
 
     /// Accepts the next incoming connection, whose peer has been authenticated. Returns `None`
     /// after [`close`](Self::close).
     fn accept(&self) -> impl Future<Output = Option<Self::Link>> + Send;
 
-    /// Returns the sockets if the event loop should drive them directly. It is called once, first.
-    /// With `None`, the event loop uses [`dial`](Self::dial) and [`accept`](Self::accept) instead.
+    /// Gives up the transport's sockets, if it can. A node then drops the transport, and polls them
+    /// as it does by default.
     #[doc(hidden)]
     fn polled(&self) -> Option<Sockets> {
         None
@@ -82,13 +66,6 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Returns the addresses at which other nodes can reach this one.
     fn local_addrs(&self) -> BTreeSet<SocketAddr>;
-
-    /// Returns the IP addresses of the host as of the last [`local_addrs`](Self::local_addrs), that
-    /// of the default route first.
-    #[doc(hidden)]
-    fn host_ips(&self) -> Vec<IpAddr> {
-        Vec::new()
-    }
 
     /// Sets the resource limits for incoming connections; existing connections are kept. Until the
     /// first call, [`LinkLimits::default`] applies.

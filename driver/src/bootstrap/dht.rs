@@ -17,10 +17,7 @@ use mosaik_proto::{
 };
 
 pub(crate) use self::client::Client;
-use crate::{
-    runtime::Runtime,
-    transport::{Transport, nat_traversal::state::ReachState},
-};
+use crate::{runtime::Runtime, transport::nat_traversal::state::ReachState};
 
 /// How long an idle session stays open. This covers the pauses between a node's first lookups.
 const SESSION_LINGER: Duration = Duration::from_secs(20);
@@ -58,11 +55,7 @@ pub(crate) fn request_lookup(state: &ReachState, peer: PeerId) {
 }
 
 /// Runs the node's DHT operations until the node shuts down.
-pub(crate) async fn run<R: Runtime, T: Transport>(
-    runtime: Arc<R>,
-    state: Arc<ReachState>,
-    client: Client<T>,
-) {
+pub(crate) async fn run<R: Runtime>(runtime: Arc<R>, state: Arc<ReachState>, client: Client) {
     let mut schedule = Schedule::new(Rng::new(runtime.entropy()), runtime.mono());
     let (mut timer, mut out, mut running) =
         (runtime.timer(), Outbox::new(), FuturesUnordered::new());

@@ -24,14 +24,14 @@ use crate::{
     discovery::Catalog,
     runtime::Runtime,
     shared::Shared,
-    transport::{Flow, Transport, nat_traversal::state::ReachState},
+    transport::{Endpoint, Flow, nat_traversal::state::ReachState},
 };
 
 /// Resolves a seed's host name and probes the addresses whose peers are not connected,
 /// until the node stops.
-pub(crate) async fn watch<R: Runtime, T: Transport>(
+pub(crate) async fn watch<R: Runtime>(
     runtime: Arc<R>,
-    transport: Weak<T>,
+    transport: Weak<Endpoint>,
     reach: Arc<ReachState>,
     name: Name,
 ) {
@@ -63,13 +63,13 @@ pub(crate) async fn watch<R: Runtime, T: Transport>(
 }
 
 /// Executes an operation, or returns a future for it if it has a result.
-fn execute<R: Runtime, T: Transport>(
+fn execute<R: Runtime>(
     operation: Operation,
     finder: &SeedFinder,
     name: &Name,
     shared: &Shared,
     runtime: &Arc<R>,
-    transport: &Weak<T>,
+    transport: &Weak<Endpoint>,
 ) -> Option<BoxFuture<'static, Event>> {
     match operation {
         Operation::Resolve => {
@@ -94,13 +94,9 @@ fn execute<R: Runtime, T: Transport>(
     None
 }
 
-fn identify<T: Transport>(
-    transport: Arc<T>,
-    addr: Address,
-    flow: Flow,
-) -> BoxFuture<'static, Event> {
+fn identify(transport: Arc<Endpoint>, addr: Address, flow: Flow) -> BoxFuture<'static, Event> {
     Box::pin(async move {
-        let result = transport.identify_at(addr, flow).await;
+        let result = transport.identify(addr, flow).await;
         if let Err(error) = &result {
             tracing::debug!(%addr, %error, "failed to connect to a seed address");
         }

@@ -24,7 +24,7 @@ use self::file::Member;
 use crate::{
     shared::{Lifecycle, Shared},
     sync::watch::Watched,
-    transport::{Flow, Transport},
+    transport::{Endpoint, Flow},
 };
 
 /// The name of the file in the data directory.
@@ -47,10 +47,10 @@ struct Requests {
 impl SavedMembers {
     /// Returns the handle and its task, which runs until the node stops. Returns `None` if the node
     /// has no data directory.
-    pub(crate) fn new<T: Transport>(
+    pub(crate) fn new(
         shared: &Arc<Shared>,
-        transport: Weak<T>,
-    ) -> Option<(Self, impl Future<Output = ()> + Send + use<T>)> {
+        transport: Weak<Endpoint>,
+    ) -> Option<(Self, impl Future<Output = ()> + Send + use<>)> {
         let path = shared.data_dir.as_ref()?.dir().join(FILE);
         let (shared, requests) = (Arc::clone(shared), Arc::default());
         let handle = Self { requests: Arc::clone(&requests), version: 0 };
@@ -80,9 +80,9 @@ impl SavedMembers {
     }
 }
 
-async fn serve<T: Transport>(
+async fn serve(
     shared: &Shared,
-    transport: &Weak<T>,
+    transport: &Weak<Endpoint>,
     requests: &Watched<Requests>,
     path: PathBuf,
 ) {
@@ -122,10 +122,10 @@ async fn serve<T: Transport>(
 
 /// Reports an address only once the peer answers there: a dial to a stale address would delay the
 /// dial to the current one.
-async fn probe<T: Transport>(shared: &Shared, transport: &Weak<T>, member: Member, addr: Address) {
+async fn probe(shared: &Shared, transport: &Weak<Endpoint>, member: Member, addr: Address) {
     let Some(transport) = transport.upgrade() else { return };
     let is_ours = shared.me().addresses().any(|ours| ours == addr);
-    if is_ours || transport.identify_at(addr, Flow::Usual).await != Ok(member.id) {
+    if is_ours || transport.identify(addr, Flow::Usual).await != Ok(member.id) {
         return;
     }
     // The transport adds a TCP address that has answered to the dial, after the head start of UDP.

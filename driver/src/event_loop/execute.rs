@@ -11,9 +11,9 @@ use mosaik_proto::{
 };
 
 use super::EventLoop;
-use crate::{runtime::Runtime, transport::Transport};
+use crate::runtime::Runtime;
 
-impl<R: Runtime, T: Transport> EventLoop<R, T> {
+impl<R: Runtime> EventLoop<R> {
     /// Lets handlers observe an event from another source before the node handles it.
     pub(super) fn observe(&mut self, event: &Event) {
         match event {

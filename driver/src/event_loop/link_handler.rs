@@ -4,11 +4,10 @@
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::future::Either;
 use mosaik_proto::{
     PeerId,
     address::Address,
-    ids::{self, ChannelId, LinkId},
+    ids::{ChannelId, LinkId},
     links::{Counter, LinkLimits},
     node::Event,
     wire::{CloseCode, Head, Protocol},
@@ -19,14 +18,16 @@ use crate::{
     quic::{PolledDriver, Sockets},
     runtime::Runtime,
     shared::Shared,
-    transport::{Transport, links::link_task},
+    transport::{Endpoint, links::registry::Registry},
 };
 
 /// The event loop's state for all connections (links) and channels that the protocol core knows of.
-pub(crate) struct LinkHandler<R, T> {
+pub(crate) struct LinkHandler<R> {
     runtime: Arc<R>,
-    transport: Arc<T>,
+    transport: Arc<Endpoint>,
     shared: Arc<Shared>,
+    /// Passes the links that have tasks to the event loop.
+    registry: Arc<Registry>,
     backend: Backend,
 }
 
@@ -38,30 +39,32 @@ enum Backend {
     Tasks(TaskLinks),
 }
 
-impl<R: Runtime, T: Transport> LinkHandler<R, T> {
+impl<R: Runtime> LinkHandler<R> {
     pub(crate) fn new(
         runtime: &Arc<R>,
-        transport: &Arc<T>,
+        transport: &Arc<Endpoint>,
         sockets: Option<Sockets>,
         shared: &Arc<Shared>,
     ) -> Self {
+        let registry = Arc::new(Registry::new(Arc::clone(&shared.inbox)));
         Self {
             runtime: Arc::clone(runtime),
             transport: Arc::clone(transport),
             shared: Arc::clone(shared),
             backend: match sockets {
                 Some(sockets) => Backend::Direct(Box::new(PolledDriver::new(sockets, shared))),
-                None => Backend::Tasks(TaskLinks::new(shared)),
+                None => Backend::Tasks(TaskLinks::new(shared, &registry)),
             },
+            registry,
         }
     }
 
     /// Spawns the task that accepts incoming connections, unless the loop polls the transport
     /// directly.
     pub(crate) fn accept(&self) {
-        let Backend::Tasks(tasks) = &self.backend else { return };
-        let (runtime, registry) = (Arc::clone(&self.runtime), Arc::clone(&tasks.registry));
-        self.runtime.spawn(link_task::accept(runtime, Arc::clone(&self.transport), registry));
+        if let Endpoint::Tasks(transport) = &*self.transport {
+            transport.accept(Arc::clone(&self.registry));
+        }
     }
 
     /// Returns the backend if the event loop polls the transport itself.
@@ -88,11 +91,7 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
         self.shared.metrics.links.dials.increment(1);
         // Use a weak reference, so that a slow lookup does not keep a stopped node's port bound.
         let (transport, shared) = (Arc::downgrade(&self.transport), Arc::clone(&self.shared));
-        let runtime = Arc::clone(&self.runtime);
-        let dialler = match &self.backend {
-            Backend::Direct(direct) => Either::Left(Arc::clone(direct.local())),
-            Backend::Tasks(tasks) => Either::Right(Arc::clone(&tasks.registry)),
-        };
+        let registry = Arc::clone(&self.registry);
         self.runtime.spawn(async move {
             let no_udp = addrs.iter().all(|addr| addr.is_tcp());
             let known = shared.background.run_and_wait(move || known(no_udp)).await;
@@ -101,18 +100,8 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
                     addrs.push(addr);
                 }
             }
-            let failed = match dialler {
-                Either::Left(endpoint) => endpoint.dial(peer, addrs, urgent).err(),
-                Either::Right(registry) => {
-                    let Some(transport) = transport.upgrade() else { return };
-                    let udp = addrs.into_iter().filter_map(Address::udp).collect();
-                    let dialled = transport.dial(peer, udp).await;
-                    dialled
-                        .map(|link| link_task::start(&runtime, &registry, link, ids::Side::Dialer))
-                        .err()
-                }
-            };
-            if let Some(reason) = failed {
+            let Some(transport) = transport.upgrade() else { return };
+            if let Err(reason) = transport.dial(&registry, peer, addrs, urgent).await {
                 shared.dial_failed(Event::DialFailed { peer, reason });
             }
         });
@@ -185,18 +174,22 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
     }
 
     /// Closes the transport, and resolves when the peers have been notified.
-    pub(crate) fn close(&mut self) -> impl Future<Output = ()> + Send + 'static + use<R, T> {
+    pub(crate) fn close(&mut self) -> impl Future<Output = ()> + Send + 'static + use<R> {
         let transport = Arc::clone(&self.transport);
         // The sockets go with the future. What stays behind has no links, and so ignores all actions.
-        let idle = self.direct().is_some().then(|| Backend::Tasks(TaskLinks::new(&self.shared)));
+        let idle = self
+            .direct()
+            .is_some()
+            .then(|| Backend::Tasks(TaskLinks::new(&self.shared, &self.registry)));
         let direct = idle.map(|idle| std::mem::replace(&mut self.backend, idle));
         let runtime = Arc::clone(&self.runtime);
         async move {
             if let Some(Backend::Direct(direct)) = direct {
                 direct.shutdown(runtime).await;
             }
-            transport.close(CloseCode::GRACEFUL_SHUTDOWN);
-            transport.drained().await;
+            if let Endpoint::Tasks(transport) = &*transport {
+                transport.shutdown().await;
+            }
         }
     }
 }

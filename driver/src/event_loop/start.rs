@@ -30,7 +30,7 @@ use crate::{
     streams,
     telemetry::trace,
     transport::{
-        Transport,
+        Endpoint, Transport,
         nat_traversal::{loop_handler, state::ReachState},
         portmap,
     },
@@ -141,22 +141,20 @@ fn prepare_search(
     }
 }
 
-/// Takes the sockets of a transport that the event loop polls, and binds its TCP listeners.
-fn sockets(
+/// Binds the TCP listeners, which only the default transport has.
+fn bind_tcp(
     runtime: &impl Runtime,
-    transport: &impl Transport,
+    sockets: Option<&mut Sockets>,
     config: &mut Config,
-) -> Result<Option<Sockets>, Error> {
-    let mut sockets = transport.polled();
-    config.reach.host_ips = transport.host_ips();
-    if let Some((sockets, tcp)) = sockets.as_mut().zip(runtime.tcp()) {
+) -> Result<(), Error> {
+    if let Some((sockets, tcp)) = sockets.zip(runtime.tcp()) {
         config.reach.tcp =
             sockets.add_tcp(tcp, &config.reach.tcp, config.bulk_over_tcp).map_err(Error::Bind)?;
     } else if !config.reach.tcp.is_empty() || config.peer_sources.names.iter().any(Name::is_tcp) {
         let problem = "TCP needs the default transport on tokio or smol";
         return Err(Error::Bind(io::Error::new(io::ErrorKind::Unsupported, problem)));
     }
-    Ok(sockets)
+    Ok(())
 }
 
 /// Starts a node and spawns its event loop.
@@ -166,16 +164,32 @@ fn sockets(
 pub fn start<R: Runtime, T: Transport>(
     runtime: R,
     transport: T,
+    config: Config,
+) -> Result<Network, Error> {
+    let runtime = Arc::new(runtime);
+    let sockets = transport.polled();
+    let endpoint = match &sockets {
+        Some(sockets) => sockets.endpoint(),
+        None => Endpoint::on_tasks(&runtime, transport),
+    };
+    start_with(runtime, endpoint, sockets, config)
+}
+
+/// Like [`start`], on any endpoint. `sockets` are those of a polled one.
+pub(super) fn start_with<R: Runtime>(
+    runtime: Arc<R>,
+    endpoint: Endpoint,
+    mut sockets: Option<Sockets>,
     mut config: Config,
 ) -> Result<Network, Error> {
     check(&mut config)?;
     let metrics_addr = serve_metrics(&config)?;
-    let runtime = Arc::new(runtime);
-    let transport = Arc::new(transport);
+    let transport = Arc::new(endpoint);
     let now = runtime.now();
     let has_fixed_port = config.listen_addrs().any(|addr| addr.socket().port() != 0);
     let interfaces = transport.local_addrs();
-    let sockets = sockets(&*runtime, &*transport, &mut config)?;
+    config.reach.host_ips = transport.host_ips();
+    bind_tcp(&*runtime, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), now.wall)?;
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
@@ -193,7 +207,7 @@ pub fn start<R: Runtime, T: Transport>(
     config.secrets.reloader(&shared).into_iter().for_each(|task| runtime.spawn(task));
     let sources = config.peer_sources;
     prepare_search(&shared, &discovery, &sources, has_fixed_port);
-    configure_transport(&*transport, &shared);
+    configure_transport(&transport, &shared);
     let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
     let seed = runtime.entropy();
     let stored = config.identity.stored;
@@ -236,25 +250,25 @@ pub fn start<R: Runtime, T: Transport>(
 }
 
 /// The parts of an event loop that has not been started yet.
-struct PendingLoop<R, T> {
+struct PendingLoop<R> {
     core: node::Config,
     memory_budget: u64,
     seed: [u8; 32],
     runtime: Arc<R>,
-    transport: Arc<T>,
+    transport: Arc<Endpoint>,
     shared: Arc<Shared>,
     streams: Arc<streams::registry::Registry>,
     functions: Arc<functions::registry::Registry>,
     groups: Arc<groups::registry::Registry>,
     eventual: Arc<eventual::Registry>,
     books: Books,
-    reach: loop_handler::Handler<T>,
+    reach: loop_handler::Handler,
     sockets: Option<Sockets>,
     #[cfg(feature = "conformance")]
     tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
 }
 
-impl<R: Runtime, T: Transport> PendingLoop<R, T> {
+impl<R: Runtime> PendingLoop<R> {
     /// Starts the event loop now, or as soon as the node has locked its data directory.
     fn start_when_unlocked(self) {
         if self.shared.lock_conflict().is_none() {
@@ -318,9 +332,9 @@ impl<R: Runtime, T: Transport> PendingLoop<R, T> {
 /// Spawns the background tasks for DNS seeds, the DHT and port mapping. Each waits until the node
 /// has started.
 #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT signs"))]
-fn spawn_background_tasks<R: Runtime, T: Transport>(
+fn spawn_background_tasks<R: Runtime>(
     runtime: &Arc<R>,
-    transport: &Arc<T>,
+    transport: &Arc<Endpoint>,
     state: &Arc<ReachState>,
     peer_sources: &BootstrapConfig,
     key: &SecretKey,
@@ -361,7 +375,7 @@ fn serve_metrics(config: &Config) -> Result<Option<SocketAddr>, Error> {
 }
 
 /// Sets the transport's limits, and adds the connections that it refuses to their metric.
-fn configure_transport(transport: &impl Transport, shared: &Arc<Shared>) {
+fn configure_transport(transport: &Endpoint, shared: &Arc<Shared>) {
     transport.set_limits(shared.limits());
     let shared = Arc::downgrade(shared);
     transport.on_refused(Arc::new(move |code| {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use super::start::start_with;
 use crate::{
-    event_loop,
     network::{Network, config::Config, error::Error},
     quic::{
-        PolledTransport, SimulatedHost, System,
+        SimulatedHost, Sockets, System,
         config::{self, Settings},
     },
     runtime::Runtime,
@@ -49,7 +49,6 @@ fn start_on<R: Runtime>(runtime: R, system: System, config: Config) -> Result<Ne
     if settings.provider.is_some() {
         config::client(key, system.profile(&settings)).map_err(Error::CryptoProvider)?;
     }
-    let transport =
-        PolledTransport::bind_with(system, key, addrs, &settings).map_err(Error::Bind)?;
-    event_loop::start(runtime, transport, config)
+    let sockets = Sockets::bind(system, key, addrs, &settings).map_err(Error::Bind)?;
+    start_with(Arc::new(runtime), sockets.endpoint(), Some(sockets), config)
 }

@@ -30,7 +30,7 @@ const RTT_INTERVAL: Duration = Duration::from_secs(1);
 /// The connections (links) and channels that the protocol core knows of.
 pub(crate) struct TaskLinks {
     shared: Arc<Shared>,
-    pub(super) registry: Arc<Registry>,
+    registry: Arc<Registry>,
     links: BTreeMap<LinkId, Link>,
     /// Connections that the core has closed and the transport has not yet reported as down.
     closing: BTreeMap<LinkId, Arc<SharedLink>>,
@@ -64,10 +64,10 @@ pub(crate) struct ChannelTurn {
 }
 
 impl TaskLinks {
-    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, registry: &Arc<Registry>) -> Self {
         Self {
             shared: Arc::clone(shared),
-            registry: Arc::new(Registry::new(Arc::clone(&shared.inbox))),
+            registry: Arc::clone(registry),
             links: BTreeMap::new(),
             closing: BTreeMap::new(),
             channels: BTreeMap::new(),

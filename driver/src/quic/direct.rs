@@ -43,6 +43,7 @@ mod responders;
 mod scheduler;
 mod sending;
 mod shutdown;
+mod sockets;
 mod system;
 mod tcp_links;
 mod transport;
@@ -67,7 +68,6 @@ use quinn::{ConnectionError, Dir, StreamId};
 use quinn_proto::{Event as QuicEvent, StreamEvent};
 
 pub(super) use self::flows::without_label;
-pub(crate) use self::system::System;
 use self::{
     accept::IncomingHandshakes,
     bulk::Bulk,
@@ -78,16 +78,14 @@ use self::{
     flow_windows::{Direction, MIN_SEND_WINDOW, Windows},
     flows::Flows,
     link::{HandshakeResult, Link},
-    local_endpoint::LocalEndpoint,
     nat_traversal::Paths,
     rebind::Rebinder,
     tcp_links::{TcpLinks, TcpSetup},
 };
 pub use self::{
-    fault_injection::LinkHook,
-    system::SimulatedHost,
-    transport::{PolledTransport, Sockets},
+    fault_injection::LinkHook, sockets::Sockets, system::SimulatedHost, transport::PolledTransport,
 };
+pub(crate) use self::{local_endpoint::LocalEndpoint, system::System};
 use super::{
     close_reason::{close_code, dial_error, is_key_rejected, lost},
     config::LINK_WINDOW,
@@ -141,6 +139,7 @@ impl PolledDriver {
     }
 
     /// Returns the state that is shared with tasks outside the event loop.
+    #[cfg(feature = "conformance")]
     pub(crate) const fn local(&self) -> &Arc<LocalEndpoint> {
         &self.local
     }

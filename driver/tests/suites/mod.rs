@@ -29,3 +29,4 @@ mod rebind;
 mod runtime;
 mod socket;
 mod transport;
+mod wrapped;

@@ -14,6 +14,7 @@ use futures_util::{StreamExt as _, stream};
 use mainline::SigningKey;
 use mosaik_proto::{
     PeerId,
+    address::Address,
     books::dht::{Event, Operation, Record, info_hash, may_try},
     crypto::SecretKey,
     discovery::EndpointAddr,
@@ -24,17 +25,21 @@ use super::{
     Dht, record,
     session::{Error, Session, Sessions},
 };
-use crate::{shared::Shared, sync::watch::lock, transport::Transport};
+use crate::{
+    shared::Shared,
+    sync::watch::lock,
+    transport::{Endpoint, Flow},
+};
 
 /// The maximum number of addresses probed concurrently. More flows could fill a home router's NAT
 /// table.
 const CONCURRENT_PROBES: usize = 16;
 
 /// One node's DHT client.
-pub(crate) struct Client<T> {
+pub(crate) struct Client {
     dht: Dht,
     key: SecretKey,
-    transport: Weak<T>,
+    transport: Weak<Endpoint>,
     shared: Arc<Shared>,
     sessions: Arc<Sessions>,
     /// The latest session, kept open for the next operation until it is released.
@@ -43,8 +48,13 @@ pub(crate) struct Client<T> {
     failing: AtomicBool,
 }
 
-impl<T: Transport> Client<T> {
-    pub(crate) fn new(dht: Dht, key: SecretKey, transport: &Arc<T>, shared: &Arc<Shared>) -> Self {
+impl Client {
+    pub(crate) fn new(
+        dht: Dht,
+        key: SecretKey,
+        transport: &Arc<Endpoint>,
+        shared: &Arc<Shared>,
+    ) -> Self {
         let (held, failing) = Default::default();
         Self {
             sessions: Sessions::shared(&dht.bootstrap),
@@ -106,7 +116,7 @@ impl<T: Transport> Client<T> {
 
     async fn identify(&self, addr: SocketAddr) {
         let Some(transport) = self.transport.upgrade() else { return };
-        match transport.identify(addr).await {
+        match transport.identify(Address::Udp(addr), Flow::Usual).await {
             Ok(peer) => self.shared.found(vec![EndpointAddr::new(peer, [addr])]),
             Err(error) => {
                 tracing::debug!(%addr, %error, "failed to connect to an address from the DHT")

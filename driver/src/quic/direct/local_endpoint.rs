@@ -7,7 +7,13 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use mosaik_proto::{PeerId, address::Address, crypto::SecretKey, links::DialError, reach::Route};
+use mosaik_proto::{
+    PeerId,
+    address::Address,
+    crypto::SecretKey,
+    links::{DialError, LinkLimits},
+    reach::Route,
+};
 use quinn::{AsyncUdpSocket as _, ClientConfig, ServerConfig};
 
 use super::{
@@ -29,7 +35,7 @@ use crate::{
         tcp_socket::TcpSocket,
     },
     sync::watch::{Watched, lock},
-    transport::Flow,
+    transport::{Flow, Refused},
 };
 
 /// The part of the polled transport that is shared with tasks outside the event loop. It does not
@@ -120,14 +126,22 @@ impl LocalEndpoint {
     }
 
     /// Returns the addresses at which peers can reach the node.
-    pub(super) fn local_addrs(&self) -> BTreeSet<SocketAddr> {
+    pub(crate) fn local_addrs(&self) -> BTreeSet<SocketAddr> {
         let mut addrs = self.system.reachable(&self.host, &lock(&self.bound));
         addrs.retain(|addr| self.advertises_loopback || !addr.ip().is_loopback());
         addrs
     }
 
-    pub(super) fn host_ips(&self) -> Vec<IpAddr> {
+    pub(crate) fn host_ips(&self) -> Vec<IpAddr> {
         self.host.ips()
+    }
+
+    pub(crate) fn set_limits(&self, limits: LinkLimits) {
+        self.handshakes.set_limits(limits);
+    }
+
+    pub(crate) fn on_refused(&self, callback: Refused) {
+        self.handshakes.on_refused(callback);
     }
 
     /// Returns the configuration for an incoming connection from this address.
@@ -175,7 +189,7 @@ impl LocalEndpoint {
 
     /// Asks the event loop for the id of the peer that listens at an address, and remembers how that
     /// peer was reached.
-    pub(super) async fn identify(&self, addr: Address, flow: Flow) -> Result<PeerId, DialError> {
+    pub(crate) async fn identify(&self, addr: Address, flow: Flow) -> Result<PeerId, DialError> {
         let flow = (flow == Flow::New).then(|| lock(&self.responders).new_flow());
         let target = DialTarget { flow, ..self.target(addr).ok_or(DialError::NoAddress)? };
         let answer = Arc::new(Watched::new(None));

@@ -1,11 +1,11 @@
-//! The [`Transport`] handle of the polled QUIC transport, which hands its sockets to the event
-//! loop.
+//! The sockets of the default transport as a [`Transport`], for code that starts nodes through that
+//! trait, such as the conformance suite. The runtime adapters do not use it.
 
 use std::{
     collections::BTreeSet,
-    io,
-    net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex},
+    fmt, io,
+    net::SocketAddr,
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use mosaik_proto::{
@@ -17,68 +17,25 @@ use mosaik_proto::{
 };
 use quinn::Runtime;
 
-use super::{
-    fault_injection::FaultInjector, local_endpoint::LocalEndpoint, system::System,
-    tcp_links::TcpSetup,
-};
+use super::{local_endpoint::LocalEndpoint, sockets::Sockets, system::System};
 use crate::{
-    quic::{QuicLink, config::Settings, socket::ResilientSocket},
-    runtime::tcp::Tcp,
+    quic::{QuicLink, QuicTransport, config::Settings},
     sync::watch::lock,
     transport::{Flow, Refused, Transport},
 };
 
-/// The default QUIC transport. The event loop takes its sockets and drives them directly, so its
-/// links are not accessible from outside the loop.
-///
-/// It is wire-compatible with [`QuicTransport`](crate::quic::QuicTransport).
-#[derive(Debug)]
+/// QUIC sockets that belong to their first user. A node that is started with them polls them in its
+/// event loop. For any other caller, they become a [`QuicTransport`].
 pub struct PolledTransport {
+    runtime: Arc<dyn Runtime>,
+    key: SecretKey,
     local: Arc<LocalEndpoint>,
-    sockets: Mutex<Option<Sockets>>,
-}
-
-/// The bound sockets of a [`PolledTransport`], which an event loop takes over.
-#[derive(Debug)]
-pub struct Sockets {
-    pub(super) local: Arc<LocalEndpoint>,
-    pub(super) sockets: Vec<Arc<ResilientSocket>>,
-    pub(super) tcp: Option<TcpSetup>,
-    pub(super) faults: FaultInjector,
-}
-
-impl Sockets {
-    /// Adds the runtime's TCP sockets and listens on `addrs`. Returns the bound addresses. With
-    /// `bulk`, bulk data may use TCP.
-    pub(crate) fn add_tcp(
-        &mut self,
-        tcp: Arc<dyn Tcp>,
-        addrs: &BTreeSet<SocketAddr>,
-        bulk: bool,
-    ) -> io::Result<BTreeSet<SocketAddr>> {
-        let (setup, bound) = TcpSetup::bind(tcp, addrs, bulk)?;
-        self.tcp = Some(setup);
-        Ok(bound)
-    }
-}
-
-#[cfg(feature = "conformance")]
-impl Sockets {
-    /// Installs a test hook that can disconnect links. `hook` builds it from the event loop's
-    /// waker.
-    pub(crate) fn with_link_hook<H: super::fault_injection::LinkHook + 'static>(
-        mut self,
-        hook: impl FnOnce(std::task::Waker) -> H,
-    ) -> Self {
-        let waker = Arc::clone(&self.local.dial_requests).into();
-        self.faults = FaultInjector(Some(Box::new(hook(waker))));
-        self
-    }
+    unused: Mutex<Option<Sockets>>,
+    tasks: OnceLock<Option<QuicTransport>>,
 }
 
 impl PolledTransport {
-    /// Binds sockets like [`QuicTransport::bind`](crate::quic::QuicTransport::bind). Connections
-    /// are accepted once the event loop starts.
+    /// Binds sockets like [`QuicTransport::bind`]. Connections are accepted from their first use.
     ///
     /// # Errors
     /// Fails if one of `addrs` cannot be bound or, if `addrs` is empty, if neither family can.
@@ -87,69 +44,94 @@ impl PolledTransport {
         key: &SecretKey,
         addrs: &BTreeSet<SocketAddr>,
     ) -> io::Result<Self> {
-        Self::bind_with(System::Real(runtime), key, addrs, &Settings::default())
+        let system = System::Real(Arc::clone(&runtime));
+        let sockets = Sockets::bind(system, key, addrs, &Settings::default())?;
+        Ok(Self {
+            runtime,
+            key: key.clone(),
+            local: Arc::clone(&sockets.local),
+            unused: Mutex::new(Some(sockets)),
+            tasks: OnceLock::new(),
+        })
     }
 
-    /// Like [`bind`](Self::bind), on any system and with the settings of a node.
-    pub(crate) fn bind_with(
-        system: System,
-        key: &SecretKey,
-        addrs: &BTreeSet<SocketAddr>,
-        settings: &Settings,
-    ) -> io::Result<Self> {
-        let (local, sockets) = LocalEndpoint::bind(system, key, addrs, settings)?;
-        let waker = Arc::clone(&local.dial_requests).into();
-        let faults = FaultInjector(local.system.simulated().map(|host| host.link_hook(waker)));
-        let sockets = Sockets { local: Arc::clone(&local), sockets, tcp: None, faults };
-        Ok(Self { local, sockets: Mutex::new(Some(sockets)) })
+    /// Starts quinn's tasks on the sockets, unless those were closed or given to an event loop.
+    fn start_tasks(&self) -> Option<&QuicTransport> {
+        let start = || {
+            let sockets = lock(&self.unused).take()?.sockets;
+            let handshakes = Arc::clone(&self.local.handshakes);
+            QuicTransport::over(Arc::clone(&self.runtime), &self.key, sockets, handshakes)
+                .inspect_err(|error| tracing::warn!(%error, "failed to start the QUIC transport"))
+                .ok()
+        };
+        self.tasks.get_or_init(start).as_ref()
+    }
+
+    fn running_tasks(&self) -> Option<&QuicTransport> {
+        self.tasks.get()?.as_ref()
     }
 }
 
 impl Transport for PolledTransport {
     type Link = QuicLink;
 
-    /// Always fails, because the event loop dials directly.
-    async fn dial(&self, _: PeerId, _: Vec<SocketAddr>) -> Result<QuicLink, DialError> {
-        Err(DialError::Transport)
+    async fn dial(&self, peer: PeerId, addrs: Vec<SocketAddr>) -> Result<QuicLink, DialError> {
+        self.start_tasks().ok_or(DialError::Transport)?.dial(peer, addrs).await
     }
 
     async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        self.local.identify(Address::Udp(addr), Flow::Usual).await
+        match self.start_tasks() {
+            Some(tasks) => tasks.identify(addr).await,
+            None => self.local.identify(Address::Udp(addr), Flow::Usual).await,
+        }
     }
 
-    async fn identify_at(&self, addr: Address, flow: Flow) -> Result<PeerId, DialError> {
-        self.local.identify(addr, flow).await
+    async fn identify_over_tcp(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
+        match self.start_tasks() {
+            Some(tasks) => tasks.identify_over_tcp(addr).await,
+            None => self.local.identify(Address::Tcp(addr), Flow::Usual).await,
+        }
     }
 
-    /// Always returns `None`, because the event loop accepts links directly.
     async fn accept(&self) -> Option<QuicLink> {
-        None
+        self.start_tasks()?.accept().await
     }
 
     fn local_addrs(&self) -> BTreeSet<SocketAddr> {
-        self.local.local_addrs()
-    }
-
-    fn host_ips(&self) -> Vec<IpAddr> {
-        self.local.host_ips()
+        match self.running_tasks() {
+            Some(tasks) => tasks.local_addrs(),
+            None => self.local.local_addrs(),
+        }
     }
 
     fn set_limits(&self, limits: LinkLimits) {
-        self.local.handshakes.set_limits(limits);
+        self.local.set_limits(limits);
     }
 
     fn on_refused(&self, callback: Refused) {
-        self.local.handshakes.on_refused(callback);
+        self.local.on_refused(callback);
     }
 
-    /// Closes the sockets if no event loop has taken them. An event loop closes its own links.
-    fn close(&self, _: CloseCode) {
-        drop(lock(&self.sockets).take());
+    fn close(&self, code: CloseCode) {
+        drop(lock(&self.unused).take());
+        if let Some(tasks) = self.running_tasks() {
+            tasks.close(code);
+        }
     }
 
-    async fn drained(&self) {}
+    async fn drained(&self) {
+        if let Some(tasks) = self.running_tasks() {
+            tasks.drained().await;
+        }
+    }
 
     fn polled(&self) -> Option<Sockets> {
-        lock(&self.sockets).take()
+        lock(&self.unused).take()
+    }
+}
+
+impl fmt::Debug for PolledTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PolledTransport").field("local", &self.local).finish_non_exhaustive()
     }
 }

@@ -42,6 +42,7 @@ impl AcceptQueue {
         runtime: Arc<dyn Runtime>,
         configs: PerPath<Arc<ServerConfig>>,
         closing: Arc<OnceLock<CloseCode>>,
+        handshakes: Arc<Handshakes>,
         endpoints: &[Endpoint],
     ) -> Arc<Self> {
         let incoming = Arc::new(Self {
@@ -49,7 +50,7 @@ impl AcceptQueue {
             configs,
             closing,
             links: Mutex::default(),
-            handshakes: Arc::default(),
+            handshakes,
             open: AtomicUsize::new(endpoints.len()),
             changed: Event::new(),
         });

@@ -3,7 +3,7 @@
 
 use std::{
     io::{self, IoSliceMut},
-    net::{SocketAddr, UdpSocket},
+    net::SocketAddr,
     pin::Pin,
     sync::{Arc, Mutex},
     task::{Context, Poll},
@@ -48,11 +48,10 @@ impl Listener {
     /// Creates an endpoint on this socket and spawns the task that replaces the socket if it fails.
     pub(super) fn open(
         runtime: &Arc<dyn Runtime>,
-        socket: UdpSocket,
+        socket: Arc<ResilientSocket>,
         server: ServerConfig,
     ) -> io::Result<Arc<Self>> {
         let wanted = socket.local_addr()?;
-        let socket = Arc::new(ResilientSocket::new(runtime.wrap_udp_socket(socket)?));
         let endpoint = Endpoint::new_with_abstract_socket(
             config::endpoint(config::LOOPBACK_MTU),
             Some(server),

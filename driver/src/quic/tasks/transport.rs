@@ -20,7 +20,9 @@ use crate::{
     quic::{
         addrs::{self, InterfaceCache},
         close_reason::var_int,
-        config, socket,
+        config,
+        handshake_limit::Handshakes,
+        socket::{self, ResilientSocket},
     },
     transport::{Refused, Transport},
 };
@@ -47,13 +49,27 @@ impl QuicTransport {
         key: &SecretKey,
         addrs: &BTreeSet<SocketAddr>,
     ) -> io::Result<Self> {
-        let sockets = socket::bind_all(addrs)?;
+        let mut sockets = Vec::new();
+        for socket in socket::bind_all(addrs)? {
+            sockets.push(Arc::new(ResilientSocket::new(runtime.wrap_udp_socket(socket)?)));
+        }
+        Self::over(runtime, key, sockets, Arc::default())
+    }
+
+    /// Starts the transport on bound sockets. `handshakes` limits its incoming connections.
+    pub(in crate::quic) fn over(
+        runtime: Arc<dyn Runtime>,
+        key: &SecretKey,
+        sockets: Vec<Arc<ResilientSocket>>,
+        handshakes: Arc<Handshakes>,
+    ) -> io::Result<Self> {
         let server = config::server(key, config::Profile::TASKS)?;
         let open = |socket| Listener::open(&runtime, socket, (*server.other).clone());
         let ports = sockets.into_iter().map(open).collect::<io::Result<Vec<_>>>()?;
         let closing = Arc::new(OnceLock::new());
         let listeners: Vec<Endpoint> = ports.iter().map(|port| port.endpoint.clone()).collect();
-        let incoming = AcceptQueue::open(runtime.clone(), server, closing.clone(), &listeners);
+        let incoming =
+            AcceptQueue::open(runtime.clone(), server, closing.clone(), handshakes, &listeners);
         let dialer = Dialer {
             runtime,
             configs: config::client(key, config::Profile::TASKS)?,

@@ -16,15 +16,15 @@ use mosaik_proto::{
 };
 
 use super::{metrics::ReachMetrics, state::ReachState};
-use crate::{shared::Shared, transport::Transport};
+use crate::{shared::Shared, transport::Endpoint};
 
 /// The interval at which the host's interfaces are checked for address changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1_500);
 
 /// Monitors the host's interfaces and clocks, and applies the reports of the NAT traversal core.
-pub(crate) struct Handler<T> {
+pub(crate) struct Handler {
     state: Arc<ReachState>,
-    transport: Arc<T>,
+    transport: Arc<Endpoint>,
     metrics: ReachMetrics,
     /// The configuration, until it has been passed to the core.
     config: Option<Config>,
@@ -37,11 +37,11 @@ pub(crate) struct Handler<T> {
     last_check: Now,
 }
 
-impl<T: Transport> Handler<T> {
+impl Handler {
     /// Creates the handler. The node's entry must already contain [`Config::first_advert`].
     pub(crate) fn new(
         shared: &Arc<Shared>,
-        transport: &Arc<T>,
+        transport: &Arc<Endpoint>,
         config: Config,
         interfaces: BTreeSet<SocketAddr>,
     ) -> Self {
