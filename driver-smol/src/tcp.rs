@@ -8,7 +8,9 @@ use std::{
 
 use async_io::Async;
 use bytes::BytesMut;
-use mosaik_driver::runtime::tcp::{self, Connecting, Listener, SockRef, Stream, Tcp};
+use mosaik_driver::runtime::tcp::{
+    self, ConnectOptions, Connecting, Listener, SockRef, Stream, Tcp,
+};
 
 #[derive(Debug)]
 pub(crate) struct SmolTcp;
@@ -23,7 +25,18 @@ impl Tcp for SmolTcp {
     }
 
     fn connect(&self, addr: SocketAddr) -> Connecting {
-        Box::pin(async move { Ok(Box::new(Socket(Async::<TcpStream>::connect(addr).await?)) as _) })
+        self.connect_with(addr, ConnectOptions::default())
+    }
+
+    fn connect_with(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
+        Box::pin(async move {
+            let stream = Async::new(tcp::start_connect(addr, options)?)?;
+            stream.writable().await?;
+            match stream.get_ref().take_error()? {
+                Some(error) => Err(error),
+                None => Ok(Box::new(Socket(stream)) as _),
+            }
+        })
     }
 }
 

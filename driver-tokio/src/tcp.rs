@@ -8,7 +8,9 @@ use std::{
 };
 
 use bytes::{BufMut as _, BytesMut};
-use mosaik_driver::runtime::tcp::{self, Connecting, Listener, SockRef, Stream, Tcp};
+use mosaik_driver::runtime::tcp::{
+    self, ConnectOptions, Connecting, Listener, SockRef, Stream, Tcp,
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWrite as _},
     net::{TcpListener, TcpStream},
@@ -29,7 +31,18 @@ impl Tcp for TokioTcp {
     }
 
     fn connect(&self, addr: SocketAddr) -> Connecting {
-        Box::pin(async move { Ok(Box::new(Socket(TcpStream::connect(addr).await?)) as _) })
+        self.connect_with(addr, ConnectOptions::default())
+    }
+
+    fn connect_with(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
+        Box::pin(async move {
+            let stream = TcpStream::from_std(tcp::start_connect(addr, options)?)?;
+            stream.writable().await?;
+            match stream.take_error()? {
+                Some(error) => Err(error),
+                None => Ok(Box::new(Socket(stream)) as _),
+            }
+        })
     }
 }
 

@@ -46,6 +46,7 @@ mod shutdown;
 mod sockets;
 mod system;
 mod tcp_links;
+mod tcp_source;
 mod transport;
 
 use std::{

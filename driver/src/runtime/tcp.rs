@@ -2,7 +2,7 @@
 
 use std::{
     fmt, io,
-    net::{SocketAddr, TcpListener},
+    net::{SocketAddr, TcpListener, TcpStream},
     pin::Pin,
     task::{Context, Poll},
 };
@@ -27,6 +27,23 @@ pub trait Tcp: fmt::Debug + Send + Sync + 'static {
 
     /// Connects to an address.
     fn connect(&self, addr: SocketAddr) -> Connecting;
+
+    /// Connects to an address with these options. The default ignores them.
+    fn connect_with(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
+        let _ = options;
+        self.connect(addr)
+    }
+}
+
+/// What must be set on a socket before it connects.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct ConnectOptions {
+    /// The local address, with port 0. Without one, the OS chooses by its routes.
+    pub source: Option<SocketAddr>,
+    /// The maximum segment size in bytes. The handshake announces it, so it limits both directions.
+    /// Only Unix systems apply it.
+    pub max_segment: Option<u16>,
 }
 
 /// A listening socket.
@@ -78,4 +95,37 @@ pub fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
     socket.bind(&addr.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
+}
+
+/// Starts to connect a non-blocking socket. It becomes writable when the attempt has ended, and
+/// then has the error, if any ([`TcpStream::take_error`]).
+///
+/// # Errors
+/// Fails if the source cannot be bound, or if the attempt fails at once.
+pub fn start_connect(addr: SocketAddr, options: ConnectOptions) -> io::Result<TcpStream> {
+    let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_nonblocking(true)?;
+    if let Some(source) = options.source {
+        socket.bind(&source.into())?;
+    }
+    #[cfg(unix)]
+    if let Some(bytes) = options.max_segment
+        && let Err(error) = socket.set_tcp_mss(bytes.into())
+    {
+        tracing::debug!(%addr, %error, "failed to limit the size of TCP segments");
+    }
+    match socket.connect(&addr.into()) {
+        Err(error) if !is_in_progress(&error) => Err(error),
+        _ => Ok(socket.into()),
+    }
+}
+
+#[cfg(unix)]
+fn is_in_progress(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::INPROGRESS.raw_os_error())
+}
+
+#[cfg(not(unix))]
+fn is_in_progress(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::WouldBlock
 }

@@ -28,5 +28,6 @@ mod raw_client;
 mod rebind;
 mod runtime;
 mod socket;
+mod tcp;
 mod transport;
 mod wrapped;

@@ -12,7 +12,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use mosaik_driver::runtime::{
     Timer as _,
-    tcp::{Connecting, Listener, SockRef, Stream, Tcp},
+    tcp::{ConnectOptions, Connecting, Listener, SockRef, Stream, Tcp},
 };
 
 use super::{
@@ -89,10 +89,18 @@ impl Tcp for SimTcp {
     }
 
     fn connect(&self, addr: SocketAddr) -> Connecting {
+        self.connect_with(addr, ConnectOptions::default())
+    }
+
+    fn connect_with(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
         let this = self.clone();
         Box::pin(async move {
+            if let Some(source) = options.source {
+                this.kernel.with(|state| state.check_source(this.host, source.ip(), addr))?;
+            }
             for attempt in 0..SYN_ATTEMPTS {
-                if let Some((trip, end)) = this.kernel.with(|state| state.connect(this.host, addr))
+                if let Some((trip, end)) =
+                    this.kernel.with(|state| state.connect(this.host, addr, options))
                 {
                     let stream = end.map(|end| Box::new(this.stream(end)) as _);
                     this.sleep(trip).await;
@@ -197,12 +205,28 @@ impl State {
         if from == to { LOOPBACK_LATENCY } else { self.net.flight(from, to) }
     }
 
+    /// Fails as Linux does if a host cannot connect from this address.
+    fn check_source(&self, host: HostId, source: IpAddr, to: SocketAddr) -> io::Result<()> {
+        if source.is_ipv4() != to.is_ipv4() || source.is_loopback() && !to.ip().is_loopback() {
+            Err(ErrorKind::InvalidInput.into())
+        } else if !source.is_loopback() && source != self.hosts[host.0].addr.ip() {
+            Err(ErrorKind::AddrNotAvailable.into())
+        } else {
+            Ok(())
+        }
+    }
+
     /// Returns the round-trip time and the dialling end, which is `None` if nobody listens. Returns
     /// `None` if there will be no response.
-    fn connect(&mut self, from: HostId, to: SocketAddr) -> Option<(Duration, Option<u64>)> {
+    fn connect(
+        &mut self,
+        from: HostId,
+        to: SocketAddr,
+        options: ConnectOptions,
+    ) -> Option<(Duration, Option<u64>)> {
         let target = self.tcp_target(from, to)?;
         let ip = match to.ip().is_loopback() {
-            true => to.ip(),
+            true => options.source.unwrap_or(to).ip(),
             false => self.public_ip(from).unwrap_or_else(|| self.hosts[from.0].addr.ip()),
         };
         let source = SocketAddr::new(ip, self.ephemeral_port());

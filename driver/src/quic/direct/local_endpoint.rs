@@ -101,10 +101,12 @@ impl LocalEndpoint {
     /// `source` is that of the route to the peer.
     pub(super) fn ip_of(&self, conn: &quinn_proto::Connection, source: Option<IpAddr>) -> IpAddr {
         let remote = conn.remote_address();
-        let bound = self.original_addrs.iter().filter(|addr| addr.is_ipv4() == remote.is_ipv4());
-        let mut named = bound.map(SocketAddr::ip).filter(|ip| !ip.is_unspecified());
-        let named = named.clone().find(|ip| Some(*ip) == source).or_else(|| named.next());
-        conn.local_ip().or(named).or(source).unwrap_or_else(|| unspecified(remote.ip()))
+        // A link that we dialled uses the first socket with a route to the peer.
+        let dialled_from = || {
+            let port = self.system.select_socket(&self.original_addrs, remote)?;
+            Some(self.original_addrs[port].ip()).filter(|ip| !ip.is_unspecified())
+        };
+        conn.local_ip().or_else(dialled_from).or(source).unwrap_or_else(|| unspecified(remote.ip()))
     }
 
     /// Creates the QUIC engine that drives these sockets.
@@ -266,6 +268,11 @@ impl LocalEndpoint {
         let socket = Arc::new(ResilientSocket::new(Arc::clone(socket) as _));
         let port = self.add_port(engine, socket, listens);
         engine.set_tcp_port(port, listens);
+    }
+
+    /// Returns the addresses to which the sockets were originally bound.
+    pub(super) fn original_addrs(&self) -> &[SocketAddr] {
+        &self.original_addrs
     }
 
     /// Returns the address to which a socket was originally bound.

@@ -6,7 +6,7 @@ use mosaik_proto::crypto::SecretKey;
 
 use super::{
     fault_injection::FaultInjector, local_endpoint::LocalEndpoint, system::System,
-    tcp_links::TcpSetup,
+    tcp_links::TcpSetup, tcp_source::BoundTcp,
 };
 use crate::{
     quic::{config::Settings, socket::ResilientSocket},
@@ -50,6 +50,7 @@ impl Sockets {
         addrs: &BTreeSet<SocketAddr>,
         bulk: bool,
     ) -> io::Result<BTreeSet<SocketAddr>> {
+        let tcp = Arc::new(BoundTcp::new(tcp, &self.local, addrs));
         let (setup, bound) = TcpSetup::bind(tcp, addrs, bulk)?;
         self.tcp = Some(setup);
         Ok(bound)

@@ -16,7 +16,10 @@ use quinn::{Dir, VarInt};
 use super::{
     LinkBulk, cipher::Secret, control::ControlStreams, incoming::Incoming, log, outgoing::Outgoing,
 };
-use crate::quic::direct::{PolledDriver, nat_traversal::route};
+use crate::{
+    quic::direct::{PolledDriver, nat_traversal::route},
+    runtime::tcp::ConnectOptions,
+};
 
 impl PolledDriver {
     /// Reports the path of a link whose peer has been admitted.
@@ -119,7 +122,15 @@ impl PolledDriver {
         let secret = Secret::of(conn, self.local.suite, sender, invitation.number)?;
         let mut addr = conn.remote_address();
         addr.set_port(invitation.port);
-        let connecting = self.bulk.tcp.as_ref()?.connect(addr);
+        // A link that the peer dialled uses the address that the peer chose. An IPv6 scope is kept.
+        let source = conn.local_ip().map(|ip| {
+            let mut source = addr;
+            source.set_ip(ip);
+            source.set_port(0);
+            source
+        });
+        let options = ConnectOptions { source, ..ConnectOptions::default() };
+        let connecting = self.bulk.tcp.as_ref()?.connect_with(addr, options);
         link.bulk.as_mut()?.incoming = Some(Incoming::new(connecting, secret));
         self.bulk.readable.insert(id);
         Some(())
