@@ -2,7 +2,8 @@
 //!
 //! A node has one for the connections that it opens, and one for those that it accepts. To QUIC, a
 //! broken connection is packet loss: the dialling end connects again with its next packet, and the
-//! other end sees it migrate to a new port.
+//! other end sees it migrate to a new port. While a connection is silent, a spare beside it carries
+//! the same packets (TCP-22).
 
 mod connection;
 
@@ -19,7 +20,11 @@ use std::{
 
 use bytes::BytesMut;
 use futures_util::task::AtomicWaker;
-use mosaik_proto::{time::Instant, wire::CloseCode};
+use mosaik_proto::{
+    tcp::{expiry, watchdog::Action},
+    time::Instant,
+    wire::CloseCode,
+};
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit},
@@ -34,6 +39,8 @@ use crate::{
 
 /// The connections that a listener accepts before the others are served.
 const ACCEPTS_PER_TURN: usize = 32;
+/// The maximum size of QUIC's pings, acknowledgements and loss probes.
+const SMALL_PACKET: usize = 1_200;
 
 /// The TCP connections of one direction, each identified by its remote address.
 pub(super) struct TcpSocket {
@@ -56,9 +63,14 @@ enum Source {
 struct State {
     listeners: Vec<(Box<dyn Listener>, Waker)>,
     connections: BTreeMap<SocketAddr, Connection>,
+    /// The second connection to each address whose first is silent.
+    spares: BTreeMap<SocketAddr, Connection>,
+    /// The last small packet to each dialled address. A new connection starts with it, because a
+    /// link whose congestion window is full cannot send a ping.
+    last_sent: BTreeMap<SocketAddr, Vec<u8>>,
     /// The sources that may have input, in the order of their turns.
     turns: VecDeque<Source>,
-    /// The remote addresses of working connections that have broken.
+    /// The dialled addresses whose connections have broken after they had worked.
     broken: BTreeSet<SocketAddr>,
 }
 
@@ -86,25 +98,65 @@ impl TcpSocket {
 
     /// Returns true if the socket has no connection.
     pub(super) fn is_idle(&self) -> bool {
-        lock(&self.state).connections.is_empty()
+        let state = lock(&self.state);
+        state.connections.is_empty() && state.spares.is_empty()
     }
 
-    /// Takes the remote addresses whose connections have broken after they had worked.
+    /// Takes the dialled addresses whose connections have broken after they had worked.
     pub(super) fn take_broken(&self) -> BTreeSet<SocketAddr> {
         std::mem::take(&mut lock(&self.state).broken)
     }
 
-    /// Closes the connections that are silent, or have carried no admitted link for `timeout`
-    /// (TCP-06). `in_use` has the remote addresses of admitted links.
-    pub(super) fn expire(&self, now: Instant, timeout: Duration, in_use: &BTreeSet<SocketAddr>) {
-        let State { connections, broken, listeners, .. } = &mut *lock(&self.state);
+    /// Executes an action of the watchdog of a link to this address.
+    pub(super) fn execute(&self, addr: SocketAddr, action: Action) {
+        let State { connections, spares, last_sent, .. } = &mut *lock(&self.state);
+        let spare = spares.remove(&addr);
+        // The link has had no response, or only just now. So a first connection that has delivered
+        // a packet has brought that response, or else leads to another node.
+        let first = connections.get_mut(&addr);
+        let table = match (action, first) {
+            (Action::Settle, Some(first)) if first.has_delivered => return,
+            (Action::Settle, _) => return connections.extend(spare.map(|spare| (addr, spare))),
+            (Action::DialSpare, Some(first)) => {
+                first.has_delivered = false;
+                spares
+            }
+            (Action::Reconnect, Some(first)) if !first.has_delivered => spares,
+            (Action::DialSpare | Action::Reconnect, _) => connections,
+        };
+        let Some(tcp) = &self.dialler else { return };
+        tracing::debug!(%addr, ?action, "no response over TCP; dialling again");
+        let mut connection = self.dial(&**tcp, addr);
+        if let Some(packet) = last_sent.get(&addr) {
+            connection.send(packet);
+        }
+        table.insert(addr, connection);
+    }
+
+    /// Closes the connections that have expired (TCP-06). `in_use` has the remote addresses of
+    /// admitted links.
+    pub(super) fn expire(
+        &self,
+        now: Instant,
+        handshake_timeout: Duration,
+        in_use: &BTreeSet<SocketAddr>,
+    ) {
+        let State { connections, spares, last_sent, broken, listeners, .. } =
+            &mut *lock(&self.state);
+        let check = |addr: &SocketAddr| expiry::Event::Check {
+            now,
+            is_in_use: in_use.contains(addr),
+            handshake_timeout,
+        };
+        spares.retain(|addr, spare| spare.check(check(addr)).is_none());
         connections.retain(|addr, connection| {
-            // Whoever dials decides for itself how long it waits for admission.
-            let is_wanted = self.dialler.is_some() || in_use.contains(addr);
-            let is_expired = connection.is_expired(now, timeout, is_wanted);
-            broken.extend((is_expired && connection.has_worked()).then_some(*addr));
-            !is_expired
+            let Some(close) = connection.check(check(addr)) else { return true };
+            if close.has_worked && self.dialler.is_some() {
+                broken.insert(*addr);
+            }
+            false
         });
+        last_sent.retain(|addr, _| connections.contains_key(addr) || broken.contains(addr));
         // A listener that has run out of file descriptors is not woken when one is free.
         listeners.iter().for_each(|(_, waker)| waker.wake_by_ref());
     }
@@ -133,21 +185,30 @@ impl TcpSocket {
         }
         true
     }
-}
 
-impl State {
-    /// Returns the next packet from an address, and removes its connection if that has broken.
-    fn receive(&mut self, addr: SocketAddr) -> Option<BytesMut> {
-        let connection = self.connections.get_mut(&addr)?;
-        let error = match connection.poll_packet() {
-            Poll::Ready(Ok(packet)) => return Some(packet),
-            Poll::Ready(Err(error)) => error,
-            Poll::Pending => return None,
-        };
-        tracing::debug!(%addr, %error, "a TCP connection has ended");
-        if !connection.fail() {
-            self.broken.extend(connection.has_worked().then_some(addr));
-            self.connections.remove(&addr);
+    fn dial(&self, tcp: &dyn Tcp, addr: SocketAddr) -> Connection {
+        Connection::dialled(
+            tcp.connect(without_label(addr)),
+            self.ready.waker(Source::Connection(addr)),
+        )
+    }
+
+    /// Returns the next packet from an address, and removes its connections that have ended.
+    fn receive(&self, state: &mut State, addr: SocketAddr) -> Option<BytesMut> {
+        for (table, is_spare) in [(&mut state.connections, false), (&mut state.spares, true)] {
+            let Some(connection) = table.get_mut(&addr) else { continue };
+            let error = match connection.poll_packet() {
+                Poll::Ready(Ok(packet)) => return Some(packet),
+                Poll::Ready(Err(error)) => error,
+                Poll::Pending => continue,
+            };
+            tracing::debug!(%addr, %error, "a TCP connection has ended");
+            if let Some(close) = connection.fail() {
+                table.remove(&addr);
+                if close.has_worked && self.dialler.is_some() && !is_spare {
+                    state.broken.insert(addr);
+                }
+            }
         }
         None
     }
@@ -159,16 +220,15 @@ impl AsyncUdpSocket for TcpSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let (connections, addr) = (&mut lock(&self.state).connections, transmit.destination);
+        let State { connections, spares, last_sent, .. } = &mut *lock(&self.state);
+        let addr = transmit.destination;
         if let Some(tcp) = &self.dialler {
-            connections.entry(addr).or_insert_with(|| {
-                Connection::dialled(
-                    tcp.connect(without_label(addr)),
-                    self.ready.waker(Source::Connection(addr)),
-                )
-            });
+            connections.entry(addr).or_insert_with(|| self.dial(&**tcp, addr));
+            if transmit.contents.len() <= SMALL_PACKET {
+                transmit.contents.clone_into(last_sent.entry(addr).or_default());
+            }
         }
-        if let Some(connection) = connections.get_mut(&addr) {
+        for connection in connections.get_mut(&addr).into_iter().chain(spares.get_mut(&addr)) {
             connection.send(transmit.contents);
         }
         Ok(())
@@ -196,7 +256,7 @@ impl AsyncUdpSocket for TcpSocket {
                 }
                 Source::Listener(_) => {}
                 Source::Connection(addr) => {
-                    let Some(packet) = state.receive(addr) else { continue };
+                    let Some(packet) = self.receive(state, addr) else { continue };
                     let (len, meta) = (packet.len(), &mut metas[count]);
                     bufs[count][..len].copy_from_slice(&packet);
                     *meta = RecvMeta::default();

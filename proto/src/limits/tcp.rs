@@ -13,6 +13,17 @@ pub(crate) const TCP_AFTER: Duration = Duration::from_millis(750);
 /// The time without received bytes after which a TCP connection is closed. It is shorter than the
 /// timeout of a link, so that the link continues on a new connection.
 pub const TCP_SILENCE: Duration = PING_INTERVAL.saturating_mul(2);
+/// The interval at which TCP connections are checked for expiry.
+#[doc(hidden)]
+pub const TCP_CHECK: Duration = Duration::from_millis(250);
+/// How long a response may take, beyond its round trips, before a spare connection is dialled. The
+/// shortest wait lets a link recover before a follower gives up its leader (GRP-61).
+pub(crate) const TCP_RESPONSE: Backoff =
+    Backoff { min: Duration::from_millis(100), max: Duration::from_millis(1_600) };
+/// A link that falls silent again within this time waits twice as long for the response.
+pub(crate) const TCP_RELAPSE: Duration = Duration::from_secs(2);
+/// The connections to other nodes behind the same address that a link replaces without a pause.
+pub(crate) const TCP_BACKENDS: u32 = 32;
 /// The maximum TCP addresses in a peer record.
 pub(crate) const TCP_ADDRS: usize = 8;
 

@@ -21,9 +21,18 @@ pub struct Flow {
     first: Instant,
     last: Instant,
     watched: bool,
+    is_over_tcp: bool,
 }
 
 impl Flow {
+    /// Tracks a link over TCP, whose connection may be dropped silently (TCP-22). It waits longer,
+    /// so that the probes which an idle leader receives count as traffic that has not stopped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn over_tcp() -> Self {
+        Self { is_over_tcp: true, ..Self::default() }
+    }
+
     /// Records that data arrived. Returns when to call [`on_time`](Self::on_time) if the traffic
     /// has just become steady.
     pub fn arrived(&mut self, now: Instant) -> Option<Instant> {
@@ -32,13 +41,18 @@ impl Flow {
         }
         let begins = !self.watched && now.since(self.first) >= STEADY;
         self.watched |= begins;
-        begins.then(|| now + SILENCE)
+        begins.then(|| now + self.silence())
     }
 
     /// Returns when to check again, or `None` if the traffic has stopped.
     pub fn on_time(&mut self, now: Instant) -> Option<Instant> {
-        self.watched = self.last + SILENCE > now;
-        self.watched.then_some(self.last + SILENCE)
+        let stops = self.last + self.silence();
+        self.watched = stops > now;
+        self.watched.then_some(stops)
+    }
+
+    const fn silence(&self) -> Duration {
+        if self.is_over_tcp { STEADY } else { SILENCE }
     }
 }
 

@@ -38,7 +38,14 @@ impl PolledDriver {
         let route = route(conn);
         let distant = matches!(route, Route::Direct { remote, .. } if !remote.ip().is_loopback());
         let tcp = self.engine.tcp_remote(id).map(without_label);
-        let flow = (distant && side == Side::Dialer && tcp.is_none()).then(Flow::default);
+        let flow = match side {
+            Side::Dialer if tcp.is_some() => Some(Flow::over_tcp()),
+            Side::Dialer if distant => Some(Flow::default()),
+            _ => None,
+        };
+        if side == Side::Dialer {
+            self.engine.start_watchdog(id);
+        }
         let mut link = Link::new(side, permit, flow, self.now);
         link.source = self.local.source_for(route);
         self.links.insert(id, link);

@@ -40,13 +40,14 @@ use std::{
     collections::{BTreeMap, VecDeque},
     net::SocketAddr,
     sync::Arc,
-    time::Instant as StdInstant,
+    time::{Duration, Instant as StdInstant},
 };
 
 use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
     ids::LinkId,
+    tcp::watchdog,
     time::{Instant, TimerQueue},
     wire::CloseCode,
 };
@@ -188,6 +189,7 @@ impl Engine {
             if let Some(conn) = self.conns.get_mut(&id) {
                 conn.on_time(now, std);
                 self.silences.extend(conn.poll_keep_alive(now, std).then_some((id, true)));
+                self.watch(id, now, watchdog::Event::Timeout);
                 self.touch(id);
             }
         }
@@ -371,8 +373,13 @@ impl Engine {
         listens: bool,
         owner: &Arc<AtomicWaker>,
     ) -> usize {
-        let config = Arc::new(self.ports[0].endpoint.config().clone());
-        let mut port = EndpointSocket::new(socket, &config, server, owner);
+        let mut config = self.ports[0].endpoint.config().clone();
+        if listens {
+            // Such a socket is carried by connections, so its resets cannot be misdirected. They
+            // tell a peer at once that a load balancer has chosen the wrong node (TCP-23).
+            config.min_reset_interval(Duration::ZERO);
+        }
+        let mut port = EndpointSocket::new(socket, &Arc::new(config), server, owner);
         if !listens {
             port.endpoint.set_server_config(None);
         }
@@ -461,11 +468,13 @@ impl Engine {
         // Only established connections use short headers (RFC 9000, section 17.3).
         let short = packet.first().is_some_and(|byte| byte & 0x80 == 0);
         let event = port.endpoint.handle(std, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply);
-        if short
-            && !self.tcp.contains(at)
-            && !matches!(event, Some(DatagramEvent::ConnectionEvent(..)))
-        {
-            self.stale_sources.note(meta.addr);
+        if short && !matches!(event, Some(DatagramEvent::ConnectionEvent(..))) {
+            if self.tcp.is_outgoing(at) {
+                return self.tcp.note_stray(meta.addr);
+            }
+            if !self.tcp.contains(at) {
+                self.stale_sources.note(meta.addr);
+            }
         }
         match event {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
@@ -473,6 +482,9 @@ impl Engine {
                 if let Some(conn) = self.conns.get_mut(&id) {
                     if conn.on_received(now) {
                         self.silences.push_back((id, false));
+                    }
+                    if let Some(action) = conn.watch(now, watchdog::Event::Received) {
+                        self.tcp.actions.push_back((id, action));
                     }
                     let elsewhere = conn.inner.remote_address() != meta.addr;
                     match self.parallelism.as_mut().filter(|_| !elsewhere) {

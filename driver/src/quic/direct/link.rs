@@ -66,8 +66,8 @@ pub(super) struct Link {
     /// The handshake permit of an incoming link, held until the link is admitted or closed.
     permit: Option<HandshakePermit>,
     rtt_at: Instant,
-    /// Detects when steady incoming traffic stops. It is set only on links that we dialled directly
-    /// to another host.
+    /// Detects when steady incoming traffic stops. It is set only on links that we dialled over TCP,
+    /// or directly to another host.
     pub(super) flow: Option<Flow>,
     /// The local address of the route to the peer, as of the last change of the host's interfaces.
     pub(super) source: Option<IpAddr>,

@@ -80,6 +80,7 @@ impl PolledDriver {
                 continue;
             };
             match flow.on_time(now) {
+                None if self.engine.tcp_remote(id).is_some() => self.engine.probe_path(id, now),
                 None => self.engine.conn(id).into_iter().for_each(Connection::ping),
                 later => self.paths.stall_timers.set(id, later),
             }

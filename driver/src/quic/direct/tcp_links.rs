@@ -1,17 +1,14 @@
 //! Links over TCP: adds the TCP sockets to the engine, and checks their connections.
 
-use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{limits::TCP_CHECK, tcp::watchdog::Event, time::Instant};
 
 use super::{PolledDriver, engine::Engine, local_endpoint::LocalEndpoint};
 use crate::{
     quic::tcp_socket::TcpSocket,
     runtime::tcp::{Listener, Tcp},
 };
-
-/// The interval at which TCP connections are checked while there are any.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A runtime's TCP sockets, and the listeners that the node has bound.
 #[derive(Debug)]
@@ -65,8 +62,7 @@ impl TcpLinks {
 }
 
 impl PolledDriver {
-    /// Closes expired TCP connections, and pings the links whose connection has broken, so that
-    /// they connect again.
+    /// Closes expired TCP connections, and replaces those that no longer reach their peer.
     pub(super) fn watch_tcp(&mut self) {
         if !self.engine.has_used_tcp() {
             return;
@@ -74,18 +70,32 @@ impl PolledDriver {
         if self.tcp.next_check.take_if(|at| *at <= self.now).is_some() {
             self.expire_tcp();
         }
-        let broken: BTreeSet<_> = self.tcp.sockets.iter().flat_map(|it| it.take_broken()).collect();
-        if !broken.is_empty() {
-            for id in self.links.keys() {
-                if self.engine.tcp_remote(*id).is_some_and(|addr| broken.contains(&addr)) {
-                    self.engine.probe_path(*id, self.now);
-                }
+        let strays = self.engine.take_tcp_strays();
+        self.notify_watchdogs(&strays, Event::Stray);
+        self.notify_watchdogs(&self.tcp.sockets[0].take_broken(), Event::Broken);
+        while let Some((id, action)) = self.engine.next_tcp_action() {
+            if let Some(addr) = self.engine.tcp_remote(id) {
+                self.tcp.sockets[0].execute(addr, action);
+                // The peer sends on the connection from which it got the latest packet.
+                self.engine.probe_path(id, self.now);
             }
         }
         // A listener is checked too, because it may be waiting for a file descriptor.
         if self.tcp.next_check.is_none() {
             let is_needed = self.tcp.sockets.len() > 1 || !self.tcp.sockets[0].is_idle();
-            self.tcp.next_check = is_needed.then(|| self.now + CHECK_INTERVAL);
+            self.tcp.next_check = is_needed.then(|| self.now + TCP_CHECK);
+        }
+    }
+
+    /// Passes an event to the watchdogs of the links to these addresses.
+    fn notify_watchdogs(&mut self, addrs: &BTreeSet<SocketAddr>, event: Event) {
+        if addrs.is_empty() {
+            return;
+        }
+        for id in self.links.keys() {
+            if self.engine.tcp_remote(*id).is_some_and(|addr| addrs.contains(&addr)) {
+                self.engine.watch(*id, self.now, event);
+            }
         }
     }
 
@@ -95,8 +105,7 @@ impl PolledDriver {
         let limits = self.local.handshakes.limits();
         for socket in &self.tcp.sockets {
             socket.strangers().set_limits(limits);
-            // The QUIC handshake and the admission each have this timeout.
-            socket.expire(self.now, 2 * limits.handshake_timeout, &in_use);
+            socket.expire(self.now, limits.handshake_timeout, &in_use);
         }
     }
 }

@@ -3,14 +3,16 @@
 use std::{
     io,
     task::{Context, Poll, Waker, ready},
-    time::Duration,
 };
 
 use bytes::{Buf as _, BytesMut};
 use mosaik_proto::{
-    limits,
-    tcp::{PacketReader, write_packet},
-    time::Instant,
+    ids::Side,
+    tcp::{
+        PacketReader,
+        expiry::{Close, Event, Expiry},
+        write_packet,
+    },
 };
 
 use crate::{
@@ -32,12 +34,9 @@ pub(super) struct Connection {
     queue: BytesMut,
     /// The permit of an accepted connection, held until it carries an admitted link.
     permit: Option<HandshakePermit>,
-    is_dialled: bool,
-    has_worked: bool,
-    /// When bytes last arrived, or `None` if that was after the previous check.
-    heard: Option<Instant>,
-    /// When the connection was last needed, or `None` if it has not been checked yet.
-    wanted: Option<Instant>,
+    expiry: Expiry,
+    /// True if a packet has arrived since the owner last cleared this.
+    pub(super) has_delivered: bool,
 }
 
 enum Socket {
@@ -64,11 +63,9 @@ impl Connection {
             waker,
             reader: PacketReader::default(),
             queue: BytesMut::new(),
-            is_dialled: permit.is_none(),
+            expiry: Expiry::new(if permit.is_some() { Side::Listener } else { Side::Dialer }),
             permit,
-            has_worked: false,
-            heard: None,
-            wanted: None,
+            has_delivered: false,
         }
     }
 
@@ -97,14 +94,15 @@ impl Connection {
         let Socket::Open(stream) = &mut self.socket else { return Poll::Pending };
         loop {
             if let Some(packet) = self.reader.read().map_err(io::Error::other)? {
-                self.has_worked = true;
+                self.has_delivered = true;
+                self.expiry.handle(Event::Packet);
                 return Poll::Ready(Ok(packet));
             }
             let (buffer, cx) = (self.reader.buffer(), &mut Context::from_waker(&self.waker));
             buffer.reserve(READ_BYTES);
             match stream.poll_read(cx, buffer, READ_BYTES)? {
                 Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
-                Poll::Ready(_) => self.heard = None,
+                Poll::Ready(_) => _ = self.expiry.handle(Event::Bytes),
                 Poll::Pending => {
                     return flushed.map_or_else(|it| Err(it).into(), |()| Poll::Pending);
                 }
@@ -112,28 +110,21 @@ impl Connection {
         }
     }
 
-    /// Closes the socket after an error. Returns true if this was a failed dial, which is kept.
-    pub(super) fn fail(&mut self) -> bool {
+    /// Closes the socket after an error, and returns whether to forget the connection.
+    pub(super) fn fail(&mut self) -> Option<Close> {
         self.socket = Socket::Failed;
-        self.is_dialled && !self.has_worked
+        self.expiry.handle(Event::Failed)
     }
 
-    /// Returns true if a packet has arrived.
-    pub(super) const fn has_worked(&self) -> bool {
-        self.has_worked
-    }
-
-    /// Checks whether the connection has failed, is silent, or has not been wanted for `timeout`.
-    pub(super) fn is_expired(&mut self, now: Instant, timeout: Duration, is_wanted: bool) -> bool {
-        if is_wanted {
-            (self.wanted, self.permit) = (Some(now), None);
+    /// Runs a periodic check, and returns whether to close the connection.
+    pub(super) fn check(&mut self, check: Event) -> Option<Close> {
+        if matches!(check, Event::Check { is_in_use: true, .. }) {
+            self.permit = None;
         }
         if self.queue.is_empty() {
             self.queue = BytesMut::new();
         }
-        matches!(self.socket, Socket::Failed)
-            || now.since(*self.heard.get_or_insert(now)) >= limits::TCP_SILENCE
-            || now.since(*self.wanted.get_or_insert(now)) >= timeout
+        self.expiry.handle(check)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -5,6 +5,7 @@ use std::time::Instant as StdInstant;
 use bytes::Bytes;
 use mosaik_proto::{
     links::{KeepAliveAction, KeepAliveTimer},
+    tcp::watchdog::{self, Watchdog},
     time::Instant,
 };
 use quinn::VarInt;
@@ -27,6 +28,8 @@ pub(super) struct Conn {
     by: Option<Instant>,
     /// `None` in a relay tunnel, where QUIC's own timers apply, and once the connection has closed.
     pub(super) keep_alive: Option<KeepAliveTimer>,
+    /// Set on an open link that this node has dialled over TCP.
+    pub(super) watchdog: Option<Watchdog>,
     /// True if the node waits to be told of the next packet.
     pub(super) probed: bool,
     /// True from a change of the peer's address until the connection's next turn to send.
@@ -61,6 +64,7 @@ impl Conn {
             handle,
             by,
             keep_alive: direct.then(|| KeepAliveTimer::new(now)),
+            watchdog: None,
             probed: false,
             migrated: false,
             timed_out,
@@ -122,7 +126,10 @@ impl Conn {
         self.keep_alive.take_if(|_| self.inner.is_closed());
         let action = self.keep_alive.as_mut().and_then(|timer| timer.poll(now, self.inner.rtt()));
         match action {
-            Some(KeepAliveAction::Ping) if !self.inner.is_handshaking() => self.inner.ping(),
+            Some(KeepAliveAction::Ping) if !self.inner.is_handshaking() => {
+                self.inner.ping();
+                self.watch(now, watchdog::Event::Sent);
+            }
             // quinn has no call for a silent close, so let its idle timer expire.
             Some(KeepAliveAction::TimedOut) => self.inner.handle_timeout(std + 100 * IDLE_OFFERED),
             Some(KeepAliveAction::Ping | KeepAliveAction::Silent) | None => {}
@@ -130,11 +137,22 @@ impl Conn {
         action == Some(KeepAliveAction::Silent)
     }
 
+    /// Passes an event to the watchdog, if the connection has one.
+    pub(super) fn watch(
+        &mut self,
+        now: Instant,
+        event: watchdog::Event,
+    ) -> Option<watchdog::Action> {
+        self.watchdog.take_if(|_| self.inner.is_closed());
+        self.watchdog.as_mut()?.handle(now, self.inner.rtt(), event)
+    }
+
     /// Returns the time of the connection's next timer, relative to `origin`.
     pub(super) fn deadline(&mut self, origin: StdInstant) -> Option<Instant> {
         let due = self.inner.poll_timeout();
         let due = due.map(|due| Instant::ZERO + due.saturating_duration_since(origin));
         let keep_alive = self.keep_alive.map(|timer| timer.deadline(self.inner.rtt()));
-        due.into_iter().chain(self.by).chain(keep_alive).min()
+        let response = self.watchdog.as_ref().and_then(|dog| dog.deadline(self.inner.rtt()));
+        due.into_iter().chain(self.by).chain(keep_alive).chain(response).min()
     }
 }

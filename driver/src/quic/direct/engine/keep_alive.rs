@@ -1,6 +1,6 @@
 //! Passes the node's keep-alive modes to the connections' timers, and reports their silences.
 
-use mosaik_proto::{ids::LinkId, links::KeepAlive, time::Instant};
+use mosaik_proto::{ids::LinkId, links::KeepAlive, tcp::watchdog, time::Instant};
 
 use super::Engine;
 
@@ -27,9 +27,11 @@ impl Engine {
 
     /// Records that the caller sends something that the peer has to acknowledge.
     pub(in crate::quic) fn expect_response(&mut self, id: LinkId, now: Instant) {
-        if let Some(timer) = self.conns.get_mut(&id).and_then(|conn| conn.keep_alive.as_mut()) {
+        let Some(conn) = self.conns.get_mut(&id) else { return };
+        if let Some(timer) = &mut conn.keep_alive {
             timer.on_written(now);
         }
+        conn.watch(now, watchdog::Event::Sent);
     }
 
     /// Returns the next connection whose silence has begun (true) or ended (false).

@@ -1,8 +1,16 @@
-//! Tells the engine's sockets for TCP from those for UDP.
+//! Tells the engine's sockets for TCP from those for UDP, and runs the watchdogs of the links that
+//! this node has dialled over TCP.
 
-use std::net::SocketAddr;
+use std::{
+    collections::{BTreeSet, VecDeque},
+    net::SocketAddr,
+};
 
-use mosaik_proto::ids::LinkId;
+use mosaik_proto::{
+    ids::LinkId,
+    tcp::watchdog::{Action, Event, Watchdog},
+    time::Instant,
+};
 
 use super::{Attempt, Engine};
 
@@ -12,11 +20,23 @@ pub(super) struct TcpPorts {
     outgoing: Option<usize>,
     incoming: Option<usize>,
     has_dialled: bool,
+    /// The dialled addresses from which packets of no connection have arrived.
+    strays: BTreeSet<SocketAddr>,
+    /// The actions of watchdogs that the owner has not executed yet.
+    pub(super) actions: VecDeque<(LinkId, Action)>,
 }
 
 impl TcpPorts {
     pub(super) fn contains(&self, port: usize) -> bool {
         [self.outgoing, self.incoming].contains(&Some(port))
+    }
+
+    pub(super) fn is_outgoing(&self, port: usize) -> bool {
+        self.outgoing == Some(port)
+    }
+
+    pub(super) fn note_stray(&mut self, addr: SocketAddr) {
+        self.strays.insert(addr);
     }
 }
 
@@ -41,6 +61,32 @@ impl Engine {
     pub(in crate::quic) fn tcp_remote(&self, id: LinkId) -> Option<SocketAddr> {
         let conn = self.conns.get(&id).filter(|conn| self.tcp.contains(conn.port))?;
         Some(conn.inner.remote_address())
+    }
+
+    /// Starts the watchdog of a link, if this node has dialled it over TCP.
+    pub(in crate::quic) fn start_watchdog(&mut self, id: LinkId) {
+        if let Some(conn) = self.conns.get_mut(&id)
+            && self.tcp.is_outgoing(conn.port)
+        {
+            conn.watchdog = Some(Watchdog::default());
+        }
+    }
+
+    /// Passes an event to the watchdog of a link, if it has one.
+    pub(in crate::quic) fn watch(&mut self, id: LinkId, now: Instant, event: Event) {
+        if let Some(action) = self.conns.get_mut(&id).and_then(|conn| conn.watch(now, event)) {
+            self.tcp.actions.push_back((id, action));
+        }
+    }
+
+    /// Returns the next action of a watchdog.
+    pub(in crate::quic) fn next_tcp_action(&mut self) -> Option<(LinkId, Action)> {
+        self.tcp.actions.pop_front()
+    }
+
+    /// Takes the dialled addresses from which packets of no connection have arrived.
+    pub(in crate::quic) fn take_tcp_strays(&mut self) -> BTreeSet<SocketAddr> {
+        std::mem::take(&mut self.tcp.strays)
     }
 
     pub(in crate::quic) fn is_over_tcp(&self, attempt: &Attempt) -> bool {
