@@ -193,7 +193,8 @@ fn new_backends_of_a_proxy_get_only_new_connections() -> Result<(), Failure> {
     site.world.run_for(secs(10))?;
     site.world.set_proxy_backends(proxy, &[at_new]);
     site.world.run_for(secs(10))?;
-    assert_eq!([site.way(client, old), site.way(client, new)], [Some(Way::Tcp), None]);
+    // The client's link stays with its backend, and its later probes find the new one (DISC-64).
+    assert_eq!([site.way(client, old), site.way(client, new)], [Some(Way::Tcp); 2]);
 
     let balancer = site.world.proxy_host(proxy);
     site.world.inject(Fault::Crash(balancer));
