@@ -16,6 +16,7 @@ use mosaik::{
     discovery::{EndpointAddr, Event, RecvError},
     inspect::Inspection,
     network::{Error as StartError, RelayMode},
+    proto::address::Address,
     tickets::{Jwt, KeySet, WatchedFile},
 };
 use serde_json::json;
@@ -93,10 +94,10 @@ struct ConnectivityOptions {
     #[arg(long, env = "MOSAIK_PORT_MAPPING", value_name = "on|off")]
     #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     port_mapping: Option<bool>,
-    /// A public address that is forwarded to this node; may be repeated
+    /// A public address that is forwarded to this node: IP:PORT or tcp://IP:PORT; may be repeated
     #[arg(long, env = "MOSAIK_EXTERNAL_ADDR", value_name = "ADDRESS", value_delimiter = ',')]
     #[arg(value_parser = external_addr)]
-    external_addr: Vec<SocketAddr>,
+    external_addr: Vec<Address>,
     /// Relay mode: auto, client, only or off
     #[arg(long, env = "MOSAIK_RELAY", value_name = "MODE", default_value = "auto")]
     relay: RelayMode,
@@ -186,6 +187,10 @@ fn failed_start(error: StartError, arguments: &Arguments) -> Outcome {
         AlreadyExists, InvalidData, InvalidInput, NotADirectory, PermissionDenied,
     };
     let text = match &error {
+        // The error of a TCP listener begins with its address.
+        StartError::Bind(error) if error.to_string().starts_with("TCP ") => {
+            format!("cannot listen on {error}; choose a different address with --listen-tcp")
+        }
         StartError::Bind(error) => {
             let addrs = format::list(listen_addrs(&arguments.reach.listen));
             format!("cannot listen on {addrs}: {error}; choose a different address with --listen")
@@ -242,13 +247,15 @@ fn validator(access: &AccessOptions) -> Fallible<(Option<Jwt>, Option<WatchedFil
 
 fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     let Arguments { network, tag, reach, access, .. } = arguments;
+    if reach.listen_tcp.is_empty() && reach.external_addr.iter().any(|addr| addr.is_tcp()) {
+        return Err("a tcp:// address in --external-addr needs --listen-tcp".into());
+    }
     let inspection = access.inspection.clone().named(&arguments.name);
     let denied = access.deny.clone();
     let mut builder = Network::builder(network)
         .with_addresses(listen_addrs(&reach.listen))
         .with_discovery(mosaik::discovery::Config::builder().with_local_discovery(true))
         .with_bootstrap(input::seeds(&reach.bootstrap))
-        .with_announced_addresses(reach.external_addr.clone())
         .with_relay_mode(reach.relay)
         .with_mdns(reach.mdns)
         .with_prometheus_addr(arguments.metrics)
@@ -258,6 +265,12 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     builder = access.secret.apply(builder);
     builder =
         listen_addrs(&reach.listen_tcp).into_iter().fold(builder, NetworkBuilder::with_tcp_address);
+    for addr in &reach.external_addr {
+        builder = match *addr {
+            Address::Udp(addr) => builder.with_external_addr(addr),
+            Address::Tcp(addr) => builder.with_external_tcp_addr(addr),
+        };
+    }
     builder = reach.relay_rate.into_iter().fold(builder, NetworkBuilder::with_relay_rate);
     builder = reach.port_mapping.into_iter().fold(builder, NetworkBuilder::with_port_mapping);
     builder = reach.dht.iter().cloned().fold(builder, NetworkBuilder::with_dht);
@@ -305,9 +318,10 @@ fn metrics_addr(text: &str) -> Result<SocketAddr, &'static str> {
     addr.ok_or("expected a port or an IP address, such as 9400 or 127.0.0.1:9400")
 }
 
-fn external_addr(text: &str) -> Result<SocketAddr, &'static str> {
-    let addr = input::name(text)?.parse::<SocketAddr>().ok();
-    let addr = addr.filter(|addr| addr.port() != 0 && !addr.ip().is_unspecified());
+fn external_addr(text: &str) -> Result<Address, &'static str> {
+    let addr = input::name(text)?.parse::<Address>().ok();
+    let is_dialable = |addr: SocketAddr| addr.port() != 0 && !addr.ip().is_unspecified();
+    let addr = addr.filter(|addr| is_dialable(addr.socket()));
     addr.ok_or("expected an IP address and a port that others can dial, such as 192.0.2.7:4400")
 }
 

@@ -152,6 +152,16 @@ async fn a_busy_port_has_an_exit_code_that_the_service_retries() {
     assert!(ran.code == 4 && ran.err.contains("cannot listen"), "{ran:?}");
 }
 
+#[tokio::test]
+async fn errors_of_tcp_addresses_name_their_option() {
+    let (host, taken) = (Host::new(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let node = "node -n shop -l 127.0.0.1:0";
+    let ran = soon(host.run(&format!("{node} --listen-tcp {}", taken.local_addr().unwrap()))).await;
+    assert!(ran.code == 4 && ran.err.contains("address with --listen-tcp"), "{ran:?}");
+    let ran = soon(host.run(&format!("{node} --external-addr tcp://192.0.2.7:443"))).await;
+    assert!(ran.code == 2 && ran.err.contains("needs --listen-tcp"), "{ran:?}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn variables_list_issuers_audiences_and_claims() {
     let host = Host::new();
