@@ -10,5 +10,5 @@ FROM debian:bookworm-slim
 # Administration needs the data directory, so the CLI is in the service's image.
 COPY --from=build /src/target/release/kv /src/target/release/mosaik /usr/local/bin/
 USER 4400:4400
-EXPOSE 4400/udp 9400/tcp
+EXPOSE 4400/udp 4400/tcp 9400/tcp
 ENTRYPOINT ["kv"]

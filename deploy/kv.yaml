@@ -25,6 +25,8 @@ spec:
     - name: quic
       port: 4400
       protocol: UDP
+    - name: tcp
+      port: 4400
     - name: metrics
       port: 9400
 ---
@@ -89,6 +91,9 @@ spec:
               value: "off"
             - name: MOSAIK_PORT_MAPPING
               value: "off"
+            # For `kubectl port-forward`, which forwards only TCP.
+            - name: KV_LISTEN_TCP
+              value: 0.0.0.0:4400
             - name: KV_METRICS
               value: 0.0.0.0:9400
             - name: NO_COLOR
@@ -97,6 +102,8 @@ spec:
             - name: quic
               containerPort: 4400
               protocol: UDP
+            - name: tcp
+              containerPort: 4400
             - name: metrics
               containerPort: 9400
           # Passes without a quorum and while the data loads, because a restart helps in neither case.

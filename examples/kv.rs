@@ -58,6 +58,9 @@ async fn join(dir: &str) -> anyhow::Result<Network> {
         builder = builder.with_bootstrap(seeds).with_addresses(([0, 0, 0, 0], 4400));
         builder = builder.with_founders(2);
     }
+    if let Ok(addr) = env::var("KV_LISTEN_TCP") {
+        builder = builder.with_tcp_address(addr.parse()?);
+    }
     if let Ok(addr) = env::var("KV_METRICS") {
         builder = builder.with_prometheus_addr(addr.parse::<SocketAddr>()?);
     }
