@@ -86,7 +86,7 @@ impl Product {
     pub fn run(&self) -> Result<ClusterReport, Failure> {
         let workloads = draw_workloads(&mut seeded(self.seed, "workloads"));
         let configure = |builder: ClusterBuilder| {
-            let builder = builder.with_clients(1).with_environment(Environment::with_all_factors());
+            let builder = builder.with_clients(1).with_environment(Environment::swarm());
             workloads.iter().fold(builder, |builder, drawn| (drawn.kind.add)(builder, drawn))
         };
         let builder = Cluster::builder(self.seed).with_strict_checks(self.strict);

@@ -215,7 +215,6 @@ impl Deployment {
             journal: &self.journal,
             factors: &self.factors,
             faults: &self.faults,
-            members: &self.members,
         });
         let Some(known) = known.filter(|_| !self.is_strict) else {
             if let Some(known) = known {

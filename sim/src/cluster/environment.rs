@@ -60,19 +60,17 @@ pub enum Factor {
     /// A bit flips or a block is overwritten in a file of one server, which runs or is stopped. It
     /// happens between two procedures, and only while all groups can lose a voter.
     Corruption,
+    /// The only seed is a UDP load balancer in front of the servers.
+    UdpBalancer,
+    /// The seeds are ports that other hosts forward to the servers: TCP ports where UDP is blocked,
+    /// and otherwise UDP ports. Every second server has its port as an external address.
+    ForwardedPorts,
 }
 
 impl Environment {
     /// Returns an environment in which each seed draws a subset of the factors.
-    ///
-    /// It leaves out [`Factor::Balancer`]. With that, a
-    /// [known failure](crate::KnownFailure) can split the cluster, after which nothing is checked.
     #[must_use]
     pub fn swarm() -> Self {
-        Self::with_all_factors().without(Factor::Balancer)
-    }
-
-    pub(crate) fn with_all_factors() -> Self {
         Self { fixed: BTreeSet::new(), drawn: Factor::ALL.iter().copied().collect() }
     }
 
@@ -95,8 +93,8 @@ impl Environment {
     pub(super) fn draw(&self, rng: &mut Rng) -> Factors {
         let mut all = self.fixed.clone();
         let mut candidates: Vec<_> = Factor::ALL.to_vec();
-        // The last factor is drawn last, so that seeds without it keep the plans that tests rely on.
-        rng.shuffle(&mut candidates[..Factor::ALL.len() - 1]);
+        // Later additions are drawn last, so that seeds without them keep the plans that tests rely on.
+        rng.shuffle(&mut candidates[..Factor::Corruption as usize]);
         for factor in candidates {
             let fits = all.iter().all(|other| factor.goes_with(*other));
             if rng.chance(factor.ppm()) && fits && self.drawn.contains(&factor) {
@@ -135,6 +133,8 @@ impl Factor {
         Self::Secret,
         Self::Zone,
         Self::Corruption,
+        Self::UdpBalancer,
+        Self::ForwardedPorts,
     ];
 
     /// Returns true if the factor configures the hosts. The others only cause incidents.
@@ -150,6 +150,7 @@ impl Factor {
     const fn ppm(self) -> u32 {
         match self {
             Self::Balancer => 100_000,
+            Self::UdpBalancer | Self::ForwardedPorts => 200_000,
             Self::SmallVolumes
             | Self::BlockedUdp
             | Self::SeedByName
@@ -161,13 +162,22 @@ impl Factor {
 
     fn goes_with(self, other: Self) -> bool {
         let excludes = |a: Self, b: Self| {
-            (a.selects_seeds() && b.selects_seeds()) || (a == Self::NoFounders && b.separates())
+            (a.selects_seeds() && b.selects_seeds())
+                || (a == Self::NoFounders && b.separates())
+                || (a, b) == (Self::UdpBalancer, Self::BlockedUdp)
         };
         !excludes(self, other) && !excludes(other, self)
     }
 
     const fn selects_seeds(self) -> bool {
-        matches!(self, Self::SeedByName | Self::OneSeed | Self::Balancer)
+        matches!(
+            self,
+            Self::SeedByName
+                | Self::OneSeed
+                | Self::Balancer
+                | Self::UdpBalancer
+                | Self::ForwardedPorts
+        )
     }
 
     const fn separates(self) -> bool {

@@ -12,25 +12,12 @@ pub(super) use self::evidence::Evidence;
 use super::{
     environment::Factor,
     incident::Kind,
-    ledger::Rule::{IdleCost, Progress, Readiness},
+    ledger::Rule::{IdleCost, Readiness},
 };
 
 /// Of the entries that match, the first with the least effect applies.
 const LIST: &[KnownFailure] = &[
     // --- TCP ---
-    KnownFailure {
-        name: "balancer-as-seed",
-        description: "a node dials a load balancer only until it has reached one node, which may be \
-                      itself",
-        effect: Effect::Run,
-        matches: |run| run.has(Factor::Balancer) && run.suggests_split_brain(),
-    },
-    KnownFailure {
-        name: "saved-members-need-udp",
-        description: "where UDP is blocked, restarted members find each other only through a seed",
-        effect: Effect::Run,
-        matches: |run| run.breaks(Progress) && run.has(Factor::BlockedUdp) && run.seed_is_down(),
-    },
     KnownFailure {
         name: "relay-is-kept",
         description: "where UDP is blocked, a link stays on its relay when the direct path returns",

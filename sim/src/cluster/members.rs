@@ -1,6 +1,6 @@
 //! The operator's inventory of hosts, and the seeds that follow from it.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use super::{
     environment::{Factor, Factors},
@@ -16,6 +16,8 @@ pub(super) struct Members {
     /// The position of the server that is the seed of [`Factor::OneSeed`].
     pub(super) seed: usize,
     balancer: Option<SocketAddr>,
+    /// The address that is forwarded to each server.
+    forwarded: BTreeMap<HostId, SocketAddr>,
 }
 
 impl Members {
@@ -39,10 +41,12 @@ impl Members {
         let addrs: Vec<_> = self.servers.iter().map(|host| world.host(*host).addr()).collect();
         settings.seeds = if addrs.is_empty() {
             Vec::new()
-        } else if factors.has(Factor::Balancer) {
-            let balancer = *self.balancer.get_or_insert_with(|| world.add_proxy(&addrs));
+        } else if factors.has(Factor::Balancer) || factors.has(Factor::UdpBalancer) {
+            let balancer = *self.balancer.get_or_insert_with(|| settings.add_proxy(world, &addrs));
             world.set_proxy_backends(balancer, &addrs);
             vec![settings.seed(balancer)]
+        } else if factors.has(Factor::ForwardedPorts) {
+            self.forward_ports(world, settings)
         } else if factors.has(Factor::SeedByName) {
             let ips: Vec<_> = addrs.iter().map(SocketAddr::ip).collect();
             world.set_dns(SEED_NAME, &ips);
@@ -52,5 +56,20 @@ impl Members {
         } else {
             addrs.iter().map(|addr| settings.seed(addr)).collect()
         };
+    }
+
+    /// Forwards a port to each new server, and returns the ports of all as seeds.
+    fn forward_ports(&mut self, world: &mut World, settings: &mut Settings) -> Vec<String> {
+        let mut seeds = Vec::new();
+        for (position, server) in self.servers.iter().enumerate() {
+            let backend = world.host(*server).addr();
+            let add = || settings.add_proxy(world, &[backend]);
+            let port = *self.forwarded.entry(*server).or_insert_with(add);
+            if position % 2 == 1 {
+                settings.external.insert(*server, port);
+            }
+            seeds.push(settings.seed(port));
+        }
+        seeds
     }
 }

@@ -1,6 +1,6 @@
 //! The configuration that the operator gives to each process at its start.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use mosaik_driver::book::Books;
 use mosaik_proto::crypto::SecretKey;
@@ -9,7 +9,10 @@ use super::{
     environment::{Factor, Factors},
     role::Role,
 };
-use crate::level2::{Host, NetworkBuilder};
+use crate::{
+    level2::{Host, NetworkBuilder, World},
+    net::HostId,
+};
 
 /// The data directory of every server.
 pub(crate) const DATA_DIR: &str = "/data";
@@ -20,6 +23,8 @@ const NETWORK: &str = "cluster";
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) seeds: Vec<String>,
+    /// The external addresses of hosts, for the transport of the seeds.
+    pub(super) external: BTreeMap<HostId, SocketAddr>,
     founders: Option<usize>,
     listens_on_tcp: bool,
     /// The numbers of the secrets of members. Number 0 was never one of them.
@@ -31,6 +36,7 @@ impl Settings {
     pub(super) fn new(factors: &Factors, servers: usize) -> Self {
         Self {
             seeds: Vec::new(),
+            external: BTreeMap::new(),
             founders: (servers > 1 && !factors.has(Factor::NoFounders)).then_some(servers / 2 + 1),
             listens_on_tcp: factors.has(Factor::BlockedUdp) || factors.has(Factor::Balancer),
             secrets: if factors.has(Factor::Secret) { vec![1] } else { Vec::new() },
@@ -46,6 +52,11 @@ impl Settings {
         if self.listens_on_tcp {
             builder = builder.with_tcp_address(host.addr());
         }
+        builder = match self.external.get(&host.id()) {
+            Some(addr) if self.listens_on_tcp => builder.with_external_tcp_addr(*addr),
+            Some(addr) => builder.with_external_addr(*addr),
+            None => builder,
+        };
         if let Some(founders) = self.founders {
             builder = builder.with_founders(founders);
         }
@@ -71,6 +82,11 @@ impl Settings {
     pub(super) fn seed(&self, host: impl ToString) -> String {
         let scheme = if self.listens_on_tcp { "tcp://" } else { "" };
         format!("{scheme}{}", host.to_string())
+    }
+
+    /// Adds a proxy for the transport of the seeds.
+    pub(super) fn add_proxy(&self, world: &mut World, backends: &[SocketAddr]) -> SocketAddr {
+        if self.listens_on_tcp { world.add_proxy(backends) } else { world.add_udp_proxy(backends) }
     }
 
     pub(super) fn seed_by_name(&self, server: SocketAddr) -> String {

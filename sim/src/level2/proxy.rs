@@ -1,4 +1,6 @@
-//! A TCP load balancer, which runs as the program of a host of its own.
+//! A load balancer, which runs as the program of a host of its own.
+
+mod udp;
 
 use std::{
     future::poll_fn,
@@ -27,6 +29,17 @@ impl World {
     /// can be cut off, frozen or restarted like the others.
     pub fn add_proxy(&mut self, backends: &[SocketAddr]) -> SocketAddr {
         let host = self.spawn_node("proxy", serve);
+        self.register_proxy(host, backends)
+    }
+
+    /// Like [`add_proxy`](Self::add_proxy), for UDP. Each source address keeps its backend until it
+    /// has sent nothing for 30 s, even if that backend is gone.
+    pub fn add_udp_proxy(&mut self, backends: &[SocketAddr]) -> SocketAddr {
+        let host = self.spawn_node("proxy", udp::serve);
+        self.register_proxy(host, backends)
+    }
+
+    fn register_proxy(&mut self, host: HostId, backends: &[SocketAddr]) -> SocketAddr {
         let addr = SocketAddr::new(self.host(host).addr().ip(), PORT);
         let proxy = Proxy { addr, backends: backends.to_vec() };
         self.kernel().with(|state| state.tcp.proxies.insert(host, proxy));
@@ -68,7 +81,8 @@ async fn serve(host: Host) {
     host.spawn(async move {
         let mut turn = 0;
         while let Ok((client, _)) = poll_fn(|cx| listener.poll_accept(cx)).await {
-            if let Some(backend) = next_backend(&tcp, &mut turn) {
+            if let Some(backend) = next_backend(&acceptor, &mut turn, |addr| tcp.can_connect(addr))
+            {
                 acceptor.spawn(forward(tcp.clone(), client, backend));
             }
         }
@@ -76,11 +90,15 @@ async fn serve(host: Host) {
     host.stopping().await;
 }
 
-/// Returns the next backend that accepts connections, as if health checks took no time.
-fn next_backend(tcp: &SimTcp, turn: &mut usize) -> Option<SocketAddr> {
-    let backends = tcp.kernel.with(|state| state.tcp.proxies[&tcp.host].backends.clone());
+/// Returns the next backend that is up, as if health checks took no time.
+fn next_backend(
+    host: &Host,
+    turn: &mut usize,
+    is_up: impl Fn(SocketAddr) -> bool,
+) -> Option<SocketAddr> {
+    let backends = host.kernel.with(|state| state.tcp.proxies[&host.id].backends.clone());
     let mut indices = (*turn..*turn + backends.len()).map(|index| index % backends.len());
-    let index = indices.find(|index| tcp.can_connect(backends[*index]))?;
+    let index = indices.find(|index| is_up(backends[*index]))?;
     *turn = index + 1;
     Some(backends[index])
 }

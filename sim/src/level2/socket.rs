@@ -153,6 +153,14 @@ impl State {
         (32_768 + self.number() % 30_000) as u16
     }
 
+    /// Returns true if a host has a path to a socket that is bound to this address.
+    pub(super) fn can_deliver(&mut self, from: HostId, to: SocketAddr) -> bool {
+        let host = self.host_at(to).filter(|host| !self.net.is_cut(from, *host));
+        host.is_some_and(|host| {
+            binding::receiver(&mut self.packets().mailboxes, host, to).is_some()
+        })
+    }
+
     fn host_at(&self, addr: SocketAddr) -> Option<HostId> {
         let placed = &self.packets.as_ref()?.placed;
         (0..self.hosts.len()).map(HostId).find(|host| match placed.get(host) {

@@ -1,5 +1,6 @@
 //! Nodes in simulated worlds, and the checkers that judge them.
 
+mod addresses;
 mod catch_up;
 mod checkers;
 mod cluster;

@@ -6,7 +6,6 @@ use crate::cluster::{
     incident::Kind,
     journal::{Event, Journal},
     ledger::{Rule, Violation},
-    members::Members,
 };
 
 /// A violation, and the cluster in which it has just occurred.
@@ -15,7 +14,6 @@ pub(in crate::cluster) struct Evidence<'a> {
     pub(in crate::cluster) journal: &'a Journal,
     pub(in crate::cluster) factors: &'a Factors,
     pub(in crate::cluster) faults: &'a Faults,
-    pub(in crate::cluster) members: &'a Members,
 }
 
 impl Evidence<'_> {
@@ -27,10 +25,6 @@ impl Evidence<'_> {
 
     pub(super) fn says(&self, text: &str) -> bool {
         self.violation.what.contains(text)
-    }
-
-    pub(super) fn suggests_split_brain(&self) -> bool {
-        !self.breaks(Rule::Isolation) && !self.breaks(Rule::IdleCost)
     }
 
     pub(super) fn host_suffers(&self, kind: Kind) -> bool {
@@ -54,11 +48,5 @@ impl Evidence<'_> {
     pub(super) fn has_had(&self, factor: Factor) -> bool {
         let mut events = self.journal.events();
         events.any(|event| matches!(event, Event::Incident(kind, _) if kind.factor() == factor))
-    }
-
-    /// Returns true if the only seed suffers from an incident now.
-    pub(super) fn seed_is_down(&self) -> bool {
-        let seed = self.members.servers.get(self.members.seed);
-        self.has(Factor::OneSeed) && seed.is_some_and(|seed| self.faults.of(*seed).next().is_some())
     }
 }
