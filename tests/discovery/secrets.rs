@@ -336,6 +336,8 @@ async fn only_an_exposed_open_node_warns_and_no_output_has_the_secret() {
     discover_all([&a, &b]).await;
     refusal(&b, &open, CloseCode::SECRET_REQUIRED).await;
     assert_eq!(log::lines("this network is open"), 1);
+    let _on_tcp = start(builder(id, &[]).with_tcp_address(([0, 0, 0, 0], 0).into())).await;
+    assert_eq!(log::lines("this network is open"), 2);
     shown += &format!("{a:?} {:?} {:?} {:?}", a.admission(), a.discovery(), a.inspect().await);
     for secret in [OLD, NEW, "hunter2"] {
         assert!(!shown.contains(secret) && log::lines(secret) == 0);

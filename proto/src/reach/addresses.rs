@@ -199,3 +199,36 @@ impl Addresses {
         addrs
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::{String, ToString as _};
+
+    use super::*;
+
+    /// Returns the advertised TCP addresses of a node with a listener on all IPv4 interfaces.
+    fn advertised(port: u16, udp: &[&str], host: &[&str], external: &[&str]) -> Vec<String> {
+        let config = Config {
+            tcp: [(Ipv4Addr::UNSPECIFIED, port).into()].into(),
+            external: external.iter().map(|addr| addr.parse().unwrap()).collect(),
+            host_ips: host.iter().map(|ip| ip.parse().unwrap()).collect(),
+            ..Config::default()
+        };
+        let interfaces = udp.iter().map(|addr| addr.parse().unwrap()).collect();
+        config.first_advert(&interfaces).access.tcp.iter().map(SocketAddr::to_string).collect()
+    }
+
+    #[test]
+    fn tcp_02_a_listener_has_the_interfaces_of_the_host_in_order_of_preference() {
+        let addrs = advertised(1, &["127.0.0.1:1"], &["192.168.0.9", "172.17.0.1"], &[]);
+        assert_eq!(addrs, ["192.168.0.9:1", "172.17.0.1:1", "127.0.0.1:1"]);
+    }
+
+    #[test]
+    fn tcp_02_external_addresses_come_first() {
+        let with = |port, external| advertised(port, &["10.0.0.2:1"], &["10.0.0.2"], external);
+        assert_eq!(with(1, &["8.8.8.8:7"]), ["8.8.8.8:7", "8.8.8.8:1", "10.0.0.2:1"]);
+        assert_eq!(with(2, &["8.8.8.8:7"]), ["8.8.8.8:2", "10.0.0.2:2"]);
+        assert_eq!(with(1, &["8.8.8.8:7", "tcp://9.9.9.9:443"]), ["9.9.9.9:443", "10.0.0.2:1"]);
+    }
+}
