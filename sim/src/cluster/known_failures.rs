@@ -52,6 +52,7 @@ pub struct KnownFailure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     None,
+    #[expect(dead_code, reason = "no listed failure ends a run")]
     Run,
 }
 
