@@ -3,6 +3,8 @@
 pub mod bulk;
 pub mod expiry;
 mod packets;
+#[doc(hidden)]
+pub mod segments;
 pub mod watchdog;
 
 pub use self::packets::{InvalidLength, PacketReader, write_packet};

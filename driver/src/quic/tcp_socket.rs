@@ -6,6 +6,7 @@
 //! the same packets (TCP-22).
 
 mod connection;
+mod segments;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -21,7 +22,11 @@ use std::{
 use bytes::BytesMut;
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
-    tcp::{expiry, watchdog::Action},
+    tcp::{
+        expiry,
+        segments::{Event, Segments},
+        watchdog::Action,
+    },
     time::Instant,
     wire::CloseCode,
 };
@@ -31,7 +36,7 @@ use quinn::{
 };
 
 use self::connection::Connection;
-use super::{direct::without_label, handshake_limit::Handshakes, relay_socket::Writable};
+use super::{handshake_limit::Handshakes, relay_socket::Writable};
 use crate::{
     runtime::tcp::{Listener, Tcp},
     sync::{ready_set::ReadySet, watch::lock},
@@ -51,6 +56,8 @@ pub(super) struct TcpSocket {
     ready: Arc<ReadySet<Source>>,
     reader: Arc<AtomicWaker>,
     state: Mutex<State>,
+    /// Locked after `state`.
+    segments: Mutex<Segments>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,7 +96,14 @@ impl TcpSocket {
             state.listeners.push((listener, ready.waker(Source::Listener(index))));
             state.turns.push_back(Source::Listener(index));
         }
-        Self { dialler: None, strangers: Arc::default(), ready, reader, state: Mutex::new(state) }
+        Self {
+            dialler: None,
+            strangers: Arc::default(),
+            ready,
+            reader,
+            state: Mutex::new(state),
+            segments: Mutex::default(),
+        }
     }
 
     pub(super) fn strangers(&self) -> &Handshakes {
@@ -108,15 +122,23 @@ impl TcpSocket {
     }
 
     /// Executes an action of the watchdog of a link to this address.
-    pub(super) fn execute(&self, addr: SocketAddr, action: Action) {
-        let State { connections, spares, last_sent, .. } = &mut *lock(&self.state);
+    pub(super) fn execute(&self, now: Instant, addr: SocketAddr, action: Action) {
+        let State { connections, spares, last_sent, broken, .. } = &mut *lock(&self.state);
         let spare = spares.remove(&addr);
         // The link has had no response, or only just now. So a first connection that has delivered
         // a packet has brought that response, or else leads to another node.
         let first = connections.get_mut(&addr);
         let table = match (action, first) {
             (Action::Settle, Some(first)) if first.has_delivered => return,
-            (Action::Settle, _) => return connections.extend(spare.map(|spare| (addr, spare))),
+            (Action::Settle, _) => {
+                if spare.and_then(|spare| connections.insert(addr, spare)).is_some()
+                    && !self.report(now, addr, Event::Stalled)
+                {
+                    connections.remove(&addr);
+                    broken.insert(addr);
+                }
+                return;
+            }
             (Action::DialSpare, Some(first)) => {
                 first.has_delivered = false;
                 spares
@@ -153,6 +175,9 @@ impl TcpSocket {
             let Some(close) = connection.check(check(addr)) else { return true };
             if close.has_worked && self.dialler.is_some() {
                 broken.insert(*addr);
+                if in_use.contains(addr) {
+                    self.report(now, *addr, Event::Expired);
+                }
             }
             false
         });
@@ -184,13 +209,6 @@ impl TcpSocket {
             state.connections.insert(addr, Connection::accepted(stream, permit, waker));
         }
         true
-    }
-
-    fn dial(&self, tcp: &dyn Tcp, addr: SocketAddr) -> Connection {
-        Connection::dialled(
-            tcp.connect(without_label(addr)),
-            self.ready.waker(Source::Connection(addr)),
-        )
     }
 
     /// Returns the next packet from an address, and removes its connections that have ended.

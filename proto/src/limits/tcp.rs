@@ -24,6 +24,19 @@ pub(crate) const TCP_RESPONSE: Backoff =
 pub(crate) const TCP_RELAPSE: Duration = Duration::from_secs(2);
 /// The connections to other nodes behind the same address that a link replaces without a pause.
 pub(crate) const TCP_BACKENDS: u32 = 32;
+/// The smallest segment size, which IPv4 guarantees.
+pub(crate) const TCP_SEGMENT_MIN: u16 = 536;
+/// The numbers of stalls in a row at which segments are limited, and to how many bytes. The fifth
+/// stall has had the longest wait of [`TCP_RESPONSE`]. The first size fits IPv6's minimum MTU.
+pub(crate) const TCP_SEGMENTS: [(u32, u16); 2] = [(5, 1_220), (7, TCP_SEGMENT_MIN)];
+/// The longest time between two stalls in a row.
+pub(crate) const TCP_STALL_GAP: Duration = Duration::from_secs(5);
+/// How long a handshake may take before smaller segments are tried. It is below [`TCP_SILENCE`].
+pub(crate) const TCP_UNANSWERED: Duration = Duration::from_secs(2);
+/// How long after the last failure new connections to an address keep their reduced segment size.
+pub(crate) const TCP_SEGMENT_MEMORY: Duration = Duration::from_secs(3_600);
+/// The maximum addresses whose stalls and segment sizes are remembered.
+pub(crate) const TCP_SUSPECTS: usize = 1_024;
 /// The maximum TCP addresses in a peer record.
 pub(crate) const TCP_ADDRS: usize = 8;
 

@@ -52,6 +52,12 @@ impl Expiry {
         Self { side, has_worked: false, has_failed: false, heard: None, needed: None }
     }
 
+    /// Returns true if a packet has arrived.
+    #[must_use]
+    pub const fn has_worked(&self) -> bool {
+        self.has_worked
+    }
+
     /// Handles an event, and returns whether to close the connection.
     pub fn handle(&mut self, event: Event) -> Option<Close> {
         let is_over = match event {

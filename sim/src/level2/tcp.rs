@@ -29,6 +29,10 @@ pub enum TcpFault {
     Corrupt,
     /// Starts or stops dropping all attempts to connect.
     Firewall(bool),
+    /// From now on, silently drops segments with more than this many bytes of data, as a tunnel
+    /// without MSS clamping does. A connection delivers nothing behind such a segment. `None` ends
+    /// the fault for further segments.
+    BlackHole(Option<u16>),
 }
 
 /// The listeners and connections of a world.
@@ -39,6 +43,8 @@ pub(super) struct TcpNet {
     pub(super) pipes: BTreeMap<u64, Pipe>,
     pub(super) proxies: BTreeMap<HostId, Proxy>,
     pub(super) has_firewall: bool,
+    /// The largest segment that the paths carry.
+    pub(super) black_hole: Option<u16>,
     /// The bytes that have been read from all connections.
     pub(super) delivered: u64,
     /// The bytes that each host has written to its connections.
@@ -66,6 +72,10 @@ pub(super) struct Pipe {
     pub(super) segments: VecDeque<(Instant, Bytes)>,
     pub(super) bytes: usize,
     pub(super) fault: Option<TcpFault>,
+    /// The size into which a real host would split the writes.
+    pub(super) max_segment: u16,
+    /// True once a segment has fallen into a black hole.
+    pub(super) is_stuck: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
 }
@@ -73,11 +83,14 @@ pub(super) struct Pipe {
 impl TcpNet {
     /// Applies a fault, and returns the tasks to wake.
     pub(super) fn inject(&mut self, fault: TcpFault) -> Vec<Waker> {
-        if let TcpFault::Firewall(on) = fault {
-            self.has_firewall = on;
-            return Vec::new();
+        match fault {
+            TcpFault::Firewall(on) => self.has_firewall = on,
+            TcpFault::BlackHole(bytes) => self.black_hole = bytes,
+            TcpFault::Reset | TcpFault::Stall | TcpFault::Corrupt => {
+                return self.inject_where(fault, |_| true);
+            }
         }
-        self.inject_where(fault, |_| true)
+        Vec::new()
     }
 
     /// Resets the connections between two hosts, and returns the tasks to wake.
@@ -105,8 +118,17 @@ impl TcpNet {
 }
 
 impl Pipe {
-    pub(super) const fn new(path: (HostId, HostId)) -> Self {
-        Self { path, segments: VecDeque::new(), bytes: 0, fault: None, reader: None, writer: None }
+    pub(super) const fn new(path: (HostId, HostId), max_segment: u16) -> Self {
+        Self {
+            path,
+            segments: VecDeque::new(),
+            bytes: 0,
+            fault: None,
+            max_segment,
+            is_stuck: false,
+            reader: None,
+            writer: None,
+        }
     }
 
     pub(super) const fn is_working(&self) -> bool {

@@ -28,6 +28,8 @@ use crate::net::HostId;
 const BUFFER: usize = 1024 * 1024;
 /// The maximum size of a segment. It is odd, so that records and packets are split anywhere.
 const SEGMENT: usize = 30_011;
+/// The maximum segment size on Ethernet.
+const ETHERNET_MSS: u16 = 1_460;
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 /// The delay before the first repetition of an unanswered attempt to connect. It doubles.
 const SYN_RETRANSMISSION: Duration = Duration::from_secs(1);
@@ -237,7 +239,9 @@ impl State {
         };
         backlog.waiting.push_back((end + 1, source));
         self.wakes.extend(backlog.acceptor.take());
-        let pipes = [(end, Pipe::new((target, from))), (end + 1, Pipe::new((from, target)))];
+        let mss = options.max_segment.unwrap_or(ETHERNET_MSS);
+        let pipes =
+            [(end, Pipe::new((target, from), mss)), (end + 1, Pipe::new((from, target), mss))];
         self.tcp.pipes.extend(pipes);
         Some((trip, Some(end)))
     }
@@ -277,6 +281,12 @@ impl State {
         self.trace.bytes([to, segment.len() as u64].map(u64::to_le_bytes).as_flattened());
         let Some(pipe) = self.tcp.pipes.get_mut(&to) else { return };
         pipe.bytes += segment.len();
+        let largest = segment.len().min(pipe.max_segment.into());
+        let is_dropped = self.tcp.black_hole.is_some_and(|bytes| largest > bytes.into());
+        pipe.is_stuck |= is_dropped && path.0 != path.1;
+        if pipe.is_stuck {
+            return;
+        }
         pipe.segments.push_back((self.now + delay, segment));
         self.wakes.extend(pipe.reader.take());
     }

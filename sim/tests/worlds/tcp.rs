@@ -1,5 +1,6 @@
 //! Links over TCP where UDP is blocked, and bulk data that moves between UDP and TCP.
 
+mod black_hole;
 mod blocked_udp;
 mod bulk;
 mod stage;

@@ -75,7 +75,7 @@ impl PolledDriver {
         self.notify_watchdogs(&self.tcp.sockets[0].take_broken(), Event::Broken);
         while let Some((id, action)) = self.engine.next_tcp_action() {
             if let Some(addr) = self.engine.tcp_remote(id) {
-                self.tcp.sockets[0].execute(addr, action);
+                self.tcp.sockets[0].execute(self.now, addr, action);
                 // The peer sends on the connection from which it got the latest packet.
                 self.engine.probe_path(id, self.now);
             }
@@ -102,6 +102,9 @@ impl PolledDriver {
     fn expire_tcp(&self) {
         let admitted = self.links.iter().filter(|(_, link)| link.is_admitted());
         let in_use = admitted.filter_map(|(id, _)| self.engine.tcp_remote(*id)).collect();
+        let others = self.links.iter().filter(|(_, link)| !link.is_admitted());
+        let unadmitted = others.filter_map(|(id, _)| self.engine.tcp_remote(*id)).collect();
+        self.tcp.sockets[0].check_handshakes(self.now, &unadmitted);
         let limits = self.local.handshakes.limits();
         for socket in &self.tcp.sockets {
             socket.strangers().set_limits(limits);

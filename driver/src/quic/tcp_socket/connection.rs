@@ -11,8 +11,10 @@ use mosaik_proto::{
     tcp::{
         PacketReader,
         expiry::{Close, Event, Expiry},
+        segments::{self, Handshake},
         write_packet,
     },
+    time::Instant,
 };
 
 use crate::{
@@ -35,6 +37,7 @@ pub(super) struct Connection {
     /// The permit of an accepted connection, held until it carries an admitted link.
     permit: Option<HandshakePermit>,
     expiry: Expiry,
+    pub(super) handshake: Handshake,
     /// True if a packet has arrived since the owner last cleared this.
     pub(super) has_delivered: bool,
 }
@@ -64,6 +67,7 @@ impl Connection {
             reader: PacketReader::default(),
             queue: BytesMut::new(),
             expiry: Expiry::new(if permit.is_some() { Side::Listener } else { Side::Dialer }),
+            handshake: Handshake::default(),
             permit,
             has_delivered: false,
         }
@@ -125,6 +129,16 @@ impl Connection {
             self.queue = BytesMut::new();
         }
         self.expiry.handle(check)
+    }
+
+    /// Returns what there is to report about the handshake, once TCP has connected.
+    pub(super) fn check_handshake(
+        &mut self,
+        now: Instant,
+        awaits_admission: bool,
+    ) -> Option<segments::Event> {
+        let Socket::Open(_) = self.socket else { return None };
+        self.handshake.check(now, self.expiry.has_worked() && !awaits_admission)
     }
 
     fn flush(&mut self) -> io::Result<()> {
