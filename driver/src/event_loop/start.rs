@@ -144,9 +144,11 @@ fn prepare_search(
 /// Binds the TCP listeners, which only the default transport has.
 fn bind_tcp(
     runtime: &impl Runtime,
+    transport: &Endpoint,
     sockets: Option<&mut Sockets>,
     config: &mut Config,
 ) -> Result<(), Error> {
+    config.reach.host_ips = transport.host_ips();
     if let Some((sockets, tcp)) = sockets.zip(runtime.tcp()) {
         config.reach.tcp =
             sockets.add_tcp(tcp, &config.reach.tcp, config.bulk_over_tcp).map_err(Error::Bind)?;
@@ -172,24 +174,22 @@ pub fn start<R: Runtime, T: Transport>(
         Some(sockets) => sockets.endpoint(),
         None => Endpoint::on_tasks(&runtime, transport),
     };
-    start_with(runtime, endpoint, sockets, config)
+    start_with(runtime, Arc::new(endpoint), sockets, config)
 }
 
 /// Like [`start`], on any endpoint. `sockets` are those of a polled one.
 pub(super) fn start_with<R: Runtime>(
     runtime: Arc<R>,
-    endpoint: Endpoint,
+    transport: Arc<Endpoint>,
     mut sockets: Option<Sockets>,
     mut config: Config,
 ) -> Result<Network, Error> {
     check(&mut config)?;
     let metrics_addr = serve_metrics(&config)?;
-    let transport = Arc::new(endpoint);
     let now = runtime.now();
     let has_fixed_port = config.listen_addrs().any(|addr| addr.socket().port() != 0);
     let interfaces = transport.local_addrs();
-    config.reach.host_ips = transport.host_ips();
-    bind_tcp(&*runtime, sockets.as_mut(), &mut config)?;
+    bind_tcp(&*runtime, &transport, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), now.wall)?;
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);

@@ -50,5 +50,5 @@ fn start_on<R: Runtime>(runtime: R, system: System, config: Config) -> Result<Ne
         config::client(key, system.profile(&settings)).map_err(Error::CryptoProvider)?;
     }
     let sockets = Sockets::bind(system, key, addrs, &settings).map_err(Error::Bind)?;
-    start_with(Arc::new(runtime), sockets.endpoint(), Some(sockets), config)
+    start_with(Arc::new(runtime), Arc::new(sockets.endpoint()), Some(sockets), config)
 }

@@ -40,7 +40,7 @@ pub enum Event {
 
 /// What the transport has to do about the address of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum Decision {
     /// Warn that the path drops large packets, so that its segments now have at most this size.
     Warn(u16),
     /// Replace the connection, which has another segment size than it should.
@@ -83,9 +83,9 @@ impl Segments {
 impl Core for Segments {
     type Env<'a> = Instant;
     type Event = (SocketAddr, Event);
-    type Action = Action;
+    type Action = Decision;
 
-    fn handle(&mut self, now: Instant, (addr, event): Self::Event, out: &mut Outbox<Action>) {
+    fn handle(&mut self, now: Instant, (addr, event): Self::Event, out: &mut Outbox<Decision>) {
         if self.paths.get(&addr).is_some_and(|path| path.is_stale(now)) {
             self.paths.remove(&addr);
         }
@@ -97,7 +97,7 @@ impl Core for Segments {
             out.push(action);
             // The spare was dialled with the old size, and would stall too.
             if event == Event::Stalled {
-                out.push(Action::Reconnect);
+                out.push(Decision::Reconnect);
             }
         }
     }
@@ -108,7 +108,7 @@ impl Core for Segments {
 }
 
 impl Path {
-    fn on_event(&mut self, now: Instant, event: Event) -> Option<Action> {
+    fn on_event(&mut self, now: Instant, event: Event) -> Option<Decision> {
         match event {
             Event::Answered { max_segment } => self.on_answered(max_segment),
             Event::Unanswered => {
@@ -125,7 +125,7 @@ impl Path {
         }
     }
 
-    fn on_stalled(&mut self, now: Instant, weight: u32, gap: Duration) -> Option<Action> {
+    fn on_stalled(&mut self, now: Instant, weight: u32, gap: Duration) -> Option<Decision> {
         if now.since(self.failed_at) > gap {
             self.stalls = 0;
         }
@@ -135,25 +135,25 @@ impl Path {
         self.reduce(*bytes)
     }
 
-    fn on_answered(&mut self, max_segment: Option<u16>) -> Option<Action> {
+    fn on_answered(&mut self, max_segment: Option<u16>) -> Option<Decision> {
         let was_trial = max_segment == Some(limits::TCP_SEGMENT_MIN) && max_segment != self.limit;
         match core::mem::take(&mut self.trial) {
             _ if !was_trial => None,
             Trial::Second => self.reduce(limits::TCP_SEGMENT_MIN),
             Trial::First | Trial::Control => {
                 self.trial = Trial::Control;
-                Some(Action::Reconnect)
+                Some(Decision::Reconnect)
             }
-            Trial::None => Some(Action::Reconnect),
+            Trial::None => Some(Decision::Reconnect),
         }
     }
 
-    fn reduce(&mut self, bytes: u16) -> Option<Action> {
+    fn reduce(&mut self, bytes: u16) -> Option<Decision> {
         if self.limit.is_some_and(|limit| limit <= bytes) {
             return None;
         }
         self.limit = Some(bytes);
-        Some(Action::Warn(bytes))
+        Some(Decision::Warn(bytes))
     }
 
     /// Returns true if the route may have changed since the last failure.
@@ -211,12 +211,12 @@ impl Handshake {
 mod tests {
     use core::net::{IpAddr, Ipv4Addr};
 
-    use super::{Action::*, *};
+    use super::{Decision::*, *};
 
     const ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 443);
     const SMALL_ANSWERED: Event = Event::Answered { max_segment: Some(536) };
 
-    fn step(core: &mut Segments, seconds: u64, event: Event) -> Option<Action> {
+    fn step(core: &mut Segments, seconds: u64, event: Event) -> Option<Decision> {
         let mut out = Outbox::new();
         core.handle(Instant::from_millis(seconds * 1_000), (ADDR, event), &mut out);
         out.drain().next()

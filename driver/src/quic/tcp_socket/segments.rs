@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use mosaik_proto::{
     Core as _, Outbox,
-    tcp::segments::{Action, Event, Handshake},
+    tcp::segments::{Decision, Event, Handshake},
     time::Instant,
 };
 
@@ -54,16 +54,16 @@ impl TcpSocket {
         let mut out = Outbox::new();
         lock(&self.segments).handle(now, (addr, event), &mut out);
         let mut is_kept = true;
-        for action in out.drain() {
-            match action {
-                Action::Warn(max_segment) => tracing::warn!(
+        for decision in out.drain() {
+            match decision {
+                Decision::Warn(max_segment) => tracing::warn!(
                     %addr,
                     max_segment,
                     "TCP connections keep stalling, probably because the path silently drops large \
                      packets (an MTU black hole); reconnecting with smaller segments. Lower the \
                      MTU of the route, or clamp the MSS at the tunnel"
                 ),
-                Action::Reconnect => is_kept = false,
+                Decision::Reconnect => is_kept = false,
             }
         }
         is_kept
