@@ -215,7 +215,7 @@ impl Member {
             std::mem::take(&mut view.copies)
         });
         if let Some(store) = self.store.get() {
-            store.save_copies(copies);
+            store.write_hint(move |path| copies.save(path));
             store.close();
         }
     }

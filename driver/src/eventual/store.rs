@@ -5,6 +5,8 @@
 
 use std::{
     collections::VecDeque,
+    io,
+    path::Path,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -18,7 +20,6 @@ use mosaik_proto::{
     },
 };
 
-use super::copies::Copies;
 use crate::{
     repair::{self, OpenStore, Registration, Rewritten},
     runtime::blocking::Background,
@@ -169,11 +170,11 @@ impl Store {
         async move { self.progress.until(begun).await && self.flushed().await }
     }
 
-    /// Records what other members store.
-    pub(super) fn save_copies(&self, copies: Copies) {
+    /// Writes a file besides the log in the store's directory. A failure is only logged.
+    pub(super) fn write_hint(&self, write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static) {
         lock(&self.state).send(Request::Call(Box::new(move |store| {
-            if let Some(Err(error)) = store.directory().map(|path| copies.save(path)) {
-                tracing::debug!(%error, "cannot record the copies of the collection");
+            if let Some(Err(error)) = store.directory().map(write) {
+                tracing::debug!(%error, "cannot write a hint of the collection");
             }
         })));
     }
