@@ -31,6 +31,7 @@ mod dial;
 mod dial_requests;
 mod engine;
 mod fault_injection;
+mod flow_id;
 mod flow_windows;
 mod flows;
 mod invariants;
@@ -68,7 +69,7 @@ use mosaik_proto::{
 use quinn::{ConnectionError, Dir, StreamId};
 use quinn_proto::{Event as QuicEvent, StreamEvent};
 
-pub(super) use self::flows::without_label;
+pub(super) use self::flow_id::without_label;
 use self::{
     accept::IncomingHandshakes,
     bulk::Bulk,

@@ -13,7 +13,7 @@ use quinn::Dir;
 use super::{
     PolledDriver,
     channel::{Channel, Phase},
-    flows::without_label,
+    flow_id::without_label,
     link::{HandshakeResult, Link},
     nat_traversal::route,
     scheduler::State,

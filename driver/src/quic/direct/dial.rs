@@ -18,7 +18,7 @@ use quinn::ClientConfig;
 
 use crate::{
     quic::{
-        direct::{engine::Engine, flows::FlowId},
+        direct::{engine::Engine, flow_id::FlowId},
         tls,
     },
     sync::watch::Watched,

@@ -14,7 +14,7 @@ use quinn_proto::Connection;
 use super::{
     PolledDriver,
     dial::{DialPurpose, DialTarget},
-    flows::without_label,
+    flow_id::without_label,
 };
 use crate::quic::{
     relay_socket::{self, Tunnels},

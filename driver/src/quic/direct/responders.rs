@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use mosaik_proto::{PeerId, address::Address};
 
-use super::flows::FlowId;
+use super::flow_id::FlowId;
 
 /// The maximum number of responses that are remembered.
 const RESPONSES: usize = 256;
