@@ -16,7 +16,7 @@ use super::{
     hosts::Hosts,
     incident::{Incident, Kind},
     journal::{Event, Journal},
-    known_failures::{Effect, Evidence, KnownFailure},
+    known_failures::{Evidence, KnownFailure},
     ledger::{History, Ledger, Moment, Rule, Violation},
     members::Members,
     program::{Program, boxed, plain_node},
@@ -225,13 +225,10 @@ impl Deployment {
                 _ => Failure::Safety(text),
             }));
         };
-        if self.known.insert(known.name()) || known.effect != Effect::None {
+        if self.known.insert(known.name()) {
             self.record(Event::Note(format!("known failure {}: {text}", known.name())));
         }
-        match known.effect {
-            Effect::None => Ok(()),
-            Effect::Run => Err(Stop::Known),
-        }
+        Ok(())
     }
 
     /// Adds the environment, the workloads and the journal to a failure's message.

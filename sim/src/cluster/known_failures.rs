@@ -15,13 +15,12 @@ use super::{
     ledger::Rule::{IdleCost, Readiness},
 };
 
-/// Of the entries that match, the first with the least effect applies.
+/// The first entry that matches applies.
 const LIST: &[KnownFailure] = &[
     // --- TCP ---
     KnownFailure {
         name: "relay-is-kept",
         description: "where UDP is blocked, a link stays on its relay when the direct path returns",
-        effect: Effect::None,
         matches: |run| {
             let has_relay = run.has(Factor::BlockedUdp) && run.has_had(Factor::Partitions);
             run.breaks(IdleCost) && run.says("bytes") && !run.says("on disk") && has_relay
@@ -31,7 +30,6 @@ const LIST: &[KnownFailure] = &[
     KnownFailure {
         name: "stalled-node-is-online",
         description: "the status of a node whose event loop does not run never expires",
-        effect: Effect::None,
         matches: |run| run.breaks(Readiness) && run.host_suffers(Kind::Stall),
     },
     // --- clients ---
@@ -44,16 +42,7 @@ const LIST: &[KnownFailure] = &[
 pub struct KnownFailure {
     name: &'static str,
     description: &'static str,
-    pub(super) effect: Effect,
     matches: fn(&Evidence<'_>) -> bool,
-}
-
-/// What can no longer be checked after a known failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Effect {
-    None,
-    #[expect(dead_code, reason = "no listed failure ends a run")]
-    Run,
 }
 
 impl KnownFailure {
@@ -67,7 +56,7 @@ impl KnownFailure {
     }
 
     pub(super) fn find(evidence: &Evidence<'_>) -> Option<&'static Self> {
-        Self::ALL.iter().filter(|known| (known.matches)(evidence)).min_by_key(|known| known.effect)
+        Self::ALL.iter().find(|known| (known.matches)(evidence))
     }
 }
 

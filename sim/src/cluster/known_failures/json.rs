@@ -1,6 +1,6 @@
 //! The known failures of JSON access.
 
-use super::{Effect, KnownFailure};
+use super::KnownFailure;
 use crate::cluster::{
     action::Action::Recreate,
     environment::Factor,
@@ -10,7 +10,6 @@ use crate::cluster::{
 pub(super) const SILENT_TAIL: KnownFailure = KnownFailure {
     name: "silent-tail",
     description: "a tail reports a lost producer only with the next item of another one",
-    effect: Effect::None,
     matches: |run| {
         let may_lose_producer = run.has_had(Factor::Partitions) || run.has_had(Factor::Zone);
         run.breaks(NoSilentGap) && run.says("a tail has neither item") && may_lose_producer
@@ -20,7 +19,6 @@ pub(super) const SILENT_TAIL: KnownFailure = KnownFailure {
 pub(super) const DELETED_NAME_STAYS_DEAD: KnownFailure = KnownFailure {
     name: "deleted-name-stays-dead",
     description: "until its node restarts, an `Api` answers `not_found` for a recreated collection",
-    effect: Effect::None,
     matches: |run| {
         run.breaks(Durability)
             && run.says("in a read of one item, acknowledged writes are missing")
