@@ -148,11 +148,11 @@ impl FunctionsCore {
             Request::GiveUp(call) => client.cancel(call, cx),
             Request::Answer { invocation, outcome } => server.answer(invocation, outcome, cx),
             Request::Send(flow, bytes) => {
-                let end = client.channel_of(flow, cx).or_else(|| server.channel_of(flow));
+                let end = client.channel_of(flow).or_else(|| server.channel_of(flow));
                 cx.with_channel(end, |rpc, number| rpc.flow(number, bytes));
             }
             Request::Took(flow, bytes) => {
-                let end = client.channel_of(flow, cx).or_else(|| server.channel_of(flow));
+                let end = client.channel_of(flow).or_else(|| server.channel_of(flow));
                 cx.took(end, bytes);
             }
         }
@@ -289,7 +289,7 @@ impl FunctionsCore {
                 Ok(Received::Cancel(number)) => server.cancel((channel, number), cx),
                 Ok(Received::Refused(frames::ALL_CALLS, CloseCode::FUNCTION_DRAINING)) => {
                     cx.close(channel, CloseCode::SUCCESS);
-                    client.peer_drained(&peer, cx);
+                    client.peer_drained(&peer, channel, cx);
                 }
                 Ok(Received::Refused(number, code)) => client.refused(&peer, number, code, cx),
                 Ok(Received::Denied(number, code)) if ours => {
@@ -322,7 +322,7 @@ impl FunctionsCore {
         let Some(rpc) = rpc else { return };
         let cx = &mut Cx { env, shared: &mut self.shared, out };
         if rpc.ours {
-            self.client.lost(&rpc, denial, cx);
+            self.client.lost(channel, &rpc, denial, cx);
         } else {
             self.server.on_closed(&rpc.peer, channel, cx);
         }

@@ -54,9 +54,9 @@
 //!
 //! - INV-LINK-1: at most one connection per peer is chosen, and only a chosen one is admitted.
 //! - INV-LINK-2: other cores see `Connected`, then channels opening and closing, then
-//!   `Disconnected`.
+//!   `Disconnected`. Only the call channels of a draining connection close later.
 //! - INV-LINK-3: no data from an unadmitted connection reaches another core.
-//! - INV-LINK-4: with secrets, only `Proof` is sent before the peer's proof is verified.
+//! - INV-LINK-4: with secrets, only `Proof` and `Trial` are sent before the peer's proof is verified.
 //!
 //! References: `docs/spec/wire.md` (LINK rules); RFC 9000 §2 (streams are not ordered relative to
 //! each other), RFC 7250 (raw public keys).
@@ -67,6 +67,7 @@ mod compat;
 mod control;
 mod diagnostics;
 mod dialing;
+mod draining;
 mod events;
 mod hello;
 mod invariants;
@@ -80,6 +81,7 @@ mod proof;
 mod roles;
 mod routing;
 mod secrets;
+mod trial;
 
 use alloc::{
     boxed::Box,
@@ -95,8 +97,8 @@ pub use self::nat_traversal::Steer;
 pub use self::policy::Policy;
 pub use self::secrets::{SecretError, SecretWarning, Secrets};
 use self::{
-    channels::Channels, diagnostics::MismatchLog, dialing::Dialing, nat_traversal::Steering,
-    priority_peers::Urgent,
+    channels::Channels, diagnostics::MismatchLog, dialing::Dialing, draining::Draining,
+    nat_traversal::Steering, priority_peers::Urgent,
 };
 pub use crate::{
     channels::ChannelEvent,
@@ -130,10 +132,14 @@ enum Timer {
     Secret(LinkId),
     /// End the challenge of this connection.
     Challenge(LinkId),
+    /// Close this draining connection if its peer has no admitted one.
+    Drain(LinkId),
 }
 
 #[derive(Debug)]
 enum Phase {
+    /// The dialler waits for the echo of its trial.
+    Trial,
     AwaitProof,
     AwaitHello,
     AwaitReady(SignedPeerEntry),
@@ -174,6 +180,8 @@ struct Link {
     keep_alive: KeepAlive,
     /// True once the connection has had a channel besides its control channel.
     used: bool,
+    /// The bytes of trial frames that have arrived, if the connection replaces a working one.
+    trial_bytes: Option<u32>,
 }
 
 /// The sans-I/O core that dials, admits and multiplexes peer connections. See the [module
@@ -192,6 +200,7 @@ pub struct LinksCore {
     pending_handshakes: usize,
     /// The chosen connection to each peer (INV-LINK-1).
     chosen: BTreeMap<PeerId, LinkId>,
+    draining: Draining,
     paths: Paths,
     channels: Channels,
     dialing: Dialing,
@@ -224,6 +233,7 @@ impl LinksCore {
             links: BTreeMap::new(),
             pending_handshakes: 0,
             chosen: BTreeMap::new(),
+            draining: Draining::new(),
             paths: Paths::default(),
             channels: Channels::default(),
             dialing: Dialing::new(rng),
@@ -314,8 +324,12 @@ impl LinksCore {
             role: LinkRole::Default,
             keep_alive: KeepAlive::Default,
             used: false,
+            trial_bytes: None,
         };
         if side == Side::Dialer {
+            if let Some(Steer::Upgrade { replaces, trial, .. }) = instruction {
+                self.plan_upgrade(env, link, &mut state, replaces, trial);
+            }
             self.steering.invited.extend(instruction.map(|_| (peer, link)));
             self.open_control(link, &mut state, out);
             self.arm_dial(peer);
@@ -332,15 +346,19 @@ impl LinksCore {
         reason: DownReason,
         out: &mut Outbox<Output>,
     ) {
-        let Some(state) = self.links.remove(&link) else { return };
+        let Some(state) = self.links.remove(&link) else {
+            return self.end_draining(env, link, reason, out);
+        };
         self.timers.cancel(&Timer::Handshake(link));
         self.timers.cancel(&Timer::Idle(link));
         self.timers.cancel(&Timer::Retire(link));
         self.timers.cancel(&Timer::Secret(link));
         self.timers.cancel(&Timer::Challenge(link));
-        for (channel, protocol) in self.channels.close_link(link) {
-            if state.control != Some(channel) {
-                out.push(Output::ChannelDown { channel, protocol, reason });
+        if !self.draining.contains(link) {
+            for (channel, protocol) in self.channels.close_link(link) {
+                if state.control != Some(channel) {
+                    out.push(Output::ChannelDown { channel, protocol, reason });
+                }
             }
         }
         let was_chosen = self.chosen.get(&state.peer) == Some(&link);
@@ -362,6 +380,7 @@ impl LinksCore {
             self.pending_handshakes -= 1;
         }
         if let Some(admitted_at) = state.admitted_at {
+            self.review_draining(env, peer, reason, out);
             self.paths.set(peer, None);
             out.push(Output::Path { peer, rtt: None });
             out.push(Output::Disconnected { peer, link, reason });
@@ -448,6 +467,9 @@ impl LinksCore {
         for link in links {
             self.close(env, link, CloseCode::GRACEFUL_SHUTDOWN, out);
         }
+        for link in self.draining.links() {
+            self.close_draining(env, link, CloseCode::GRACEFUL_SHUTDOWN, out);
+        }
         self.dialing.clear();
         self.timers = TimerQueue::new();
     }
@@ -492,6 +514,7 @@ impl Core for LinksCore {
                 self.send_control(link, kind, payload, out);
             }
             Input::Open { link, channel, protocol } => self.on_open(link, channel, protocol, out),
+            Input::CarriesCalls(channel) => self.channels.mark_calls(channel),
             Input::Write { channel, head, body } => {
                 if self.channels.owner(channel).is_some() {
                     out.push(Output::Write { channel, head, body });

@@ -106,6 +106,9 @@ abilities! {
     /// Reads the state of a member's sessions, honours their timeouts, and applies the gated commands
     /// of queues (COL-18, COL-19, QUE-23).
     SESSIONS = 31,
+    /// Echoes the trial of a new path, and finishes calls on the link that it replaces (LINK-40, LINK-41).
+    #[doc(hidden)]
+    TRIALS = 40,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

@@ -123,6 +123,7 @@ impl Call {
 struct Attempt {
     call: CallId,
     peer: PeerId,
+    channel: ChannelId,
     at: Instant,
     /// Whether the attempt's duration counts as a latency sample; false for streaming calls.
     timed: bool,
@@ -296,7 +297,7 @@ impl Client {
         if watched {
             self.probes.watch(peer, cx);
         }
-        self.attempts.insert(number, Attempt { call: id, peer, at: now, timed, watched });
+        self.attempts.insert(number, Attempt { call: id, peer, channel, at: now, timed, watched });
         // Keyed calls are not hedged because they would run twice, and streaming calls because
         // neither finishes first.
         let alone = call.attempts.len() == 1 && form == Form::PLAIN;
@@ -359,7 +360,14 @@ impl Client {
             Timer::Recheck(peer) | Timer::Moved(peer) => self.on_peer_changed(&peer, cx),
             Timer::Idle(channel) => {
                 let Some(rpc) = cx.shared.channels.get(&channel) else { return };
-                let busy = self.attempts.values().any(|attempt| attempt.peer == rpc.peer);
+                let busy = self.attempts.values().any(|attempt| attempt.channel == channel);
+                if cx.shared.ours.get(&rpc.peer) != Some(&channel) {
+                    // The channel's link has been replaced, and closes with the last call.
+                    if !busy {
+                        cx.close(channel, CloseCode::SUCCESS);
+                    }
+                    return;
+                }
                 let last = rpc.used.filter(|_| !busy).unwrap_or(cx.env.now.mono);
                 let over = last + limits::LINE_IDLE;
                 if over > cx.env.now.mono {
@@ -418,9 +426,8 @@ impl Client {
             else {
                 continue;
             };
-            let channel = cx.shared.ours.get(&attempt.peer).copied();
             let mut was_unsent = false;
-            cx.with_channel(channel.map(|channel| (channel, number)), |rpc, number| {
+            cx.with_channel(Some((attempt.channel, number)), |rpc, number| {
                 was_unsent = rpc.cancel(number);
             });
             call.key.into_iter().for_each(|key| self.keys.end(key, !was_unsent));
@@ -446,15 +453,16 @@ impl Client {
                 self.ready.insert(id);
             }
         }
-        if let Some(channel) = cx.shared.ours.get(&attempt.peer)
-            && let Some(rpc) = cx.shared.channels.get_mut(channel)
-            && rpc.used.replace(cx.env.now.mono).is_none()
-            && attempt.peer != cx.env.catalog.local_id()
-        {
-            // Use one idle timer per channel, not per call. When it fires it checks whether the
-            // channel was used.
-            let idle = cx.env.now.mono + limits::LINE_IDLE;
-            cx.shared.timers.set(Timer::Idle(*channel), Some(idle));
+        if let Some(rpc) = cx.shared.channels.get_mut(&attempt.channel) {
+            let now = cx.env.now.mono;
+            let idle = Timer::Idle(attempt.channel);
+            if cx.shared.ours.get(&attempt.peer) != Some(&attempt.channel) {
+                cx.shared.timers.set(idle, Some(now));
+            } else if rpc.used.replace(now).is_none() && attempt.peer != cx.env.catalog.local_id() {
+                // Use one idle timer per channel, not per call. When it fires it checks whether the
+                // channel was used.
+                cx.shared.timers.set(idle, Some(now + limits::LINE_IDLE));
+            }
         }
         Some(attempt)
     }
@@ -479,11 +487,10 @@ impl Client {
     }
 
     /// Returns the channel and the call number of a streaming call.
-    pub(super) fn channel_of(&self, flow: Flow, cx: &Cx<'_>) -> Option<(ChannelId, u64)> {
+    pub(super) fn channel_of(&self, flow: Flow) -> Option<(ChannelId, u64)> {
         let Flow::Call(id) = flow else { return None };
         let number = *self.calls.get(&id)?.attempts.first()?;
-        let channel = cx.shared.ours.get(&self.attempts.get(&number)?.peer)?;
-        Some((*channel, number))
+        Some((self.attempts.get(&number)?.channel, number))
     }
 
     /// FUN-13: records the calls that are in flight or in a backlog, so that the shutdown waits for

@@ -59,7 +59,8 @@ pub(super) const LOOPBACK: [ChannelId; 2] = [ChannelId(u64::MAX - 1), ChannelId(
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) channels: BTreeMap<ChannelId, RpcChannel>,
-    /// The outgoing RPC channel to each peer.
+    /// The RPC channel for new calls to each peer. Older calls may still use one on a link that has
+    /// been replaced (LINK-41).
     pub(super) ours: BTreeMap<PeerId, ChannelId>,
     pub(super) resources: Resources,
     /// The most recent refusal for each function and peer, in either direction.
@@ -204,7 +205,7 @@ impl<'a> Cx<'a> {
     /// Removes the state of a closed RPC channel.
     pub(super) fn forget(&mut self, channel: ChannelId) -> Option<RpcChannel> {
         let rpc = self.shared.channels.remove(&channel)?;
-        if rpc.ours {
+        if self.shared.ours.get(&rpc.peer) == Some(&channel) {
             self.shared.ours.remove(&rpc.peer);
         }
         self.shared.timers.cancel(&Timer::Idle(channel));

@@ -14,13 +14,8 @@ impl Invariants for FunctionsCore {
         let mut outgoing = 0;
         for (channel, rpc) in check.each(&shared.channels) {
             rpc.check_invariants(check);
-            if rpc.ours {
-                assert_eq!(
-                    shared.ours.get(&rpc.peer),
-                    Some(channel),
-                    "the channel to {}",
-                    rpc.peer
-                );
+            if shared.ours.get(&rpc.peer) == Some(channel) {
+                assert!(rpc.ours, "the channel to {} is incoming", rpc.peer);
                 outgoing += 1;
             }
         }

@@ -90,6 +90,11 @@ impl Probes {
         self.by_channel.get(&channel).copied()
     }
 
+    /// Returns the channel on which a node is probed.
+    pub(super) fn channel_to(&self, peer: &PeerId) -> Option<ChannelId> {
+        self.watched.get(peer)?.channel.map(|(_, channel)| channel)
+    }
+
     /// Forgets the probe channel to a node, and returns its id.
     pub(super) fn forget_channel(&mut self, peer: &PeerId) -> Option<ChannelId> {
         let (link, channel) = self.watched.get_mut(peer)?.channel.take()?;

@@ -63,3 +63,16 @@ pub const DIALS: usize = 128;
 pub const STRANGER_DIALS: usize = 96;
 /// The maximum recently disconnected peers that are redialled ahead of unknown ones.
 pub const LOST_PEERS: usize = LINKS;
+/// The bytes that a connection must echo before it replaces a working one. They take several hundred
+/// packets in each direction, which is more than firewalls inspect before they cut a flow.
+pub(crate) const TRIAL_BYTES: u32 = 512 * 1024;
+/// The maximum bytes in one frame of a trial.
+pub(crate) const TRIAL_FRAME: u32 = 16 * 1024;
+/// The bytes of a trial that may be sent before their echo has arrived.
+pub(crate) const TRIAL_WINDOW: u32 = 192 * 1024;
+/// The time for a trial, in addition to [`TRIAL_ROUND_TRIPS`].
+pub(crate) const TRIAL_TIME: Duration = Duration::from_secs(1);
+/// The round trips that a trial gets for its slow start.
+pub(crate) const TRIAL_ROUND_TRIPS: u32 = 12;
+/// The maximum replaced connections to one peer that stay open for their calls.
+pub(crate) const DRAINING_LINKS: usize = 4;

@@ -40,10 +40,10 @@ impl LinksCore {
         if self.steering.answered(&peer, link)
             && let Some(old) = self.chosen.get(&peer).copied()
         {
-            self.close(env, old, succession, out);
+            self.replace(env, old, link, succession, out);
         }
         if side == Side::Listener {
-            if let Err(code) = self.resolve_duplicate(env, peer, order, succession, out) {
+            if let Err(code) = self.resolve_duplicate(env, link, order, succession, out) {
                 return self.refuse(env, link, code, out);
             }
             if self.chosen.len() >= self.limits.links {
@@ -131,11 +131,12 @@ impl LinksCore {
     fn resolve_duplicate(
         &mut self,
         env: Env<'_>,
-        peer: PeerId,
+        link: LinkId,
         order: (u64, u64),
         succession: CloseCode,
         out: &mut Outbox<Output>,
     ) -> Result<(), CloseCode> {
+        let peer = self.links[&link].peer;
         let chosen = self.chosen.get(&peer).copied();
         if let Some(chosen) = chosen.filter(|chosen| self.links[chosen].order >= order) {
             // Either the hello is late, or the peer restarted with its clock set back. Only in the
@@ -153,9 +154,24 @@ impl LinksCore {
             self.close(env, ours, CloseCode::DUPLICATE, out);
         }
         if let Some(chosen) = chosen {
-            self.close(env, chosen, succession, out);
+            self.replace(env, chosen, link, succession, out);
         }
         Ok(())
+    }
+
+    /// Closes a connection in favour of a new one. If it still works, its calls finish first.
+    fn replace(
+        &mut self,
+        env: Env<'_>,
+        old: LinkId,
+        new: LinkId,
+        code: CloseCode,
+        out: &mut Outbox<Output>,
+    ) {
+        let is_planned = code == CloseCode::MOVED && self.links[&new].trial_bytes.is_some();
+        if !is_planned || !self.drain(env, old, out) {
+            self.close(env, old, code, out);
+        }
     }
 
     pub(super) fn admit(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {

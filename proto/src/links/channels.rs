@@ -63,6 +63,8 @@ pub(super) struct Channels {
     by_link: BTreeSet<(LinkId, ChannelId)>,
     /// The number of channels per connection, cached so that limit checks need no scan.
     counts: BTreeMap<LinkId, Count>,
+    /// The channels that carry calls.
+    calls: BTreeSet<(LinkId, ChannelId)>,
 }
 
 impl Channels {
@@ -126,6 +128,7 @@ impl Channels {
     pub(super) fn close(&mut self, id: ChannelId) -> Option<LinkId> {
         let channel = self.by_id.remove(&id)?;
         self.by_link.remove(&(channel.link, id));
+        self.calls.remove(&(channel.link, id));
         if let Some(count) = self.counts.get_mut(&channel.link) {
             count.all -= 1;
             count.unnamed -= usize::from(channel.protocol.is_none());
@@ -140,9 +143,34 @@ impl Channels {
         ids.into_iter()
             .filter_map(|id| {
                 self.by_link.remove(&(link, id));
+                self.calls.remove(&(link, id));
                 Some((id, self.by_id.remove(&id)?.protocol?))
             })
             .collect()
+    }
+
+    /// Records that a channel carries calls.
+    pub(super) fn mark_calls(&mut self, id: ChannelId) {
+        if let Some(channel) = self.by_id.get(&id) {
+            self.calls.insert((channel.link, id));
+        }
+    }
+
+    pub(super) fn has_calls(&self, link: LinkId) -> bool {
+        self.calls.range((link, ChannelId(0))..=(link, ChannelId(u64::MAX))).next().is_some()
+    }
+
+    /// Removes and returns the channels of a connection that carry no calls.
+    pub(super) fn close_all_but_calls(
+        &mut self,
+        link: LinkId,
+    ) -> Vec<(ChannelId, Option<Protocol>)> {
+        let others = self.of_link(link).filter(|id| !self.calls.contains(&(link, *id)));
+        let others: Vec<_> = others.map(|id| (id, self.by_id[&id].protocol)).collect();
+        for (id, _) in &others {
+            self.close(*id);
+        }
+        others
     }
 
     /// Returns true if the connection has no channel except its control channel.
@@ -187,5 +215,8 @@ impl Invariants for Channels {
         }
         assert_eq!(self.by_id.len(), counted, "channels by id");
         assert_eq!(self.by_link.len(), counted, "channels by link");
+        for channel in check.each(&self.calls) {
+            assert!(self.by_link.contains(channel), "the closed {channel:?} carries calls");
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Env, Link, LinksCore, Output, Phase, hello};
+use super::{Env, Link, LinksCore, Output, Phase, hello, trial};
 use crate::{
     core::Outbox,
     discovery,
@@ -23,8 +23,12 @@ impl LinksCore {
         state.control = Some(channel);
         self.channels.open(link, channel, Protocol::Control);
         out.push(Output::OpenChannel { link, channel, protocol: Protocol::Control });
-        let head = Head::new().with(&[Protocol::Control as u8]);
+        let mut head = Head::new().with(&[Protocol::Control as u8]);
+        if state.trial_bytes.is_some() {
+            trial::write(channel, core::mem::replace(&mut head, Head::new()), Bytes::new(), out);
+        }
         match state.phase {
+            Phase::Trial => trial::send_data(channel, out),
             Phase::AwaitProof => self.send_proof(state, head, out),
             _ => self.send_hello(channel, head, out),
         }
@@ -60,6 +64,7 @@ impl LinksCore {
         let Some(state) = self.links.get(&link) else { return };
         match (&state.phase, frame.kind) {
             (_, hello::PROOF) => self.on_proof(env, link, &frame.payload, out),
+            (_, hello::TRIAL) => self.on_trial(env, link, frame.payload, out),
             (Phase::AwaitProof, hello::HELLO) => {
                 self.refuse(env, link, CloseCode::SECRET_REQUIRED, out);
             }

@@ -16,12 +16,15 @@ pub(super) const HELLO: u8 = 1;
 pub(super) const READY: u8 = 2;
 /// Frame kind of a proof of the network secrets: one MAC for each.
 pub(super) const PROOF: u8 = 3;
+/// Frame kind of the data that tests a new path. An empty one only announces a planned replacement.
+pub(super) const TRIAL: u8 = 4;
 
 /// Returns the maximum payload length of a handshake frame, or `None` for other kinds.
 pub(super) const fn limit(kind: u8) -> Option<u32> {
     match kind {
         HELLO => Some(limits::HELLO_BYTES),
         READY => Some(0),
+        TRIAL => Some(limits::TRIAL_FRAME),
         PROOF => Some((limits::SECRETS * MAC_BYTES) as u32),
         _ => None,
     }

@@ -27,7 +27,11 @@ impl Invariants for LinksCore {
             assert_eq!(actual, Some(peer), "the peer of the chosen {id:?}");
         }
         for id in check.each(self.channels.links()) {
-            assert!(self.links.contains_key(&id), "the closed {id:?} has channels");
+            let is_open = self.links.contains_key(&id) || self.draining.contains(id);
+            assert!(is_open, "the closed {id:?} has channels");
+        }
+        for id in check.each(self.draining.links()) {
+            assert!(self.channels.has_calls(id), "{id:?} drains without a call channel");
         }
         for peer in check.each(self.dialing.peers()) {
             let is_due = self.dialing.due(peer).is_some() && !self.chosen.contains_key(peer);
@@ -66,6 +70,7 @@ impl LinksCore {
             Timer::Idle(id) | Timer::Retire(id) | Timer::Secret(id) | Timer::Challenge(id) => {
                 self.links.contains_key(id)
             }
+            Timer::Drain(id) => self.draining.contains(*id),
             Timer::Dial(peer) => self.dialing.is_wanted(peer),
             // A peer can pass the policy and then be refused as a duplicate. Its timer does nothing.
             Timer::Recheck(_) => true,

@@ -75,7 +75,11 @@ impl LinksCore {
     /// Checks whether a connection is still needed after one of its channels closed.
     pub(super) fn channel_ended(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
         let retiring = self.links.get(&link).is_some_and(|state| state.retiring);
-        if !retiring {
+        if self.draining.contains(link) {
+            if !self.channels.has_calls(link) {
+                self.close_draining(env, link, CloseCode::MOVED, out);
+            }
+        } else if !retiring {
             self.review_keep_alive(link, out);
             self.consider_idle(env, link);
         } else if self.channels.only_control(link) {
@@ -98,6 +102,7 @@ impl LinksCore {
             && matches!(state.phase, Phase::Admitted(_))
             && !self.dialing.is_wanted(&state.peer)
             && self.channels.only_control(link)
+            && !self.draining.has_peer(&state.peer)
     }
 
     pub(super) fn arm_dial(&mut self, peer: PeerId) {
@@ -108,7 +113,8 @@ impl LinksCore {
     pub(super) fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         while let Some(timer) = self.timers.pop_due(env.now.mono) {
             match timer {
-                Timer::Handshake(link) => self.refuse(env, link, CloseCode::TIMEOUT, out),
+                Timer::Handshake(link) => self.on_handshake_timeout(env, link, out),
+                Timer::Drain(link) => self.on_drain_timeout(env, link, out),
                 Timer::Retire(link) => self.close(env, link, CloseCode::GRACEFUL_SHUTDOWN, out),
                 Timer::Secret(link) => self.refuse(env, link, CloseCode::SECRET_MISMATCH, out),
                 Timer::Challenge(link) => self.review_keep_alive(link, out),

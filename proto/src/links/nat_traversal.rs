@@ -21,6 +21,10 @@ pub enum Steer {
     Unwant(PeerId),
     /// Accept the next connection although it was not dialled here, and let it replace `replaces`.
     Invite { link: LinkId, replaces: Option<LinkId> },
+    /// Like `Invite`, where `replaces` still works. With `trial`, the new connection must first
+    /// carry data.
+    #[doc(hidden)]
+    Upgrade { link: LinkId, replaces: LinkId, trial: bool },
     /// Close the next connection that is reported.
     Refuse(LinkId),
     /// Sets whether this side closes the connection when it is idle.
@@ -67,12 +71,16 @@ impl LinksCore {
         match steer {
             Steer::Want(peer) => self.on_want(env, CoreId::Reach, peer, &[], out),
             Steer::Unwant(peer) => self.on_unwant(env, CoreId::Reach, peer, out),
-            Steer::Invite { .. } | Steer::Refuse(_) => self.steering.next = Some(steer),
+            Steer::Invite { .. } | Steer::Upgrade { .. } | Steer::Refuse(_) => {
+                self.steering.next = Some(steer)
+            }
             Steer::Own { link, ours } => {
                 self.links.entry(link).and_modify(|state| state.ours = ours);
                 self.consider_idle(env, link);
             }
-            Steer::Lose { link, code } if self.links.contains_key(&link) => {
+            Steer::Lose { link, code }
+                if self.links.contains_key(&link) || self.draining.contains(link) =>
+            {
                 out.push(Output::CloseLink { link, code: CloseCode::UNEXPECTED });
                 let moved = code == CloseCode::MOVED;
                 let reason = if moved { DownReason::Closed(code) } else { DownReason::Lost };
@@ -99,6 +107,12 @@ impl LinksCore {
             _ if second => true,
             Some(Steer::Invite { link: invited, replaces }) if invited == link => {
                 chosen.is_some() && chosen != replaces
+            }
+            Some(Steer::Upgrade { link: invited, replaces, trial }) if invited == link => {
+                // An earlier release would run its calls again, which an untested path is not worth.
+                let is_risky =
+                    trial && !self.supports_trials(replaces) && self.channels.has_calls(replaces);
+                chosen.is_some_and(|chosen| chosen != replaces || is_risky)
             }
             _ => !asked || chosen.is_some(),
         }

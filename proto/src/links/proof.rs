@@ -38,7 +38,9 @@ impl LinksCore {
             _ if !first => self.review_proof(env, link, out),
             Phase::AwaitProof => self.on_first_proof(env, link, out),
             Phase::AwaitHello => self.refuse(env, link, CloseCode::SECRET_UNEXPECTED, out),
-            Phase::AwaitReady(_) | Phase::Admitted(_) => self.violation(env, link, out),
+            Phase::Trial | Phase::AwaitReady(_) | Phase::Admitted(_) => {
+                self.violation(env, link, out)
+            }
         }
     }
 
@@ -47,7 +49,7 @@ impl LinksCore {
         for link in self.links.keys().copied().collect::<Vec<_>>() {
             let Some(state) = self.links.get(&link) else { continue };
             match (&state.phase, state.side) {
-                (Phase::AwaitProof, Side::Listener) => {}
+                (Phase::Trial, _) | (Phase::AwaitProof, Side::Listener) => {}
                 (Phase::AwaitProof, Side::Dialer) => self.send_proof(state, Head::new(), out),
                 _ if state.proof.is_some() => {
                     self.send_proof(state, Head::new(), out);

@@ -20,6 +20,9 @@ impl LinksCore {
         channel: ChannelId,
         out: &mut Outbox<Output>,
     ) {
+        if self.draining.contains(link) {
+            return out.push(Output::CloseChannel { channel, code: CloseCode::MOVED });
+        }
         let Some(state) = self.links.get_mut(&link) else { return };
         match state.phase {
             Phase::AwaitProof | Phase::AwaitHello
@@ -28,7 +31,7 @@ impl LinksCore {
                 state.control = Some(channel);
                 self.channels.expect_control(link, channel);
             }
-            Phase::AwaitProof | Phase::AwaitHello => self.violation(env, link, out),
+            Phase::Trial | Phase::AwaitProof | Phase::AwaitHello => self.violation(env, link, out),
             // The dialler opens channels only after it admitted us.
             Phase::AwaitReady(_) => {
                 self.admit(env, link, out);
@@ -83,6 +86,13 @@ impl LinksCore {
         reason: DownReason,
         out: &mut Outbox<Output>,
     ) {
+        // The peer has begun to drain the connection, and any of its channels may show that first.
+        // The channels of a relay have this code for another reason (REACH-16).
+        if let Some((link, protocol)) = self.channels.owner(channel).filter(|_| reason.is_move())
+            && (protocol != Protocol::Control || self.is_control(link, channel))
+        {
+            self.drain(env, link, out);
+        }
         match self.channels.owner(channel) {
             // A connection is useless without its control channel. A disconnect may first appear as
             // closed channels, so keep the channel's reason.

@@ -263,7 +263,7 @@ impl Router {
                 L::Steer(links::Steer::Retry)
             }
             R::Send(link, Frame { kind, payload }) => L::SendControl { link, kind, payload },
-            R::Open(link, channel) => self.open(CoreId::Reach, link, channel),
+            R::Open(link, channel) => self.open_for_calls(CoreId::Reach, link, channel),
             R::Write(channel, head, body) => L::Write { channel, head, body },
             R::Close(channel, code) => self.close(channel, code),
             R::CloseLink(link, code) => L::CloseLink { link, code },
@@ -371,7 +371,7 @@ impl Router {
         let input = match output {
             F::Want(peer) => links::Input::Want { interest, peer, addrs: Vec::new() },
             F::Unwant(peer) => links::Input::Unwant { interest, peer },
-            F::Open(link, channel) => self.open(interest, link, channel),
+            F::Open(link, channel) => self.open_for_calls(interest, link, channel),
             F::Write(channel, head, body) => links::Input::Write { channel, head, body },
             F::Close(channel, code) => self.close(channel, code),
             F::Report(report) => return O::report(Output::Functions(report), out),
@@ -430,6 +430,13 @@ impl Router {
         links::Input::Open { link, channel, protocol: self.channels.on_open(owner, channel) }
     }
 
+    /// Opens a channel for calls, or for a relayed link that may have some.
+    fn open_for_calls(&mut self, owner: CoreId, link: LinkId, channel: ChannelId) -> links::Input {
+        let open = self.open(owner, link, channel);
+        self.queue.push_back(Links(open));
+        links::Input::CarriesCalls(channel)
+    }
+
     fn close(&mut self, channel: ChannelId, code: CloseCode) -> links::Input {
         self.channels.end(channel);
         links::Input::CloseChannel { channel, code }
@@ -438,6 +445,11 @@ impl Router {
     /// Queues a channel's event for its owner. A channel that its owner has closed has none.
     #[inline]
     fn deliver(&mut self, owner: Option<CoreId>, channel: ChannelId, event: ChannelEvent) {
+        if matches!(event, ChannelEvent::Accepted(_))
+            && matches!(owner, Some(CoreId::Functions | CoreId::Reach))
+        {
+            self.queue.push_back(Links(links::Input::CarriesCalls(channel)));
+        }
         self.queue.push_back(match owner {
             Some(CoreId::Streams) => Streams(streams::Input::of_channel(channel, event)),
             Some(CoreId::Groups) => Groups(groups::CoreInput::of_channel(channel, event)),

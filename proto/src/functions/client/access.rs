@@ -47,10 +47,10 @@ impl Client {
             self.former.insert((*peer, id), record);
             return;
         };
-        let Some(channel) = cx.shared.ours.get(peer).copied() else { return };
         // Newest first: ending a call makes room on the channel, which later calls must not use.
         for number in attempts.into_iter().rev() {
-            let sent = !cx.deny((channel, number), code);
+            let Some(attempt) = self.attempts.get(&number) else { continue };
+            let sent = !cx.deny((attempt.channel, number), code);
             self.interrupt(peer, number, sent, Some(Refusal { by: By::Us, code }), cx);
         }
     }

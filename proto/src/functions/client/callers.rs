@@ -203,6 +203,14 @@ impl Client {
         reason: DownReason,
         cx: &mut Cx<'_>,
     ) {
+        // Channels that are still open belong to a draining link, and get no further calls.
+        if let Some(channel) = cx.shared.ours.remove(&peer) {
+            cx.shared.timers.set(Timer::Idle(channel), Some(cx.env.now.mono));
+        }
+        if let Some(channel) = self.probes.channel_to(&peer) {
+            self.on_channel_down(channel, cx);
+            cx.out.push(Output::Close(channel, CloseCode::SUCCESS));
+        }
         if reason.is_move() {
             cx.shared.timers.set(Timer::Moved(peer), Some(cx.env.now.mono + limits::CALL_GRACE));
         } else {

@@ -13,7 +13,7 @@ use crate::{
         health::Outcome,
         rpc_channel::RpcChannel,
     },
-    ids::{CallId, PeerId},
+    ids::{CallId, ChannelId, PeerId},
     refusals::{By, Refusal},
     wire::CloseCode,
 };
@@ -102,9 +102,14 @@ impl Client {
 
     /// FUN-13: handles a peer that has finished its graceful shutdown. It has answered every call
     /// that it started, so its other calls are retried elsewhere.
-    pub(in crate::functions) fn peer_drained(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+    pub(in crate::functions) fn peer_drained(
+        &mut self,
+        peer: &PeerId,
+        channel: ChannelId,
+        cx: &mut Cx<'_>,
+    ) {
         self.on_draining(peer, cx);
-        for number in self.attempts_at(peer) {
+        for number in self.attempts_on(channel) {
             self.refused(peer, number, CloseCode::FUNCTION_DRAINING, cx);
         }
     }
@@ -113,12 +118,13 @@ impl Client {
     /// `denial` is set if the connection was closed because one side lost access.
     pub(in crate::functions) fn lost(
         &mut self,
+        channel: ChannelId,
         rpc: &RpcChannel,
         denial: Option<Refusal>,
         cx: &mut Cx<'_>,
     ) {
         let unsent: BTreeSet<u64> = Cx::unsent(rpc).into_iter().collect();
-        for number in self.attempts_at(&rpc.peer) {
+        for number in self.attempts_on(channel) {
             self.interrupt(&rpc.peer, number, !unsent.contains(&number), denial, cx);
         }
     }
@@ -131,6 +137,11 @@ impl Client {
 
     pub(super) fn attempts_at(&self, peer: &PeerId) -> Vec<u64> {
         let there = self.attempts.iter().filter(|(_, attempt)| attempt.peer == *peer);
+        there.map(|(number, _)| *number).collect()
+    }
+
+    fn attempts_on(&self, channel: ChannelId) -> Vec<u64> {
+        let there = self.attempts.iter().filter(|(_, attempt)| attempt.channel == channel);
         there.map(|(number, _)| *number).collect()
     }
 

@@ -1,0 +1,127 @@
+//! Connections that a better one has replaced, and that stay open until their calls have ended
+//! (LINK-41).
+//!
+//! To all other cores such a connection has closed. Only its call channels remain.
+
+use alloc::{collections::BTreeMap, vec::Vec};
+
+use super::{DownReason, Env, LinksCore, Output, Timer};
+use crate::{
+    by_peer::ByPeer,
+    core::Outbox,
+    ids::{LinkId, PeerId},
+    limits,
+    wire::CloseCode,
+};
+
+/// The draining connections of a node.
+#[derive(Debug)]
+pub(super) struct Draining {
+    peers: BTreeMap<LinkId, PeerId>,
+    by_peer: ByPeer<LinkId>,
+}
+
+impl Draining {
+    pub(super) const fn new() -> Self {
+        Self { peers: BTreeMap::new(), by_peer: ByPeer::new() }
+    }
+
+    pub(super) fn contains(&self, link: LinkId) -> bool {
+        self.peers.contains_key(&link)
+    }
+
+    pub(super) fn has_peer(&self, peer: &PeerId) -> bool {
+        self.by_peer.of(peer).next().is_some()
+    }
+
+    pub(super) fn links(&self) -> Vec<LinkId> {
+        self.peers.keys().copied().collect()
+    }
+}
+
+impl LinksCore {
+    /// Closes all of an admitted connection except its call channels. Returns false, and does
+    /// nothing, if it has none or cannot be kept.
+    pub(super) fn drain(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) -> bool {
+        let Some(state) = self.links.get(&link) else { return false };
+        let peer = state.peer;
+        let has_room = self.draining.by_peer.of(&peer).count() < limits::DRAINING_LINKS;
+        if !has_room || !self.supports_trials(link) || !self.channels.has_calls(link) {
+            return false;
+        }
+        let code = CloseCode::MOVED;
+        let reason = DownReason::Local(code);
+        for (channel, protocol) in self.channels.close_all_but_calls(link) {
+            out.push(Output::CloseChannel { channel, code });
+            if let Some(protocol) = protocol.filter(|_| state.control != Some(channel)) {
+                out.push(Output::ChannelDown { channel, protocol, reason });
+            }
+        }
+        self.draining.peers.insert(link, peer);
+        self.draining.by_peer.add(peer, link);
+        self.on_link_down(env, link, reason, out);
+        true
+    }
+
+    /// Handles the end of a peer's admitted connection. Only that one is checked against the
+    /// admission policy, so the draining ones cannot outlive it for long.
+    pub(super) fn review_draining(
+        &mut self,
+        env: Env<'_>,
+        peer: PeerId,
+        reason: DownReason,
+        out: &mut Outbox<Output>,
+    ) {
+        for link in self.draining.by_peer.of(&peer).collect::<Vec<_>>() {
+            match reason {
+                DownReason::Closed(code) | DownReason::Local(code) if !reason.is_move() => {
+                    out.push(Output::CloseLink { link, code });
+                    self.end_draining(env, link, reason, out);
+                }
+                _ => self.timers.set(Timer::Drain(link), Some(env.now.mono + limits::MOVE_GRACE)),
+            }
+        }
+    }
+
+    /// Closes a draining connection unless its peer has an admitted one again.
+    pub(super) fn on_drain_timeout(
+        &mut self,
+        env: Env<'_>,
+        link: LinkId,
+        out: &mut Outbox<Output>,
+    ) {
+        if self.draining.peers.get(&link).is_some_and(|peer| self.paths.get(peer).is_none()) {
+            self.close_draining(env, link, CloseCode::MOVED, out);
+        }
+    }
+
+    pub(super) fn close_draining(
+        &mut self,
+        env: Env<'_>,
+        link: LinkId,
+        code: CloseCode,
+        out: &mut Outbox<Output>,
+    ) {
+        out.push(Output::CloseLink { link, code });
+        self.end_draining(env, link, DownReason::Local(code), out);
+    }
+
+    /// Forgets a draining connection that has closed.
+    pub(super) fn end_draining(
+        &mut self,
+        env: Env<'_>,
+        link: LinkId,
+        reason: DownReason,
+        out: &mut Outbox<Output>,
+    ) {
+        let Some(peer) = self.draining.peers.remove(&link) else { return };
+        self.draining.by_peer.remove(&peer, &link);
+        self.timers.cancel(&Timer::Drain(link));
+        for (channel, protocol) in self.channels.close_link(link) {
+            out.push(Output::ChannelDown { channel, protocol, reason });
+        }
+        if let Some(chosen) = self.chosen.get(&peer).copied() {
+            self.consider_idle(env, chosen);
+        }
+    }
+}
