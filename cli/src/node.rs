@@ -78,6 +78,11 @@ struct ConnectivityOptions {
     #[arg(long, env = "MOSAIK_LISTEN_TCP", value_name = "ADDRESS")]
     #[arg(value_delimiter = ',', value_parser = listen)]
     listen_tcp: Vec<Listen>,
+    /// Use only TCP for connections to peers, and dial all seeds over TCP; see --listen-tcp
+    #[arg(long, env = "MOSAIK_TCP_ONLY", value_name = "on|off", default_value = "off")]
+    #[arg(num_args = 0..=1, default_missing_value = "on")]
+    #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    tcp_only: bool,
     /// Another seed node: HOST, HOST:PORT, tcp://HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE", value_delimiter = ',')]
     #[arg(value_parser = input::seed)]
@@ -258,6 +263,7 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
         .with_bootstrap(input::seeds(&reach.bootstrap))
         .with_relay_mode(reach.relay)
         .with_mdns(reach.mdns)
+        .with_tcp_only(reach.tcp_only)
         .with_prometheus_addr(arguments.metrics)
         .with_tags(tag.iter().map(Tag::from).collect::<Vec<_>>())
         .with_inspection(inspection.with_labels(tag.iter().chain([network])))

@@ -273,6 +273,13 @@ impl Node {
         self.links.is_missing_member(peer)
     }
 
+    /// Returns the transports over which an [`Action::Dial`] of this peer is to be made.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn transports(&self, peer: &PeerId) -> reach::race::Transports {
+        self.reach.transports(peer)
+    }
+
     /// Handles an event like [`handle`](Core::handle), and also outputs the reports of the cores.
     pub fn step(&mut self, now: Now, event: Event, out: &mut Outbox<Output>) {
         self.process(now, event, out);

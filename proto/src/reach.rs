@@ -23,6 +23,7 @@
 //! | `addresses`, `address_votes`, `checks` | the node's own addresses, and whether peers can dial them |
 //! | `advert` | the addresses and relays that the node advertises |
 //! | `attempts`, `race` | the order in which paths and addresses are tried |
+//! | `path_choice` | when a link uses UDP, TCP or a relay |
 //! | `introductions`, `hole_punching` | the caller and the callee of an introduction |
 //! | `relay`, `signalling` | the introducer, and the channels that it connects |
 //! | `migration`, `flow` | address changes and system sleep |
@@ -53,6 +54,7 @@ mod introductions;
 mod invariants;
 mod migration;
 mod neighbours;
+mod path_choice;
 pub mod race;
 mod reachability_checks;
 mod relay;
@@ -72,6 +74,7 @@ use self::{
     hole_punching::Rounds,
     introductions::Calls,
     neighbours::Neighbours,
+    path_choice::UdpHistory,
     reachability_checks::Checks,
     relay::Relay,
     signalling::Legs,
@@ -101,6 +104,7 @@ pub struct ReachCore {
     publisher: Publisher,
     attempts: BTreeMap<PeerId, Attempt>,
     rounds: Rounds,
+    udp: UdpHistory,
     legs: Legs,
     calls: Calls,
     relay: Relay,
@@ -120,6 +124,7 @@ impl ReachCore {
             publisher: Publisher::default(),
             attempts: BTreeMap::new(),
             rounds: Rounds::default(),
+            udp: UdpHistory::default(),
             legs: Legs::default(),
             calls: Calls::default(),
             relay: Relay::new(0),
@@ -142,6 +147,7 @@ impl ReachCore {
                 Timer::Check => self.ask_for_check(cx),
                 Timer::Attempt(peer) => self.advance_attempt(peer, cx),
                 Timer::Improve(peer) => self.improve(peer, cx),
+                Timer::Direct(peer) => self.on_direct_timer(peer, cx),
                 Timer::Lease(peer) => self.end_lease(peer, cx),
                 Timer::Punch(channel) => self.punch(channel, cx),
                 Timer::Call(channel) => self.on_call_timer(channel, cx),
@@ -153,6 +159,7 @@ impl ReachCore {
         match request {
             Request::Start { config, interfaces } => {
                 self.mode = config.mode();
+                self.udp = UdpHistory::new(&config);
                 self.relay = Relay::new(config.relay_rate);
                 self.publisher.begin(config.first_advert(&interfaces));
                 self.addresses = Addresses::new(&config, &interfaces);
@@ -178,6 +185,7 @@ impl ReachCore {
                 self.on_arriving_in_separate_flow(link, peer, route, cx);
             }
             Request::BulkOverTcp { link, active } => self.on_bulk_over_tcp(link, active, cx),
+            Request::Loss { link, sent, lost } => self.on_loss(link, sent, lost, cx),
             Request::Migrated { link, remote } => self.on_migrated(link, remote, cx),
             Request::Checked { peer, addr, open } => self.answer_check(peer, addr, open, cx),
             Request::Packet { tunnel, packet } => {
@@ -191,6 +199,7 @@ impl ReachCore {
         let read = match frame.kind {
             frames::SEEN => wire::decode(payload).map(|addr| self.on_seen(peer, addr, cx)),
             frames::CHECK => wire::decode(payload).map(|port| self.on_check(peer, port, cx)),
+            frames::LOSSY => wire::decode(payload).map(|()| self.leave_udp(peer, false, cx)),
             _ => wire::decode(payload).map(|checked| self.on_checked(peer, checked, cx)),
         };
         if read.is_err() {

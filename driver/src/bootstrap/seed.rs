@@ -42,6 +42,16 @@ impl Name {
         self.tcp
     }
 
+    /// Returns the seed for a peer that accepts TCP at this address.
+    pub(crate) fn tcp_at(peer: PeerId, addr: SocketAddr) -> Self {
+        Self { host: addr.ip().to_string(), port: addr.port(), pinned: Some(peer), tcp: true }
+    }
+
+    /// Makes this a seed that is reached over TCP.
+    pub(crate) const fn use_tcp(&mut self) {
+        self.tcp = true;
+    }
+
     /// Returns the seed's state before its first DNS lookup.
     pub(crate) fn unresolved(&self) -> NamedSeed {
         let text = self.pinned.map_or_else(|| self.to_string(), |peer| format!("{peer}@{self}"));

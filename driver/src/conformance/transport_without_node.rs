@@ -24,6 +24,7 @@ use mosaik_proto::{
     links::{DialError, DownReason, LinkLimits, Policy},
     node::Event,
     raft::Founders,
+    reach::race::Transports,
     time::Instant,
     wire::{CloseCode, Head},
 };
@@ -224,6 +225,7 @@ impl Transport for StandaloneTransport {
                 peer,
                 addrs.into_iter().map(Address::Udp).collect(),
                 false,
+                Transports::UdpFirst,
             )
         })?;
         let result = self.state.until(|state| {

@@ -128,7 +128,8 @@ impl<R: Runtime> EventLoop<R> {
         // The released action carries only UDP addresses.
         let mut addrs: Vec<_> = addrs.into_iter().map(Address::Udp).collect();
         addrs.extend(self.node.last_addresses(&peer).into_iter().filter(|addr| addr.is_tcp()));
-        self.links.dial(peer, addrs, urgent, self.books.resolver(peer));
+        let transports = self.node.transports(&peer);
+        self.links.dial(peer, addrs, urgent, transports, self.books.resolver(peer));
     }
 }
 

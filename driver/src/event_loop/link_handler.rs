@@ -10,6 +10,7 @@ use mosaik_proto::{
     ids::{ChannelId, LinkId},
     links::{Counter, LinkLimits},
     node::Event,
+    reach::race::Transports,
     wire::{CloseCode, Head, Protocol},
 };
 
@@ -86,6 +87,7 @@ impl<R: Runtime> LinkHandler<R> {
         peer: PeerId,
         mut addrs: Vec<Address>,
         urgent: bool,
+        transports: Transports,
         known: impl FnOnce(bool) -> BTreeSet<SocketAddr> + Send + 'static,
     ) {
         self.shared.metrics.links.dials.increment(1);
@@ -101,7 +103,7 @@ impl<R: Runtime> LinkHandler<R> {
                 }
             }
             let Some(transport) = transport.upgrade() else { return };
-            if let Err(reason) = transport.dial(&registry, peer, addrs, urgent).await {
+            if let Err(reason) = transport.dial(&registry, peer, addrs, urgent, transports).await {
                 shared.dial_failed(Event::DialFailed { peer, reason });
             }
         });

@@ -61,6 +61,8 @@ fn check(config: &mut Config) -> Result<(), Error> {
     if let Some(peer) = peer {
         return Err(Error::Bootstrap(peer.clone()));
     }
+    config.apply_tcp_only();
+    config.reach.has_tcp_seed = config.peer_sources.names.iter().any(Name::is_tcp);
     access::check_open(config)
 }
 
@@ -152,7 +154,10 @@ fn bind_tcp(
     if let Some((sockets, tcp)) = sockets.zip(runtime.tcp()) {
         config.reach.tcp =
             sockets.add_tcp(tcp, &config.reach.tcp, config.bulk_over_tcp).map_err(Error::Bind)?;
-    } else if !config.reach.tcp.is_empty() || config.peer_sources.names.iter().any(Name::is_tcp) {
+        if config.reach.tcp_only {
+            sockets.ignore_udp();
+        }
+    } else if !config.reach.tcp.is_empty() || config.reach.has_tcp_seed || config.reach.tcp_only {
         let problem = "TCP needs the default transport on tokio or smol";
         return Err(Error::Bind(io::Error::new(io::ErrorKind::Unsupported, problem)));
     }

@@ -191,6 +191,18 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Sets whether the node's links use only TCP, for networks in which UDP is unwanted or
+    /// unreliable. Default: `false`.
+    ///
+    /// Such a node advertises no UDP address, ignores UDP packets, and dials all its seeds over TCP.
+    /// It uses neither mDNS nor port mapping. It reaches the peers that
+    /// [accept TCP](Self::with_tcp_address) directly. Others dial it if it accepts TCP itself, or
+    /// else use a relay.
+    pub fn with_tcp_only(mut self, enabled: bool) -> Self {
+        self.config.reach.tcp_only = enabled;
+        self
+    }
+
     /// Adds addresses that the node advertises in addition to those of its interfaces, such as the
     /// address of a router or container host that forwards packets to it.
     pub fn with_announced_addresses<V>(mut self, addrs: impl OneOrMany<SocketAddr, V>) -> Self {

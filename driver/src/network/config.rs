@@ -146,6 +146,22 @@ impl Config {
         }
     }
 
+    /// Turns all seeds of a node for TCP only into TCP seeds, and turns off what needs UDP (TCP-26).
+    pub(crate) fn apply_tcp_only(&mut self) {
+        if !self.reach.tcp_only {
+            return;
+        }
+        let sources = &mut self.peer_sources;
+        sources.mdns = false;
+        sources.port_mapping = Some(false);
+        for name in &mut sources.names {
+            name.use_tcp();
+        }
+        for peer in self.discovery.core.bootstrap.extract_if(.., |peer| !peer.addrs.is_empty()) {
+            sources.names.extend(peer.addrs.iter().map(|addr| Name::tcp_at(peer.id, *addr)));
+        }
+    }
+
     /// Returns the secret key that the node authenticates with.
     #[must_use]
     pub const fn key(&self) -> &SecretKey {

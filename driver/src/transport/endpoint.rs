@@ -12,6 +12,7 @@ use mosaik_proto::{
     address::Address,
     ids::Side,
     links::{DialError, LinkLimits},
+    reach::race::Transports,
     wire::CloseCode,
 };
 
@@ -43,9 +44,10 @@ impl Endpoint {
         peer: PeerId,
         addrs: Vec<Address>,
         urgent: bool,
+        transports: Transports,
     ) -> Result<(), DialError> {
         match self {
-            Self::Polled(local) => local.dial(peer, addrs, urgent),
+            Self::Polled(local) => local.dial(peer, addrs, urgent, transports),
             Self::Tasks(transport) => {
                 let udp = addrs.into_iter().filter_map(Address::udp).collect();
                 transport.dial(registry, peer, udp).await

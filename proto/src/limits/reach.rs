@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use super::{DIALS, DRAIN_REPORT};
+use crate::time::Backoff;
 
 /// The time that a direct dial gets before a connected peer is also asked to coordinate hole
 /// punching.
@@ -32,6 +33,8 @@ pub const ROUND_LEAD: Duration = Duration::from_millis(100);
 pub const ROUND_QUIET: Duration = Duration::from_secs(35);
 /// The longest pause between two rounds of hole punching.
 pub const ROUND_QUIET_MAX: Duration = Duration::from_secs(600);
+/// The pauses between the direct dials of a peer whose link is relayed.
+pub(crate) const DIRECT_RETRY: Backoff = Backoff { min: Duration::from_secs(5), max: ROUND_QUIET };
 /// The time that hole punching gets before a relay is tried in parallel.
 pub const RELAY_AFTER: Duration = Duration::from_millis(700);
 /// The maximum peer pairs that a node introduces or relays for at once. It exceeds the number of

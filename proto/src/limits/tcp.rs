@@ -8,7 +8,7 @@ use crate::time::Backoff;
 /// The maximum size in bytes of a QUIC packet in a TCP connection. A packet cannot be interrupted,
 /// so this is also how much a heartbeat may have to wait for.
 pub const TCP_PACKET: u16 = 16_000;
-/// The head start of UDP in a dial. It covers two lost handshake packets.
+/// The head start of the preferred transport in a dial. It covers two lost handshake packets.
 pub(crate) const TCP_AFTER: Duration = Duration::from_millis(750);
 /// The time without received bytes after which a TCP connection is closed. It is shorter than the
 /// timeout of a link, so that the link continues on a new connection.
@@ -37,6 +37,14 @@ pub(crate) const TCP_UNANSWERED: Duration = Duration::from_secs(2);
 pub(crate) const TCP_SEGMENT_MEMORY: Duration = Duration::from_secs(3_600);
 /// The maximum addresses whose stalls and segment sizes are remembered.
 pub(crate) const TCP_SUSPECTS: usize = 1_024;
+/// The shortest and the longest time for which a link stays on TCP before UDP is tried. Each failure
+/// of UDP makes it four times as long. A link over UDP that lasts the longest time clears them.
+pub(crate) const UDP_RETRY: Backoff =
+    Backoff { min: Duration::from_secs(5), max: Duration::from_secs(600) };
+/// The minimum packets over which the loss of a link is measured.
+pub(crate) const LOSS_SAMPLE: u64 = 50;
+/// A link tries TCP if UDP loses one of this many packets.
+pub(crate) const PACKETS_PER_LOSS: u64 = 6;
 /// The maximum TCP addresses in a peer record.
 pub(crate) const TCP_ADDRS: usize = 8;
 

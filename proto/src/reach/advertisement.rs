@@ -59,7 +59,11 @@ impl Config {
         let hidden = self.mode == RelayMode::Only;
         let addresses = Addresses::new(self, interfaces);
         Advert {
-            addrs: if hidden { BTreeSet::new() } else { addresses.dialable([].into_iter()) },
+            addrs: if hidden || self.tcp_only {
+                BTreeSet::new()
+            } else {
+                addresses.dialable([].into_iter())
+            },
             access: Access {
                 closed: hidden,
                 no_relay: self.mode() != RelayMode::Auto,
@@ -212,7 +216,9 @@ impl ReachCore {
     fn advert(&self) -> Advert {
         let mut advert = Advert::default();
         if self.mode != RelayMode::Only {
-            advert.addrs = self.addresses.dialable(self.checks.passed());
+            if !self.udp.is_off {
+                advert.addrs = self.addresses.dialable(self.checks.passed());
+            }
             advert.access.tcp = self.addresses.dialable_over_tcp();
             advert.access.nat = self.addresses.is_translated();
             advert.access.public =

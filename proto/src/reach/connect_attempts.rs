@@ -52,8 +52,9 @@ impl ReachCore {
         // A link without a path would have timed out by now, so this one works.
         linked.stale.take_if(|since| cx.now.since(*since) > limits::STALE_MAX);
         let entry = cx.env.catalog.get(&peer);
-        let hidden =
-            self.mode == RelayMode::Only || entry.is_some_and(|it| it.address().addrs.is_empty());
+        let hidden = self.mode == RelayMode::Only
+            || self.udp.is_off
+            || entry.is_some_and(|it| it.address().addrs.is_empty());
         if let Some(entry) = entry.filter(|_| linked.way == Way::Tcp && !hidden) {
             let addrs = entry.address().addrs.iter().copied().take(limits::ROUND_ADDRS).collect();
             self.timers.set(Timer::Improve(peer), Some(cx.now + limits::ROUND_QUIET));
@@ -164,6 +165,7 @@ impl ReachCore {
     pub(super) fn end_attempt(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         self.timers.cancel(&Timer::Attempt(peer));
         if let Some(Attempt { awaited: true, failure, .. }) = self.attempts.remove(&peer) {
+            self.udp.on_attempt_ended(peer, self.neighbours.get(&peer).is_some());
             cx.out.push(Output::DialFailed(peer, failure.unwrap_or(DialError::Timeout)));
         }
         if let Some(channel) = self.calls.pending(peer) {

@@ -36,6 +36,12 @@ pub struct Config {
     /// The host's IP addresses at the start, as in [`Request::HostIps`].
     #[doc(hidden)]
     pub host_ips: Vec<IpAddr>,
+    /// True if the node's links use no UDP.
+    #[doc(hidden)]
+    pub tcp_only: bool,
+    /// True if a seed is dialled over TCP, which suggests that UDP may not work.
+    #[doc(hidden)]
+    pub has_tcp_seed: bool,
 }
 
 impl Default for Config {
@@ -47,6 +53,8 @@ impl Default for Config {
             tcp: BTreeSet::new(),
             external: BTreeSet::new(),
             host_ips: Vec::new(),
+            tcp_only: false,
+            has_tcp_seed: false,
         }
     }
 }
@@ -135,6 +143,16 @@ pub enum Request {
         link: LinkId,
         /// True while TCP carries data in either direction.
         active: bool,
+    },
+    /// A link has lost packets since the previous such event.
+    #[doc(hidden)]
+    Loss {
+        /// The link that sent them.
+        link: LinkId,
+        /// The packets that the link has sent in all.
+        sent: u64,
+        /// The packets that it has lost in all.
+        lost: u64,
     },
     /// The remote address of a link has changed.
     Migrated {

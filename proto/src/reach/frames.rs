@@ -1,4 +1,4 @@
-//! The wire frames of NAT traversal: three on control channels and five on signalling channels.
+//! The wire frames of NAT traversal: four on control channels and five on signalling channels.
 
 use core::net::SocketAddr;
 
@@ -27,11 +27,14 @@ pub(super) const ANSWER: u8 = 53;
 pub(super) const GO: u8 = 54;
 /// The frame that carries one QUIC packet of a relayed connection.
 pub(super) const PACKET: u8 = 55;
+/// The frame that tells a peer that many of the sender's UDP packets are lost. It has no payload.
+pub(super) const LOSSY: u8 = 56;
 
 /// Returns the maximum payload size of a NAT traversal frame on a control channel.
 pub(crate) const fn control_limit(kind: u8) -> Option<u32> {
     match kind {
         SEEN | CHECK | CHECKED => Some(32),
+        LOSSY => Some(0),
         _ => None,
     }
 }

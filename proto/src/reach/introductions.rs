@@ -151,7 +151,7 @@ impl ReachCore {
     /// REACH-09).
     fn begin_round(&mut self, channel: ChannelId, other: Party, trip: Duration, cx: &mut Cx<'_>) {
         let we = self.party(other.peer);
-        let possible = !(we.hidden || we.varies && other.varies);
+        let possible = !(we.hidden || we.varies && other.varies || self.avoids_udp(&other.peer));
         let seen = other.seen.filter(|_| possible);
         let mut began = self.rounds.began(&other.peer);
         if let Some(lead) = seen.and_then(|seen| self.rounds.lead(&other.peer, seen, cx.now)) {
@@ -176,7 +176,7 @@ impl ReachCore {
         else {
             return;
         };
-        if self.mode == RelayMode::Only {
+        if self.mode == RelayMode::Only || self.avoids_udp(&peer) {
             return;
         }
         self.rounds.begin(peer, seen, cx.now);
@@ -259,7 +259,8 @@ impl ReachCore {
 
     /// Describes this node's NAT for a frame that names `peer`.
     fn party(&self, peer: PeerId) -> Party {
-        let (varies, hidden) = (self.addresses.seen.varies, self.mode == RelayMode::Only);
-        Party { peer, seen: None, relayed: false, varies, hidden }
+        // Without an address to dial, the other end starts no round either.
+        let hidden = self.mode == RelayMode::Only || self.udp.is_off;
+        Party { peer, seen: None, relayed: false, varies: self.addresses.seen.varies, hidden }
     }
 }

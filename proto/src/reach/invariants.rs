@@ -12,7 +12,7 @@ impl Invariants for ReachCore {
         for timer in check.each(self.timers.keys()) {
             let has_owner = match timer {
                 Timer::Attempt(peer) => self.attempts.contains_key(peer),
-                Timer::Improve(peer) => self.neighbours.get(peer).is_some(),
+                Timer::Improve(peer) | Timer::Direct(peer) => self.neighbours.get(peer).is_some(),
                 _ => true,
             };
             assert!(has_owner, "{timer:?} has no owner");

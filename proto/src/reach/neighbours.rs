@@ -8,11 +8,13 @@ use super::{
     context::{Cx, Timer},
     events::{Counter, Output, Report, Route},
     frames,
+    path_choice::Loss,
+    race::Transports,
     status::Way,
 };
 use crate::{
     discovery::{Abilities, Access, PeerEntry},
-    ids::{LinkId, PeerId, Side},
+    ids::{ChannelId, LinkId, PeerId, Side},
     invariants::{Check, Invariants},
     limits,
     links::Steer,
@@ -39,6 +41,12 @@ pub(super) struct Neighbour {
     pub(super) bulk_over_tcp: bool,
     /// True if the link has a UDP socket of its own, at which the node does not listen.
     is_separate: bool,
+    pub(super) loss: Loss,
+    /// The direct dials that were made to leave a relay or a lossy path.
+    pub(super) redials: u32,
+    since: Instant,
+    /// True once the link has closed. A draining link is disconnected before that.
+    is_closed: bool,
     /// The rate limit for the peer's introduction and check requests.
     requests: Bucket,
 }
@@ -86,6 +94,8 @@ struct PendingLink {
     way: Way,
     /// True if this node was trying to connect to the peer.
     wanted: bool,
+    /// True if the connection is admitted only after a trial.
+    is_trial: bool,
     since: Instant,
 }
 
@@ -95,6 +105,8 @@ pub(super) struct Neighbours {
     all: BTreeMap<PeerId, Neighbour>,
     by_link: BTreeMap<LinkId, PeerId>,
     arriving: BTreeMap<LinkId, PendingLink>,
+    /// The tunnels of relayed links that were replaced, and stay open for their calls (LINK-41).
+    draining: BTreeMap<LinkId, ChannelId>,
     /// For each peer, an address that completed a handshake but then went silent (REACH-10).
     silent_addrs: BTreeMap<PeerId, SocketAddr>,
     /// The best introducers on other hosts, as of the last review.
@@ -108,6 +120,16 @@ impl Neighbours {
 
     pub(super) fn get_mut(&mut self, peer: &PeerId) -> Option<&mut Neighbour> {
         self.all.get_mut(peer)
+    }
+
+    pub(super) fn of_link(&mut self, link: LinkId) -> Option<(PeerId, &mut Neighbour)> {
+        let peer = *self.by_link.get(&link)?;
+        Some((peer, self.all.get_mut(&peer)?))
+    }
+
+    /// Returns true if any link uses TCP.
+    pub(super) fn has_tcp(&self) -> bool {
+        self.all.values().any(|neighbour| neighbour.way == Way::Tcp)
     }
 
     /// Returns the neighbour if its link can carry an introduction. Relayed links cannot, because
@@ -158,7 +180,16 @@ impl ReachCore {
         let wanted = self.attempts.contains_key(&peer);
         self.track(
             link,
-            PendingLink { peer, side, route, way, wanted, since: cx.now, is_separate: false },
+            PendingLink {
+                peer,
+                side,
+                route,
+                way,
+                wanted,
+                since: cx.now,
+                is_separate: false,
+                is_trial: false,
+            },
             cx,
         );
     }
@@ -175,7 +206,16 @@ impl ReachCore {
         let wanted = self.attempts.contains_key(&peer);
         self.track(
             link,
-            PendingLink { peer, side, route, way, wanted, since: cx.now, is_separate: false },
+            PendingLink {
+                peer,
+                side,
+                route,
+                way,
+                wanted,
+                since: cx.now,
+                is_separate: false,
+                is_trial: false,
+            },
             cx,
         );
     }
@@ -193,29 +233,47 @@ impl ReachCore {
         }
     }
 
-    fn track(&mut self, link: LinkId, pending: PendingLink, cx: &mut Cx<'_>) {
+    fn track(&mut self, link: LinkId, mut pending: PendingLink, cx: &mut Cx<'_>) {
         let PendingLink { peer, side, way, .. } = pending;
+        let steer = (side == Side::Dialer).then(|| self.steer(link, peer, way)).flatten();
+        pending.is_trial = matches!(steer, Some(Steer::Upgrade { trial: true, .. }));
+        // The end of a trial plans the next attempt.
+        if steer.is_some() && !pending.is_trial {
+            let again = self.neighbours.get(&peer).map(|_| cx.now + limits::ROUND);
+            self.timers.set(Timer::Improve(peer), again);
+        }
         self.neighbours.arriving.insert(link, pending);
+        cx.out.extend(steer.map(Output::Steer));
         if side == Side::Listener {
             return;
-        }
-        let present = self.neighbours.get(&peer);
-        let unasked = !matches!(way, Way::Direct | Way::Tcp)
-            || self.attempts.get(&peer).is_some_and(|it| !it.awaited);
-        let welcome = present
-            .map_or(unasked, |present| present.stale.is_some() || way.cost() < present.way.cost());
-        if welcome {
-            let replaces = present.map(|present| present.link);
-            cx.out.push(Output::Steer(Steer::Invite { link, replaces }));
-            self.timers.set(Timer::Improve(peer), replaces.map(|_| cx.now + limits::ROUND));
         }
         // This connection completes the attempt.
         self.attempts.remove(&peer);
         self.timers.cancel(&Timer::Attempt(peer));
     }
 
+    /// Returns what the links core must know to keep a connection that this node has dialled.
+    fn steer(&self, link: LinkId, peer: PeerId, way: Way) -> Option<Steer> {
+        let Some(present) = self.neighbours.get(&peer) else {
+            let unasked = !matches!(way, Way::Direct | Way::Tcp)
+                || self.attempts.get(&peer).is_some_and(|attempt| !attempt.awaited);
+            return unasked.then_some(Steer::Invite { link, replaces: None });
+        };
+        let replaces = present.link;
+        if present.stale.is_some() {
+            Some(Steer::Invite { link, replaces: Some(replaces) })
+        } else if way.cost() < present.way.cost() {
+            // A node that needs no TCP has nothing better than UDP to fall back to.
+            let trial = way.is_udp() && self.neighbours.has_tcp();
+            Some(Steer::Upgrade { link, replaces, trial })
+        } else {
+            let is_wanted = way == Way::Tcp && present.loss.is_leaving;
+            is_wanted.then_some(Steer::Upgrade { link, replaces, trial: true })
+        }
+    }
+
     pub(super) fn on_connected(&mut self, link: LinkId, entry: &PeerEntry, cx: &mut Cx<'_>) {
-        let Some(PendingLink { peer, side, route, way, wanted, is_separate, .. }) =
+        let Some(PendingLink { peer, side, route, way, wanted, is_separate, is_trial, .. }) =
             self.neighbours.arriving.remove(&link)
         else {
             return;
@@ -233,11 +291,21 @@ impl ReachCore {
             stale: None,
             bulk_over_tcp: false,
             is_separate,
+            loss: Loss::default(),
+            redials: 0,
+            since: cx.now,
+            is_closed: false,
             requests,
         };
         neighbour.send_observed(cx);
         self.neighbours.all.insert(peer, neighbour);
         self.neighbours.by_link.insert(link, peer);
+        self.udp.on_attempt_ended(peer, true);
+        match way {
+            Way::Tcp if is_trial => self.udp.on_failure(peer),
+            Way::Direct | Way::Punched if is_trial => self.udp.on_trial_passed(),
+            _ => {}
+        }
         if way == Way::Punched {
             // Either end may win a hole punch, so the caller is the one that closes the link when
             // idle (LINK-07).
@@ -247,9 +315,15 @@ impl ReachCore {
         }
         if let Way::Relayed { by } = way {
             tracing::info!(%peer, relay = %by, "no direct path to the peer; connected through a relay");
+            self.timers.set(Timer::Direct(peer), Some(cx.now + limits::DIRECT_RETRY.min));
         } else {
             if way == Way::Tcp {
-                tracing::info!(%peer, "no response over UDP; connected over TCP");
+                let cause = match self.transports(&peer) {
+                    _ if is_trial => "UDP loses many packets; ",
+                    Transports::UdpFirst if side == Side::Dialer => "no response over UDP; ",
+                    _ => "",
+                };
+                tracing::info!(%peer, "{cause}connected over TCP");
             }
             self.rounds.forget(&peer);
             if way == Way::Punched || self.attempts.contains_key(&peer) {
@@ -264,8 +338,11 @@ impl ReachCore {
     /// TCP (TCP-04).
     pub(super) fn plan_round(&mut self, peer: PeerId, cx: &Cx<'_>) {
         if let Some(linked) = self.neighbours.get(&peer).filter(|it| it.way.cost() > 0) {
-            let next = (linked.side == Side::Dialer).then(|| self.rounds.next(&peer, cx.now));
-            self.timers.set(Timer::Improve(peer), next);
+            let next = match linked.way {
+                Way::Tcp => cx.now + self.udp.pause(&peer),
+                _ => self.rounds.next(&peer, cx.now),
+            };
+            self.timers.set(Timer::Improve(peer), (linked.side == Side::Dialer).then_some(next));
         }
     }
 
@@ -279,17 +356,40 @@ impl ReachCore {
         let known = self.neighbours.by_link.remove(&link);
         let Some(gone) = known.and_then(|peer| self.neighbours.all.remove(&peer)) else { return };
         self.timers.cancel(&Timer::Improve(peer));
-        if let Route::Tunnel(channel) = gone.route {
-            let ours = matches!(reason, DownReason::Local(_));
-            self.linger(channel, if ours { cx.now + limits::FAREWELL } else { cx.now });
+        self.timers.cancel(&Timer::Direct(peer));
+        match gone.route {
+            Route::Tunnel(channel) if reason.is_move() && !gone.is_closed => {
+                self.neighbours.draining.insert(link, channel);
+            }
+            Route::Tunnel(channel) => {
+                let ours = matches!(reason, DownReason::Local(_));
+                self.linger(channel, if ours { cx.now + limits::FAREWELL } else { cx.now });
+            }
+            Route::Direct { .. } if gone.way.is_udp() => {
+                self.udp.on_ended(peer, cx.now.since(gone.since), reason == DownReason::Timeout);
+            }
+            Route::Direct { .. } => {}
         }
         self.review_soon(cx);
     }
 
-    /// Removes a connection that closed before it was admitted.
+    /// Handles the end of a connection, and removes it unless it is a neighbour's link.
     pub(super) fn on_closed(&mut self, link: LinkId, cx: &Cx<'_>) {
+        if let Some((_, neighbour)) = self.neighbours.of_link(link) {
+            neighbour.is_closed = true;
+        }
+        if let Some(channel) = self.neighbours.draining.remove(&link) {
+            self.linger(channel, cx.now + limits::FAREWELL);
+        }
         let Some(gone) = self.neighbours.arriving.remove(&link) else { return };
         let silent = gone.side == Side::Dialer && cx.now.since(gone.since) >= limits::ROUND;
+        if gone.way.is_udp() && gone.is_trial {
+            self.udp.on_failure(gone.peer);
+            return self.plan_round(gone.peer, cx);
+        }
+        if gone.way.is_udp() && silent {
+            self.udp.on_ended(gone.peer, Duration::ZERO, true);
+        }
         match gone.route {
             Route::Tunnel(channel) => self.linger(channel, cx.now + limits::FAREWELL),
             Route::Direct { remote, .. } if silent && !remote.ip().is_loopback() => {

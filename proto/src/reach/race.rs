@@ -31,6 +31,30 @@ pub enum Pace {
     Simultaneous,
 }
 
+/// The transports that a dial uses, and their order (TCP-03).
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transports {
+    /// TCP is tried when UDP has failed or had its head start.
+    UdpFirst,
+    /// UDP is tried when TCP has failed or had its head start.
+    TcpFirst,
+    /// UDP is not tried.
+    TcpOnly,
+}
+
+impl Transports {
+    /// Returns the addresses that are tried first, and those to fall back to.
+    #[must_use]
+    pub fn order<A>(self, udp: Vec<A>, tcp: Vec<A>) -> (Vec<A>, Vec<A>) {
+        match self {
+            Self::TcpOnly => (tcp, Vec::new()),
+            Self::TcpFirst if !tcp.is_empty() => (tcp, udp),
+            Self::TcpFirst | Self::UdpFirst => (udp, tcp),
+        }
+    }
+}
+
 /// Decides when each address of a dial is tried, and when the dial has failed.
 ///
 /// `A` is whatever the transport needs to start an attempt. The transport calls
@@ -77,8 +101,8 @@ impl<A: Clone> Race<A> {
         }
     }
 
-    /// Adds TCP addresses, which are tried once the others have failed or had their head start
-    /// (TCP-03).
+    /// Adds the addresses of a second transport, which are tried once the others have failed or had
+    /// their head start (TCP-03).
     #[must_use]
     pub fn with_fallback(mut self, addrs: Vec<A>, now: Instant) -> Self {
         self.fallback = (!addrs.is_empty()).then_some((now + limits::TCP_AFTER, addrs));

@@ -74,7 +74,7 @@ pub enum Way {
         /// The peer id of the relay.
         by: PeerId,
     },
-    /// A direct connection over TCP, because UDP got no response.
+    /// A direct connection over TCP, because UDP does not work well, has not been tested yet, or is turned off.
     Tcp,
 }
 
@@ -83,6 +83,10 @@ impl Way {
     #[must_use]
     pub const fn is_direct(self) -> bool {
         !matches!(self, Self::Relayed { .. })
+    }
+
+    pub(super) const fn is_udp(self) -> bool {
+        matches!(self, Self::Direct | Self::Punched)
     }
 
     /// Ranks the paths. A link is replaced by one with a lower cost.

@@ -11,7 +11,7 @@ use mosaik_proto::{
     ids::LinkId,
     invariants::{Check, Invariants},
     links::DialError,
-    reach::race::{Pace, Race},
+    reach::race::{Pace, Race, Transports},
     time::{Instant, TimerQueue},
 };
 use quinn::ClientConfig;
@@ -28,7 +28,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) enum DialPurpose {
     /// Connect to this peer. An urgent dial restarts its handshakes (LINK-19).
-    Link { peer: PeerId, urgent: bool },
+    Link { peer: PeerId, urgent: bool, transports: Transports },
     /// Punch a hole to this peer, which dials us at the same time.
     HolePunch(PeerId),
     /// Connect to this peer through a relay.
@@ -121,7 +121,11 @@ impl Dials {
         self.next_number += 1;
         let (tcp, others): (Vec<_>, Vec<_>) =
             targets.into_iter().partition(|target| target.carrier == Carrier::Tcp);
-        let race = Race::new(others.into(), purpose.pace(), now).with_fallback(tcp, now);
+        let (first, fallback) = match purpose {
+            DialPurpose::Link { transports, .. } => transports.order(others, tcp),
+            _ => (others, tcp),
+        };
+        let race = Race::new(first.into(), purpose.pace(), now).with_fallback(fallback, now);
         self.dials.insert(number, Dial { purpose, race, running: BTreeSet::new() });
         self.advance(number, engine, now)
     }

@@ -54,7 +54,7 @@ use mosaik_proto::{
 use quinn::{ClientConfig, ServerConfig, VarInt, udp::RecvMeta};
 use quinn_proto::{
     ConnectError, Connection, ConnectionError, DatagramEvent, EcnCodepoint, EndpointConfig, Event,
-    Incoming,
+    Incoming, PathStats,
 };
 
 pub(super) use self::worker_pool::WorkerPool;
@@ -91,6 +91,8 @@ pub(super) struct Engine {
     attempts: VecDeque<Attempt>,
     /// Connections whose peer has migrated, with the new address.
     migrated: BTreeMap<LinkId, SocketAddr>,
+    /// Connections that have lost packets, with their counters.
+    losses: BTreeMap<LinkId, PathStats>,
     /// Connections whose silence has begun (true) or ended (false).
     silences: VecDeque<(LinkId, bool)>,
     pub(super) stale_sources: StalePacketSources,
@@ -139,6 +141,7 @@ impl Engine {
             unsent: VecDeque::new(),
             attempts: VecDeque::new(),
             migrated: BTreeMap::new(),
+            losses: BTreeMap::new(),
             silences: VecDeque::new(),
             stale_sources: StalePacketSources::default(),
             timers: TimerQueue::new(),
@@ -223,6 +226,11 @@ impl Engine {
     /// Returns the next connection whose peer has migrated, with the new address.
     pub(super) fn next_migrated(&mut self) -> Option<(LinkId, SocketAddr)> {
         self.migrated.pop_first()
+    }
+
+    /// Returns the next connection that has lost packets, with its counters.
+    pub(super) fn next_loss(&mut self) -> Option<(LinkId, PathStats)> {
+        self.losses.pop_first()
     }
 
     /// Returns true if incoming connection attempts are waiting.
@@ -461,6 +469,9 @@ impl Engine {
     }
 
     fn on_packet(&mut self, at: usize, now: Instant, meta: &RecvMeta, packet: BytesMut) {
+        if at < self.tcp.ignored_udp_ports {
+            return;
+        }
         let std = self.std(now);
         let port = &mut self.ports[at];
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
@@ -485,6 +496,9 @@ impl Engine {
                     }
                     if let Some(action) = conn.watch(now, watchdog::Event::Received) {
                         self.tcp.actions.push_back((id, action));
+                    }
+                    if let Some(path) = conn.sample_loss(now) {
+                        self.losses.insert(id, path);
                     }
                     let elsewhere = conn.inner.remote_address() != meta.addr;
                     match self.parallelism.as_mut().filter(|_| !elsewhere) {

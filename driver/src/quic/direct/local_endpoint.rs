@@ -12,7 +12,7 @@ use mosaik_proto::{
     address::Address,
     crypto::SecretKey,
     links::{DialError, LinkLimits},
-    reach::Route,
+    reach::{Route, race::Transports},
 };
 use quinn::{AsyncUdpSocket as _, ClientConfig, ServerConfig};
 
@@ -169,6 +169,7 @@ impl LocalEndpoint {
         peer: PeerId,
         mut addrs: Vec<Address>,
         urgent: bool,
+        transports: Transports,
     ) -> Result<(), DialError> {
         let flows = lock(&self.responders).take(peer, &mut addrs);
         let addrs = self.in_dial_order(&addrs);
@@ -185,7 +186,7 @@ impl LocalEndpoint {
                 .extend(self.target(addr).map(|target| DialTarget { flow: Some(flow), ..target }));
         }
         self.dial_requests
-            .add(DialPurpose::Link { peer, urgent }, targets)
+            .add(DialPurpose::Link { peer, urgent, transports }, targets)
             .map_err(|_| DialError::Transport)
     }
 

@@ -9,7 +9,7 @@ use mosaik_proto::{
     reach::{Report, Request, Route},
     time::{Instant, TimerQueue},
 };
-use quinn_proto::Connection;
+use quinn_proto::{Connection, PathStats};
 
 use super::{
     PolledDriver,
@@ -69,11 +69,15 @@ impl PolledDriver {
         }
     }
 
-    /// Reports links whose remote address changed, and pings links whose steady traffic has
+    /// Reports links that have moved or lost packets, and pings links whose steady traffic has
     /// stopped.
     pub(super) fn watch_paths(&mut self, now: Instant) {
         while let Some((link, remote)) = self.engine.next_migrated() {
             self.events.push_back(Event::Reach(Request::Migrated { link, remote }));
+        }
+        while let Some((link, path)) = self.engine.next_loss() {
+            let PathStats { sent_packets: sent, lost_packets: lost, .. } = path;
+            self.events.push_back(Event::Reach(Request::Loss { link, sent, lost }));
         }
         while let Some(id) = self.paths.stall_timers.pop_due(now) {
             let Some(flow) = self.links.get_mut(&id).and_then(|link| link.flow.as_mut()) else {

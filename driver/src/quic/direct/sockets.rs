@@ -55,6 +55,13 @@ impl Sockets {
         self.tcp = Some(setup);
         Ok(bound)
     }
+
+    /// Makes the node drop all packets that arrive at its UDP sockets (TCP-26).
+    pub(crate) const fn ignore_udp(&mut self) {
+        if let Some(tcp) = &mut self.tcp {
+            tcp.is_only = true;
+        }
+    }
 }
 
 #[cfg(feature = "conformance")]

@@ -17,6 +17,8 @@ pub(super) struct TcpSetup {
     listeners: Vec<Box<dyn Listener>>,
     /// True if bulk data may use TCP.
     bulk: bool,
+    /// True if links use no UDP.
+    pub(super) is_only: bool,
 }
 
 impl TcpSetup {
@@ -31,7 +33,7 @@ impl TcpSetup {
         };
         let listeners = addrs.iter().map(listen).collect::<io::Result<Vec<_>>>()?;
         let bound = listeners.iter().map(|it| it.local_addr()).collect::<io::Result<_>>()?;
-        Ok((Self { tcp, listeners, bulk }, bound))
+        Ok((Self { tcp, listeners, bulk, is_only: false }, bound))
     }
 
     /// Returns the runtime's sockets if bulk data may use them.
@@ -50,6 +52,9 @@ pub(super) struct TcpLinks {
 
 impl TcpLinks {
     pub(super) fn new(setup: TcpSetup, engine: &mut Engine, local: &LocalEndpoint) -> Self {
+        if setup.is_only {
+            engine.ignore_udp();
+        }
         let mut sockets = vec![Arc::new(TcpSocket::outgoing(setup.tcp))];
         local.add_tcp_port(engine, &sockets[0], false);
         if !setup.listeners.is_empty() {

@@ -1,6 +1,6 @@
 //! A QUIC connection and the engine's bookkeeping for it.
 
-use std::time::Instant as StdInstant;
+use std::time::{Duration, Instant as StdInstant};
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -9,7 +9,7 @@ use mosaik_proto::{
     time::Instant,
 };
 use quinn::VarInt;
-use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId};
+use quinn_proto::{Connection, ConnectionHandle, Event, PathStats, StreamEvent, StreamId};
 
 use super::handshake_timeout;
 use crate::quic::{config::IDLE_OFFERED, relay_socket};
@@ -17,6 +17,9 @@ use crate::quic::{config::IDLE_OFFERED, relay_socket};
 /// The size from which a transfer counts as bulk. Encrypting and sending this many bytes takes
 /// about as long as waking another thread.
 pub(super) const BULK: usize = 48 * 1024;
+
+/// The interval at which the losses of an active connection are sampled.
+const LOSS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A QUIC connection with its handshake deadline and its state in the engine's queues.
 pub(super) struct Conn {
@@ -30,6 +33,8 @@ pub(super) struct Conn {
     pub(super) keep_alive: Option<KeepAliveTimer>,
     /// Set on an open link that this node has dialled over TCP.
     pub(super) watchdog: Option<Watchdog>,
+    /// When the losses were last sampled, and how many packets had been lost by then.
+    losses: (Instant, u64),
     /// True if the node waits to be told of the next packet.
     pub(super) probed: bool,
     /// True from a change of the peer's address until the connection's next turn to send.
@@ -65,6 +70,7 @@ impl Conn {
             by,
             keep_alive: direct.then(|| KeepAliveTimer::new(now)),
             watchdog: None,
+            losses: (now, 0),
             probed: false,
             migrated: false,
             timed_out,
@@ -119,6 +125,17 @@ impl Conn {
     pub(super) fn on_received(&mut self, now: Instant) -> bool {
         let was_silent = self.keep_alive.as_mut().is_some_and(|timer| timer.on_received(now));
         std::mem::take(&mut self.probed) || was_silent
+    }
+
+    /// Returns the counters of the path if a sample is due, and packets were lost since the last.
+    pub(super) fn sample_loss(&mut self, now: Instant) -> Option<PathStats> {
+        let (sampled, lost) = self.losses;
+        if now.since(sampled) < LOSS_INTERVAL {
+            return None;
+        }
+        let path = self.inner.stats().path;
+        self.losses = (now, path.lost_packets);
+        (path.lost_packets > lost).then_some(path)
     }
 
     /// Runs the keep-alive schedule. Returns true if the connection has become silent.

@@ -20,6 +20,8 @@ pub(super) struct TcpPorts {
     outgoing: Option<usize>,
     incoming: Option<usize>,
     has_dialled: bool,
+    /// The number of sockets, from the first, whose packets are dropped (TCP-26).
+    pub(super) ignored_udp_ports: usize,
     /// The dialled addresses from which packets of no connection have arrived.
     strays: BTreeSet<SocketAddr>,
     /// The actions of watchdogs that the owner has not executed yet.
@@ -44,6 +46,11 @@ impl Engine {
     /// Records that TCP carries the packets of a socket.
     pub(in crate::quic) const fn set_tcp_port(&mut self, port: usize, listens: bool) {
         *if listens { &mut self.tcp.incoming } else { &mut self.tcp.outgoing } = Some(port);
+    }
+
+    /// Drops all packets that arrive at the sockets which the engine has so far.
+    pub(in crate::quic) const fn ignore_udp(&mut self) {
+        self.tcp.ignored_udp_ports = self.ports.len();
     }
 
     /// Returns the socket for a dial over TCP, if the runtime has one.
