@@ -90,6 +90,7 @@ mod tcp_sockets;
 mod timer;
 mod transport;
 mod transport_state;
+mod udp_limit;
 mod volume;
 mod workers;
 mod world;
@@ -112,6 +113,7 @@ pub use self::{
     tcp::TcpFault,
     timer::SimTimer,
     transport::{SimLink, SimTransport},
+    udp_limit::UdpLimit,
     volume::{Volume, VolumeSnapshot},
     workers::{Workers, WorkersReport},
     world::World,

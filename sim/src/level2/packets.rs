@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{rng::Rng, time::Instant};
 
-use super::{binding::Bindings, nat::NatBox, quic_links::NodeLinks};
+use super::{binding::Bindings, nat::NatBox, quic_links::NodeLinks, udp_limit::Firewall};
 use crate::net::{HostId, Process};
 
 /// The UDP port of a node that is configured without addresses.
@@ -88,6 +88,8 @@ pub(super) struct Packets {
     pub(super) placed: BTreeMap<HostId, Option<NatBox>>,
     /// The hosts whose firewall drops all UDP.
     pub(super) blocked: BTreeSet<HostId>,
+    /// The hosts whose firewall drops some UDP.
+    pub(super) limited: BTreeMap<HostId, Firewall>,
     /// The rate-limited paths, each with the time at which its queue will be empty.
     pub(super) bottlenecks: BTreeMap<(HostId, HostId), (Bottleneck, Instant)>,
     /// The bytes that each host has sent, including the UDP and IP headers.
@@ -109,6 +111,7 @@ impl Packets {
             links: BTreeMap::new(),
             placed: BTreeMap::new(),
             blocked: BTreeSet::new(),
+            limited: BTreeMap::new(),
             bottlenecks: BTreeMap::new(),
             sent: BTreeMap::new(),
             ports: BTreeMap::new(),

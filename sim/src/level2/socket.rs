@@ -197,6 +197,10 @@ impl State {
             if lost || blocked || data.len() > mtu || self.net.is_cut(from, target) {
                 continue;
             }
+            let firewall = packets.limited.get_mut(&target);
+            if firewall.is_some_and(|firewall| !firewall.lets_in(source, data.len(), self.now)) {
+                continue;
+            }
             let Some(queued) = packets.enqueue((from, target), data.len(), self.now) else {
                 continue;
             };

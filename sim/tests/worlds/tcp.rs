@@ -3,4 +3,5 @@
 mod black_hole;
 mod blocked_udp;
 mod bulk;
+mod path_choice;
 mod stage;

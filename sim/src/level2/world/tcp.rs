@@ -1,7 +1,13 @@
 //! The controls of a world for TCP, and for firewalls that drop UDP.
 
 use super::World;
-use crate::{level2::tcp::TcpFault, net::HostId};
+use crate::{
+    level2::{
+        tcp::TcpFault,
+        udp_limit::{Firewall, UdpLimit},
+    },
+    net::HostId,
+};
 
 impl World {
     /// Lets the nodes that start from now on and [use QUIC](Self::speak_quic) move bulk data to
@@ -27,6 +33,18 @@ impl World {
             let packets = state.packets();
             packets.blocked.retain(|other| *other != host);
             packets.blocked.extend(blocked.then_some(host));
+        });
+    }
+
+    /// Sets or removes a limit on the UDP packets that reach a host.
+    ///
+    /// # Panics
+    /// Panics if [`speak_quic`](Self::speak_quic) has not been called.
+    pub fn limit_udp(&mut self, host: HostId, limit: Option<UdpLimit>) {
+        self.kernel.with(|state| {
+            let limited = &mut state.packets().limited;
+            limited.remove(&host);
+            limited.extend(limit.map(|limit| (host, Firewall::new(limit))));
         });
     }
 

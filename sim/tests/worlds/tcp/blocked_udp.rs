@@ -3,17 +3,9 @@
 use mosaik_proto::reach::Way;
 use mosaik_sim::{Failure, Fault, level2::TcpFault};
 
-use super::stage::{Node, Role, Role::*, Stage};
+use super::stage::{Role::*, Stage, dialling, listening};
 
 const RTT_US: u64 = 10_000;
-
-fn listening(roles: &'static [Role]) -> Node {
-    Node { roles, listens: true, ..Node::default() }
-}
-
-fn dialling(roles: &'static [Role]) -> Node {
-    Node { roles, ..Node::default() }
-}
 
 #[test]
 fn tcp_02_listening_nodes_connect_directly_and_survive_the_loss_of_their_seed()
@@ -57,7 +49,7 @@ fn a_link_outlives_its_tcp_connections() -> Result<(), Failure> {
     stage.add_blocked(dialling(&[Consumes, Calls]));
     stage.grows(5_000, |notes| notes.items.min(notes.calls))?;
     for (fault, millis) in
-        [(TcpFault::Reset, 600), (TcpFault::Corrupt, 600), (TcpFault::Stall, 4_500)]
+        [(TcpFault::Reset, 600), (TcpFault::Corrupt, 600), (TcpFault::Stall, 1_500)]
     {
         for _ in 0..3 {
             stage.world().inject_tcp(fault);

@@ -1,7 +1,8 @@
 //! A world with TCP, whose nodes stream, call and write a map, and check what arrives.
 
 use std::{
-    net::Ipv4Addr,
+    collections::BTreeSet,
+    net::{Ipv4Addr, SocketAddr},
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -28,6 +29,10 @@ pub(super) enum Role {
     Calls,
     /// Is a voter of a map, and writes to it.
     Votes,
+    /// Is a voter of a map, and writes to it only once.
+    Idles,
+    /// Serves calls that take 3 s, and starts five of them per second at another node.
+    CallsSlowly,
 }
 
 /// The settings of a node.
@@ -37,6 +42,15 @@ pub(super) struct Node {
     pub(super) listens: bool,
     pub(super) without_bulk: bool,
     pub(super) memory_budget: Option<u64>,
+    pub(super) tcp_only: bool,
+}
+
+pub(super) fn listening(roles: &'static [Role]) -> Node {
+    Node { roles, listens: true, ..Node::default() }
+}
+
+pub(super) fn dialling(roles: &'static [Role]) -> Node {
+    Node { roles, ..Node::default() }
 }
 
 /// The load, and the findings of all programs.
@@ -47,6 +61,10 @@ pub(super) struct Notes {
     pub(super) items: u64,
     pub(super) calls: u64,
     served: u64,
+    /// The slow calls that have begun to run, by their callers and numbers.
+    begun: BTreeSet<(usize, u64)>,
+    /// The voter that is to take over as the leader.
+    next_leader: Option<HostId>,
     pub(super) writes: u64,
     /// The leaders that the members have seen, each once per change.
     pub(super) leader_changes: u32,
@@ -80,7 +98,8 @@ impl Stage {
     pub(super) fn new(seed: u64, rtt_us: u64) -> Self {
         let way = Duration::from_micros(rtt_us / 2);
         let net = net::Options { latency: way..=way, ..net::Options::default() };
-        let mut world = World::with_options(seed, Options { net, ..Options::default() });
+        let trace = std::env::var_os("MOSAIK_TRACE").is_some();
+        let mut world = World::with_options(seed, Options { net, trace, ..Options::default() });
         world.speak_quic(Paths {
             mtu: 9_000,
             late_ppm: 1_000,
@@ -96,16 +115,37 @@ impl Stage {
         self.add_with_seed(node, |seed| seed.to_string())
     }
 
+    /// Adds a node that reaches the seed over TCP.
+    pub(super) fn add_with_tcp_seed(&mut self, node: Node) -> HostId {
+        self.add_with_seed(node, |seed| {
+            format!("tcp://{}:443", seed.addrs.first().expect("an address").ip())
+        })
+    }
+
+    /// Adds a node that reaches these servers only through a TCP load balancer.
+    pub(super) fn add_behind_balancer(&mut self, node: Node, servers: &[HostId]) -> HostId {
+        let world = self.world();
+        let backend = |server: &HostId| SocketAddr::new(world.host(*server).addr().ip(), 443);
+        let backends: Vec<_> = servers.iter().map(backend).collect();
+        let balancer = world.add_proxy(&backends);
+        let host = self.add_with_seed(node, move |_| format!("tcp://{balancer}"));
+        let paths = servers.iter().flat_map(|server| [(host, *server), (*server, host)]);
+        self.world().inject(Fault::Cut(paths.collect()));
+        host
+    }
+
     /// Adds a node whose UDP is blocked.
     pub(super) fn add_blocked(&mut self, node: Node) -> HostId {
-        let host = self.add_with_seed(node, |seed| {
-            format!("tcp://{}:443", seed.addrs.first().expect("an address").ip())
-        });
+        let host = self.add_with_tcp_seed(node);
         self.world().block_udp(host, true);
         host
     }
 
-    fn add_with_seed(&mut self, node: Node, format: fn(EndpointAddr) -> String) -> HostId {
+    fn add_with_seed(
+        &mut self,
+        node: Node,
+        format: impl Fn(EndpointAddr) -> String + 'static,
+    ) -> HostId {
         let board = self.board.clone();
         let host = self.cluster.add_host(mosaik_sim::Role::Client, move |host, builder| {
             let seed = format(host.endpoint_of(HostId(0)));
@@ -151,6 +191,13 @@ impl Stage {
         Ok(())
     }
 
+    /// Makes a voter that [idles](Role::Idles) the leader.
+    pub(super) fn lead(&mut self, voter: HostId) -> Result<(), Failure> {
+        self.notes().next_leader = Some(voter);
+        self.within(2_000, |stage| stage.notes().next_leader.is_none())?;
+        self.wait(1_000)
+    }
+
     /// Runs until a counter has grown by five.
     #[track_caller]
     pub(super) fn grows(&mut self, millis: u64, count: fn(&Notes) -> u64) -> Result<(), Failure> {
@@ -176,7 +223,8 @@ async fn program(
     if let Some(bytes) = node.memory_budget {
         builder = builder.with_memory_budget(bytes);
     }
-    let network = builder.with_bulk_over_tcp(!node.without_bulk).build().await?;
+    let network =
+        builder.with_tcp_only(node.tcp_only).with_bulk_over_tcp(!node.without_bulk).build().await?;
     for role in node.roles {
         host.spawn(play(host.clone(), network.clone(), *role, board.clone()));
     }
@@ -224,6 +272,52 @@ async fn play(host: Host, network: Network, role: Role, board: Board) {
             }
         }
         Role::Votes => vote(host, network, board).await,
+        Role::Idles => idle(host, network, board).await,
+        Role::CallsSlowly => call_slowly(host, network, board).await,
+    }
+}
+
+async fn call_slowly(host: Host, network: Network, board: Board) {
+    let (sleeper, notes) = (host.clone(), board.clone());
+    let serve = move |call: (usize, u64), _| {
+        assert!(notes.notes().begun.insert(call), "call {call:?} runs once");
+        let host = sleeper.clone();
+        async move {
+            host.sleep(Duration::from_secs(3)).await;
+            Ok::<_, ()>(())
+        }
+    };
+    let _handler = network.functions().handler().with_function_id("slow").serve(serve);
+    let caller = network.functions().caller::<(usize, u64), (), ()>();
+    let caller = Arc::new(caller.with_function_id("slow").build());
+    for number in 0.. {
+        let call = (host.id().0, number);
+        let caller = Arc::clone(&caller);
+        let board = board.clone();
+        host.spawn(async move {
+            caller.call(call).await.expect("no call fails");
+            board.notes().calls += 1;
+        });
+        host.sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn idle(host: Host, network: Network, board: Board) {
+    let map = Map::<u64, u64>::new(&network, "tcp");
+    map.insert(host.id().0 as u64, 0).await.expect("the group forms");
+    map.admin().redundant().await;
+    let mut term = None;
+    loop {
+        let status = map.admin().status();
+        board.notes().leader_changes += u32::from(term.replace(status.term) != Some(status.term));
+        let next = board.notes().next_leader;
+        if next == Some(host.id()) && status.leader == Some(network.local().id()) {
+            board.notes().next_leader = None;
+        } else if let Some(next) = next.filter(|_| status.leader == Some(network.local().id())) {
+            // A transfer that fails is repeated.
+            let _ = map.admin().transfer(host.endpoint_of(next).id).await;
+        }
+        host.sleep(Duration::from_millis(100)).await;
     }
 }
 
