@@ -51,6 +51,7 @@
 //! ```
 
 mod binding;
+mod carrier;
 mod channel;
 mod checked_streams;
 mod collections;
@@ -95,6 +96,8 @@ mod volume;
 mod workers;
 mod world;
 
+#[doc(hidden)]
+pub use self::carrier::Carrier;
 pub use self::{
     channel::{SimRead, SimWrite},
     collections::{Collections, CollectionsReport},

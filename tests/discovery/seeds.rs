@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     future::pending,
+    iter::repeat,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -10,9 +11,11 @@ use std::{
 use mosaik::{SecretKey, collections::Map, discovery, driver::book::Books};
 use mosaik_sim::{
     Failure, Fault, HostId,
-    level2::{Host, NetworkBuilder, Paths, World},
+    level2::{Carrier, Host, NetworkBuilder, Paths, World},
 };
 use mosaik_testkit::size::pick;
+
+type Configure = fn(&Host, NetworkBuilder) -> NetworkBuilder;
 
 /// Hosts that each keep writing their own key to one map.
 struct Cluster {
@@ -22,9 +25,20 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(hosts: usize, configure: fn(&Host, NetworkBuilder) -> NetworkBuilder) -> Self {
+    fn new(hosts: usize, configure: Configure) -> Self {
+        Self::over(Carrier::Udp, hosts, configure)
+    }
+
+    /// Returns such a cluster for each carrier.
+    fn each(hosts: usize, configure: Configure) -> impl Iterator<Item = Self> {
+        Carrier::ALL.into_iter().map(move |carrier| Self::over(carrier, hosts, configure))
+    }
+
+    fn over(carrier: Carrier, hosts: usize, configure: Configure) -> Self {
+        println!("{carrier:?}");
         let (mut world, wrote) = (World::new(1), Arc::<Mutex<BTreeMap<_, _>>>::default());
         world.speak_quic(Paths::default());
+        world.use_carrier(carrier);
         for n in 0..hosts {
             let wrote = Arc::clone(&wrote);
             world.spawn_node(&n.to_string(), move |host| {
@@ -127,8 +141,9 @@ fn disc_55_the_search_waits_for_peers_that_it_found_but_not_forever() -> Result<
 #[test]
 fn disc_56_nodes_wait_for_a_late_seed_and_seeds_for_their_majority() -> Result<(), Failure> {
     let seed_lists = [by_address::<1>, by_id::<5>, by_id::<1>, by_address::<5>];
-    for configure in seed_lists.into_iter().take(pick(2, 4)) {
-        let mut cluster = Cluster::new(5, configure);
+    for mut cluster in
+        seed_lists.into_iter().take(pick(2, 4)).flat_map(|seeds| Cluster::each(5, seeds))
+    {
         cluster.split(3);
         assert_eq!(cluster.writers(15_000)?, [0, 1, 2]);
         cluster.world.inject(Fault::Calm);
@@ -140,11 +155,13 @@ fn disc_56_nodes_wait_for_a_late_seed_and_seeds_for_their_majority() -> Result<(
 
 #[test]
 fn disc_56_a_refused_node_bootstraps_only_if_it_may_start_alone() -> Result<(), Failure> {
-    let mut cluster = Cluster::new(3, |host, builder| {
+    let clusters = Cluster::each(3, |host, builder| {
         let n = host.id().0;
         by_address::<1>(host, builder).with_admission(move |_| n != 0).with_solo_bootstrap(n == 2)
     });
-    assert_eq!(cluster.writers(20_000)?, [0, 2]);
+    for mut cluster in clusters {
+        assert_eq!(cluster.writers(20_000)?, [0, 2]);
+    }
     Ok(())
 }
 
@@ -153,16 +170,18 @@ fn disc_56_a_refused_node_bootstraps_only_if_it_may_start_alone() -> Result<(), 
 #[test]
 fn disc_57_a_seed_that_restarts_empty_rejoins() -> Result<(), Failure> {
     for down in pick(vec![0, 3_500, 8_000], vec![0, 1_800, 3_500, 8_000, 90_000]) {
-        let mut cluster = Cluster::new(3, |host, builder| {
+        let clusters = Cluster::each(3, |host, builder| {
             let key = host.rng(&format!("key at {:?}", host.world_now())).bytes();
             by_address::<1>(host, builder).with_secret_key(SecretKey::from(key))
         });
-        assert_eq!(cluster.writers(5_000)?, [0, 1, 2]);
-        cluster.world.inject(Fault::Crash(HostId(0)));
-        cluster.writers(down)?;
-        cluster.world.inject(Fault::Start(HostId(0)));
-        assert_eq!(cluster.writers(10_000)?, [0, 1, 2], "down for {down} ms");
-        assert_eq!(cluster.keys_at(0), 3, "down for {down} ms");
+        for mut cluster in clusters {
+            assert_eq!(cluster.writers(5_000)?, [0, 1, 2]);
+            cluster.world.inject(Fault::Crash(HostId(0)));
+            cluster.writers(down)?;
+            cluster.world.inject(Fault::Start(HostId(0)));
+            assert_eq!(cluster.writers(10_000)?, [0, 1, 2], "down for {down} ms");
+            assert_eq!(cluster.keys_at(0), 3, "down for {down} ms");
+        }
     }
     Ok(())
 }
@@ -174,10 +193,10 @@ fn link_19_writes_resume_soon_after_a_long_partition() -> Result<(), Failure> {
         let config = discovery::Config::builder().with_announce_interval(Duration::from_secs(10));
         by_id::<1>(host, builder.with_discovery(config.with_purge_after(Duration::from_secs(30))))
     };
-    for (mut cluster, partitions) in [
-        (Cluster::new(5, by_address::<1>), [pick(70_000, 240_000), 21_000, 22_000]),
-        (Cluster::new(5, purging), [63_000, 24_000, 25_000]),
-    ] {
+    let kept =
+        Cluster::each(5, by_address::<1>).zip(repeat([pick(70_000, 240_000), 21_000, 22_000]));
+    let purged = Cluster::each(5, purging).zip(repeat([63_000, 24_000, 25_000]));
+    for (mut cluster, partitions) in kept.chain(purged) {
         assert_eq!(cluster.writers(10_000)?.len(), 5);
         cluster.world.inject(Fault::Crash(HostId(0)));
         for millis in partitions.into_iter().take(pick(1, 3)) {

@@ -138,7 +138,8 @@ impl Host {
 
     /// Configures a node with the host's own key. A host has one node at a time.
     pub fn network(&self, network: impl Into<NetworkId>) -> NetworkBuilder {
-        NetworkBuilder::new(network).with_secret_key(self.key())
+        let carrier = self.kernel.with(|state| state.tcp.carrier);
+        carrier.configure(self, NetworkBuilder::new(network).with_secret_key(self.key()))
     }
 
     /// Starts a node.

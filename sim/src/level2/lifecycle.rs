@@ -14,6 +14,7 @@ use std::{fmt, time::Duration};
 use mosaik_proto::Digest;
 
 use self::cluster::Cluster;
+use super::Carrier;
 use crate::{failure::Failure, scenario::generator};
 
 /// A life-cycle run: a bootstrap with late seeds, followed by [`steps`](Self::steps).
@@ -102,7 +103,14 @@ impl Lifecycle {
     /// # Errors
     /// A lost write, a step that did not finish in time, or a finding of a checker.
     pub fn run(&self) -> Result<LifecycleReport, Failure> {
+        self.run_over(Carrier::Udp)
+    }
+
+    /// Like [`run`](Self::run), over this carrier.
+    #[doc(hidden)]
+    pub fn run_over(&self, carrier: Carrier) -> Result<LifecycleReport, Failure> {
         let mut cluster = Cluster::new(self.seed, self.round_trip, self.trace);
+        cluster.world.use_carrier(carrier);
         membership::bootstrap(&mut cluster).map_err(|failure| during("bootstrap", failure))?;
         let mut outages = Vec::new();
         for step in &self.steps {

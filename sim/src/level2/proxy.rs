@@ -72,6 +72,19 @@ impl World {
     }
 }
 
+/// Forwards an address of a host to `backend` for as long as its process runs, unless an earlier
+/// call already does.
+pub(super) fn spawn_sidecar(host: &Host, addr: SocketAddr, backend: SocketAddr) {
+    let tcp = SimTcp { kernel: host.kernel.clone(), host: host.id };
+    let Ok(mut listener) = tcp.listen(addr) else { return };
+    let acceptor = host.clone();
+    host.spawn(async move {
+        while let Ok((client, _)) = poll_fn(|cx| listener.poll_accept(cx)).await {
+            acceptor.spawn(forward(tcp.clone(), client, backend));
+        }
+    });
+}
+
 /// Accepts connections until the host is asked to shut down.
 async fn serve(host: Host) {
     let tcp = SimTcp { kernel: host.kernel.clone(), host: host.id };

@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::time::Instant;
 
-use super::binding::Bindings;
+use super::{binding::Bindings, carrier::Carrier};
 use crate::net::HostId;
 
 /// A fault of the TCP connections of a world. UDP is not affected.
@@ -51,6 +51,7 @@ pub(super) struct TcpNet {
     pub(super) sent: BTreeMap<HostId, u64>,
     /// True if nodes may move the bulk data of their links to TCP.
     pub(super) carries_bulk: bool,
+    pub(super) carrier: Carrier,
 }
 
 /// The configuration of a load balancer, which survives its restarts.

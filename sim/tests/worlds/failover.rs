@@ -1,6 +1,7 @@
 //! How soon calls avoid a dead node, and a restarted node is connected again.
 
 use std::{
+    iter::repeat,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -9,7 +10,7 @@ use mosaik_driver::discovery::ConfigBuilder;
 use mosaik_proto::time::Instant;
 use mosaik_sim::{
     Failure, Fault, HostId,
-    level2::{Bottleneck, Host, Network, Paths, World},
+    level2::{Bottleneck, Carrier, Host, Network, Paths, World},
 };
 
 const CALLER: HostId = HostId(0);
@@ -32,11 +33,17 @@ struct Outcome {
     answered: bool,
 }
 
-/// Runs a world with two handlers until just before it makes one call with these sizes.
-fn one_call(quic: bool, request: usize, response: usize) -> (World, Arc<Mutex<Outcome>>) {
+/// Runs a world with two handlers until just before it makes one call with these sizes. Without
+/// a carrier, the transport is modelled.
+fn one_call(
+    carrier: Option<Carrier>,
+    request: usize,
+    response: usize,
+) -> (World, Arc<Mutex<Outcome>>) {
     let (mut world, outcome) = (World::new(1), Arc::new(Mutex::new(Outcome::default())));
-    if quic {
+    if let Some(carrier) = carrier {
         world.speak_quic_on_ethernet(Paths::default());
+        world.use_carrier(carrier);
     }
     for id in [CALLER, PREFERRED, SPARE] {
         let outcome = Arc::clone(&outcome);
@@ -72,13 +79,14 @@ fn fun_15_a_call_to_a_dead_paused_or_cut_off_node_fails_over() -> Result<(), Fai
         Fault::Freeze(PREFERRED, 10 * SECOND),
         Fault::Cut(vec![(CALLER, PREFERRED), (PREFERRED, CALLER)]),
     ];
-    for (fault, quic) in faults.iter().flat_map(|fault| [(fault, false), (fault, true)]) {
+    let carriers = || Carrier::ALL.map(Some).into_iter().chain([None]);
+    for (fault, carrier) in faults.iter().flat_map(|fault| repeat(fault).zip(carriers())) {
         for request in [1, 300_000] {
-            let (mut world, outcome) = one_call(quic, request, 1);
+            let (mut world, outcome) = one_call(carrier, request, 1);
             world.inject(fault.clone());
             world.run_for(SECOND * 3 / 4)?;
             let expected = Outcome { ran: vec![SPARE], answered: true };
-            assert_eq!(*outcome.lock().expect("no panic"), expected, "{fault:?}, QUIC: {quic}");
+            assert_eq!(*outcome.lock().expect("no panic"), expected, "{fault:?}, {carrier:?}");
         }
     }
     Ok(())
@@ -89,7 +97,7 @@ fn fun_15_a_call_to_a_dead_paused_or_cut_off_node_fails_over() -> Result<(), Fai
 fn fun_15_a_large_message_on_a_slow_link_is_not_mistaken_for_silence() -> Result<(), Failure> {
     for (request, response) in [(150_000, 1), (1, 150_000)] {
         for (bits_per_second, queue) in [(128_000, 3 * SECOND), (1_000_000, SECOND / 20)] {
-            let (mut world, outcome) = one_call(true, request, response);
+            let (mut world, outcome) = one_call(Some(Carrier::Udp), request, response);
             world.limit_link(CALLER, PREFERRED, Bottleneck { bits_per_second, queue });
             world.run_for(25 * SECOND)?;
             let expected = Outcome { ran: vec![PREFERRED], answered: true };
@@ -102,8 +110,13 @@ fn fun_15_a_large_message_on_a_slow_link_is_not_mistaken_for_silence() -> Result
 /// The node returns at another address, so nothing resets its old connection.
 #[test]
 fn link_05_a_node_that_restarts_with_its_clock_set_back_is_soon_connected() -> Result<(), Failure> {
+    Carrier::ALL.into_iter().try_for_each(restart_with_clock_set_back)
+}
+
+fn restart_with_clock_set_back(carrier: Carrier) -> Result<(), Failure> {
     let mut world = World::new(1);
     world.speak_quic_on_ethernet(Paths::default());
+    world.use_carrier(carrier);
     let answered = Arc::new(Mutex::new(Instant::ZERO));
     world.spawn_node("seed", |host| async move {
         let network = join(&host).await;
@@ -129,7 +142,7 @@ fn link_05_a_node_that_restarts_with_its_clock_set_back_is_soon_connected() -> R
         world.inject(Fault::Start(node));
         let restarted = world.now();
         world.run_for(SECOND * 5 / 4)?;
-        assert!(*answered.lock().expect("no panic") > restarted, "{back_ms} ms back");
+        assert!(*answered.lock().expect("no panic") > restarted, "{back_ms} ms back, {carrier:?}");
     }
     Ok(())
 }

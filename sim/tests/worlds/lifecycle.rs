@@ -2,19 +2,28 @@
 
 use std::time::Duration;
 
-use mosaik_sim::level2::{Lifecycle, LifecycleReport, Step};
+use mosaik_sim::level2::{Carrier, Lifecycle, LifecycleReport, Step};
 use mosaik_testkit::size;
 
 fn run(seed: u64, round_trip_ms: u64, steps: &[Step]) -> LifecycleReport {
+    run_over(Carrier::Udp, seed, round_trip_ms, steps)
+}
+
+fn run_over(carrier: Carrier, seed: u64, round_trip_ms: u64, steps: &[Step]) -> LifecycleReport {
     let mut run = Lifecycle::new(seed);
     (run.steps, run.round_trip) = (steps.to_vec(), Duration::from_millis(round_trip_ms));
-    run.run().unwrap_or_else(|failure| panic!("seed {seed}: {failure}"))
+    run.run_over(carrier).unwrap_or_else(|failure| panic!("seed {seed}, {carrier:?}: {failure}"))
 }
 
 #[test]
 fn acknowledged_writes_survive_every_step() {
     for (seed, step) in (1..).zip(Step::ALL) {
-        assert!(run(seed, 1, &[*step]).acknowledged > 10, "{step:?}");
+        for carrier in Carrier::ALL {
+            assert!(
+                run_over(carrier, seed, 1, &[*step]).acknowledged > 10,
+                "{step:?}, {carrier:?}"
+            );
+        }
     }
 }
 
@@ -32,9 +41,11 @@ fn the_median_failover_on_a_lan_meets_its_target() {
         (Step::RestartAll, 900),
     ];
     for (seed, (step, target_ms)) in (1..).zip(targets_ms) {
-        let mut outages = run(seed, 1, &[step; 5]).outages;
-        outages.sort_unstable();
-        assert!(outages[2].1 < Duration::from_millis(target_ms), "{outages:?}");
+        for carrier in Carrier::ALL {
+            let mut outages = run_over(carrier, seed, 1, &[step; 5]).outages;
+            outages.sort_unstable();
+            assert!(outages[2].1 < Duration::from_millis(target_ms), "{carrier:?}: {outages:?}");
+        }
     }
 }
 

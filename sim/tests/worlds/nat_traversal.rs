@@ -10,6 +10,7 @@ use mosaik_proto::{
 };
 use mosaik_sim::{
     Failure, Fault, HostId,
+    level2::Carrier,
     nat::{
         Gateway,
         Nat::{self, Address, Full, Port, Symmetric},
@@ -110,9 +111,11 @@ fn an_early_packet_is_waited_out() -> Result<(), Failure> {
 /// REACH-12: another member takes over from a relay that dies or leaves.
 #[test]
 fn the_relay_dies() -> Result<(), Failure> {
-    for seed in seeds() {
+    for (seed, carrier) in seeds().flat_map(|seed| Carrier::ALL.map(|carrier| (seed, carrier))) {
         for (end, millis) in [(Fault::Crash as fn(_) -> _, 8_000), (Fault::Shutdown, 2_500)] {
+            println!("{carrier:?}");
             let (mut stage, a, b) = pair(seed, behind(Symmetric), behind(Symmetric));
+            stage.world.use_carrier(carrier);
             let second = stage.add(Idle, None);
             stage.wait(5)?;
             let (first, next) = if stage.way(a, b) == stage.through(SEED) {
@@ -129,6 +132,24 @@ fn the_relay_dies() -> Result<(), Failure> {
             );
             assert_eq!(stage.notes().ends, 0);
         }
+    }
+    Ok(())
+}
+
+/// REACH-33
+#[test]
+fn a_relay_is_left_when_the_direct_path_returns() -> Result<(), Failure> {
+    for carrier in Carrier::ALL {
+        println!("{carrier:?}");
+        let (mut stage, a, b) = pair(1, None, None);
+        stage.world.use_carrier(carrier);
+        stage.flows_within(3_000)?;
+        stage.world.inject(Fault::Cut(vec![(a, b), (b, a)]));
+        stage.wait(15)?;
+        assert_eq!(stage.way(a, b), stage.through(SEED));
+        stage.world.inject(Fault::Mend(vec![(a, b), (b, a)]));
+        stage.within(12_000, |stage| stage.way(a, b).is_some_and(Way::is_direct))?;
+        stage.flows_within(1_000)?;
     }
     Ok(())
 }
