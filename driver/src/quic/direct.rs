@@ -349,7 +349,8 @@ impl PolledDriver {
         } else if is_key_rejected(reason)
             && let Some(addr) = self.engine.conn(id).map(|conn| conn.remote_address())
         {
-            self.engine.stale_sources.note(addr);
+            let is_tcp = self.engine.tcp_remote(id).is_some();
+            self.engine.stale_sources.note(addr, is_tcp);
         }
     }
 

@@ -206,7 +206,14 @@ impl DiscoveryCore {
     /// True if this address belongs to a synced peer or to this node.
     fn is_synced_with(&self, source: &SocketAddr) -> bool {
         let ip = source.ip().to_canonical();
-        let peers = self.search.synced.iter().filter_map(|peer| self.catalog.signed(peer));
+        let mut peers = self.search.synced.iter().filter_map(|peer| self.catalog.signed(peer));
+        if source.port() == 0 {
+            // Over TCP only the host is known, and a proxy on this host hides even that.
+            let has_ip =
+                |entry: &super::SignedPeerEntry| entry.addresses().any(|at| at.socket().ip() == ip);
+            let is_hidden = ip.is_loopback() || self.catalog.local().is_some_and(has_ip);
+            return peers.any(|entry| is_hidden || has_ip(entry));
+        }
         let mut addrs = peers.chain(self.catalog.local()).flat_map(|entry| &entry.address().addrs);
         addrs.any(|addr| addr.port() == source.port() && (addr.ip() == ip || ip.is_loopback()))
     }

@@ -483,9 +483,7 @@ impl Engine {
             if self.tcp.is_outgoing(at) {
                 return self.tcp.note_stray(meta.addr);
             }
-            if !self.tcp.contains(at) {
-                self.stale_sources.note(meta.addr);
-            }
+            self.stale_sources.note(meta.addr, self.tcp.contains(at));
         }
         match event {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {

@@ -13,7 +13,11 @@ pub(in crate::quic) struct StalePacketSources {
 }
 
 impl StalePacketSources {
-    pub(in crate::quic) fn note(&mut self, source: SocketAddr) {
+    /// Records a sender. The port of a TCP connection says nothing about it, and is reported as zero.
+    pub(in crate::quic) fn note(&mut self, mut source: SocketAddr, is_tcp: bool) {
+        if is_tcp {
+            source.set_port(0);
+        }
         if self.sources.len() < limits::STRAYS && !self.sources.contains(&source) {
             self.sources.push(source);
         }
