@@ -45,6 +45,8 @@ pub(super) struct TcpNet {
     pub(super) has_firewall: bool,
     /// The largest segment that the paths carry.
     pub(super) black_hole: Option<u16>,
+    /// The host whose killed process is being dropped. What its destructors write is discarded.
+    pub(super) killed: Option<HostId>,
     /// The bytes that have been read from all connections.
     pub(super) delivered: u64,
     /// The bytes that each host has written to its connections.

@@ -250,6 +250,9 @@ impl State {
         let own = self.tcp.pipes.get(&end).filter(|pipe| pipe.fault != Some(TcpFault::Reset));
         let own = own.ok_or(ErrorKind::ConnectionReset)?;
         let (peer, host) = own.path;
+        if self.tcp.killed == Some(host) {
+            return Poll::Ready(Ok(bytes.len()));
+        }
         let is_stalled = !own.is_working();
         let Some(pipe) = self.tcp.pipes.get_mut(&(end ^ 1)) else {
             if is_stalled {

@@ -250,10 +250,12 @@ impl World {
             .iter_mut()
             .filter_map(|(number, task)| ended(task).then_some(*number))
             .collect();
+        self.kernel.with(|state| state.tcp.killed = Some(id));
         for number in doomed {
             let task = self.tasks.remove(&number);
             Host::enter(None, || drop(task));
         }
+        self.kernel.with(|state| state.tcp.killed = None);
         self.host(id).set_launch_hook(None);
     }
 
