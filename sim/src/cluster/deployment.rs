@@ -25,10 +25,16 @@ use super::{
     shared::Shared,
     workload::{Slot, State},
 };
-use crate::{failure::Failure, level2::World, net::HostId};
+use crate::{
+    failure::Failure,
+    level2::{UdpLimit, World},
+    net::HostId,
+};
 
 /// The interval at which the supervisor and the faults act.
 const TICK: Duration = Duration::from_millis(50);
+/// The time from which [`Factor::LateUdp`] lets UDP pass.
+const LATE_UDP: Duration = Duration::from_secs(30);
 
 pub(super) type Flow<T = ()> = Result<T, Stop>;
 
@@ -91,8 +97,18 @@ impl Deployment {
         let host = self.hosts.add(&mut self.world, role, program);
         // From now on the host has a simulated file system and wall clock.
         self.world.volume(host);
-        self.world.block_udp(host, self.factors.has(Factor::BlockedUdp));
+        self.world.block_udp(host, self.is_udp_blocked());
+        if self.factors.has(Factor::ThrottledUdp) {
+            self.world.limit_udp(host, Some(UdpLimit::BytesPerSecond(30_000)));
+        } else if self.factors.has(Factor::CutUdp) {
+            self.world.limit_udp(host, Some(UdpLimit::PacketsPerFlow(30)));
+        }
         host
+    }
+
+    fn is_udp_blocked(&self) -> bool {
+        let is_early = self.now() < Instant::ZERO + LATE_UDP;
+        self.factors.has(Factor::BlockedUdp) || (self.factors.has(Factor::LateUdp) && is_early)
     }
 
     pub(super) fn publish_seeds(&mut self) {
@@ -213,7 +229,6 @@ impl Deployment {
         let known = KnownFailure::find(&Evidence {
             violation: &violation,
             journal: &self.journal,
-            factors: &self.factors,
             faults: &self.faults,
         });
         let Some(known) = known.filter(|_| !self.is_strict) else {
@@ -254,7 +269,14 @@ impl Deployment {
         for event in self.hosts.supervise(&mut self.world, &self.workloads) {
             self.record(event);
         }
+        let was_blocked = self.is_udp_blocked();
         self.world.run_until_done(limit.min(self.now() + TICK), is_done)?;
+        if was_blocked && !self.is_udp_blocked() {
+            self.record(Event::Note("UDP begins to work".into()));
+            for host in self.world.hosts().collect::<Vec<_>>() {
+                self.world.block_udp(host, false);
+            }
+        }
         let violations = std::mem::take(&mut self.shared.lock().ledger.violations);
         for violation in violations {
             self.raise(violation)?;

@@ -65,6 +65,14 @@ pub enum Factor {
     /// The seeds are ports that other hosts forward to the servers: TCP ports where UDP is blocked,
     /// and otherwise UDP ports. Every second server has its port as an external address.
     ForwardedPorts,
+    /// The nodes are set to use only TCP.
+    TcpOnly,
+    /// Firewalls limit UDP to 30 kB per second and host, and the nodes listen on TCP.
+    ThrottledUdp,
+    /// Firewalls cut each UDP flow after 30 packets, and the nodes listen on TCP.
+    CutUdp,
+    /// Firewalls drop all UDP for the first 30 s, and the nodes listen on TCP.
+    LateUdp,
 }
 
 impl Environment {
@@ -96,8 +104,15 @@ impl Environment {
         // Later additions are drawn last, so that seeds without them keep the plans that tests rely on.
         rng.shuffle(&mut candidates[..Factor::Corruption as usize]);
         for factor in candidates {
-            let fits = all.iter().all(|other| factor.goes_with(*other));
+            // The other reasons for TCP each take the place of blocked UDP in some of its seeds.
+            let replaces = factor.needs_tcp() && factor != Factor::BlockedUdp;
+            let fits = if replaces {
+                all.contains(&Factor::BlockedUdp) && !self.fixed.contains(&Factor::BlockedUdp)
+            } else {
+                all.iter().all(|other| factor.goes_with(*other))
+            };
             if rng.chance(factor.ppm()) && fits && self.drawn.contains(&factor) {
+                all.retain(|other| !replaces || *other != Factor::BlockedUdp);
                 all.insert(factor);
             }
         }
@@ -135,22 +150,35 @@ impl Factor {
         Self::Corruption,
         Self::UdpBalancer,
         Self::ForwardedPorts,
+        Self::TcpOnly,
+        Self::ThrottledUdp,
+        Self::CutUdp,
+        Self::LateUdp,
     ];
 
     /// Returns true if the factor configures the hosts. The others only cause incidents.
     pub(crate) const fn is_setting(self) -> bool {
         self.selects_seeds()
-            || matches!(
-                self,
-                Self::Latency | Self::BlockedUdp | Self::NoFounders | Self::Secret | Self::Zone
-            )
+            || self.needs_tcp()
+            || matches!(self, Self::Latency | Self::NoFounders | Self::Secret | Self::Zone)
+    }
+
+    /// Returns true if the nodes cannot rely on UDP.
+    pub(super) const fn needs_tcp(self) -> bool {
+        matches!(
+            self,
+            Self::BlockedUdp | Self::TcpOnly | Self::ThrottledUdp | Self::CutUdp | Self::LateUdp
+        )
     }
 
     /// The share of the seeds that draw this factor, per million.
     const fn ppm(self) -> u32 {
         match self {
             Self::Balancer => 100_000,
-            Self::UdpBalancer | Self::ForwardedPorts => 200_000,
+            Self::UdpBalancer | Self::ForwardedPorts | Self::TcpOnly | Self::ThrottledUdp => {
+                200_000
+            }
+            Self::CutUdp => 250_000,
             Self::SmallVolumes
             | Self::BlockedUdp
             | Self::SeedByName
@@ -164,7 +192,7 @@ impl Factor {
         let excludes = |a: Self, b: Self| {
             (a.selects_seeds() && b.selects_seeds())
                 || (a == Self::NoFounders && b.separates())
-                || (a, b) == (Self::UdpBalancer, Self::BlockedUdp)
+                || ((a == Self::UdpBalancer || a.needs_tcp()) && b.needs_tcp() && a != b)
         };
         !excludes(self, other) && !excludes(other, self)
     }

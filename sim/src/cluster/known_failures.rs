@@ -9,23 +9,10 @@ mod json;
 use std::fmt;
 
 pub(super) use self::evidence::Evidence;
-use super::{
-    environment::Factor,
-    incident::Kind,
-    ledger::Rule::{IdleCost, Readiness},
-};
+use super::{incident::Kind, ledger::Rule::Readiness};
 
 /// The first entry that matches applies.
 const LIST: &[KnownFailure] = &[
-    // --- TCP ---
-    KnownFailure {
-        name: "relay-is-kept",
-        description: "where UDP is blocked, a link stays on its relay when the direct path returns",
-        matches: |run| {
-            let has_relay = run.has(Factor::BlockedUdp) && run.has_had(Factor::Partitions);
-            run.breaks(IdleCost) && run.says("bytes") && !run.says("on disk") && has_relay
-        },
-    },
     // --- embedding ---
     KnownFailure {
         name: "stalled-node-is-online",

@@ -27,6 +27,7 @@ pub(super) struct Settings {
     pub(super) external: BTreeMap<HostId, SocketAddr>,
     founders: Option<usize>,
     listens_on_tcp: bool,
+    is_tcp_only: bool,
     /// The numbers of the secrets of members. Number 0 was never one of them.
     pub(super) secrets: Vec<u32>,
     pub(super) has_zone: bool,
@@ -38,7 +39,8 @@ impl Settings {
             seeds: Vec::new(),
             external: BTreeMap::new(),
             founders: (servers > 1 && !factors.has(Factor::NoFounders)).then_some(servers / 2 + 1),
-            listens_on_tcp: factors.has(Factor::BlockedUdp) || factors.has(Factor::Balancer),
+            listens_on_tcp: factors.iter().any(Factor::needs_tcp) || factors.has(Factor::Balancer),
+            is_tcp_only: factors.has(Factor::TcpOnly),
             secrets: if factors.has(Factor::Secret) { vec![1] } else { Vec::new() },
             has_zone: factors.has(Factor::Zone),
         }
@@ -50,7 +52,7 @@ impl Settings {
             builder = builder.with_books(Books::isolated()).with_bootstrap(self.seeds.clone());
         }
         if self.listens_on_tcp {
-            builder = builder.with_tcp_address(host.addr());
+            builder = builder.with_tcp_address(host.addr()).with_tcp_only(self.is_tcp_only);
         }
         builder = match self.external.get(&host.id()) {
             Some(addr) if self.listens_on_tcp => builder.with_external_tcp_addr(*addr),

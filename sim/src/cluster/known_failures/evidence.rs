@@ -1,7 +1,7 @@
 //! The facts by which known failures are recognized.
 
 use crate::cluster::{
-    environment::{Factor, Factors},
+    environment::Factor,
     faults::Faults,
     incident::Kind,
     journal::{Event, Journal},
@@ -12,7 +12,6 @@ use crate::cluster::{
 pub(in crate::cluster) struct Evidence<'a> {
     pub(in crate::cluster) violation: &'a Violation,
     pub(in crate::cluster) journal: &'a Journal,
-    pub(in crate::cluster) factors: &'a Factors,
     pub(in crate::cluster) faults: &'a Faults,
 }
 
@@ -39,10 +38,6 @@ impl Evidence<'_> {
     }
 
     // --- the cluster -----------------------------------------------------------------------
-
-    pub(super) fn has(&self, setting: Factor) -> bool {
-        self.factors.has(setting)
-    }
 
     /// Returns true if an incident of this factor has begun.
     pub(super) fn has_had(&self, factor: Factor) -> bool {
