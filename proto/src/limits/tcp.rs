@@ -41,10 +41,10 @@ pub(crate) const TCP_SUSPECTS: usize = 1_024;
 /// of UDP makes it four times as long. A link over UDP that lasts the longest time clears them.
 pub(crate) const UDP_RETRY: Backoff =
     Backoff { min: Duration::from_secs(5), max: Duration::from_secs(600) };
-/// The minimum packets over which the loss of a link is measured.
-pub(crate) const LOSS_SAMPLE: u64 = 50;
-/// A link tries TCP if UDP loses one of this many packets.
-pub(crate) const PACKETS_PER_LOSS: u64 = 6;
+/// The minimum bytes over which the loss of a link is measured.
+pub(crate) const LOSS_SAMPLE: u64 = 48 * 1024;
+/// A link tries TCP if UDP loses one of this many bytes.
+pub(crate) const BYTES_PER_LOSS: u64 = 6;
 /// The maximum TCP addresses in a peer record.
 pub(crate) const TCP_ADDRS: usize = 8;
 

@@ -149,9 +149,9 @@ pub enum Request {
     Loss {
         /// The link that sent them.
         link: LinkId,
-        /// The packets that the link has sent in all.
+        /// The bytes that the link has sent in all.
         sent: u64,
-        /// The packets that it has lost in all.
+        /// The bytes that it has lost in all.
         lost: u64,
     },
     /// The remote address of a link has changed.

@@ -153,7 +153,7 @@ impl ReachCore {
         }
     }
 
-    /// Handles the totals of a link's sent and lost packets (TCP-24).
+    /// Handles the totals of a link's sent and lost bytes (TCP-24).
     pub(super) fn on_loss(&mut self, link: LinkId, sent: u64, lost: u64, cx: &mut Cx<'_>) {
         let Some((peer, linked)) = self.neighbours.of_link(link) else { return };
         let loss = &mut linked.loss;
@@ -162,7 +162,7 @@ impl ReachCore {
             return;
         }
         let is_high =
-            lost.saturating_sub(loss.lost).saturating_mul(limits::PACKETS_PER_LOSS) >= sample;
+            lost.saturating_sub(loss.lost).saturating_mul(limits::BYTES_PER_LOSS) >= sample;
         loss.sent = sent;
         loss.lost = lost;
         // One sample may contain a short outage, or the end of a slow start.

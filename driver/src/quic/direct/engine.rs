@@ -54,12 +54,12 @@ use mosaik_proto::{
 use quinn::{ClientConfig, ServerConfig, VarInt, udp::RecvMeta};
 use quinn_proto::{
     ConnectError, Connection, ConnectionError, DatagramEvent, EcnCodepoint, EndpointConfig, Event,
-    Incoming, PathStats,
+    Incoming,
 };
 
 pub(super) use self::worker_pool::WorkerPool;
 use self::{
-    connection::Conn,
+    connection::{Conn, Traffic},
     endpoint::{EndpointSocket, Sent},
     parallel::Parallelism,
     recv_buffers::RecvBuffers,
@@ -92,7 +92,7 @@ pub(super) struct Engine {
     /// Connections whose peer has migrated, with the new address.
     migrated: BTreeMap<LinkId, SocketAddr>,
     /// Connections that have lost packets, with their counters.
-    losses: BTreeMap<LinkId, PathStats>,
+    losses: BTreeMap<LinkId, Traffic>,
     /// Connections whose silence has begun (true) or ended (false).
     silences: VecDeque<(LinkId, bool)>,
     pub(super) stale_sources: StalePacketSources,
@@ -229,7 +229,7 @@ impl Engine {
     }
 
     /// Returns the next connection that has lost packets, with its counters.
-    pub(super) fn next_loss(&mut self) -> Option<(LinkId, PathStats)> {
+    pub(super) fn next_loss(&mut self) -> Option<(LinkId, Traffic)> {
         self.losses.pop_first()
     }
 
@@ -495,8 +495,8 @@ impl Engine {
                     if let Some(action) = conn.watch(now, watchdog::Event::Received) {
                         self.tcp.actions.push_back((id, action));
                     }
-                    if let Some(path) = conn.sample_loss(now) {
-                        self.losses.insert(id, path);
+                    if let Some(traffic) = conn.sample_loss(now) {
+                        self.losses.insert(id, traffic);
                     }
                     let elsewhere = conn.inner.remote_address() != meta.addr;
                     match self.parallelism.as_mut().filter(|_| !elsewhere) {

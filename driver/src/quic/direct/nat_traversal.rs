@@ -9,7 +9,7 @@ use mosaik_proto::{
     reach::{Report, Request, Route},
     time::{Instant, TimerQueue},
 };
-use quinn_proto::{Connection, PathStats};
+use quinn_proto::Connection;
 
 use super::{
     PolledDriver,
@@ -75,9 +75,9 @@ impl PolledDriver {
         while let Some((link, remote)) = self.engine.next_migrated() {
             self.events.push_back(Event::Reach(Request::Migrated { link, remote }));
         }
-        while let Some((link, path)) = self.engine.next_loss() {
-            let PathStats { sent_packets: sent, lost_packets: lost, .. } = path;
-            self.events.push_back(Event::Reach(Request::Loss { link, sent, lost }));
+        while let Some((link, traffic)) = self.engine.next_loss() {
+            let loss = Request::Loss { link, sent: traffic.sent, lost: traffic.lost };
+            self.events.push_back(Event::Reach(loss));
         }
         while let Some(id) = self.paths.stall_timers.pop_due(now) {
             let Some(flow) = self.links.get_mut(&id).and_then(|link| link.flow.as_mut()) else {

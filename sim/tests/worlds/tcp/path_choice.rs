@@ -169,6 +169,7 @@ fn tcp_26_a_node_for_tcp_only_sends_no_udp() -> Result<(), Failure> {
     stage.wait(45_000)?;
     assert_eq!([stage.way(a, seed), stage.way(b, seed), stage.way(other, a)], [Some(Way::Tcp); 3]);
     assert!(matches!(stage.way(other, b), Some(Way::Relayed { .. })));
+    assert_eq!(stage.way(other, seed), Some(Way::Direct), "reordering is no loss");
     assert_eq!([a, b].map(|host| stage.world().wire_bytes(host)), [0, 0]);
     Ok(())
 }

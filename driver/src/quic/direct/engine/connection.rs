@@ -9,7 +9,7 @@ use mosaik_proto::{
     time::Instant,
 };
 use quinn::VarInt;
-use quinn_proto::{Connection, ConnectionHandle, Event, PathStats, StreamEvent, StreamId};
+use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId};
 
 use super::handshake_timeout;
 use crate::quic::{config::IDLE_OFFERED, relay_socket};
@@ -20,6 +20,13 @@ pub(super) const BULK: usize = 48 * 1024;
 
 /// The interval at which the losses of an active connection are sampled.
 const LOSS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The bytes that a connection has sent and lost in all.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::quic) struct Traffic {
+    pub(in crate::quic) sent: u64,
+    pub(in crate::quic) lost: u64,
+}
 
 /// A QUIC connection with its handshake deadline and its state in the engine's queues.
 pub(super) struct Conn {
@@ -33,7 +40,7 @@ pub(super) struct Conn {
     pub(super) keep_alive: Option<KeepAliveTimer>,
     /// Set on an open link that this node has dialled over TCP.
     pub(super) watchdog: Option<Watchdog>,
-    /// When the losses were last sampled, and how many packets had been lost by then.
+    /// When the losses were last sampled, and how many bytes had been lost by then.
     losses: (Instant, u64),
     /// True if the node waits to be told of the next packet.
     pub(super) probed: bool,
@@ -127,15 +134,17 @@ impl Conn {
         std::mem::take(&mut self.probed) || was_silent
     }
 
-    /// Returns the counters of the path if a sample is due, and packets were lost since the last.
-    pub(super) fn sample_loss(&mut self, now: Instant) -> Option<PathStats> {
+    /// Returns the totals if a sample is due, and data was lost since the last. It counts bytes,
+    /// because mere reordering makes quinn count many packets with only an acknowledgement as lost.
+    pub(super) fn sample_loss(&mut self, now: Instant) -> Option<Traffic> {
         let (sampled, lost) = self.losses;
         if now.since(sampled) < LOSS_INTERVAL {
             return None;
         }
-        let path = self.inner.stats().path;
-        self.losses = (now, path.lost_packets);
-        (path.lost_packets > lost).then_some(path)
+        let stats = self.inner.stats();
+        let traffic = Traffic { sent: stats.udp_tx.bytes, lost: stats.path.lost_bytes };
+        self.losses = (now, traffic.lost);
+        (traffic.lost > lost).then_some(traffic)
     }
 
     /// Runs the keep-alive schedule. Returns true if the connection has become silent.
