@@ -6,10 +6,9 @@ use super::Engine;
 
 impl Engine {
     pub(in crate::quic) fn set_keep_alive(&mut self, id: LinkId, mode: KeepAlive) {
-        // A TCP connection is closed when it is silent (TCP-06), so its link keeps the short interval.
-        if self.tcp_remote(id).is_some() {
-            return;
-        }
+        // A TCP connection is closed when it is silent (TCP-06), so its link keeps a short interval.
+        let is_fixed = mode != KeepAlive::Challenged && self.tcp_remote(id).is_some();
+        let mode = if is_fixed { KeepAlive::Default } else { mode };
         if let Some(timer) = self.conns.get_mut(&id).and_then(|conn| conn.keep_alive.as_mut()) {
             timer.set_mode(mode);
             self.touch(id);
