@@ -10,8 +10,9 @@ use mosaik_sim::{
 use super::stage::{Node, Role::*, Stage, dialling, listening};
 
 const RTT_US: u64 = 10_000;
+/// A trial takes about 60 of the jumbo packets of these worlds, and six times as many on Ethernet.
 const LIMITS: [UdpLimit; 3] =
-    [UdpLimit::BytesPerSecond(30_000), UdpLimit::PacketsPerFlow(15), UdpLimit::PacketsPerFlow(200)];
+    [UdpLimit::BytesPerSecond(30_000), UdpLimit::PacketsPerFlow(15), UdpLimit::PacketsPerFlow(50)];
 
 fn between(a: HostId, b: HostId) -> Vec<(HostId, HostId)> {
     vec![(a, b), (b, a)]
