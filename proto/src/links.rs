@@ -327,9 +327,7 @@ impl LinksCore {
             trial_bytes: None,
         };
         if side == Side::Dialer {
-            if let Some(Steer::Upgrade { replaces, trial, .. }) = instruction {
-                self.plan_upgrade(env, link, &mut state, replaces, trial);
-            }
+            self.plan_upgrade(env, &mut state, instruction);
             self.steering.invited.extend(instruction.map(|_| (peer, link)));
             self.open_control(link, &mut state, out);
             self.arm_dial(peer);

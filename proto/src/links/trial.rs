@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Env, Link, LinksCore, Output, Phase, Timer, hello};
+use super::{Env, Link, LinksCore, Output, Phase, Steer, Timer, hello};
 use crate::{
     core::Outbox,
     discovery::Abilities,
@@ -23,20 +23,15 @@ impl LinksCore {
         })
     }
 
-    /// Marks a new outgoing connection as the replacement of a working one, if the peer can tell.
-    pub(super) fn plan_upgrade(
-        &mut self,
-        env: Env<'_>,
-        link: LinkId,
-        state: &mut Link,
-        replaces: LinkId,
-        needs_trial: bool,
-    ) {
+    /// Marks a new outgoing connection as the replacement of a working one, if it is one and the peer
+    /// can tell.
+    pub(super) fn plan_upgrade(&mut self, env: Env<'_>, state: &mut Link, steer: Option<Steer>) {
+        let Some(Steer::Upgrade { link, replaces, trial }) = steer else { return };
         if !self.supports_trials(replaces) {
             return;
         }
         state.trial_bytes = Some(0);
-        if needs_trial {
+        if trial {
             state.phase = Phase::Trial;
             let time = limits::TRIAL_TIME + limits::TRIAL_ROUND_TRIPS * state.rtt;
             self.timers.set(Timer::Handshake(link), Some(env.now.mono + time));
