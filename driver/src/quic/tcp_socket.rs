@@ -25,7 +25,7 @@ use mosaik_proto::{
     tcp::{
         expiry,
         segments::{Event, Segments},
-        watchdog::Action,
+        watchdog::WatchdogAction,
     },
     time::Instant,
     wire::CloseCode,
@@ -122,15 +122,15 @@ impl TcpSocket {
     }
 
     /// Executes an action of the watchdog of a link to this address.
-    pub(super) fn execute(&self, now: Instant, addr: SocketAddr, action: Action) {
+    pub(super) fn execute(&self, now: Instant, addr: SocketAddr, action: WatchdogAction) {
         let State { connections, spares, last_sent, broken, .. } = &mut *lock(&self.state);
         let spare = spares.remove(&addr);
         // The link has had no response, or only just now. So a first connection that has delivered
         // a packet has brought that response, or else leads to another node.
         let first = connections.get_mut(&addr);
         let table = match (action, first) {
-            (Action::Settle, Some(first)) if first.has_delivered => return,
-            (Action::Settle, _) => {
+            (WatchdogAction::Settle, Some(first)) if first.has_delivered => return,
+            (WatchdogAction::Settle, _) => {
                 if spare.and_then(|spare| connections.insert(addr, spare)).is_some()
                     && !self.report(now, addr, Event::Stalled)
                 {
@@ -139,12 +139,12 @@ impl TcpSocket {
                 }
                 return;
             }
-            (Action::DialSpare, Some(first)) => {
+            (WatchdogAction::DialSpare, Some(first)) => {
                 first.has_delivered = false;
                 spares
             }
-            (Action::Reconnect, Some(first)) if !first.has_delivered => spares,
-            (Action::DialSpare | Action::Reconnect, _) => connections,
+            (WatchdogAction::Reconnect, Some(first)) if !first.has_delivered => spares,
+            (WatchdogAction::DialSpare | WatchdogAction::Reconnect, _) => connections,
         };
         let Some(tcp) = &self.dialler else { return };
         tracing::debug!(%addr, ?action, "no response over TCP; dialling again");

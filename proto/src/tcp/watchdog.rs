@@ -45,7 +45,7 @@ pub enum Event {
 
 /// What the transport has to do. It pings the link after each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum WatchdogAction {
     /// Dial a spare connection in place of any earlier one, and send all packets on both.
     DialSpare,
     /// Replace the connection that has ended or has led to another node.
@@ -56,7 +56,7 @@ pub enum Action {
 
 impl Watchdog {
     /// Handles an event. `rtt` is the link's round-trip time.
-    pub fn handle(&mut self, now: Instant, rtt: Duration, event: Event) -> Option<Action> {
+    pub fn handle(&mut self, now: Instant, rtt: Duration, event: Event) -> Option<WatchdogAction> {
         if event == Event::Timeout && self.deadline(rtt).is_none_or(|at| now < at) {
             return None;
         }
@@ -71,23 +71,23 @@ impl Watchdog {
             (State::Waiting(_), Event::Received) => (State::Answered, None),
             (State::Waiting(_), Event::Timeout) => {
                 self.relapses += 1;
-                (recovering(0, 0), Some(Action::DialSpare))
+                (recovering(0, 0), Some(WatchdogAction::DialSpare))
             }
             (State::Answered | State::Waiting(_), Event::Broken) => {
-                (recovering(0, 0), Some(Action::Reconnect))
+                (recovering(0, 0), Some(WatchdogAction::Reconnect))
             }
             (State::Recovering { .. }, Event::Received) => {
                 self.recovered = now;
-                (State::Answered, Some(Action::Settle))
+                (State::Answered, Some(WatchdogAction::Settle))
             }
             (State::Recovering { timeouts, strays, .. }, Event::Timeout) => {
-                (recovering(timeouts + 1, strays), Some(Action::DialSpare))
+                (recovering(timeouts + 1, strays), Some(WatchdogAction::DialSpare))
             }
             // A load balancer has chosen another backend, and may choose the right one next.
             (State::Recovering { timeouts, strays, .. }, Event::Stray | Event::Broken)
                 if strays < limits::TCP_BACKENDS =>
             {
-                (recovering(timeouts, strays + 1), Some(Action::Reconnect))
+                (recovering(timeouts, strays + 1), Some(WatchdogAction::Reconnect))
             }
             (state, _) => (state, None),
         };
@@ -118,7 +118,7 @@ mod tests {
 
     const RTT: Duration = Duration::from_millis(10);
 
-    fn step(watchdog: &mut Watchdog, millis: u64, event: Event) -> Option<Action> {
+    fn step(watchdog: &mut Watchdog, millis: u64, event: Event) -> Option<WatchdogAction> {
         watchdog.handle(Instant::from_millis(millis), RTT, event)
     }
 
@@ -133,9 +133,9 @@ mod tests {
         assert_eq!(step(watchdog, 119, Event::Timeout), None);
         for at in [120, 350, 780] {
             assert_eq!(deadline(watchdog), Some(at));
-            assert_eq!(step(watchdog, at, Event::Timeout), Some(Action::DialSpare));
+            assert_eq!(step(watchdog, at, Event::Timeout), Some(WatchdogAction::DialSpare));
         }
-        assert_eq!(step(watchdog, 800, Event::Received), Some(Action::Settle));
+        assert_eq!(step(watchdog, 800, Event::Received), Some(WatchdogAction::Settle));
         assert_eq!(deadline(watchdog), None);
     }
 
@@ -154,9 +154,9 @@ mod tests {
     fn tcp_23_only_so_many_other_backends_are_skipped_at_once() {
         let watchdog = &mut Watchdog::default();
         assert_eq!(step(watchdog, 0, Event::Stray), None);
-        assert_eq!(step(watchdog, 0, Event::Broken), Some(Action::Reconnect));
+        assert_eq!(step(watchdog, 0, Event::Broken), Some(WatchdogAction::Reconnect));
         for _ in 0..limits::TCP_BACKENDS {
-            assert_eq!(step(watchdog, 0, Event::Stray), Some(Action::Reconnect));
+            assert_eq!(step(watchdog, 0, Event::Stray), Some(WatchdogAction::Reconnect));
         }
         assert_eq!(step(watchdog, 0, Event::Stray), None);
     }

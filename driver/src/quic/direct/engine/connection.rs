@@ -168,7 +168,7 @@ impl Conn {
         &mut self,
         now: Instant,
         event: watchdog::Event,
-    ) -> Option<watchdog::Action> {
+    ) -> Option<watchdog::WatchdogAction> {
         self.watchdog.take_if(|_| self.inner.is_closed());
         self.watchdog.as_mut()?.handle(now, self.inner.rtt(), event)
     }

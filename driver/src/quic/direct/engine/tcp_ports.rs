@@ -8,7 +8,7 @@ use std::{
 
 use mosaik_proto::{
     ids::LinkId,
-    tcp::watchdog::{Action, Event, Watchdog},
+    tcp::watchdog::{Event, Watchdog, WatchdogAction},
     time::Instant,
 };
 
@@ -25,7 +25,7 @@ pub(super) struct TcpPorts {
     /// The dialled addresses from which packets of no connection have arrived.
     strays: BTreeSet<SocketAddr>,
     /// The actions of watchdogs that the owner has not executed yet.
-    pub(super) actions: VecDeque<(LinkId, Action)>,
+    pub(super) actions: VecDeque<(LinkId, WatchdogAction)>,
 }
 
 impl TcpPorts {
@@ -87,7 +87,7 @@ impl Engine {
     }
 
     /// Returns the next action of a watchdog.
-    pub(in crate::quic) fn next_tcp_action(&mut self) -> Option<(LinkId, Action)> {
+    pub(in crate::quic) fn next_tcp_action(&mut self) -> Option<(LinkId, WatchdogAction)> {
         self.tcp.actions.pop_front()
     }
 
