@@ -52,6 +52,7 @@
 
 mod binding;
 mod carrier;
+mod carrier_setup;
 mod channel;
 mod checked_streams;
 mod collections;
