@@ -77,6 +77,7 @@ fn links_connect_carry_channels_and_report_refusals() {
 
     let channel = Protocol::Stream.channel(9);
     pair.send(0, Input::Open { link: LINK, channel, protocol: Protocol::Stream });
+    pair.send(0, Input::CarriesCalls(channel));
     pair.send(0, Input::Write { channel, head: Head::new(), body: "data".into() });
     find!(pair.take(1), Output::Data { chunk, .. } if chunk == "data");
     pair.send(0, Input::CloseChannel { channel, code: CloseCode::SUCCESS });
