@@ -319,6 +319,11 @@ impl StreamsCore {
         for id in self.shared.followers.of(&peer).collect::<Vec<_>>() {
             self.with_consumer(env, id, out, |consumer, cx| consumer.on_disconnected(&peer, cx));
         }
+        for (id, subscription) in self.shared.subscribers.of(&peer).collect::<Vec<_>>() {
+            self.with_producer(env, id, out, |producer, cx| {
+                producer.on_disconnected(subscription, cx);
+            });
+        }
     }
 
     // --- channels --------------------------------------------------------------------------

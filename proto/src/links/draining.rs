@@ -1,7 +1,8 @@
 //! Connections that a better one has replaced, and that stay open until their calls have ended
 //! (LINK-41).
 //!
-//! To all other cores such a connection has closed. Only its call channels remain.
+//! To all other cores such a connection has closed. Only its call channels remain, which include
+//! those of workers.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 

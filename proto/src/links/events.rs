@@ -65,7 +65,7 @@ pub enum Input {
     SendControl { link: LinkId, kind: u8, payload: Bytes },
     /// Another core opens a channel, with an id that no other channel has had.
     Open { link: LinkId, channel: ChannelId, protocol: Protocol },
-    /// A channel carries calls, or a relayed link that may have some. They would run again if a
+    /// A channel carries calls or jobs, or a relayed link that may have some. They would run again if a
     /// change of path closed it (LINK-41).
     #[doc(hidden)]
     CarriesCalls(ChannelId),

@@ -344,6 +344,7 @@ impl Router {
             S::Want(peer) => links::Input::Want { interest, peer, addrs: Vec::new() },
             S::Unwant(peer) => links::Input::Unwant { interest, peer },
             S::Open { link, channel } => self.open(interest, link, channel),
+            S::CarriesJobs(channel) => links::Input::CarriesCalls(channel),
             S::Write { channel, head, body } => links::Input::Write { channel, head, body },
             S::Close { channel, code } => self.close(channel, code),
             S::Deliver(delivery) => return out.push(Action::Deliver(delivery).into()),

@@ -235,6 +235,9 @@ impl Consumer {
             incoming.phase = Phase::Unlinked;
             return cx.set_timer(timer, None);
         };
+        if self.group.is_some() {
+            cx.mark_jobs(channel);
+        }
         incoming.phase = Phase::Subscribing(channel, FrameReader::new());
         let (head, body) = first_frame(incoming, &self.config, self.group.as_ref(), self.tracked);
         cx.write(channel, head, body);
@@ -260,7 +263,9 @@ impl Consumer {
         if reason.is_move() && self.begin_migration(peer, cx) {
             return;
         }
-        if let DownReason::Closed(code) = reason {
+        if let DownReason::Closed(code) = reason
+            && !reason.is_move()
+        {
             cx.refused((Direction::In, self.config.stream, *peer), By::Them, code);
         }
         if reason == DownReason::Finished {

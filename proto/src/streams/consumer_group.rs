@@ -220,6 +220,11 @@ impl ConsumerGroup {
         self.dead_letter_undecodable(now);
     }
 
+    /// Returns true if a worker has unconfirmed jobs.
+    pub(super) fn is_busy(&self, id: SubscriptionId) -> bool {
+        self.workers.get(&id).is_some_and(|worker| !worker.jobs.is_empty())
+    }
+
     /// Records whether a worker's channel is full.
     pub(super) fn block(&mut self, id: SubscriptionId, blocked: bool) {
         if let Some(worker) = self.workers.get_mut(&id)

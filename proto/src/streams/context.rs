@@ -190,6 +190,13 @@ impl<'a> Cx<'a> {
         Some(channel)
     }
 
+    /// Keeps a worker's channel open when its link is replaced by a better one (LINK-41).
+    pub(super) fn mark_jobs(&mut self, channel: ChannelId) {
+        if !self.shared.loopback.contains(channel) {
+            self.out.push(Output::CarriesJobs(channel));
+        }
+    }
+
     #[inline]
     pub(super) fn write(&mut self, channel: ChannelId, head: Head, body: Bytes) {
         if self.shared.loopback.contains(channel) {

@@ -222,6 +222,9 @@ pub enum Output {
     Unwant(PeerId),
     /// To links: open a channel.
     Open { link: LinkId, channel: ChannelId },
+    /// To links: a channel carries jobs, which would run again if a change of path closed it.
+    #[doc(hidden)]
+    CarriesJobs(ChannelId),
     /// To links: write to a channel.
     Write { channel: ChannelId, head: Head, body: Bytes },
     /// To links: end a channel.

@@ -56,6 +56,8 @@ pub(super) struct Outgoing {
     pub(super) earlier: Credit,
     /// True while the channel is closed and the consumer is expected to resume on a new connection.
     pub(super) migrating: bool,
+    /// True if this worker's channel belongs to a link that a better one has replaced (LINK-41).
+    pub(super) is_on_old_link: bool,
     /// Bytes written and not drained.
     undrained: u64,
     /// Since when sending has been blocked by missing credit or a full channel.
@@ -109,6 +111,7 @@ impl Outgoing {
             sent: Credit::default(),
             earlier: Credit::default(),
             migrating: false,
+            is_on_old_link: false,
             undrained: 0,
             stalled_since: None,
             reads_asks: false,

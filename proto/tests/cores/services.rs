@@ -107,6 +107,14 @@ fn streams_deliver_flush_and_return_items() {
     pair.send(0, Input::Request(Request::Await { producer, upto: 1 }));
     find!(pair.take(0), Output::Report(Report::Arrived { upto: 1, .. }));
     find!(pair.send(1, Input::CloseConsumer(consumer)).take(1), Output::Unwant(_));
+
+    let worker = ConsumerId(2);
+    pair.send(1, Input::Request(Request::Share { consumer: worker, crew: "workers".into() }));
+    pair.send(1, Input::OpenConsumer { consumer: worker, config: ConsumerConfig::new(stream) });
+    for at in [0, 1] {
+        find!(pair.take(at), Output::CarriesJobs(_));
+    }
+    pair.send(1, Input::CloseConsumer(worker));
     pair.send(0, Input::Disconnected { peer: id("b"), link: LINK });
     find!(pair.send(0, Input::CloseProducer(producer)).wait(60).take(0), Output::Finished(_));
 

@@ -44,6 +44,7 @@ impl Producer {
         let mut worker = Outgoing::new(peer, entry, channel, reader, &subscribe, begin)
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
         worker.group = Some(Arc::clone(&name));
+        cx.mark_jobs(channel);
         // Items of a worker have no order, so there is no first one.
         let subscription = self.register(None, worker, 0, cx);
         if let Some(group) = self.groups.get_mut(&name) {
@@ -194,6 +195,7 @@ impl Producer {
             }
             _ => return self.on_violation(subscription, cx),
         }
+        self.move_if_idle(subscription, cx);
         self.advance_groups(cx);
     }
 

@@ -1,5 +1,5 @@
 //! Connection migration at the producer: a consumer stays listed and keeps applying backpressure
-//! (REACH-16).
+//! (REACH-16), and a worker finishes its jobs on the old connection (LINK-41).
 
 use super::{Outgoing, Producer};
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
         frames::{Credit, Subscribe},
         terms::End,
     },
+    wire::CloseCode,
 };
 
 impl Producer {
@@ -31,6 +32,32 @@ impl Producer {
                 );
             }
             _ => self.end(subscription, End::Down(reason), cx),
+        }
+    }
+
+    /// Handles the end of a subscriber's link. If a worker's channel is still open, the link drains.
+    pub(in crate::streams) fn on_disconnected(
+        &mut self,
+        subscription: SubscriptionId,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(consumer) = self.consumers.get_mut(&subscription) {
+            consumer.is_on_old_link = consumer.group.is_some();
+            self.move_if_idle(subscription, cx);
+        }
+    }
+
+    /// Makes a worker subscribe again on the new link, once it holds no job. Until then it gets
+    /// further jobs, because it may need those to finish the ones that it has.
+    pub(super) fn move_if_idle(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
+        let Some(worker) = self.consumers.get(&subscription) else { return };
+        if !worker.is_on_old_link {
+            return;
+        }
+        let group = worker.group.as_ref().and_then(|name| self.groups.get(name));
+        if !group.is_some_and(|group| group.is_busy(subscription)) {
+            cx.close(worker.channel, CloseCode::MOVED);
+            self.end(subscription, End::Down(DownReason::Local(CloseCode::MOVED)), cx);
         }
     }
 

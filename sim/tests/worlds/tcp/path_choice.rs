@@ -124,6 +124,21 @@ fn running_calls_survive_a_change_of_the_path_to_their_relay() -> Result<(), Fai
     stage.grows(1_000, |notes| notes.calls)
 }
 
+/// LINK-41: either end may be the dialler, and the worker is never idle before the last job.
+#[test]
+fn held_jobs_survive_the_way_from_tcp_to_udp() -> Result<(), Failure> {
+    for roles in [[&[SendsJobs], &[Works]], [&[Works], &[SendsJobs]]] {
+        let mut stage = Stage::new(9, RTT_US);
+        let seed = stage.add(listening(roles[0]));
+        let node = stage.add_with_tcp_seed(dialling(roles[1]));
+        stage.within(7_000, |stage| stage.way(node, seed) == Some(Way::Direct))?;
+        assert!((1..80).contains(&stage.notes().jobs), "the link moves while jobs run");
+        stage.within(60_000, |stage| stage.notes().jobs == 80)?;
+        stage.within(8_000, |stage| stage.world().tcp_sockets() == 1)?;
+    }
+    Ok(())
+}
+
 /// TCP-22: the leader is the dialler of none, one or both of its links.
 #[test]
 fn connections_that_go_silent_or_are_reset_cause_no_election() -> Result<(), Failure> {

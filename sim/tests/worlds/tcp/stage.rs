@@ -33,6 +33,10 @@ pub(super) enum Role {
     Idles,
     /// Serves calls that take 3 s, and starts five of them per second at another node.
     CallsSlowly,
+    /// Sends a job every 100 ms, 80 in all.
+    SendsJobs,
+    /// Works on each job for 3 s.
+    Works,
 }
 
 /// The settings of a node.
@@ -61,6 +65,8 @@ pub(super) struct Notes {
     pub(super) items: u64,
     pub(super) calls: u64,
     served: u64,
+    /// The jobs that were confirmed.
+    pub(super) jobs: u64,
     /// The slow calls that have begun to run, by their callers and numbers.
     begun: BTreeSet<(usize, u64)>,
     /// The voter that is to take over as the leader.
@@ -274,6 +280,30 @@ async fn play(host: Host, network: Network, role: Role, board: Board) {
         Role::Votes => vote(host, network, board).await,
         Role::Idles => idle(host, network, board).await,
         Role::CallsSlowly => call_slowly(host, network, board).await,
+        Role::SendsJobs => send_jobs(host, network).await,
+        Role::Works => work(host, network, board).await,
+    }
+}
+
+async fn send_jobs(host: Host, network: Network) {
+    let producer = network.streams().produce::<u64>();
+    for number in 0..80 {
+        producer.send(number).await.expect("the producer is open");
+        host.sleep(Duration::from_millis(100)).await;
+    }
+    host.stopping().await;
+}
+
+async fn work(host: Host, network: Network, board: Board) {
+    let mut worker = network.streams().consumer::<u64>().shared("workers").build();
+    while let Some(job) = worker.next().await {
+        assert_eq!(job.deliveries(), 1, "job {} runs once", *job);
+        let (sleeper, board) = (host.clone(), board.clone());
+        host.spawn(async move {
+            sleeper.sleep(Duration::from_secs(3)).await;
+            job.confirm();
+            board.notes().jobs += 1;
+        });
     }
 }
 
