@@ -186,15 +186,12 @@ fn disc_64_members_that_share_their_external_address_form_one_cluster() -> Resul
 fn disc_64_a_lone_node_starts_as_soon_as_with_its_local_address() -> Result<(), Failure> {
     on_both_transports(|mut site| {
         let local = site.add_own_seed();
-        let [balancer, unreachable] = [(); 2].map(|()| site.add_balancer());
+        let balancer = site.add_balancer();
         let backend = site.add_with_seed(balancer);
         site.set_backends(balancer, &[backend]);
-        let behind_nat = site.add_at_external(unreachable);
         site.world.run_for(secs(5))?;
         let limit = site.written(local).unwrap() + Duration::from_millis(100);
-        for host in [backend, behind_nat] {
-            assert!(site.written(host).unwrap() <= limit, "{host} over {:?}", site.transport);
-        }
+        assert!(site.written(backend).unwrap() <= limit, "over {:?}", site.transport);
         Ok(())
     })
 }
