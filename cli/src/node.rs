@@ -336,12 +336,21 @@ fn announce(network: &Network, arguments: &Arguments) {
     let EndpointAddr { id, addrs } = network.local().addr();
     let mut seeds: Vec<_> = addrs.iter().map(|addr| format!("{id}@{addr}")).collect();
     seeds.extend(network.reachability().tcp.iter().map(|addr| format!("{id}@tcp://{addr}")));
-    let text = format!(
-        "This is {id} in the network {}.\nBootstrap other nodes from this host's name and port, or from:\n  {}",
-        arguments.network,
-        seeds.join("\n  ")
-    );
+    let text = format!("This is {id} in the network {}.\n{}", arguments.network, advice(&seeds));
     print_event(arguments, &text, &json!({ "event": "started", "id": id, "bootstrap": seeds }));
+}
+
+/// Tells how other nodes can bootstrap from a node with these addresses.
+fn advice(seeds: &[String]) -> String {
+    if seeds.is_empty() {
+        return "It advertises no address, so other hosts cannot bootstrap from it. With \
+                --tcp-only, add --listen-tcp PORT."
+            .into();
+    }
+    format!(
+        "Bootstrap other nodes from this host's name and port, or from:\n  {}",
+        seeds.join("\n  ")
+    )
 }
 
 /// Prints an event. Write errors are ignored, so the node keeps running without a reader.
@@ -356,6 +365,12 @@ fn print_event(arguments: &Arguments, text: &str, json: &serde_json::Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_without_addresses_is_not_offered_as_a_seed() {
+        assert!(advice(&[]).contains("--listen-tcp"));
+        assert!(advice(&["id@10.0.0.1:1".into()]).ends_with("or from:\n  id@10.0.0.1:1"));
+    }
 
     #[test]
     fn a_port_alone_listens_on_both_address_families() {

@@ -65,6 +65,21 @@ async fn nodes_on_tokio_and_smol_connect_over_tcp_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tcp_26_nodes_for_tcp_only_are_found_on_their_own_host() {
+    let (id, books) = (NetworkId::random(), driver::book::Books::isolated());
+    let builder = || Network::builder(id).with_books(books.clone());
+    let server = builder().with_tcp_only(true).build().await.expect("a node");
+    let handler = server.functions().handler().with_function_id("double");
+    let _handler = handler.serve(|n: u64, _| async move { Ok::<_, ()>(2 * n) }).expect("served");
+    for is_tcp_only in [true, false] {
+        let node = builder().with_tcp_only(is_tcp_only).build().await.expect("a node");
+        let double = node.functions().caller::<u64, u64, ()>().with_function_id("double").build();
+        assert_eq!(soon(double.call(21)).await.expect("a response"), 42);
+    }
+    assert!(server.local().addr().addrs.is_empty(), "other hosts learn no UDP address");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tcp_06_strangers_are_limited_in_number_and_time() {
     let limits = LinkLimits { handshakes_per_ip: 2, ..LinkLimits::default() };
     let builder = Network::builder(NetworkId::random()).with_discovery(no_auto_bootstrap());

@@ -142,6 +142,10 @@ impl Peers for Snapshot<'_> {
         is_listed || self.reach.status.read(|status| status.external.contains(&addr))
     }
 
+    fn has_external_tcp(&self) -> bool {
+        self.reach.status.read(|status| status.has_external_tcp)
+    }
+
     fn advertises(&self, peer: &PeerId, addr: Address) -> Option<bool> {
         // A monitoring client bootstraps nothing, so one peer at an address is enough for it.
         if self.local.is_guest() {

@@ -18,6 +18,8 @@ pub(crate) struct Handler {
     shared: Arc<Shared>,
     books: Books,
     record: Record,
+    /// The UDP addresses of a node for TCP only. Its entry has none, but they work on this host.
+    host_addrs: Option<BTreeSet<SocketAddr>>,
     /// The node's publication on this host, or `None` once the node has stopped.
     publication: Option<Publication>,
     /// The subscription on this host, and the discovery ids that the node had when it began.
@@ -37,6 +39,7 @@ impl Handler {
             shared: Arc::clone(shared),
             books,
             record,
+            host_addrs: None,
             look: None,
             lan: BTreeMap::new(),
         }
@@ -50,9 +53,23 @@ impl Handler {
         }
     }
 
+    /// Publishes these addresses to this host, in place of those of the node's entry (TCP-26).
+    pub(crate) fn publish_on_host(&mut self, interfaces: &BTreeSet<SocketAddr>) {
+        self.host_addrs = Some(interfaces.clone());
+        self.publish();
+    }
+
+    /// Updates the addresses of [`publish_on_host`](Self::publish_on_host), if there are any.
+    pub(crate) fn on_interfaces(&mut self, interfaces: &BTreeSet<SocketAddr>) {
+        if self.host_addrs.is_some() {
+            self.publish_on_host(interfaces);
+        }
+    }
+
     fn publish(&self) {
         if let Some(publication) = &self.publication {
-            publication.update(self.record.clone());
+            let addrs = self.host_addrs.as_ref().unwrap_or(&self.record.addrs).clone();
+            publication.update(Record { addrs, ..self.record });
         }
         for (id, (publication, _)) in &self.lan {
             publication.update(Record { network: Some(*id), ..self.record.clone() });

@@ -7,6 +7,7 @@ use mosaik_proto::{
     address::Address,
     discovery,
     node::{Action, Event, Output},
+    reach::{Request, race::Transports},
     streams::{Change, Report},
 };
 
@@ -18,6 +19,10 @@ impl<R: Runtime> EventLoop<R> {
     pub(super) fn observe(&mut self, event: &Event) {
         match event {
             Event::LocalEntry(entry) => self.books.on_local_entry(entry),
+            Event::Reach(Request::Start { config, interfaces }) if config.is_host_only_on_udp() => {
+                self.books.publish_on_host(interfaces);
+            }
+            Event::Reach(Request::Interfaces(interfaces)) => self.books.on_interfaces(interfaces),
             Event::Admission(_) => {
                 self.books.on_admission();
                 // The tasks for the DHT and port mapping read the policy when they wake.
@@ -127,8 +132,12 @@ impl<R: Runtime> EventLoop<R> {
         let urgent = self.node.is_missing_member(&peer);
         // The released action carries only UDP addresses.
         let mut addrs: Vec<_> = addrs.into_iter().map(Address::Udp).collect();
-        addrs.extend(self.node.last_addresses(&peer).into_iter().filter(|addr| addr.is_tcp()));
         let transports = self.node.transports(&peer);
+        if transports == Transports::TcpOrHost {
+            // The records of peers on other hosts have loopback addresses too.
+            addrs.clear();
+        }
+        addrs.extend(self.node.last_addresses(&peer).into_iter().filter(|addr| addr.is_tcp()));
         self.links.dial(peer, addrs, urgent, transports, self.books.resolver(peer));
     }
 }

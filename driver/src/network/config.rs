@@ -160,6 +160,13 @@ impl Config {
         for peer in self.discovery.core.bootstrap.extract_if(.., |peer| !peer.addrs.is_empty()) {
             sources.names.extend(peer.addrs.iter().map(|addr| Name::tcp_at(peer.id, *addr)));
         }
+        if self.reach.tcp.is_empty() && sources.names.is_empty() {
+            tracing::warn!(
+                "this node uses only TCP, but has neither a TCP address nor a seed with an address, \
+                 so only nodes on this host can find it; add `with_tcp_address` (`--listen-tcp`) or \
+                 `with_bootstrap` (`--bootstrap`)"
+            );
+        }
     }
 
     /// Returns the secret key that the node authenticates with.

@@ -116,6 +116,11 @@ impl TcpSocket {
         state.connections.is_empty() && state.spares.is_empty()
     }
 
+    /// Returns true if the current connection to an address was accepted or refused.
+    pub(super) fn has_contact(&self, addr: SocketAddr) -> bool {
+        lock(&self.state).connections.get(&addr).is_some_and(|connection| connection.has_contact)
+    }
+
     /// Takes the dialled addresses whose connections have broken after they had worked.
     pub(super) fn take_broken(&self) -> BTreeSet<SocketAddr> {
         std::mem::take(&mut lock(&self.state).broken)

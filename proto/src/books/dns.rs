@@ -15,7 +15,7 @@ use alloc::{
 };
 use core::{net::SocketAddr, time::Duration};
 
-use self::sampler::Sampler;
+use self::sampler::{Doubt, HAIRPIN_WAIT, Sampler};
 use crate::{
     address::{Address, TCP_PREFIX},
     core::{Core, Outbox},
@@ -69,6 +69,12 @@ pub trait Peers {
     #[doc(hidden)]
     fn is_external(&self, addr: Address) -> bool {
         let _ = addr;
+        false
+    }
+
+    /// Returns true if an external address was configured for TCP, and not only inferred from UDP.
+    #[doc(hidden)]
+    fn has_external_tcp(&self) -> bool {
         false
     }
 
@@ -127,7 +133,10 @@ pub struct SeedFinder {
     /// True if the driver executes [`Operation::IdentifyInNewFlow`].
     has_new_flows: bool,
     resolving: bool,
-    probes: usize,
+    /// The number of running probes of each address that has any.
+    probes: BTreeMap<SocketAddr, usize>,
+    /// The doubt that was last logged.
+    doubt: Option<Doubt>,
     /// The current search, while a peer is missing.
     search: Option<Search>,
     /// The problems that were logged during the current search.
@@ -155,7 +164,8 @@ impl SeedFinder {
             samplers: BTreeMap::new(),
             has_new_flows: false,
             resolving: false,
-            probes: 0,
+            probes: BTreeMap::new(),
+            doubt: None,
             search: None,
             logged: BTreeSet::new(),
             lookups: None,
@@ -268,7 +278,7 @@ impl SeedFinder {
 
     /// Probes all missing addresses at once, so that a dead one does not delay the others.
     fn probe_missing(&mut self, now: Instant, peers: &dyn Peers, out: &mut Outbox<Operation>) {
-        if self.probes >= PROBES_MAX {
+        if !self.may_probe() {
             return;
         }
         let me = peers.local().id;
@@ -278,14 +288,14 @@ impl SeedFinder {
         let missing = self.seed.addrs.iter().flatten().filter(|(_, answer)| is_missing(answer));
         for addr in missing.map(|(addr, _)| *addr).collect::<Vec<_>>() {
             // A node behind a NAT may be unable to dial its own external address, so it counts as
-            // the answer. The sampler finds out whether other nodes have that address too.
+            // the answer. The sampler makes groups wait until that is plausible.
             if is_ours(self.address(addr), peers) {
                 self.on_identified(now, addr, Ok(me), peers, out);
                 if self.answer(addr) == Some(me) || peers.is_local(self.address(addr)) {
                     continue;
                 }
             }
-            self.probes += 1;
+            *self.probes.entry(addr).or_default() += 1;
             out.push(Operation::Identify(addr));
             let new_flows = match self.samplers.get_mut(&addr) {
                 Some(sampler) if sampler.is_shared() => sampler.next_burst(),
@@ -295,9 +305,13 @@ impl SeedFinder {
         }
     }
 
+    fn may_probe(&self) -> bool {
+        self.probes.values().sum::<usize>() < PROBES_MAX
+    }
+
     fn probe_in_new_flows(&mut self, addr: SocketAddr, count: usize, out: &mut Outbox<Operation>) {
-        if self.has_new_flows && self.probes < PROBES_MAX {
-            self.probes += count;
+        if self.has_new_flows && count > 0 && self.may_probe() {
+            *self.probes.entry(addr).or_default() += count;
             out.extend(core::iter::repeat_n(Operation::IdentifyInNewFlow(addr), count));
         }
     }
@@ -323,12 +337,18 @@ impl SeedFinder {
                 peers.advertises(&peer, address).map(|is_listed| !is_listed)
             };
             let Some(sampler) = self.samplers.get_mut(&addr) else { continue };
-            let count = sampler.poll(now, is_shared, peers);
+            let count = sampler.poll(now, is_shared, self.probes.contains_key(&addr), peers);
             self.probe_in_new_flows(addr, count, out);
         }
         let is_sampling = self.samplers.values().any(|sampler| sampler.delays_bootstrap(now));
-        if core::mem::replace(&mut self.seed.is_sampling, is_sampling) != is_sampling {
+        let doubt = self.samplers.values().find_map(Sampler::doubt);
+        if (self.seed.is_sampling, self.seed.may_hide_peers) != (is_sampling, doubt.is_some()) {
+            self.seed.is_sampling = is_sampling;
+            self.seed.may_hide_peers = doubt.is_some();
             out.push(Operation::Update(self.seed.clone()));
+        }
+        if core::mem::replace(&mut self.doubt, doubt) != doubt {
+            out.extend(doubt.map(describe).map(Operation::Warn));
         }
         self.samplers.values().filter_map(|sampler| sampler.deadline(now)).min()
     }
@@ -368,6 +388,26 @@ impl SeedFinder {
         };
         if is_chosen {
             *answer = SeedAnswer::Peer(peer);
+        }
+    }
+
+    fn on_probe_ended(
+        &mut self,
+        addr: SocketAddr,
+        result: Result<PeerId, DialError>,
+        peers: &dyn Peers,
+    ) {
+        match self.probes.get_mut(&addr) {
+            Some(running) if *running > 1 => *running -= 1,
+            _ => _ = self.probes.remove(&addr),
+        }
+        // A gateway that forwards only UDP may refuse TCP for ever.
+        let is_meaningful = !self.address(addr).is_tcp() || peers.has_external_tcp();
+        let Some(sampler) = self.samplers.get_mut(&addr) else { return };
+        match result {
+            Ok(_) => sampler.on_response(),
+            Err(DialError::Closed(_)) => sampler.on_failure(is_meaningful),
+            Err(_) => sampler.on_failure(false),
         }
     }
 
@@ -432,6 +472,24 @@ impl SeedFinder {
     }
 }
 
+/// Returns the text of an [`Operation::Warn`].
+fn describe(doubt: Doubt) -> String {
+    match doubt {
+        Doubt::Silence => format!(
+            "is an external address of this node, and does not respond. After {} s the node assumes \
+             a NAT without hairpinning, and counts as that seed. If it is a load balancer that is \
+             down, new groups then form a second cluster unless they have founders",
+            HAIRPIN_WAIT.as_secs()
+        ),
+        Doubt::MissingBackends => {
+            "stands for this node, but connections to it fail, so it may be a \
+            load balancer in front of other nodes, for which new groups wait: check it and its \
+            backends, or use `with_solo_bootstrap` if this is the only node"
+                .into()
+        }
+    }
+}
+
 /// Returns true if many nodes share the seed, and close their idle links.
 fn is_large(peers: &dyn Peers) -> bool {
     peers.count() > limits::FULL_MESH_PEERS && !peers.is_alone()
@@ -452,11 +510,8 @@ impl Core for SeedFinder {
             Event::Moved => self.search = None,
             Event::Resolved(result) => self.on_resolved(now, result, peers, out),
             Event::Identified(addr, result) => {
-                self.probes = self.probes.saturating_sub(1);
                 self.on_identified(now, addr, result, peers, out);
-                if result.is_ok() {
-                    self.samplers.entry(addr).and_modify(Sampler::on_response);
-                }
+                self.on_probe_ended(addr, result, peers);
             }
         }
         let next_attempt = self.check(now, peers, out);

@@ -117,6 +117,9 @@ impl Seeds {
             if hosts == 0 {
                 self.unknown.push(seed.name.clone());
             }
+            if seed.may_hide_peers {
+                self.unknown.push(format!("{} (other nodes at this address)", seed.name));
+            }
             let text = |addr: &SocketAddr| match hosts {
                 1 => seed.name.clone(),
                 _ => format!("{} ({})", seed.name, addr.ip()),
@@ -142,13 +145,16 @@ pub struct NamedSeed {
     pub addrs: Option<BTreeMap<SocketAddr, SeedAnswer>>,
     /// True while further probes may find more peers at an address (DISC-64).
     pub(crate) is_sampling: bool,
+    /// True while an address stands for this node although probes of it fail. The peers that those
+    /// may be meant for count as one missing seed (DISC-64).
+    pub(crate) may_hide_peers: bool,
 }
 
 impl NamedSeed {
     /// A seed that has not been resolved yet.
     #[must_use]
     pub const fn new(name: String, pinned: Option<PeerId>) -> Self {
-        Self { name, pinned, addrs: None, is_sampling: false }
+        Self { name, pinned, addrs: None, is_sampling: false, may_hide_peers: false }
     }
 
     /// Returns one address for each host of this name that has not answered or fails `present`. A

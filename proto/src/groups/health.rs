@@ -5,6 +5,7 @@ use core::fmt::Write as _;
 
 use super::{Cursor, Index, InvalidTiming, MissingSeeds, SetAside, StoreFault};
 use crate::{
+    address::TCP_PREFIX,
     ids::PeerId,
     raft::{Lag, Lineage, Role, Seat, Term},
     refusals::Refusal,
@@ -214,8 +215,8 @@ pub enum Blocked {
     /// The group does not bootstrap before the node has reached its configured seeds.
     #[error(
         "waiting for seeds before bootstrapping: {} reached, {} required, missing {}; start them, or \
-         check their addresses and that UDP traffic reaches them",
-        .0.reached, .0.needed, .0.missing.join(", ")
+         check their addresses and that {} traffic reaches them",
+        .0.reached, .0.needed, .0.missing.join(", "), transports(&.0.missing)
     )]
     AwaitingSeeds(MissingSeeds),
     /// The group does not bootstrap while peers that advertised it have not responded: they may have its data.
@@ -272,6 +273,15 @@ pub enum Blocked {
 
 fn list(peers: &[PeerId]) -> String {
     peers.iter().map(|peer| format!("{peer}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Names the transports over which these seeds are dialled.
+fn transports(seeds: &[String]) -> &'static str {
+    match seeds.iter().filter(|seed| seed.contains(TCP_PREFIX)).count() {
+        0 => "UDP",
+        count if count == seeds.len() => "TCP",
+        _ => "UDP or, for `tcp://`, TCP",
+    }
 }
 
 /// Formats the message of [`OperatorError::NotRedundant`](super::OperatorError::NotRedundant).

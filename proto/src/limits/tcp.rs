@@ -41,6 +41,9 @@ pub(crate) const TCP_SUSPECTS: usize = 1_024;
 /// of UDP makes it four times as long. A link over UDP that lasts the longest time clears them.
 pub(crate) const UDP_RETRY: Backoff =
     Backoff { min: Duration::from_secs(5), max: Duration::from_secs(600) };
+/// How long a link stays on a proxy before the peer's own addresses are dialled. The trial ends
+/// before that of UDP begins, because a peer has only one at a time.
+pub(crate) const PROXY_BYPASS_AFTER: Duration = Duration::from_secs(2);
 /// The minimum bytes over which the loss of a link is measured.
 pub(crate) const LOSS_SAMPLE: u64 = 48 * 1024;
 /// A link tries TCP if UDP loses one of this many bytes.

@@ -73,22 +73,32 @@ impl Config {
         }
     }
 
+    /// Returns true if the node advertises no UDP address, but is to be found over UDP on its own
+    /// host (TCP-26).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_host_only_on_udp(&self) -> bool {
+        self.tcp_only && self.mode != RelayMode::Only
+    }
+
     /// Returns the status of a node that has not started yet.
     #[doc(hidden)]
     #[must_use]
     pub fn first_status(&self, interfaces: &BTreeSet<SocketAddr>) -> Reachability {
-        Reachability { mode: self.mode, ..Addresses::new(self, interfaces).status() }
+        Reachability { mode: self.mode, ..Addresses::new(self, interfaces).status(self.tcp_only) }
     }
 }
 
 impl Addresses {
     /// Returns a status that has only the node's addresses.
-    fn status(&self) -> Reachability {
+    fn status(&self, is_tcp_only: bool) -> Reachability {
         Reachability {
+            is_tcp_only,
+            has_external_tcp: self.configured.iter().any(|addr| addr.is_tcp()),
             nat: self.is_translated(),
             varies: self.seen.varies,
-            interfaces: self.interfaces().collect(),
-            stated: self.stated().collect(),
+            interfaces: self.interfaces().filter(|_| !is_tcp_only).collect(),
+            stated: self.stated().filter(|_| !is_tcp_only).collect(),
             tcp: self.dialable_over_tcp().into_iter().collect(),
             local: self.local(),
             external: self.external(),
@@ -242,7 +252,7 @@ impl ReachCore {
             links: self.neighbours.iter().map(|(peer, it)| (*peer, it.way)).collect(),
             bulk_over_tcp: bulk.map(|(peer, _)| *peer).collect(),
             relaying: self.relay.pairs(),
-            ..self.addresses.status()
+            ..self.addresses.status(self.udp.is_off)
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) enum Timer {
     Attempt(PeerId),
     /// Try to replace the link to this peer with a better one.
     Improve(PeerId),
-    /// Dial this relayed peer directly, or stop waiting for TCP to replace its lossy link.
+    /// Dial this peer without its relay or proxy, or stop waiting for TCP to replace its lossy link.
     Direct(PeerId),
     /// Release a link that was kept for an introduction.
     Lease(PeerId),

@@ -36,7 +36,7 @@ pub struct Config {
     /// The host's IP addresses at the start, as in [`Request::HostIps`].
     #[doc(hidden)]
     pub host_ips: Vec<IpAddr>,
-    /// True if the node's links use no UDP.
+    /// True if the node's links to other hosts use no UDP.
     #[doc(hidden)]
     pub tcp_only: bool,
     /// True if a seed is dialled over TCP, which suggests that UDP may not work.
@@ -189,6 +189,14 @@ pub enum Report {
         /// The peer to dial.
         peer: PeerId,
         /// The addresses to dial.
+        addrs: Vec<SocketAddr>,
+    },
+    /// Like [`Punch`](Self::Punch), over TCP, to take a link off a proxy (TCP-35).
+    #[doc(hidden)]
+    DialTcp {
+        /// The peer to dial.
+        peer: PeerId,
+        /// The TCP addresses to dial.
         addrs: Vec<SocketAddr>,
     },
     /// Dial through a relay tunnel. Report success as `LinkUp`, and do not report failure.

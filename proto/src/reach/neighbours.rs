@@ -42,7 +42,7 @@ pub(super) struct Neighbour {
     /// True if the link has a UDP socket of its own, at which the node does not listen.
     is_separate: bool,
     pub(super) loss: Loss,
-    /// The direct dials that were made to leave a relay or a lossy path.
+    /// The direct dials that were made to leave a relay, a proxy or a lossy path.
     pub(super) redials: u32,
     since: Instant,
     /// True once the link has closed. A draining link is disconnected before that.
@@ -96,6 +96,8 @@ struct PendingLink {
     wanted: bool,
     /// True if the connection is admitted only after a trial.
     is_trial: bool,
+    /// True if the connection is to replace a link over UDP.
+    leaves_udp: bool,
     since: Instant,
 }
 
@@ -189,6 +191,7 @@ impl ReachCore {
                 since: cx.now,
                 is_separate: false,
                 is_trial: false,
+                leaves_udp: false,
             },
             cx,
         );
@@ -215,6 +218,7 @@ impl ReachCore {
                 since: cx.now,
                 is_separate: false,
                 is_trial: false,
+                leaves_udp: false,
             },
             cx,
         );
@@ -237,6 +241,7 @@ impl ReachCore {
         let PendingLink { peer, side, way, .. } = pending;
         let steer = (side == Side::Dialer).then(|| self.steer(link, peer, way)).flatten();
         pending.is_trial = matches!(steer, Some(Steer::Upgrade { trial: true, .. }));
+        pending.leaves_udp = self.neighbours.get(&peer).is_some_and(|linked| linked.way.is_udp());
         // The end of a trial plans the next attempt.
         if steer.is_some() && !pending.is_trial {
             let again = self.neighbours.get(&peer).map(|_| cx.now + limits::ROUND);
@@ -267,17 +272,16 @@ impl ReachCore {
             let trial = way.is_udp() && self.neighbours.has_tcp();
             Some(Steer::Upgrade { link, replaces, trial })
         } else {
-            let is_wanted = way == Way::Tcp && present.loss.is_leaving;
+            let is_leaving = present.loss.is_leaving || self.proxy_bypass(&peer).is_some();
+            let is_wanted = way == Way::Tcp && is_leaving;
             is_wanted.then_some(Steer::Upgrade { link, replaces, trial: true })
         }
     }
 
     pub(super) fn on_connected(&mut self, link: LinkId, entry: &PeerEntry, cx: &mut Cx<'_>) {
-        let Some(PendingLink { peer, side, route, way, wanted, is_separate, is_trial, .. }) =
-            self.neighbours.arriving.remove(&link)
-        else {
-            return;
-        };
+        let Some(pending) = self.neighbours.arriving.remove(&link) else { return };
+        let PendingLink { peer, side, route, way, wanted, is_separate, is_trial, .. } = pending;
+        let was_lossy = is_trial && pending.leaves_udp;
         let (supported, access) = (entry.abilities().has(Abilities::REACH), entry.access());
         let requests = Bucket::default();
         let neighbour = Neighbour {
@@ -302,7 +306,7 @@ impl ReachCore {
         self.neighbours.by_link.insert(link, peer);
         self.udp.on_attempt_ended(peer, true);
         match way {
-            Way::Tcp if is_trial => self.udp.on_failure(peer),
+            Way::Tcp if was_lossy => self.udp.on_failure(peer),
             Way::Direct | Way::Punched if is_trial => self.udp.on_trial_passed(),
             _ => {}
         }
@@ -318,12 +322,7 @@ impl ReachCore {
             self.timers.set(Timer::Direct(peer), Some(cx.now + limits::DIRECT_RETRY.min));
         } else {
             if way == Way::Tcp {
-                let cause = match self.transports(&peer) {
-                    _ if is_trial => "UDP loses many packets; ",
-                    Transports::UdpFirst if side == Side::Dialer => "no response over UDP; ",
-                    _ => "",
-                };
-                tracing::info!(%peer, "{cause}connected over TCP");
+                self.on_connected_over_tcp(&pending, cx);
             }
             self.rounds.forget(&peer);
             if way == Way::Punched || self.attempts.contains_key(&peer) {
@@ -332,6 +331,21 @@ impl ReachCore {
         }
         self.end_attempt(peer, cx);
         self.review_soon(cx);
+    }
+
+    /// Logs why a new link uses TCP, and plans to take it off a proxy (TCP-35).
+    fn on_connected_over_tcp(&mut self, link: &PendingLink, cx: &Cx<'_>) {
+        let peer = link.peer;
+        let cause = match self.transports(&peer) {
+            _ if link.is_trial && link.leaves_udp => "UDP loses many packets; ",
+            _ if link.is_trial => "bypassing a proxy; ",
+            Transports::UdpFirst if link.side == Side::Dialer => "no response over UDP; ",
+            _ => "",
+        };
+        tracing::info!(%peer, "{cause}connected over TCP");
+        if self.proxy_bypass(&peer).is_some() {
+            self.timers.set(Timer::Direct(peer), Some(cx.now + limits::PROXY_BYPASS_AFTER));
+        }
     }
 
     /// Schedules the next hole punch if this node dialled a link that is relayed (REACH-09) or uses

@@ -1,18 +1,19 @@
-//! Chooses between UDP, TCP and a relay by how each has worked (TCP-03, TCP-04, TCP-24, TCP-25 and
-//! REACH-33).
+//! Chooses between UDP, TCP and a relay by how each has worked (TCP-03, TCP-04, TCP-24, TCP-25,
+//! TCP-35 and REACH-33).
 
 use alloc::{collections::BTreeMap, vec::Vec};
-use core::time::Duration;
+use core::{net::SocketAddr, time::Duration};
 
 use super::{
     ReachCore,
     context::{Cx, Timer},
-    events::{Config, Output},
+    events::{Config, Output, Report},
     frames,
     race::Transports,
     status::{RelayMode, Way},
 };
 use crate::{
+    address::Address,
     discovery::Abilities,
     ids::{LinkId, PeerId, Side},
     limits,
@@ -22,7 +23,7 @@ use crate::{
 /// What a node knows about how well UDP works.
 #[derive(Debug, Default)]
 pub(super) struct UdpHistory {
-    /// True if the node is configured to use no UDP.
+    /// True if the node is configured to use no UDP beyond its host.
     pub(super) is_off: bool,
     has_tcp_seed: bool,
     /// True once a link over UDP has passed a trial.
@@ -118,7 +119,9 @@ impl ReachCore {
             Way::Relayed { .. } => self.udp.of(peer).count > 0 && self.neighbours.has_tcp(),
             _ => linked.loss.is_leaving && linked.stale.is_none(),
         });
-        if is_tcp_needed || self.avoids_udp(peer) {
+        if self.udp.is_off {
+            Transports::TcpOrHost
+        } else if is_tcp_needed || self.avoids_udp(peer) {
             Transports::TcpOnly
         } else if self.udp.is_doubted(peer) {
             Transports::TcpFirst
@@ -135,22 +138,45 @@ impl ReachCore {
             || failures.is_unconfirmed && failures.count > 1 && self.neighbours.has_tcp()
     }
 
-    /// Dials a peer whose link is relayed, and plans the next dial (REACH-33). For any other link,
-    /// it ends the attempt to leave UDP.
+    /// Dials a peer whose link runs through a relay or a proxy, and plans the next dial (REACH-33,
+    /// TCP-35). For any other link, it ends the attempt to leave UDP.
     pub(super) fn on_direct_timer(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        let bypass = self.proxy_bypass(&peer);
         let Some(linked) = self.neighbours.get_mut(&peer) else { return };
-        if linked.way.is_direct() {
+        if linked.way.is_direct() && bypass.is_none() {
             linked.loss.is_leaving = false;
             return;
         }
         linked.redials = linked.redials.saturating_add(1);
         let next = cx.now + limits::DIRECT_RETRY.delay(linked.redials);
         self.timers.set(Timer::Direct(peer), Some(next));
+        if let Some(addrs) = bypass {
+            return cx.report(Report::DialTcp { peer, addrs });
+        }
         let Some(entry) = cx.env.catalog.get(&peer) else { return };
         let has_udp = !linked.access.closed && !entry.address().addrs.is_empty();
         if self.mode != RelayMode::Only && (has_udp || !linked.access.tcp.is_empty()) {
             cx.out.push(Output::Dial(peer, entry.address().addrs.iter().copied().collect()));
         }
+    }
+
+    /// Returns the peer's other TCP addresses if this node has dialled its link through a proxy.
+    pub(super) fn proxy_bypass(&self, peer: &PeerId) -> Option<Vec<SocketAddr>> {
+        let linked = self.neighbours.get(peer)?;
+        if linked.way != Way::Tcp || linked.side != Side::Dialer || self.mode == RelayMode::Only {
+            return None;
+        }
+        let remote = linked.remote()?;
+        let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
+        // An external address that both nodes have is a load balancer.
+        let ours = self.addresses.external();
+        let mut addrs = linked.access.tcp.clone();
+        addrs.retain(|addr| !ours.contains(&Address::Tcp(*addr)));
+        if addrs.contains(&remote) {
+            return None;
+        }
+        addrs.retain(|addr| !addr.ip().is_loopback());
+        Some(addrs)
     }
 
     /// Handles the totals of a link's sent and lost bytes (TCP-24).

@@ -41,6 +41,9 @@ pub enum Transports {
     TcpFirst,
     /// UDP is not tried.
     TcpOnly,
+    /// Like `TcpFirst`, but UDP is tried only at addresses of this host from its address books
+    /// (TCP-26).
+    TcpOrHost,
 }
 
 impl Transports {
@@ -49,8 +52,8 @@ impl Transports {
     pub fn order<A>(self, udp: Vec<A>, tcp: Vec<A>) -> (Vec<A>, Vec<A>) {
         match self {
             Self::TcpOnly => (tcp, Vec::new()),
-            Self::TcpFirst if !tcp.is_empty() => (tcp, udp),
-            Self::TcpFirst | Self::UdpFirst => (udp, tcp),
+            Self::TcpFirst | Self::TcpOrHost if !tcp.is_empty() => (tcp, udp),
+            Self::TcpFirst | Self::TcpOrHost | Self::UdpFirst => (udp, tcp),
         }
     }
 }

@@ -113,7 +113,7 @@ pub struct Reachability {
     pub nat: bool,
     /// True if the NAT uses a different port for each destination (a symmetric NAT).
     pub varies: bool,
-    /// The node's addresses on local network interfaces.
+    /// The node's UDP addresses on local network interfaces. A node for TCP only has none.
     pub interfaces: BTreeSet<SocketAddr>,
     /// The external addresses that were configured explicitly.
     pub stated: BTreeSet<SocketAddr>,
@@ -125,6 +125,12 @@ pub struct Reachability {
     /// The addresses that are forwarded to the node according to its configuration.
     #[doc(hidden)]
     pub external: BTreeSet<Address>,
+    /// True if an external address is configured for TCP.
+    #[doc(hidden)]
+    pub has_external_tcp: bool,
+    /// True if the node's links to other hosts use no UDP.
+    #[doc(hidden)]
+    pub is_tcp_only: bool,
     /// The external address obtained from the gateway by port mapping.
     pub mapped: Option<SocketAddr>,
     /// The addresses at which peers outside the local network observe the node.
@@ -146,6 +152,10 @@ impl fmt::Display for Reachability {
         let behind = if self.nat { "a NAT" } else { "a firewall" };
         match self.open {
             _ if self.mode == RelayMode::Only => f.write_str("hidden: the relay mode is `only`")?,
+            _ if self.is_tcp_only && self.tcp.is_empty() => {
+                f.write_str("TCP only, without a TCP address: other hosts cannot dial this node")?
+            }
+            _ if self.is_tcp_only => f.write_str("TCP only")?,
             Some(true) => write!(f, "open: a peer reached this node at {}", list(&self.confirmed))?,
             Some(false) if self.varies => {
                 f.write_str("closed: behind a NAT that uses a different port for each peer")?

@@ -5,7 +5,8 @@
 //! slow paths cause stalls as well, but those end once the watchdog waits longer.
 //!
 //! On a very narrow path even the handshake stalls, which looks like a peer that is paused. So a
-//! trial with the smallest segments counts only if the usual size then fails again.
+//! trial with the smallest segments counts only if the usual size then fails again. Several
+//! connections to an address may be open, so each counts only for the stage in which it was dialled.
 
 use alloc::collections::BTreeMap;
 use core::{net::SocketAddr, time::Duration};
@@ -26,16 +27,21 @@ pub struct Segments {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// Its handshake is complete.
-    Answered {
-        /// The segment size with which it was dialled.
-        max_segment: Option<u16>,
-    },
+    Answered(Plan),
     /// It was established, but its handshake makes no progress.
-    Unanswered,
+    Unanswered(Plan),
     /// It had carried a link, and a spare has replaced it.
     Stalled,
     /// It had carried a link, and has expired in silence, because no spare got a response either.
     Expired,
+}
+
+/// How a connection is dialled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The maximum segment size, or `None` for that of the OS.
+    pub max_segment: Option<u16>,
+    trial: Trial,
 }
 
 /// What the transport has to do about the address of an event.
@@ -58,14 +64,15 @@ struct Path {
 }
 
 impl Segments {
-    /// Returns the maximum segment size for a new connection, or `None` for that of the OS.
+    /// Returns how to dial a new connection.
     #[must_use]
-    pub fn max_segment(&self, addr: SocketAddr) -> Option<u16> {
-        let path = self.paths.get(&addr)?;
-        match path.trial {
+    pub fn plan(&self, addr: SocketAddr) -> Plan {
+        let Some(path) = self.paths.get(&addr) else { return Plan::default() };
+        let max_segment = match path.trial {
             Trial::First | Trial::Second => Some(limits::TCP_SEGMENT_MIN),
             Trial::None | Trial::Control => path.limit,
-        }
+        };
+        Plan { max_segment, trial: path.trial }
     }
 
     /// Returns the state of an address whose connection has failed, unless the table is full.
@@ -90,8 +97,8 @@ impl Core for Segments {
             self.paths.remove(&addr);
         }
         let path = match event {
-            Event::Answered { .. } => self.paths.get_mut(&addr),
-            Event::Unanswered | Event::Stalled | Event::Expired => self.suspect(now, addr),
+            Event::Answered(_) => self.paths.get_mut(&addr),
+            Event::Unanswered(_) | Event::Stalled | Event::Expired => self.suspect(now, addr),
         };
         if let Some(action) = path.and_then(|path| path.on_event(now, event)) {
             out.push(action);
@@ -110,12 +117,13 @@ impl Core for Segments {
 impl Path {
     fn on_event(&mut self, now: Instant, event: Event) -> Option<Decision> {
         match event {
-            Event::Answered { max_segment } => self.on_answered(max_segment),
-            Event::Unanswered => {
+            Event::Answered(plan) => self.on_answered(plan),
+            Event::Unanswered(plan) => {
                 self.failed_at = now;
-                self.trial = match self.trial {
-                    Trial::None | Trial::First => Trial::First,
-                    Trial::Control | Trial::Second => Trial::Second,
+                self.trial = match (self.trial, plan.trial) {
+                    (Trial::None, _) => Trial::First,
+                    (Trial::Control, Trial::Control) => Trial::Second,
+                    (current, _) => current,
                 };
                 None
             }
@@ -135,17 +143,20 @@ impl Path {
         self.reduce(*bytes)
     }
 
-    fn on_answered(&mut self, max_segment: Option<u16>) -> Option<Decision> {
-        let was_trial = max_segment == Some(limits::TCP_SEGMENT_MIN) && max_segment != self.limit;
-        match core::mem::take(&mut self.trial) {
-            _ if !was_trial => None,
-            Trial::Second => self.reduce(limits::TCP_SEGMENT_MIN),
-            Trial::First | Trial::Control => {
-                self.trial = Trial::Control;
-                Some(Decision::Reconnect)
-            }
-            Trial::None => Some(Decision::Reconnect),
+    fn on_answered(&mut self, plan: Plan) -> Option<Decision> {
+        if plan.max_segment != Some(limits::TCP_SEGMENT_MIN) || plan.max_segment == self.limit {
+            self.trial = Trial::None;
+            return None;
         }
+        match (self.trial, plan.trial) {
+            (Trial::Second, Trial::Second) => {
+                self.trial = Trial::None;
+                return self.reduce(limits::TCP_SEGMENT_MIN);
+            }
+            (Trial::First, _) => self.trial = Trial::Control,
+            _ => {}
+        }
+        Some(Decision::Reconnect)
     }
 
     fn reduce(&mut self, bytes: u16) -> Option<Decision> {
@@ -163,7 +174,7 @@ impl Path {
 }
 
 /// The experiment that tells a narrow path from a paused peer.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Trial {
     #[default]
     None,
@@ -178,32 +189,50 @@ enum Trial {
 /// Turns the periodic checks of a dialled connection into events about its handshake.
 #[derive(Debug, Default)]
 pub struct Handshake {
-    max_segment: Option<u16>,
+    plan: Plan,
     /// The first check that found the connection established.
     since: Option<Instant>,
     is_reported: bool,
 }
 
+/// The state of the QUIC connections on an established TCP connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// No packet has arrived, or a link waits for admission.
+    Waiting,
+    /// Packets have arrived, and a QUIC handshake is running. That would not survive a
+    /// [`Decision::Reconnect`], because only established QUIC connections can migrate.
+    Dialling,
+    /// Packets have arrived, and nothing is pending.
+    Complete,
+}
+
 impl Handshake {
-    /// Starts to watch a connection that is dialled with this segment size.
+    /// Starts to watch a connection that is dialled according to this plan.
     #[must_use]
-    pub const fn new(max_segment: Option<u16>) -> Self {
-        Self { max_segment, since: None, is_reported: false }
+    pub const fn new(plan: Plan) -> Self {
+        Self { plan, since: None, is_reported: false }
     }
 
-    /// Checks an established connection. It `is_complete` if it has delivered a packet, and no link
-    /// on it waits for admission.
-    pub fn check(&mut self, now: Instant, is_complete: bool) -> Option<Event> {
+    /// Checks an established connection.
+    pub fn check(&mut self, now: Instant, progress: Progress) -> Option<Event> {
         let waited = now.since(*self.since.get_or_insert(now));
-        if self.is_reported || !is_complete && waited < limits::TCP_UNANSWERED {
-            return None;
+        match progress {
+            _ if self.is_reported => None,
+            Progress::Complete => {
+                self.is_reported = true;
+                Some(Event::Answered(self.plan))
+            }
+            Progress::Dialling => {
+                self.since = Some(now);
+                None
+            }
+            Progress::Waiting if waited < limits::TCP_UNANSWERED => None,
+            Progress::Waiting => {
+                self.since = Some(now);
+                Some(Event::Unanswered(self.plan))
+            }
         }
-        self.is_reported = is_complete;
-        if is_complete {
-            return Some(Event::Answered { max_segment: self.max_segment });
-        }
-        self.since = Some(now);
-        Some(Event::Unanswered)
     }
 }
 
@@ -214,7 +243,8 @@ mod tests {
     use super::{Decision::*, *};
 
     const ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 443);
-    const SMALL_ANSWERED: Event = Event::Answered { max_segment: Some(536) };
+    const SMALL_ANSWERED: Event =
+        Event::Answered(Plan { max_segment: Some(536), trial: Trial::None });
 
     fn step(core: &mut Segments, seconds: u64, event: Event) -> Option<Decision> {
         let mut out = Outbox::new();
@@ -234,9 +264,9 @@ mod tests {
             assert_eq!(step(core, at, Event::Stalled), None, "the size does not grow");
         }
         step(core, 3_703, SMALL_ANSWERED);
-        assert_eq!(core.max_segment(ADDR), Some(536));
+        assert_eq!(core.plan(ADDR).max_segment, Some(536));
         step(core, 3_704, SMALL_ANSWERED);
-        assert_eq!(core.max_segment(ADDR), None);
+        assert_eq!(core.plan(ADDR).max_segment, None);
     }
 
     #[test]
@@ -252,28 +282,55 @@ mod tests {
         for round in 0..20 {
             assert_eq!(step(core, round * 6, Event::Stalled), None);
         }
-        assert_eq!(core.max_segment(ADDR), None);
+        assert_eq!(core.plan(ADDR).max_segment, None);
     }
 
     #[test]
     fn tcp_34_small_segments_are_kept_only_if_the_usual_ones_fail_again() {
         for is_narrow in [true, false] {
             let core = &mut Segments::default();
-            assert_eq!(step(core, 2, Event::Unanswered), None);
-            assert_eq!(core.max_segment(ADDR), Some(536));
+            assert_eq!(step(core, 2, Event::Unanswered(Plan::default())), None);
+            let small = core.plan(ADDR);
+            assert_eq!(small.max_segment, Some(536));
             // A peer that resumes answers all waiting connections.
             for _ in 0..2 {
-                assert_eq!(step(core, 3, SMALL_ANSWERED), Some(Reconnect));
+                assert_eq!(step(core, 3, Event::Answered(small)), Some(Reconnect));
             }
-            assert_eq!(core.max_segment(ADDR), None);
+            let control = core.plan(ADDR);
+            assert_eq!(control.max_segment, None);
             if !is_narrow {
-                assert_eq!(step(core, 4, Event::Answered { max_segment: None }), None);
+                assert_eq!(step(core, 4, Event::Answered(control)), None);
             }
-            assert_eq!(step(core, 5, Event::Unanswered), None);
+            assert_eq!(step(core, 5, Event::Unanswered(control)), None);
             let action = if is_narrow { Warn(536) } else { Reconnect };
-            assert_eq!(step(core, 6, SMALL_ANSWERED), Some(action));
-            assert_eq!(core.max_segment(ADDR), is_narrow.then_some(536));
+            let again = core.plan(ADDR);
+            assert_eq!(step(core, 6, Event::Answered(again)), Some(action));
+            assert_eq!(core.plan(ADDR).max_segment, is_narrow.then_some(536));
         }
+    }
+
+    #[test]
+    fn tcp_34_connections_from_before_a_pause_ended_are_no_control() {
+        let core = &mut Segments::default();
+        let usual = core.plan(ADDR);
+        step(core, 2, Event::Unanswered(usual));
+        let small = core.plan(ADDR);
+        for stale in [usual, small] {
+            assert_eq!(step(core, 8, Event::Answered(small)), Some(Reconnect));
+            assert_eq!(step(core, 8, Event::Unanswered(stale)), None);
+            assert_eq!(step(core, 8, Event::Answered(small)), Some(Reconnect));
+            assert_eq!(core.plan(ADDR).max_segment, None);
+        }
+    }
+
+    #[test]
+    fn tcp_34_a_connection_is_not_judged_during_a_quic_handshake() {
+        let mut handshake = Handshake::default();
+        let mut check = |at, progress| handshake.check(Instant::from_millis(at), progress);
+        assert_eq!(check(0, Progress::Dialling), None);
+        assert_eq!(check(3_000, Progress::Dialling), None);
+        assert_eq!(check(3_250, Progress::Waiting), None);
+        assert_eq!(check(3_500, Progress::Complete), Some(Event::Answered(Plan::default())));
     }
 
     #[test]

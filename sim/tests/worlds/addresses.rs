@@ -124,6 +124,21 @@ impl Site {
         self.read(from, |node| node.network.reachability().links.get(&to).copied())
     }
 
+    fn cut_off(&mut self, host: HostId, proxy: SocketAddr) {
+        let proxy = self.world.proxy_host(proxy);
+        self.world.inject(Fault::Cut(vec![(host, proxy), (proxy, host)]));
+    }
+
+    /// Checks that a node has not bootstrapped, and that its advice names the right transport.
+    #[track_caller]
+    fn assert_awaits_seeds(&self, host: HostId) {
+        let blocked = self.read(host, |node| node.map.admin().status().blocked.clone());
+        let Some(blocked @ Blocked::AwaitingSeeds(_)) = blocked else {
+            panic!("{blocked:?} over {:?}", self.transport);
+        };
+        assert_eq!(blocked.to_string().contains("UDP"), self.transport == Transport::Udp);
+    }
+
     #[track_caller]
     fn assert_one_cluster(&self, hosts: &[HostId]) {
         for host in hosts {
@@ -194,6 +209,94 @@ fn disc_64_a_lone_node_starts_as_soon_as_with_its_local_address() -> Result<(), 
         assert!(site.written(backend).unwrap() <= limit, "over {:?}", site.transport);
         Ok(())
     })
+}
+
+#[test]
+fn disc_64_a_lone_node_without_hairpinning_starts_after_a_wait() -> Result<(), Failure> {
+    on_both_transports(|mut site| {
+        let gateway = site.add_balancer();
+        let host = site.add_at_external(gateway);
+        site.cut_off(host, gateway);
+        site.world.run_for(secs(14))?;
+        site.assert_awaits_seeds(host);
+        site.world.run_for(secs(3))?;
+        site.assert_one_cluster(&[host]);
+        Ok(())
+    })
+}
+
+/// Starts two members behind a balancer.
+fn two_members(
+    site: &mut Site,
+    add: fn(&mut Site, SocketAddr) -> HostId,
+) -> Result<(SocketAddr, [HostId; 2]), Failure> {
+    let balancer = site.add_balancer();
+    let members = [(); 2].map(|()| add(site, balancer));
+    site.set_backends(balancer, &members);
+    site.world.run_for(secs(12))?;
+    site.assert_one_cluster(&members);
+    Ok((balancer, members))
+}
+
+#[test]
+fn disc_64_a_new_member_waits_for_its_silent_external_address() -> Result<(), Failure> {
+    on_both_transports(|mut site| {
+        let (balancer, [a, b]) = two_members(&mut site, Site::add_at_external)?;
+        let c = site.add_at_external(balancer);
+        site.set_backends(balancer, &[a, b, c]);
+        site.cut_off(c, balancer);
+        site.world.run_for(secs(9))?;
+        site.assert_awaits_seeds(c);
+        site.world.heal(&[c, site.world.proxy_host(balancer)]);
+        site.world.run_for(secs(10))?;
+        site.assert_one_cluster(&[a, b, c]);
+        Ok(())
+    })
+}
+
+#[test]
+fn disc_64_a_new_member_waits_as_long_as_its_external_address_refuses() -> Result<(), Failure> {
+    let mut site = Site::new(Transport::Tcp);
+    let (balancer, [a, b]) = two_members(&mut site, Site::add_at_external)?;
+    site.set_backends(balancer, &[]);
+    let c = site.add_at_external(balancer);
+    site.world.run_for(secs(22))?;
+    site.assert_awaits_seeds(c);
+    site.set_backends(balancer, &[a, b, c]);
+    site.world.run_for(secs(10))?;
+    site.assert_one_cluster(&[a, b, c]);
+    Ok(())
+}
+
+#[test]
+fn disc_64_a_new_member_waits_for_backends_that_stall() -> Result<(), Failure> {
+    on_both_transports(|mut site| {
+        let (balancer, [a, b]) = two_members(&mut site, Site::add_with_seed)?;
+        for host in [a, b] {
+            site.world.inject(Fault::Freeze(host, secs(20)));
+        }
+        let c = site.add_with_seed(balancer);
+        site.set_backends(balancer, &[a, b, c]);
+        site.world.run_for(secs(19))?;
+        site.assert_awaits_seeds(c);
+        site.world.run_for(secs(15))?;
+        site.assert_one_cluster(&[a, b, c]);
+        Ok(())
+    })
+}
+
+#[test]
+fn tcp_35_links_leave_the_balancer_before_it_fails() -> Result<(), Failure> {
+    for add in [Site::add_with_seed, Site::add_at_external] {
+        let mut site = Site::new(Transport::Tcp);
+        let (balancer, [a, b]) = two_members(&mut site, add)?;
+        site.world.inject(Fault::Crash(site.world.proxy_host(balancer)));
+        for _ in 0..100 {
+            site.world.run_for(Duration::from_millis(100))?;
+            assert_eq!([site.way(a, b), site.way(b, a)], [Some(Way::Tcp); 2]);
+        }
+    }
+    Ok(())
 }
 
 #[test]

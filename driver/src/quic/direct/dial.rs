@@ -13,6 +13,7 @@ use mosaik_proto::{
     links::DialError,
     reach::race::{Pace, Race, Transports},
     time::{Instant, TimerQueue},
+    wire::CloseCode,
 };
 use quinn::ClientConfig;
 
@@ -29,7 +30,7 @@ use crate::{
 pub(super) enum DialPurpose {
     /// Connect to this peer. An urgent dial restarts its handshakes (LINK-19).
     Link { peer: PeerId, urgent: bool, transports: Transports },
-    /// Punch a hole to this peer, which dials us at the same time.
+    /// Try a better path to this peer, which in hole punching dials us at the same time.
     HolePunch(PeerId),
     /// Connect to this peer through a relay.
     Tunnel(PeerId),
@@ -106,6 +107,8 @@ struct Dial {
     purpose: DialPurpose,
     race: Race<DialTarget>,
     running: BTreeSet<LinkId>,
+    /// True if a host has accepted or refused a TCP connection of this dial.
+    has_contact: bool,
 }
 
 impl Dials {
@@ -126,7 +129,8 @@ impl Dials {
             _ => (others, tcp),
         };
         let race = Race::new(first.into(), purpose.pace(), now).with_fallback(fallback, now);
-        self.dials.insert(number, Dial { purpose, race, running: BTreeSet::new() });
+        self.dials
+            .insert(number, Dial { purpose, race, running: BTreeSet::new(), has_contact: false });
         self.advance(number, engine, now)
     }
 
@@ -186,6 +190,13 @@ impl Dials {
         self.running.keys().copied()
     }
 
+    /// Records that a host has accepted or refused the TCP connection of a handshake.
+    pub(super) fn note_contact(&mut self, link: LinkId) {
+        if let Some(dial) = self.running.get(&link).and_then(|number| self.dials.get_mut(number)) {
+            dial.has_contact = true;
+        }
+    }
+
     /// Starts one dial's due attempts, or ends the dial if it has failed.
     fn advance(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<Failed> {
         let dial = self.dials.get_mut(&number)?;
@@ -193,7 +204,10 @@ impl Dials {
             let DialTarget { carrier, addr, config, .. } = match dial.race.poll(now) {
                 Ok(Some(target)) => target,
                 Ok(None) => break,
-                Err(error) => return self.end(number, engine, now).map(|purpose| (purpose, error)),
+                Err(error) => {
+                    let error = dial.refine(error);
+                    return self.end(number, engine, now).map(|purpose| (purpose, error));
+                }
             };
             let port = match carrier {
                 Carrier::Port(port) => Some(port),
@@ -220,6 +234,18 @@ impl Dials {
             engine.abandon(*link, now);
         }
         Some(dial.purpose)
+    }
+}
+
+impl Dial {
+    /// Tells a probe that has met a host without a working node from one that met silence (DISC-64).
+    const fn refine(&self, error: DialError) -> DialError {
+        match (&self.purpose, error) {
+            (DialPurpose::Identify(_), DialError::Timeout) if self.has_contact => {
+                DialError::Closed(CloseCode::UNEXPECTED)
+            }
+            _ => error,
+        }
     }
 }
 

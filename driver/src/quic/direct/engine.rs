@@ -469,7 +469,7 @@ impl Engine {
     }
 
     fn on_packet(&mut self, at: usize, now: Instant, meta: &RecvMeta, packet: BytesMut) {
-        if at < self.tcp.ignored_udp_ports {
+        if self.tcp.drops(at, meta) {
             return;
         }
         let std = self.std(now);

@@ -171,6 +171,11 @@ impl LocalEndpoint {
         urgent: bool,
         transports: Transports,
     ) -> Result<(), DialError> {
+        if transports == Transports::TcpOrHost {
+            let host = self.host.ips();
+            let is_on_host = |ip: IpAddr| ip.is_loopback() || host.contains(&ip);
+            addrs.retain(|addr| addr.is_tcp() || is_on_host(addr.socket().ip()));
+        }
         let flows = lock(&self.responders).take(peer, &mut addrs);
         let addrs = self.in_dial_order(&addrs);
         if addrs.is_empty() && flows.is_empty() {
@@ -209,6 +214,12 @@ impl LocalEndpoint {
     /// omitted.
     pub(super) fn targets(&self, addrs: Vec<SocketAddr>) -> VecDeque<DialTarget> {
         let addrs = self.host.in_dial_order(addrs).into_iter().map(Address::Udp);
+        addrs.filter_map(|addr| self.target(addr)).collect()
+    }
+
+    /// Returns the parameters for dialling TCP addresses.
+    pub(super) fn tcp_targets(&self, addrs: Vec<SocketAddr>) -> VecDeque<DialTarget> {
+        let addrs = self.host.in_dial_order(addrs).into_iter().map(Address::Tcp);
         addrs.filter_map(|addr| self.target(addr)).collect()
     }
 

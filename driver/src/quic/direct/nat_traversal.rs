@@ -54,6 +54,9 @@ impl PolledDriver {
             Report::Punch { peer, addrs } => {
                 self.begin(DialPurpose::HolePunch(peer), self.local.targets(addrs))
             }
+            Report::DialTcp { peer, addrs } => {
+                self.begin(DialPurpose::HolePunch(peer), self.local.tcp_targets(addrs))
+            }
             Report::Check { peer, addr } => {
                 // Without a socket the check cannot run, so no result is reported.
                 if let Some(port) = self.checker(addr) {

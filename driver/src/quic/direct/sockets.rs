@@ -56,7 +56,7 @@ impl Sockets {
         Ok(bound)
     }
 
-    /// Makes the node drop all packets that arrive at its UDP sockets (TCP-26).
+    /// Makes the node drop the UDP packets of other hosts (TCP-26).
     pub(crate) const fn ignore_udp(&mut self) {
         if let Some(tcp) = &mut self.tcp {
             tcp.is_only = true;

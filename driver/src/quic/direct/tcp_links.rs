@@ -17,7 +17,7 @@ pub(super) struct TcpSetup {
     listeners: Vec<Box<dyn Listener>>,
     /// True if bulk data may use TCP.
     bulk: bool,
-    /// True if links use no UDP.
+    /// True if links to other hosts use no UDP.
     pub(super) is_only: bool,
 }
 
@@ -104,12 +104,20 @@ impl PolledDriver {
         }
     }
 
-    fn expire_tcp(&self) {
+    fn expire_tcp(&mut self) {
+        let mut dialling = BTreeSet::new();
+        for id in self.dials.links().collect::<Vec<_>>() {
+            let Some(addr) = self.engine.tcp_remote(id) else { continue };
+            dialling.insert(addr);
+            if self.tcp.sockets[0].has_contact(addr) {
+                self.dials.note_contact(id);
+            }
+        }
         let admitted = self.links.iter().filter(|(_, link)| link.is_admitted());
         let in_use = admitted.filter_map(|(id, _)| self.engine.tcp_remote(*id)).collect();
         let others = self.links.iter().filter(|(_, link)| !link.is_admitted());
         let unadmitted = others.filter_map(|(id, _)| self.engine.tcp_remote(*id)).collect();
-        self.tcp.sockets[0].check_handshakes(self.now, &unadmitted);
+        self.tcp.sockets[0].check_handshakes(self.now, &dialling, &unadmitted);
         let limits = self.local.handshakes.limits();
         for socket in &self.tcp.sockets {
             socket.strangers().set_limits(limits);

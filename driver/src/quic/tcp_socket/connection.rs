@@ -11,7 +11,7 @@ use mosaik_proto::{
     tcp::{
         PacketReader,
         expiry::{Close, Event, Expiry},
-        segments::{self, Handshake},
+        segments::{self, Handshake, Progress},
         write_packet,
     },
     time::Instant,
@@ -40,6 +40,8 @@ pub(super) struct Connection {
     pub(super) handshake: Handshake,
     /// True if a packet has arrived since the owner last cleared this.
     pub(super) has_delivered: bool,
+    /// True if the remote host has accepted or refused this outgoing connection.
+    pub(super) has_contact: bool,
 }
 
 enum Socket {
@@ -70,6 +72,7 @@ impl Connection {
             handshake: Handshake::default(),
             permit,
             has_delivered: false,
+            has_contact: false,
         }
     }
 
@@ -90,8 +93,10 @@ impl Connection {
     /// Makes progress in both directions, and returns the next packet.
     pub(super) fn poll_packet(&mut self) -> Poll<io::Result<BytesMut>> {
         if let Socket::Connecting(connecting) = &mut self.socket {
-            let stream = ready!(connecting.as_mut().poll(&mut Context::from_waker(&self.waker)))?;
-            self.socket = Socket::open(stream);
+            let result = ready!(connecting.as_mut().poll(&mut Context::from_waker(&self.waker)));
+            let error = result.as_ref().err().map(io::Error::kind);
+            self.has_contact = matches!(error, None | Some(io::ErrorKind::ConnectionRefused));
+            self.socket = Socket::open(result?);
         }
         // The peer's last packets are read even if it has stopped reading.
         let flushed = self.flush();
@@ -135,10 +140,18 @@ impl Connection {
     pub(super) fn check_handshake(
         &mut self,
         now: Instant,
+        is_dialling: bool,
         awaits_admission: bool,
     ) -> Option<segments::Event> {
         let Socket::Open(_) = self.socket else { return None };
-        self.handshake.check(now, self.expiry.has_worked() && !awaits_admission)
+        let progress = if !self.expiry.has_worked() || awaits_admission {
+            Progress::Waiting
+        } else if is_dialling {
+            Progress::Dialling
+        } else {
+            Progress::Complete
+        };
+        self.handshake.check(now, progress)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -20,26 +20,27 @@ use crate::{
 impl TcpSocket {
     pub(super) fn dial(&self, tcp: &dyn Tcp, addr: SocketAddr) -> Connection {
         let remote = without_label(addr);
-        let max_segment = lock(&self.segments).max_segment(remote);
-        let options = ConnectOptions { max_segment, ..ConnectOptions::default() };
+        let plan = lock(&self.segments).plan(remote);
+        let options = ConnectOptions { max_segment: plan.max_segment, ..ConnectOptions::default() };
         let waker = self.ready.waker(Source::Connection(addr));
         let mut connection = Connection::dialled(tcp.connect_with(remote, options), waker);
-        connection.handshake = Handshake::new(max_segment);
+        connection.handshake = Handshake::new(plan);
         connection
     }
 
-    /// Checks the handshakes of dialled connections. `unadmitted` has the remote addresses of the
-    /// links that wait for admission.
+    /// Checks the handshakes of dialled connections. `dialling` has the remote addresses of running
+    /// QUIC handshakes, and `unadmitted` those of the links that wait for admission.
     pub(in crate::quic) fn check_handshakes(
         &self,
         now: Instant,
+        dialling: &BTreeSet<SocketAddr>,
         unadmitted: &BTreeSet<SocketAddr>,
     ) {
         let State { connections, broken, .. } = &mut *lock(&self.state);
         connections.retain(|addr, connection| {
-            let Some(event) = connection.check_handshake(now, unadmitted.contains(addr)) else {
-                return true;
-            };
+            let event =
+                connection.check_handshake(now, dialling.contains(addr), unadmitted.contains(addr));
+            let Some(event) = event else { return true };
             let is_kept = self.report(now, *addr, event);
             if !is_kept {
                 broken.insert(*addr);

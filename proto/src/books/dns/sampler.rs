@@ -14,12 +14,14 @@ const MIXED_RESPONSES: usize = 8;
 /// The probes that start together in the first sample, and so get different turns of a rotation.
 const BURST: usize = 4;
 const BURST_INTERVAL: Duration = Duration::from_millis(200);
-/// The most probes of the first sample. Those to dead backends get no response.
+/// The most probes of a round once another peer has answered. Those to dead backends get no response.
 const FIRST_PROBES: usize = 2 * OWN_ANSWERS;
-/// How long groups wait for a first response, or for the record of the peer that has responded.
+/// How long groups wait for the record of the peer that has responded.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
-/// How long groups wait for the first sample.
-const LONG_WAIT: Duration = Duration::from_secs(5);
+/// The time between rounds of the first sample, and how long one lasts if another peer has answered.
+const ROUND: Duration = Duration::from_secs(5);
+/// How long an external address of this node must be silent to count as a NAT without hairpinning.
+pub(super) const HAIRPIN_WAIT: Duration = Duration::from_secs(15);
 /// The interval at which the catalog is checked for that record.
 const RECORD_POLL: Duration = Duration::from_millis(10);
 /// The longest interval between later samples of a node that has no peers.
@@ -36,9 +38,10 @@ pub(super) struct Sampler {
     /// True if the address has led to this node from outside its host.
     has_led_here: bool,
     has_other_peer: bool,
-    /// The answers from this node since the last one from another peer.
+    /// True if anything has responded at the address, if only with a refusal.
+    has_contact: bool,
+    /// The answers from this node since the last failure or answer from another peer.
     own_answers: usize,
-    responses: usize,
     bursts: usize,
 }
 
@@ -47,9 +50,30 @@ enum Phase {
     /// The record of the peer that answered has not arrived.
     Undecided,
     /// The first sample, for which groups wait before they bootstrap.
-    First { next_burst: Instant, probes: usize },
+    First(Round),
     /// Occasional samples, which join networks that have formed separately.
     Later { next_burst: Instant },
+}
+
+/// One round of the first sample. Rounds are repeated while they reach only this node, but not with
+/// every probe.
+#[derive(Clone, Copy, Debug)]
+struct Round {
+    began: Instant,
+    next_burst: Instant,
+    probes: usize,
+    responses: usize,
+    has_failure: bool,
+    is_repeated: bool,
+}
+
+/// Why an address that stands for this node may lead to other peers too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Doubt {
+    /// Nothing responds. That is a NAT without hairpinning, or a load balancer that is down.
+    Silence,
+    /// Something responds, but some or all probes reach no node.
+    MissingBackends,
 }
 
 impl Sampler {
@@ -60,8 +84,8 @@ impl Sampler {
             is_shared: false,
             has_led_here: false,
             has_other_peer: false,
+            has_contact: false,
             own_answers: 0,
-            responses: 0,
             bursts: 0,
         }
     }
@@ -80,18 +104,32 @@ impl Sampler {
 
     /// Records that a probe has succeeded. An answer can also be assumed, without a probe.
     pub(super) const fn on_response(&mut self) {
-        self.responses += 1;
+        self.has_contact = true;
+        if let Phase::First(round) = &mut self.phase {
+            round.responses += 1;
+        }
+    }
+
+    /// Records that a probe has failed. It `has_contact` if it was refused, or accepted and ignored.
+    pub(super) const fn on_failure(&mut self, has_contact: bool) {
+        self.has_contact |= has_contact;
+        self.own_answers = 0;
+        if let Phase::First(round) = &mut self.phase {
+            round.has_failure = true;
+        }
     }
 
     pub(super) const fn mark_shared(&mut self) {
         self.is_shared = true;
     }
 
-    /// Returns the number of probes to start now. `is_shared` is `None` while that is unknown.
+    /// Returns the number of probes to start now. `is_shared` is `None` while that is unknown, and
+    /// `is_probing` is true while a probe of the address is running.
     pub(super) fn poll(
         &mut self,
         now: Instant,
         is_shared: Option<bool>,
+        is_probing: bool,
         peers: &dyn Peers,
     ) -> usize {
         let is_shared = if self.has_led_here { Some(true) } else { is_shared };
@@ -103,21 +141,28 @@ impl Sampler {
             Phase::Undecided if !self.is_shared || is_large(peers) => self.phase = later,
             Phase::Undecided => {
                 self.began = now;
-                self.phase = Phase::First { next_burst: now + BURST_INTERVAL, probes: BURST };
-                return BURST;
+                return self.begin_round(now, false);
             }
-            Phase::First { .. } if !self.delays_bootstrap(now) => self.phase = later,
-            Phase::First { next_burst, probes } if now >= next_burst => {
-                let count = BURST.min(FIRST_PROBES - probes);
-                self.phase =
-                    Phase::First { next_burst: now + BURST_INTERVAL, probes: probes + count };
+            Phase::First(round) if self.is_complete(now, round, is_probing) => self.phase = later,
+            Phase::First(round) if !is_probing && now >= round.began + ROUND => {
+                return self.begin_round(now, true);
+            }
+            Phase::First(mut round) => {
+                if now < round.next_burst {
+                    return 0;
+                }
+                let most = if self.has_other_peer { FIRST_PROBES } else { OWN_ANSWERS };
+                let count = BURST.min(most - round.probes);
+                round.probes += count;
+                round.next_burst = now + BURST_INTERVAL;
+                self.phase = Phase::First(round);
                 return count;
             }
             Phase::Later { next_burst } if now >= next_burst && self.is_shared => {
                 self.phase = later;
                 return self.next_burst();
             }
-            Phase::First { .. } | Phase::Later { .. } => {}
+            Phase::Later { .. } => {}
         }
         0
     }
@@ -126,7 +171,7 @@ impl Sampler {
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         match self.phase {
             Phase::Undecided => self.delays_bootstrap(now).then(|| now + RECORD_POLL),
-            Phase::First { next_burst, .. } => Some(next_burst),
+            Phase::First(round) => Some(round.next_burst),
             Phase::Later { next_burst } => self.is_shared.then_some(next_burst),
         }
     }
@@ -137,13 +182,20 @@ impl Sampler {
 
     /// Returns true while groups should wait for more peers from this address.
     pub(super) fn delays_bootstrap(&self, now: Instant) -> bool {
-        let elapsed = now.since(self.began);
-        let needed = if self.has_other_peer { MIXED_RESPONSES } else { OWN_ANSWERS };
         match self.phase {
-            Phase::Undecided => elapsed < SHORT_WAIT,
-            Phase::First { .. } if self.responses == 0 => elapsed < SHORT_WAIT,
-            Phase::First { .. } => self.responses < needed && elapsed < LONG_WAIT,
+            Phase::Undecided => now.since(self.began) < SHORT_WAIT,
+            Phase::First(_) => self.doubt().is_none(),
             Phase::Later { .. } => false,
+        }
+    }
+
+    /// Returns why groups should wait as for a missing seed, once the first round has failed.
+    pub(super) const fn doubt(&self) -> Option<Doubt> {
+        match self.phase {
+            Phase::First(round) if round.is_repeated && !self.has_other_peer => {
+                Some(if self.has_contact { Doubt::MissingBackends } else { Doubt::Silence })
+            }
+            _ => None,
         }
     }
 
@@ -152,6 +204,31 @@ impl Sampler {
     pub(super) const fn next_burst(&mut self) -> usize {
         self.bursts += 1;
         1 + self.bursts % 3
+    }
+
+    /// Returns the number of probes to start now.
+    fn begin_round(&mut self, now: Instant, is_repeated: bool) -> usize {
+        self.phase = Phase::First(Round {
+            began: now,
+            next_burst: now + BURST_INTERVAL,
+            probes: BURST,
+            responses: 0,
+            has_failure: false,
+            is_repeated,
+        });
+        BURST
+    }
+
+    /// Returns true if this round ends the first sample.
+    fn is_complete(&self, now: Instant, round: Round, is_probing: bool) -> bool {
+        if self.has_other_peer {
+            round.responses >= MIXED_RESPONSES || now >= round.began + ROUND
+        } else if self.has_contact {
+            // This node responds at once, so the probes that are still running may be the others'.
+            round.responses >= OWN_ANSWERS && !round.has_failure && !is_probing
+        } else {
+            now >= self.began + HAIRPIN_WAIT
+        }
     }
 
     fn interval(&self, now: Instant, peers: &dyn Peers) -> Duration {

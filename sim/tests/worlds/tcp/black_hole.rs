@@ -1,6 +1,8 @@
 //! Links over TCP on paths that silently drop large packets.
 
-use mosaik_sim::{Failure, level2::TcpFault};
+use std::time::Duration;
+
+use mosaik_sim::{Failure, Fault, level2::TcpFault};
 
 use super::stage::{Node, Role, Role::*, Stage};
 
@@ -35,4 +37,19 @@ fn tcp_34_nodes_connect_although_their_handshake_does_not_fit() -> Result<(), Fa
     stage.grows(25_000, |notes| notes.items)?;
     stage.notes().is_busy = true;
     stage.grows(2_000, |notes| notes.items)
+}
+
+/// The trial's connection is replaced after the pause, which must not hit a dial in its handshake.
+#[test]
+fn tcp_34_a_seed_that_was_paused_is_connected_at_once() -> Result<(), Failure> {
+    for pause in (8_000..9_000).step_by(100) {
+        let mut stage = Stage::new(1, 100_000);
+        let seed = stage.add_blocked(Node { listens: true, ..Node::default() });
+        stage.wait(100)?;
+        stage.world().inject(Fault::Freeze(seed, Duration::from_millis(pause)));
+        let node = stage.add_blocked(Node::default());
+        stage.wait(pause)?;
+        stage.within(2_500, |stage| stage.way(node, seed).is_some())?;
+    }
+    Ok(())
 }

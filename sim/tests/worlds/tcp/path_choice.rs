@@ -187,5 +187,8 @@ fn tcp_26_a_node_for_tcp_only_sends_no_udp() -> Result<(), Failure> {
     assert!(matches!(stage.way(other, b), Some(Way::Relayed { .. })));
     assert_eq!(stage.way(other, seed), Some(Way::Direct), "reordering is no loss");
     assert_eq!([a, b].map(|host| stage.world().wire_bytes(host)), [0, 0]);
+    for status in [a, b].map(|host| stage.status(host)) {
+        assert!(status.interfaces.is_empty() && status.to_string().starts_with("TCP only"));
+    }
     Ok(())
 }

@@ -11,6 +11,7 @@ use mosaik_proto::{
     tcp::watchdog::{Event, Watchdog, WatchdogAction},
     time::Instant,
 };
+use quinn::udp::RecvMeta;
 
 use super::{Attempt, Engine};
 
@@ -20,8 +21,8 @@ pub(super) struct TcpPorts {
     outgoing: Option<usize>,
     incoming: Option<usize>,
     has_dialled: bool,
-    /// The number of sockets, from the first, whose packets are dropped (TCP-26).
-    pub(super) ignored_udp_ports: usize,
+    /// The number of sockets, from the first, whose packets from other hosts are dropped (TCP-26).
+    ignored_udp_ports: usize,
     /// The dialled addresses from which packets of no connection have arrived.
     strays: BTreeSet<SocketAddr>,
     /// The actions of watchdogs that the owner has not executed yet.
@@ -37,6 +38,16 @@ impl TcpPorts {
         self.outgoing == Some(port)
     }
 
+    /// Returns true if a packet has reached a node for TCP only from another host over UDP.
+    pub(super) fn drops(&self, port: usize, meta: &RecvMeta) -> bool {
+        if port >= self.ignored_udp_ports {
+            return false;
+        }
+        let source = meta.addr.ip().to_canonical();
+        let destination = meta.dst_ip.map(|ip| ip.to_canonical());
+        !source.is_loopback() && !destination.is_some_and(|ip| ip.is_loopback() || ip == source)
+    }
+
     pub(super) fn note_stray(&mut self, addr: SocketAddr) {
         self.strays.insert(addr);
     }
@@ -48,7 +59,7 @@ impl Engine {
         *if listens { &mut self.tcp.incoming } else { &mut self.tcp.outgoing } = Some(port);
     }
 
-    /// Drops all packets that arrive at the sockets which the engine has so far.
+    /// Drops the packets from other hosts at the sockets which the engine has so far.
     pub(in crate::quic) const fn ignore_udp(&mut self) {
         self.tcp.ignored_udp_ports = self.ports.len();
     }
