@@ -5,7 +5,10 @@
 
 use core::time::Duration;
 
-use crate::{limits, time::Instant};
+use crate::{ids::LinkId, limits, time::Instant};
+
+/// The other backends in a row after which a link may be in lockstep with another link.
+const LOCKSTEP_STRAYS: u32 = 4;
 
 /// Watches the responses on a link that this node has dialled over TCP.
 #[derive(Debug, Default)]
@@ -15,6 +18,8 @@ pub struct Watchdog {
     /// slow path, on which further connections would only add load.
     relapses: u32,
     recovered: Instant,
+    /// The state of a linear congruential generator, which differs between links.
+    noise: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,9 +60,18 @@ pub enum WatchdogAction {
 }
 
 impl Watchdog {
+    /// Creates the watchdog of a link.
+    #[must_use]
+    pub fn new(link: LinkId) -> Self {
+        Self { noise: link.0, ..Self::default() }
+    }
+
     /// Handles an event. `rtt` is the link's round-trip time.
     pub fn handle(&mut self, now: Instant, rtt: Duration, event: Event) -> Option<WatchdogAction> {
         if event == Event::Timeout && self.deadline(rtt).is_none_or(|at| now < at) {
+            return None;
+        }
+        if event == Event::Stray && self.skips_turn() {
             return None;
         }
         let recovering = |timeouts, strays| State::Recovering { since: now, timeouts, strays };
@@ -110,10 +124,22 @@ impl Watchdog {
             }
         }
     }
+
+    /// Returns true for a quarter of the strays in a long run. Links that take turns at a
+    /// round-robin balancer could otherwise reach the same wrong backends every time.
+    const fn skips_turn(&mut self) -> bool {
+        if !matches!(self.state, State::Recovering { strays: LOCKSTEP_STRAYS.., .. }) {
+            return false;
+        }
+        self.noise = self.noise.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        self.noise >> 62 == 0
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use super::*;
 
     const RTT: Duration = Duration::from_millis(10);
@@ -155,9 +181,17 @@ mod tests {
         let watchdog = &mut Watchdog::default();
         assert_eq!(step(watchdog, 0, Event::Stray), None);
         assert_eq!(step(watchdog, 0, Event::Broken), Some(WatchdogAction::Reconnect));
-        for _ in 0..limits::TCP_BACKENDS {
-            assert_eq!(step(watchdog, 0, Event::Stray), Some(WatchdogAction::Reconnect));
-        }
-        assert_eq!(step(watchdog, 0, Event::Stray), None);
+        let actions: Vec<_> = (0..100).filter_map(|_| step(watchdog, 0, Event::Stray)).collect();
+        assert_eq!(actions, [WatchdogAction::Reconnect; limits::TCP_BACKENDS as usize]);
+    }
+
+    #[test]
+    fn tcp_23_links_do_not_reconnect_in_lockstep() {
+        let [one, other] = [1, 2].map(|link| {
+            let watchdog = &mut Watchdog::new(LinkId(link));
+            step(watchdog, 0, Event::Broken);
+            [(); 16].map(|()| step(watchdog, 0, Event::Stray))
+        });
+        assert_ne!(one, other);
     }
 }

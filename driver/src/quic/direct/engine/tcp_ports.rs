@@ -86,7 +86,7 @@ impl Engine {
         if let Some(conn) = self.conns.get_mut(&id)
             && self.tcp.is_outgoing(conn.port)
         {
-            conn.watchdog = Some(Watchdog::default());
+            conn.watchdog = Some(Watchdog::new(id));
         }
     }
 
