@@ -18,6 +18,7 @@ pub(crate) struct Handler {
     shared: Arc<Shared>,
     books: Books,
     record: Record,
+    is_tcp_only: bool,
     /// The UDP addresses of a node for TCP only. Its entry has none, but they work on this host.
     host_addrs: Option<BTreeSet<SocketAddr>>,
     /// The node's publication on this host, or `None` once the node has stopped.
@@ -30,7 +31,7 @@ pub(crate) struct Handler {
 
 impl Handler {
     /// Publishes the node unlisted, so only peers that know its id can find it.
-    pub(crate) fn new(shared: &Arc<Shared>, books: Books) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, books: Books, is_tcp_only: bool) -> Self {
         let record =
             Record { peer: shared.me, addrs: shared.me().address().addrs.clone(), network: None };
         let local = books.clone().without_lan();
@@ -39,6 +40,7 @@ impl Handler {
             shared: Arc::clone(shared),
             books,
             record,
+            is_tcp_only,
             host_addrs: None,
             look: None,
             lan: BTreeMap::new(),
@@ -128,7 +130,15 @@ impl Handler {
     /// `looked` after the first scan of all new subscriptions.
     fn subscribe(&mut self, ids: BTreeSet<NetworkId>, looked: Looked) {
         let (shared, me) = (Arc::downgrade(&self.shared), self.shared.me);
-        let found: Found = Arc::new(move |peers| {
+        let is_tcp_only = self.is_tcp_only;
+        let found: Found = Arc::new(move |mut peers| {
+            // A dial looks these addresses up again. If discovery had them, a seed that responds
+            // at the same address over TCP would be no news, and would wait for the backoff.
+            if is_tcp_only {
+                for peer in &mut peers {
+                    peer.addrs.clear();
+                }
+            }
             if let Some(shared) = shared.upgrade() {
                 shared.found(peers);
             }

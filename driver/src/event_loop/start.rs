@@ -303,6 +303,7 @@ impl<R: Runtime> PendingLoop<R> {
         shared.metrics.memory_budget.set(self.memory_budget as f64);
         // A quarter of the budget is left to the transport's send buffers.
         let budget = self.memory_budget - self.memory_budget / 4;
+        let is_tcp_only = reach.state().status.read(|status| status.is_tcp_only);
         let task = EventLoop {
             node: Node::new(core, shared.network, shared.me, seed, clock.now)
                 .with_memory_budget(budget)
@@ -319,7 +320,7 @@ impl<R: Runtime> PendingLoop<R> {
                 Arc::clone(&self.eventual) as _,
             ),
             eventual: eventual::loop_handler::LoopHandler::new(self.eventual),
-            books: bootstrap::loop_handler::Handler::new(&shared, books),
+            books: bootstrap::loop_handler::Handler::new(&shared, books, is_tcp_only),
             members,
             reach,
             shutdown: None,
