@@ -15,6 +15,8 @@ use crate::{
 const RUNBOOK: &str = include_str!("../../../docs/operations/runbook.md");
 const CONFIRMED: &str = "MOSAIK_REMOVE_MEMBER_YES=1 MOSAIK_RETIRE_YES=1 MOSAIK_RESTORE_YES=1 \
                          MOSAIK_RECOVER_YES=1 MOSAIK_YIELD_YES=1 MOSAIK_DELETE_YES=1";
+/// The bytes of a log file that precede its first entry.
+const LOG_HEADER: usize = 3 * 4096;
 
 #[tokio::test]
 async fn every_procedure_keeps_the_acknowledged_writes() {
@@ -81,7 +83,7 @@ async fn corrupt_log(section: &str) {
     let used = |path: &PathBuf| fs::read(path).expect("a file").iter().rposition(|byte| *byte != 0);
     let log = logs(&cluster.host.0.join("a")).into_iter().max_by_key(used).expect("a log");
     let mut bytes = fs::read(&log).expect("a file");
-    bytes[used(&log).expect("entries") / 2] ^= 1;
+    bytes[LOG_HEADER.midpoint(used(&log).expect("entries"))] ^= 1;
     fs::write(&log, bytes).expect("written");
 
     run(&mut cluster, section).await;
