@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use mosaik_proto::limits;
+
 use super::{
     action::Action,
     deployment::{Deployment, Flow},
@@ -67,7 +69,14 @@ impl IdleCost {
             deployment.shared.lock().ledger.excuse(Excuse::Redial, 1);
         }
         let mut cost = *self;
-        for _ in 0..WINDOWS {
+        for window in 0..=WINDOWS {
+            if window == WINDOWS {
+                if !high.contains(&DIALS) {
+                    break;
+                }
+                // The dials of each lost replica of an eventual collection add up, but they end.
+                deployment.run_for(limits::EVENTUAL_REDIAL)?;
+            }
             cost = Self::measure(deployment)?;
             let dials = cost.0[DIALS];
             deployment.shared.lock().ledger.excuse(Excuse::Redial, dials);
