@@ -133,11 +133,12 @@ impl<R: Runtime> EventLoop<R> {
         // The released action carries only UDP addresses.
         let mut addrs: Vec<_> = addrs.into_iter().map(Address::Udp).collect();
         let transports = self.node.transports(&peer);
+        let recorded = self.node.last_addresses(&peer);
         if transports == Transports::TcpOrHost {
             // The records of peers on other hosts have loopback addresses too.
-            addrs.clear();
+            addrs.retain(|addr| !recorded.contains(addr));
         }
-        addrs.extend(self.node.last_addresses(&peer).into_iter().filter(|addr| addr.is_tcp()));
+        addrs.extend(recorded.into_iter().filter(|addr| addr.is_tcp()));
         self.links.dial(peer, addrs, urgent, transports, self.books.resolver(peer));
     }
 }

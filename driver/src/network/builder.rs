@@ -191,11 +191,12 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// Sets whether the node's links to other hosts use only TCP, for networks in which UDP is unwanted or
-    /// unreliable. Default: `false`.
+    /// Sets whether the node's links to other hosts use only TCP, for networks in which UDP is
+    /// unwanted or unreliable. Default: `false`.
     ///
-    /// Such a node advertises no UDP address, ignores UDP packets from other hosts, and dials all its
-    /// seeds over TCP. It uses neither mDNS nor port mapping. It reaches the peers that
+    /// Such a node advertises no UDP address, and ignores UDP packets from other hosts. It dials its
+    /// seeds, and the addresses that are passed to `dial` or `sync_with`, over TCP. It uses neither
+    /// mDNS nor port mapping. It reaches the peers that
     /// [accept TCP](Self::with_tcp_address) directly. Others dial it if it accepts TCP itself, or
     /// else use a relay.
     pub fn with_tcp_only(mut self, enabled: bool) -> Self {

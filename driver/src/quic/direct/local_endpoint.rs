@@ -174,7 +174,10 @@ impl LocalEndpoint {
         if transports == Transports::TcpOrHost {
             let host = self.host.ips();
             let is_on_host = |ip: IpAddr| ip.is_loopback() || host.contains(&ip);
-            addrs.retain(|addr| addr.is_tcp() || is_on_host(addr.socket().ip()));
+            // An address that the application gives has no transport (TCP-26).
+            for addr in addrs.iter_mut().filter(|addr| !is_on_host(addr.socket().ip())) {
+                *addr = Address::Tcp(addr.socket());
+            }
         }
         let flows = lock(&self.responders).take(peer, &mut addrs);
         let addrs = self.in_dial_order(&addrs);
