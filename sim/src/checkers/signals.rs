@@ -245,6 +245,7 @@ impl Signals {
         if let (Input::Persisted(_), Some(status)) = (input, &self.members[at].status)
             && let (Role::Candidate, Some(lineage)) = (status.role, status.lineage)
             && let [voter] = &status.voters[..]
+            && status.seat == Some(voter.seat)
         {
             let leaders = &mut self.clusters.entry(lineage).or_default().leaders;
             leaders.entry(status.term).or_insert(voter.seat.peer);
