@@ -12,6 +12,9 @@ use mosaik_proto::{
 use super::shared_state::{Kernel, State};
 use crate::{failure::Failure, net::Process};
 
+/// A bond's ping and pong. Their number depends on how many hosts lead a group (GRP-61).
+const PINGS: [&[u8]; 2] = [&[11, 0, 0, 0, 1, 0], &[11, 0, 0, 0, 1, 1]];
+
 /// A tap that traces and checks the events and actions of one node.
 pub(super) struct Recorder {
     pub(super) kernel: Kernel,
@@ -51,7 +54,7 @@ impl Tap for Recorder {
             let (now, process) = (state.now, self.process);
             let host = &mut state.hosts[process.host.0];
             match action {
-                Action::Write { head, body, .. } => {
+                Action::Write { head, body, .. } if !PINGS.contains(&head.as_slice()) => {
                     host.frame_bytes += (head.len() + body.len()) as u64
                 }
                 Action::OpenChannel { .. } => host.channels += 1,

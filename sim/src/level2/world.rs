@@ -551,7 +551,7 @@ impl World {
         self.kernel.with(|state| state.hosts[host.0].polls)
     }
 
-    /// The bytes of the frames that a host's nodes have written so far.
+    /// The bytes of the frames that a host's nodes have written so far, except pings.
     pub(crate) fn frame_bytes_of(&self, host: HostId) -> u64 {
         self.kernel.with(|state| state.hosts[host.0].frame_bytes)
     }
