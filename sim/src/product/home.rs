@@ -66,8 +66,9 @@ where
             OpenError::Write(Error::Refused(_, Rejection::DiskFull)) => {
                 node.note_outcome(Outcome::DiskFull);
             }
+            // Starting the other hosts does not cure these, so they are reported at once.
             OpenError::Unavailable(SyncError::Unavailable(
-                Blocked::Deleted | Blocked::StoreFailed(_),
+                Blocked::Deleted | Blocked::StoreFailed(_) | Blocked::Snapshot(_),
             )) => {}
             OpenError::Unavailable(SyncError::Unavailable(_))
             | OpenError::Write(Error::Offline(()) | Error::Refused((), Rejection::Founders))
