@@ -141,6 +141,10 @@ fn recover_running(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
         if operator.has_nothing_to_do(&failure) {
             return Ok(());
         }
+        // The survivor is the only server, so that member is a client without a data directory.
+        if describe(&failure).contains("has a more up-to-date log") {
+            restart_clients(operator)?;
+        }
         // An attempt that was interrupted may have succeeded.
         operator.wait_until_up(survivor)?;
         let groups = operator.run(survivor, &Command::Groups(None))?;
