@@ -75,7 +75,7 @@ impl Expiry {
                 self.has_worked || self.side == Side::Listener
             }
             Event::Check { now, is_in_use, handshake_timeout } => {
-                // Whoever dials decides for itself how long it waits for admission.
+                // The dialler has its own timeout for admission.
                 if is_in_use || self.side == Side::Dialer {
                     self.needed = Some(now);
                 }

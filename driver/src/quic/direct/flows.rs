@@ -1,5 +1,5 @@
 //! Separate flows: UDP sockets and TCP connections besides the usual ones, for which a load balancer
-//! chooses its backend anew (DISC-64).
+//! chooses a backend again (DISC-64).
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
