@@ -3,6 +3,8 @@
 pub(crate) mod blocking;
 pub(crate) mod clock;
 #[doc(hidden)]
+pub mod ready_queue;
+#[doc(hidden)]
 pub mod tcp;
 mod uptime;
 

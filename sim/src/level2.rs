@@ -77,7 +77,6 @@ mod process;
 mod proxy;
 mod quic_host;
 mod quic_links;
-mod ready_queue;
 mod resources;
 mod runtime;
 mod scenario;

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use mosaik_driver::runtime::ready_queue::{Ready, TaskId, Wakeup};
 use mosaik_proto::{Digest, crypto::SecretKey, rng::Rng, time::Instant};
 
 use super::{
@@ -24,7 +25,6 @@ use super::{
     nat::NatBox,
     packets::{Bottleneck, Packets, Paths},
     process::SimProcess,
-    ready_queue::{Ready, TaskId, Wakeup},
     shared_state::{Due, Kernel, Owner, TASK_EXIT_TIMEOUT, Task},
     volume::Volume,
 };

@@ -10,20 +10,20 @@ use std::{
 
 /// The number of a task, in the order of spawning; never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct TaskId(pub(super) u64);
+pub struct TaskId(pub u64);
 
 /// The tasks that were woken and have not run since, in the order of waking.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ready(Arc<Mutex<Vec<TaskId>>>);
+pub struct Ready(Arc<Mutex<Vec<TaskId>>>);
 
 impl Ready {
     /// The waker of a task.
-    pub(super) fn waker(&self, task: TaskId) -> Wakeup {
+    pub fn waker(&self, task: TaskId) -> Wakeup {
         Wakeup(Arc::new(TaskWaker { task, rung: AtomicBool::new(false), ready: self.clone() }))
     }
 
     /// Removes a ready task. `pick` receives the number of ready tasks and returns an index.
-    pub(super) fn take(&self, pick: impl FnOnce(usize) -> usize) -> Option<TaskId> {
+    pub fn take(&self, pick: impl FnOnce(usize) -> usize) -> Option<TaskId> {
         let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let count = tasks.len();
         (count > 0).then(|| tasks.swap_remove(pick(count)))
@@ -36,21 +36,21 @@ impl Ready {
 
 /// The waker of one task.
 #[derive(Clone, Debug)]
-pub(super) struct Wakeup(Arc<TaskWaker>);
+pub struct Wakeup(Arc<TaskWaker>);
 
 impl Wakeup {
     /// Makes the task ready.
-    pub(super) fn ring(&self) {
+    pub fn ring(&self) {
         self.0.ring();
     }
 
     /// Notes that the task is about to run: later wakes count again.
-    pub(super) fn answer(&self) {
+    pub fn answer(&self) {
         self.0.rung.store(false, Ordering::SeqCst);
     }
 
     /// The waker for the task's context.
-    pub(super) fn waker(&self) -> Waker {
+    pub fn waker(&self) -> Waker {
         Arc::clone(&self.0).into()
     }
 }
