@@ -81,6 +81,8 @@ mod handshake_limit;
 mod interfaces;
 mod loopback;
 mod mtu;
+mod packet_queue;
+pub(crate) mod queue_socket;
 mod relay_socket;
 mod route_check;
 mod socket;
@@ -91,8 +93,6 @@ mod tls;
 #[doc(hidden)]
 pub mod udp;
 
-#[doc(hidden)]
-pub use self::direct::{LinkHook, PolledTransport, SimulatedHost, Sockets};
 pub(crate) use self::{
     bind_retry::wait_until_free,
     direct::{LocalEndpoint, PolledDriver, System},
@@ -107,6 +107,11 @@ pub use self::{
     mtu::MTU_MAX,
     tasks::{QuicLink, QuicRead, QuicTransport, QuicWrite},
     tls::ALPN,
+};
+#[doc(hidden)]
+pub use self::{
+    direct::{LinkHook, PolledTransport, SimulatedHost, Sockets},
+    packet_queue::PacketQueue,
 };
 #[doc(hidden)]
 pub use crate::event_loop::start_quic::{start, start_simulated};

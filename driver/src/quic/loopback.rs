@@ -6,17 +6,17 @@
 //! is invisible to the layers above the socket.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     io::IoSliceMut,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{Arc, LazyLock, Mutex, Weak},
     task::{Context, Poll},
 };
 
-use futures_util::task::AtomicWaker;
+use bytes::Bytes;
 use quinn::udp::{RecvMeta, Transmit};
 
-use super::route_check::has_route;
+use super::{packet_queue::PacketQueue, route_check::has_route};
 use crate::sync::watch::lock;
 
 /// The maximum number of packets queued for one socket. Further packets are dropped.
@@ -24,18 +24,11 @@ const PACKETS: usize = 1_024;
 
 static SOCKETS: LazyLock<Mutex<BTreeMap<u16, Weak<Mailbox>>>> = LazyLock::new(Mutex::default);
 
-#[derive(Debug)]
-struct Packet {
-    from: SocketAddr,
-    data: Vec<u8>,
-}
-
 /// The in-memory receive queue of one socket.
 #[derive(Debug)]
 pub(super) struct Mailbox {
     port: u16,
-    packets: Mutex<VecDeque<Packet>>,
-    waker: AtomicWaker,
+    packets: Mutex<PacketQueue>,
 }
 
 /// Creates a receive queue for a socket bound to `local`, if the host's IPv4 loopback is down.
@@ -48,11 +41,8 @@ pub(super) fn mailbox(local: SocketAddr) -> Option<Arc<Mailbox>> {
     {
         return None;
     }
-    let mailbox = Arc::new(Mailbox {
-        port: local.port(),
-        packets: Mutex::default(),
-        waker: AtomicWaker::new(),
-    });
+    let mailbox =
+        Arc::new(Mailbox { port: local.port(), packets: Mutex::new(PacketQueue::new(PACKETS)) });
     lock(&SOCKETS).insert(local.port(), Arc::downgrade(&mailbox));
     Some(mailbox)
 }
@@ -74,37 +64,23 @@ impl Mailbox {
         let Some(to) = of(transmit.destination) else { return false };
         let from = SocketAddr::from((Ipv4Addr::LOCALHOST, self.port));
         let size = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
-        {
-            let mut packets = lock(&to.packets);
-            let room = PACKETS - packets.len().min(PACKETS);
-            let segments = transmit.contents.chunks(size).take(room);
-            packets.extend(segments.map(|data| Packet { from, data: data.to_vec() }));
+        for data in transmit.contents.chunks(size) {
+            let reader = lock(&to.packets).push(from, None, Bytes::copy_from_slice(data));
+            if let Some(reader) = reader {
+                reader.wake();
+            }
         }
-        to.waker.wake();
         true
     }
 
     /// Receives queued packets, or returns `Pending` if there are none.
     pub(super) fn poll_recv(
         &self,
-        cx: &mut Context<'_>,
+        cx: &Context<'_>,
         bufs: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<usize> {
-        self.waker.register(cx.waker());
-        let mut packets = lock(&self.packets);
-        let mut taken = 0;
-        for (buf, meta) in bufs.iter_mut().zip(meta) {
-            let Some(packet) = packets.pop_front() else { break };
-            let len = packet.data.len().min(buf.len());
-            buf[..len].copy_from_slice(&packet.data[..len]);
-            *meta = RecvMeta::default();
-            meta.addr = packet.from;
-            meta.len = len;
-            meta.stride = len;
-            taken += 1;
-        }
-        if taken == 0 { Poll::Pending } else { Poll::Ready(taken) }
+        lock(&self.packets).poll_recv(cx, bufs, meta)
     }
 }
 

@@ -5,13 +5,13 @@
 //! listen port, and may change the source port of an outgoing flow with any packet.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    task::Waker,
     time::Duration,
 };
 
 use bytes::Bytes;
+use mosaik_driver::quic::PacketQueue;
 use mosaik_proto::{rng::Rng, time::Instant};
 
 use super::{binding::Bindings, nat::NatBox, quic_links::NodeLinks, udp_limit::Firewall};
@@ -70,8 +70,7 @@ pub(super) struct Datagram {
 /// The receive queue of a simulated socket.
 pub(super) struct Mailbox {
     pub(super) process: Process,
-    pub(super) arrived: VecDeque<Datagram>,
-    pub(super) reader: Option<Waker>,
+    pub(super) arrived: PacketQueue,
 }
 
 /// The state of a world's packet network: its sockets, NATs and bottlenecks.

@@ -1,7 +1,6 @@
 //! The UDP socket of a simulated process, and the routing of its packets.
 
 use std::{
-    collections::VecDeque,
     fmt,
     io::{self, ErrorKind, IoSliceMut},
     net::SocketAddr,
@@ -11,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use mosaik_driver::quic::PacketQueue;
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit},
@@ -43,7 +43,7 @@ impl SimSocket {
     ) -> io::Result<Self> {
         let bound = kernel.with(|state| -> io::Result<_> {
             let bound = state.local_addr(process.host, addr)?;
-            let mailbox = Mailbox { process, arrived: VecDeque::new(), reader: None };
+            let mailbox = Mailbox { process, arrived: PacketQueue::new(usize::MAX) };
             binding::bind(&mut state.packets().mailboxes, process.host, bound, mailbox)?;
             if place.is_some() {
                 state.hosts[process.host.0].addr.set_port(bound.port());
@@ -93,19 +93,7 @@ impl AsyncUdpSocket for SimSocket {
     ) -> Poll<io::Result<usize>> {
         self.kernel.with(|state| {
             let Some(mailbox) = self.mailbox(state) else { return Poll::Pending };
-            let count = mailbox.arrived.len().min(bufs.len());
-            let arrived = mailbox.arrived.drain(..count);
-            for ((Datagram { from, to, data, .. }, buf), meta) in arrived.zip(bufs).zip(metas) {
-                buf[..data.len()].copy_from_slice(&data);
-                *meta = RecvMeta::default();
-                (meta.addr, meta.len, meta.stride) = (from, data.len(), data.len());
-                meta.dst_ip = Some(to.ip());
-            }
-            if count == 0 {
-                mailbox.reader = Some(cx.waker().clone());
-                return Poll::Pending;
-            }
-            Poll::Ready(Ok(count))
+            mailbox.arrived.poll_recv(cx, bufs, metas).map(Ok)
         })
     }
 
@@ -234,8 +222,7 @@ impl State {
         let local = packet.within.map(|host| (host, packet.to));
         let Some((host, to)) = local.or_else(|| self.route_inward(&packet)) else { return };
         if let Some(mailbox) = binding::receiver(&mut self.packets().mailboxes, host, to) {
-            mailbox.arrived.push_back(Datagram { to, ..packet });
-            let reader = mailbox.reader.take();
+            let reader = mailbox.arrived.push(packet.from, Some(to.ip()), packet.data);
             self.wakes.extend(reader);
         }
     }

@@ -63,7 +63,7 @@ impl Flows {
             let is_used = engine.has_connection_at(flow.port);
             if !is_used {
                 // The engine's indices are permanent, so a socket that receives nothing stands in.
-                let inert = ResilientSocket::new(Arc::new(Tunnels::default()));
+                let inert = ResilientSocket::new(Tunnels::new().0);
                 engine.rebind(flow.port, Arc::new(inert));
                 self.free.push(flow.port);
             }

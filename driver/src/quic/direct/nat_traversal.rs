@@ -25,7 +25,7 @@ use crate::quic::{
 #[derive(Debug, Default)]
 pub(super) struct Paths {
     /// The engine's index of the virtual socket for relay tunnels, and the socket itself.
-    tunnels: Option<(usize, Arc<Tunnels>)>,
+    tunnels: Option<(usize, Tunnels)>,
     /// The IPv4 and IPv6 sockets from which the reachability of peers is checked.
     checkers: [Option<usize>; 2],
     /// For each link with steady traffic, the time at which to check whether the traffic has
@@ -97,7 +97,7 @@ impl PolledDriver {
     /// Turns the packets sent into tunnels into events. Returns true if any event is queued.
     pub(super) fn fill_tunnels(&mut self) -> bool {
         if let Some((_, tunnels)) = &self.paths.tunnels {
-            let sent = tunnels.take_sent().into_iter();
+            let sent = tunnels.take_sent();
             self.events.extend(
                 sent.map(|(tunnel, packet)| Event::Reach(Request::Packet { tunnel, packet })),
             );
@@ -123,10 +123,10 @@ impl PolledDriver {
         self.dial_failed(failed);
     }
 
-    fn tunnels(&mut self) -> &(usize, Arc<Tunnels>) {
+    fn tunnels(&mut self) -> &(usize, Tunnels) {
         self.paths.tunnels.get_or_insert_with(|| {
-            let tunnels = Arc::new(Tunnels::default());
-            let socket = Arc::new(ResilientSocket::new(tunnels.clone()));
+            let tunnels = Tunnels::new();
+            let socket = Arc::new(ResilientSocket::new(tunnels.0.clone()));
             (self.local.add_port(&mut self.engine, socket, true), tunnels)
         })
     }
