@@ -12,6 +12,9 @@ pub(super) async fn start(
     end: impl FnOnce() + Send,
 ) {
     let guard = StartGuard(Some((Arc::clone(&shared), end)));
+    if let Some(data_dir) = &shared.data_dir {
+        data_dir.retry_in_background(&shared.background);
+    }
     shared.started().await;
     if shared.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Running) {
         guard.disarm();

@@ -22,6 +22,7 @@ use crate::{
     discovery::ConfigBuilder,
     groups::FoundersArg,
     network::error::Error,
+    runtime::blocking::Background,
     shared::{
         catch_panics::guard,
         one_or_many::{OneOrMany, Variant},
@@ -31,7 +32,7 @@ use crate::{
 /// An async runtime that can start nodes. Each driver crate implements this for use with
 /// [`NetworkBuilder`]. The `Default` value is used if the program does not choose a runtime.
 pub trait Launch: Default {
-    /// False if the node's sockets are simulated, so that the real host's ports are irrelevant.
+    /// False if the node binds no real socket, so that it need not wait for the host's ports.
     #[doc(hidden)]
     const BINDS_REAL_PORTS: bool = true;
 
@@ -44,6 +45,12 @@ pub trait Launch: Default {
     /// Runs before the node's data directory is opened, so that a simulator can provide its files.
     #[doc(hidden)]
     fn prepare_data_dir(&self) {}
+
+    /// Returns false if the node may start no thread, so that `build` blocks its caller instead.
+    #[doc(hidden)]
+    fn has_threads(&self) -> bool {
+        true
+    }
 }
 
 /// Configures a node; [`build`](Self::build) starts it.
@@ -510,7 +517,9 @@ impl<L: Launch> NetworkBuilder<L> {
         if self.config.identity.data_dir.is_some() {
             self.launch.prepare_data_dir();
         }
-        let config = self.config.finalize().await?;
+        let background =
+            if self.launch.has_threads() { Background::threads() } else { Background::inline() };
+        let config = self.config.finalize(&background).await?;
         if L::BINDS_REAL_PORTS {
             // A node that is shutting down may still hold the requested ports.
             crate::quic::wait_until_free(config.addrs()).await;

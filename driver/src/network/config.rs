@@ -23,6 +23,7 @@ use crate::{
     groups::{self, persist::stored_groups::StoredGroups},
     network::error::Error,
     quic::CongestionControl,
+    runtime::blocking::Background,
     shared::data_dir::DataDirectory,
     streams,
 };
@@ -239,7 +240,7 @@ impl Config {
     }
 
     /// Finalizes the configuration: merges seeds and tags, and opens the data directory.
-    pub(super) async fn finalize(mut self) -> Result<Self, Error> {
+    pub(super) async fn finalize(mut self, background: &Background) -> Result<Self, Error> {
         let DiscoveryExtras { bootstrap, tags } = std::mem::take(&mut self.extras);
         let mut peers = Vec::new();
         for seed in bootstrap {
@@ -256,8 +257,8 @@ impl Config {
         if let Some(dir) = identity.data_dir.take() {
             let given = identity.given.then(|| identity.key.clone());
             let (opened_dir, key) =
-                DataDirectory::open(dir, given).await.map_err(Error::from_data_dir)?;
-            identity.stored = StoredGroups::find(opened_dir.dir().to_owned()).await;
+                DataDirectory::open(dir, given, background).await.map_err(Error::from_data_dir)?;
+            identity.stored = StoredGroups::find(opened_dir.dir().to_owned(), background).await;
             (identity.opened_dir, identity.key) = (Some(opened_dir), key);
             self.discovery.search_at_start();
         }

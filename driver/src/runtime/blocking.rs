@@ -49,6 +49,12 @@ impl Background {
         Self(Arc::new(OnThreads(process::monotonic())))
     }
 
+    /// Creates a handle that works and sleeps on the caller's thread, to start a node that may not
+    /// use others.
+    pub(crate) fn inline() -> Self {
+        Self(Arc::new(Inline))
+    }
+
     /// Returns the monotonic time.
     pub(crate) fn now(&self) -> Instant {
         self.0.now()
@@ -157,5 +163,23 @@ impl Backend for OnThreads {
 
     fn call_at(&self, at: Instant, _: Cancel, call: Work) {
         pool::run_after(at.since(self.now()), call);
+    }
+}
+
+/// The backend that has finished each piece of work when it returns.
+struct Inline;
+
+impl Backend for Inline {
+    fn now(&self) -> Instant {
+        Instant::ZERO + process::monotonic()
+    }
+
+    fn run(&self, work: Work) {
+        work();
+    }
+
+    fn call_at(&self, at: Instant, _: Cancel, call: Work) {
+        process::pause(at.since(self.now()));
+        call();
     }
 }

@@ -46,7 +46,7 @@ use self::{
 };
 
 use crate::{
-    runtime::blocking::{Background, pool},
+    runtime::blocking::Background,
     storage::kept_files::KeptFiles,
     sync::watch::{self, Watched},
 };
@@ -107,10 +107,13 @@ pub(crate) enum OpenError {
 impl DataDirectory {
     /// Locks a data directory and returns its key: the stored one, else `given`, else a new one.
     ///
-    /// This runs on the shared blocking pool, because the node has no runtime yet, the disk may be
-    /// slow, and a previous node may need the caller's thread to finish its shutdown.
-    pub(crate) async fn open(dir: PathBuf, given: Option<SecretKey>) -> Result<Opened, OpenError> {
-        let background = Background::threads();
+    /// This runs in the background, because the disk may be slow, and a previous node may need the
+    /// caller's thread to finish its shutdown.
+    pub(crate) async fn open(
+        dir: PathBuf,
+        given: Option<SecretKey>,
+        background: &Background,
+    ) -> Result<Opened, OpenError> {
         let mut waited = Duration::ZERO;
         loop {
             let dir = dir.clone();
@@ -170,7 +173,6 @@ impl DataDirectory {
         }
         if let Some(why) = directory.lock_conflict() {
             tracing::warn!(%why, "the node stays offline until its data directory is unlocked");
-            directory.retry_in_background(me);
         }
         Ok(Some((directory, key)))
     }
@@ -236,19 +238,20 @@ impl DataDirectory {
     }
 
     /// Retries the lock on a blocking thread until it is acquired or no longer needed.
-    fn retry_in_background(self: &Arc<Self>, me: Holder) {
+    pub(crate) fn retry_in_background(self: &Arc<Self>, background: &Background) {
         let directory = Arc::downgrade(self);
-        pool::run_after(
-            RETRY_INTERVAL,
-            Box::new(move || {
-                if let Some(directory) = directory.upgrade()
-                    && directory.lock_conflict().is_some()
-                {
-                    directory.retry(&me);
-                    directory.retry_in_background(me);
-                }
-            }),
-        );
+        let next = background.clone();
+        let attempt = move || {
+            if let Some(directory) = directory.upgrade()
+                && directory.lock_conflict().is_some()
+            {
+                directory.retry(&Holder::me());
+                directory.retry_in_background(&next);
+            }
+        };
+        let runner = background.clone();
+        let at = background.now() + RETRY_INTERVAL;
+        background.call_at(at, std::future::pending(), move || runner.run(attempt));
     }
 
     fn retry(&self, me: &Holder) {

@@ -91,9 +91,9 @@ pub(crate) enum Remains {
 
 impl StoredGroups {
     /// Lists the stores of a data directory, on a blocking thread.
-    pub(crate) async fn find(dir: PathBuf) -> Self {
+    pub(crate) async fn find(dir: PathBuf, background: &Background) -> Self {
         let scan = move || catch_unwind(|| Self::scan(&dir)).unwrap_or_default();
-        Background::threads().run_and_wait(scan).await
+        background.run_and_wait(scan).await
     }
 
     /// Lists simulated stores.
