@@ -43,7 +43,7 @@ pub use super::error::CallError;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for one function, which calls it on whichever nodes serve it. Calls can be made
-/// concurrently.
+/// concurrently. Clones share their queue and their knowledge of the handlers.
 ///
 /// A caller avoids a handler whose recent rate of errors or panics is more than 25 percentage
 /// points above that of another responsive handler. It sends a trial call at most once a second and
@@ -63,7 +63,7 @@ pub struct Caller<Req, Res, E = ()> {
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
-/// Keeps a caller registered with the core until its handle and all its streams are dropped.
+/// Keeps a caller registered with the core until its handles and all its streams are dropped.
 #[derive(Debug)]
 pub(super) struct Registration {
     pub(super) id: CallerId,
@@ -280,6 +280,17 @@ struct CancelGuard<'a> {
 impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
         self.registry.cancel(self.call);
+    }
+}
+
+impl<Req, Res, E> Clone for Caller<Req, Res, E> {
+    fn clone(&self) -> Self {
+        Self {
+            state: Arc::clone(&self.state),
+            open: Arc::clone(&self.open),
+            when: self.when.clone(),
+            ..*self
+        }
     }
 }
 
