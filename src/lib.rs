@@ -35,7 +35,8 @@
 //! - [`groups`]: Raft for your own state machine.
 //! - [`discovery`] finds peers, and [`tickets`] authorize them.
 //! - [`declare`]: macros that declare a stream, function or collection once for all nodes.
-//! - [`proto`]: the sans-I/O protocol cores, for your own event loop.
+//! - [`embed`]: a node in your own event loop, without an async runtime. [`Wait`] lets plain threads use handles.
+//! - [`proto`]: the sans-I/O protocol cores.
 //!
 //! # The methods of `Network`
 //!
@@ -91,6 +92,8 @@ pub use mosaik_collections::CollectionConfig;
 pub use mosaik_driver::backup;
 #[cfg(feature = "dht")]
 pub use mosaik_driver::book::Dht;
+#[doc(inline)]
+pub use mosaik_driver::embed::{self, Wait};
 pub use mosaik_driver::functions::{CallContext, Function, FunctionId};
 pub use mosaik_driver::groups::{
     Call,

@@ -22,16 +22,23 @@ const LINGER: Duration = Duration::from_secs(1);
 
 static TURNOVER: AtomicU64 = AtomicU64::new(0);
 static IS_RUNNING: AtomicBool = AtomicBool::new(false);
-static IS_ENABLED: LazyLock<bool> = LazyLock::new(|| {
-    cfg!(all(target_os = "linux", target_env = "gnu"))
-        && std::env::var("MOSAIK_MALLOC_TRIM")
-            .map_or(true, |it| !it.trim().eq_ignore_ascii_case("off"))
+static IS_ENABLED: LazyLock<AtomicBool> = LazyLock::new(|| {
+    AtomicBool::new(
+        cfg!(all(target_os = "linux", target_env = "gnu"))
+            && std::env::var("MOSAIK_MALLOC_TRIM")
+                .map_or(true, |it| !it.trim().eq_ignore_ascii_case("off")),
+    )
 });
+
+/// Turns trimming off for this process, which must not start a thread.
+pub(crate) fn disable() {
+    IS_ENABLED.store(false, Relaxed);
+}
 
 /// Counts bytes of data that were written or removed. Does not block.
 pub(crate) fn record_turnover(bytes: u64) {
     let total = TURNOVER.fetch_add(bytes, Relaxed).saturating_add(bytes);
-    if total >= TRIM_AFTER_BYTES && *IS_ENABLED && !IS_RUNNING.swap(true, Relaxed) {
+    if total >= TRIM_AFTER_BYTES && IS_ENABLED.load(Relaxed) && !IS_RUNNING.swap(true, Relaxed) {
         let spawned = thread::Builder::new().name("mosaik-trim".into()).spawn(trim_while_busy);
         if let Err(error) = spawned {
             tracing::debug!(%error, "cannot start the thread that returns memory to the system");

@@ -28,6 +28,7 @@
 //! | [`backup`] | backup and restore |
 //! | `operator` | the commands of the CLI that work on a data directory |
 //! | `event_loop` | the task that drives the node; `event_loop/execute.rs` executes its actions |
+//! | [`embed`] | the runtime and socket for programs with their own loop |
 //! | `conformance` | the test suite for runtimes and transports |
 //!
 //! There are two exceptions: a hidden method of `Transport` returns the sockets of the default QUIC
@@ -41,6 +42,7 @@ mod bootstrap;
 pub mod conformance;
 mod datum;
 pub mod discovery;
+pub mod embed;
 mod event_loop;
 #[doc(hidden)]
 pub mod eventual;

@@ -96,6 +96,7 @@ pub mod udp;
 pub(crate) use self::{
     bind_retry::wait_until_free,
     direct::{LocalEndpoint, PolledDriver, System},
+    mtu::QUEUED_MTU_MAX,
 };
 pub use self::{
     config::{

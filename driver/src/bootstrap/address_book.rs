@@ -185,6 +185,16 @@ impl Books {
         Self { process: ProcessBook::standard(), host: Some(HostBook::at(dir)), lan: None }
     }
 
+    /// Returns only the book that all nodes of this process share.
+    pub(crate) fn of_process() -> Self {
+        Self { process: ProcessBook::standard(), host: None, lan: None }
+    }
+
+    /// Returns true if one of the books works on another thread.
+    pub(crate) const fn needs_threads(&self) -> bool {
+        self.host.is_some() || self.lan.is_some()
+    }
+
     /// Removes the mDNS book.
     #[must_use]
     pub fn without_lan(mut self) -> Self {

@@ -39,7 +39,12 @@ pub fn start_simulated<R: Runtime>(
     start_on(runtime, System::Simulated(Box::new(host)), config)
 }
 
-fn start_on<R: Runtime>(runtime: R, system: System, config: Config) -> Result<Network, Error> {
+/// Like [`start`], on any system.
+pub(crate) fn start_on<R: Runtime>(
+    runtime: R,
+    system: System,
+    config: Config,
+) -> Result<Network, Error> {
     let (key, addrs) = (config.key(), config.addrs());
     let settings = Settings {
         congestion: config.congestion_control,

@@ -74,6 +74,9 @@ pub enum Error {
     /// Metrics could not be served: the port is in use, or the process already has a recorder.
     #[error("metrics cannot be served: {0}")]
     Prometheus(String),
+    /// The node's [`Driver`](crate::embed::Driver) cannot provide what its settings need.
+    #[error("the node did not start because {0}")]
+    Unsupported(String),
     /// The data directory is locked by a running node, usually because the program was started
     /// twice. The running node is not affected.
     #[error(

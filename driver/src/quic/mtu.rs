@@ -15,6 +15,10 @@ pub const MTU_MAX: u16 = 6_000;
 /// not improve throughput.
 pub(super) const POLLED_MTU_MAX: u16 = 32_000;
 
+/// The largest packet that a node accepts through the program's own socket. Peers learn it in the
+/// handshake, so a buffer for one Ethernet frame is enough even on loopback.
+pub(crate) const QUEUED_MTU_MAX: u16 = ETHERNET_MTU;
+
 /// The maximum UDP payload of a standard Ethernet frame and of a jumbo frame.
 pub(super) const ETHERNET_MTU: u16 = 1_500 - HEADERS;
 pub(super) const JUMBO_MTU: u16 = 9_000 - HEADERS;

@@ -113,7 +113,7 @@ impl ResilientSocket {
         Self { loopback, ..Self::without_loopback(inner) }
     }
 
-    /// Wraps a simulated socket, for which the state of the real loopback interface is irrelevant.
+    /// Wraps a socket in memory, for which the state of the real loopback interface is irrelevant.
     pub(super) fn without_loopback(inner: Arc<dyn AsyncUdpSocket>) -> Self {
         Self {
             inner,

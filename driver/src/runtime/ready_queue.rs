@@ -1,12 +1,16 @@
-//! The executor's ready queue. Wakers take its lock, and no other lock is taken while it is held.
+//! The ready queue of an executor, for the embedded driver and the simulator. Wakers take its lock,
+//! and no other lock is taken while it is held.
 
 use std::{
+    collections::VecDeque,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     task::{Wake, Waker},
 };
+
+use crate::sync::watch::lock;
 
 /// The number of a task, in the order of spawning; never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,7 +18,14 @@ pub struct TaskId(pub u64);
 
 /// The tasks that were woken and have not run since, in the order of waking.
 #[derive(Clone, Debug, Default)]
-pub struct Ready(Arc<Mutex<Vec<TaskId>>>);
+pub struct Ready(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    tasks: VecDeque<TaskId>,
+    /// The executor's thread, while it waits for work.
+    sleeper: Option<Waker>,
+}
 
 impl Ready {
     /// The waker of a task.
@@ -24,13 +35,35 @@ impl Ready {
 
     /// Removes a ready task. `pick` receives the number of ready tasks and returns an index.
     pub fn take(&self, pick: impl FnOnce(usize) -> usize) -> Option<TaskId> {
-        let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = tasks.len();
-        (count > 0).then(|| tasks.swap_remove(pick(count)))
+        let tasks = &mut lock(&self.0).tasks;
+        if tasks.is_empty() { None } else { tasks.swap_remove_back(pick(tasks.len())) }
+    }
+
+    /// Removes the task that has been ready the longest.
+    pub(crate) fn take_first(&self) -> Option<TaskId> {
+        lock(&self.0).tasks.pop_front()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.0).tasks.is_empty()
+    }
+
+    /// Sets the waker that is woken once, when the next task becomes ready.
+    pub(crate) fn set_sleeper(&self, sleeper: Option<Waker>) {
+        let before = std::mem::replace(&mut lock(&self.0).sleeper, sleeper);
+        drop(before);
+    }
+
+    pub(crate) fn wake_sleeper(&self) {
+        let sleeper = lock(&self.0).sleeper.take();
+        if let Some(sleeper) = sleeper {
+            sleeper.wake();
+        }
     }
 
     fn push(&self, task: TaskId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(task);
+        lock(&self.0).tasks.push_back(task);
+        self.wake_sleeper();
     }
 }
 

@@ -29,7 +29,6 @@ use crate::{
         crypto,
         direct::engine::{Engine, WorkerPool},
         handshake_limit::Handshakes,
-        mtu::POLLED_MTU_MAX,
         relay_socket,
         socket::ResilientSocket,
         tcp_socket::TcpSocket,
@@ -111,7 +110,7 @@ impl LocalEndpoint {
 
     /// Creates the QUIC engine that drives these sockets.
     pub(super) fn engine(&self, sockets: Vec<Arc<ResilientSocket>>) -> Engine {
-        let mut endpoint = config::endpoint(POLLED_MTU_MAX);
+        let mut endpoint = config::endpoint(self.system.mtu_max());
         endpoint.rng_seed(self.system.simulated().map(SimulatedHost::seed));
         let mut engine = Engine::new(
             sockets,

@@ -15,6 +15,7 @@ use crate::quic::{
     addrs::{self, InterfaceCache},
     config::{PerPath, Profile, Settings},
     mtu::{self, PathKind},
+    queue_socket::QueueSocket,
     socket::{self, ResilientSocket},
 };
 
@@ -53,6 +54,8 @@ pub trait SimulatedHost: Send + Sync + 'static {
 pub(crate) enum System {
     /// The OS, whose sockets this runtime polls.
     Real(Arc<dyn Runtime>),
+    /// The interfaces and routes of the OS, with only these sockets, which the program serves.
+    Queued(Vec<Arc<QueueSocket>>),
     Simulated(Box<dyn SimulatedHost>),
 }
 
@@ -61,8 +64,16 @@ impl System {
     pub(crate) fn profile<'a>(&self, settings: &'a Settings) -> Profile<'a> {
         let profile = Profile::polled(settings.congestion, settings.provider.as_deref());
         match self {
-            Self::Real(_) => profile,
+            Self::Real(_) | Self::Queued(_) => profile,
             Self::Simulated(_) => profile.with_host_mtu(mtu::ETHERNET_MTU),
+        }
+    }
+
+    /// Returns the size of the largest packet that the node accepts.
+    pub(super) const fn mtu_max(&self) -> u16 {
+        match self {
+            Self::Real(_) | Self::Simulated(_) => mtu::POLLED_MTU_MAX,
+            Self::Queued(_) => mtu::QUEUED_MTU_MAX,
         }
     }
 
@@ -75,6 +86,10 @@ impl System {
             Self::Real(runtime) => {
                 socket::bind_all(addrs)?.into_iter().map(|socket| wrap(runtime, socket)).collect()
             }
+            Self::Queued(sockets) => Ok(sockets
+                .iter()
+                .map(|socket| Arc::new(ResilientSocket::without_loopback(Arc::clone(socket) as _)))
+                .collect()),
             Self::Simulated(host) if addrs.is_empty() => {
                 Ok(vec![self.bind((unspecified(host.ip()), host.default_port()).into())?])
             }
@@ -85,6 +100,7 @@ impl System {
     pub(super) fn bind(&self, addr: SocketAddr) -> io::Result<Arc<ResilientSocket>> {
         match self {
             Self::Real(runtime) => wrap(runtime, socket::bind(addr)?),
+            Self::Queued(_) => Err(io::ErrorKind::Unsupported.into()),
             Self::Simulated(host) => {
                 Ok(Arc::new(ResilientSocket::without_loopback(host.bind(addr)?)))
             }
@@ -98,7 +114,7 @@ impl System {
         bound: &[SocketAddr],
     ) -> BTreeSet<SocketAddr> {
         match self {
-            Self::Real(_) => cache.reachable(bound),
+            Self::Real(_) | Self::Queued(_) => cache.reachable(bound),
             Self::Simulated(host) => cache.reachable_through(host.ip(), bound),
         }
     }
@@ -118,7 +134,7 @@ impl System {
     /// Returns the address from which the host sends to another host.
     pub(super) fn source(&self, remote: IpAddr) -> Option<IpAddr> {
         match self {
-            Self::Real(_) => mtu::source(remote),
+            Self::Real(_) | Self::Queued(_) => mtu::source(remote),
             Self::Simulated(host) => Some(host.ip()),
         }
     }
@@ -127,6 +143,8 @@ impl System {
     pub(super) fn for_path<'a, C>(&self, configs: &'a PerPath<C>, remote: IpAddr) -> &'a C {
         match self {
             Self::Real(_) => configs.of(remote),
+            // The socket may fragment, which would defeat MTU discovery.
+            Self::Queued(_) => configs.on(PathKind::Other),
             Self::Simulated(host) if host.has_jumbo_frames() => configs.on(PathKind::Jumbo),
             Self::Simulated(_) => configs.on(PathKind::Ethernet),
         }
@@ -134,7 +152,7 @@ impl System {
 
     pub(crate) fn simulated(&self) -> Option<&dyn SimulatedHost> {
         match self {
-            Self::Real(_) => None,
+            Self::Real(_) | Self::Queued(_) => None,
             Self::Simulated(host) => Some(&**host),
         }
     }

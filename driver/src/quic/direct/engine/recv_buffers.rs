@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::BytesMut;
+use mosaik_proto::limits::TUNNEL_PACKET;
 use quinn::{
     AsyncUdpSocket,
     udp::{BATCH_SIZE, RecvMeta},
@@ -41,7 +42,8 @@ impl RecvBuffers {
     /// Allocates buffers for the largest coalesced datagrams that these sockets can return.
     pub(super) fn new(sockets: &[Arc<ResilientSocket>], config: &EndpointConfig) -> Self {
         let segments = sockets.iter().map(|socket| socket.max_receive_segments()).max();
-        let largest = config.get_max_udp_payload_size() as usize;
+        // A peer that resets the path of a tunnel forgets our limit.
+        let largest = config.get_max_udp_payload_size().max(TUNNEL_PACKET.into()) as usize;
         Self {
             buffer: vec![0; (largest * segments.unwrap_or(1)).min(DATAGRAM) * BATCH_SIZE].into(),
             metas: vec![RecvMeta::default(); BATCH_SIZE].into(),
