@@ -20,6 +20,8 @@ mod collections;
 mod cuts;
 #[path = "discovery/main.rs"]
 mod discovery;
+#[path = "embed/main.rs"]
+mod embed;
 #[path = "flood/main.rs"]
 mod flood;
 #[path = "groups/main.rs"]

@@ -1,0 +1,8 @@
+//! Integration tests of nodes in the program's own loop, over real sockets.
+
+mod own_loop;
+mod peers;
+mod settings;
+mod shutdown;
+mod tasks;
+mod threads;
