@@ -12,6 +12,7 @@ mod data_dir;
 mod dht_and_port_mapping;
 mod eventual;
 mod functions;
+mod game_loop;
 mod hostwatch;
 mod nat_traversal;
 mod offline;
