@@ -135,6 +135,8 @@ pub(crate) fn deps(root: &Path) -> Vec<Finding> {
     for package in DEPLOYED {
         found.extend(below(root, package, &["--no-default-features"], &["mosaik-sim"], &[]));
     }
+    // A program with its own loop gets no runtime.
+    found.extend(below(root, "mosaik", &["--no-default-features"], &RUNTIMES, &SHELTERS));
     if graph.iter().any(|package| package.name == SMOL) {
         let features = ["--all-features"];
         found.extend(below(root, SMOL, &features, &["tokio", "smol"], &SHELTERS));
