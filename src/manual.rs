@@ -33,6 +33,7 @@ guide!(http, "http.md");
 guide!(tickets, "tickets.md");
 guide!(zones, "zones.md");
 guide!(attestation, "attestation.md", "tdx");
+guide!(own_loop, "own-loop.md", "smol");
 guide!(traces, "traces.md", "otel");
 guide!(runtimes, "runtimes.md", "smol");
 guide!(write_your_own_driver, "write-your-own-driver.md");
