@@ -14,6 +14,7 @@ use futures_util::{
     stream,
 };
 use mosaik_driver::{
+    Budget,
     groups::{Blocked, Index},
     journal::{Backlog, Progress},
 };
@@ -113,6 +114,7 @@ pub struct Changes<K, V> {
     unread: Batch<K, V>,
     backlog: Backlog,
     when: When,
+    budget: Budget,
 }
 
 /// A stream with one batch of changes per version.
@@ -164,7 +166,7 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     pub fn with_errors(
         self,
     ) -> impl Stream<Item = Result<Change<K, V>, Undecodable>> + Send + Unpin {
-        stream::iter([self.unread]).chain(self.versions).flat_map(stream::iter)
+        self.budget.limit(stream::iter([self.unread]).chain(self.versions).flat_map(stream::iter))
     }
 
     /// Combines [`by_version`](Self::by_version) and [`with_errors`](Self::with_errors).
@@ -172,7 +174,7 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
         self,
     ) -> impl Stream<Item = Vec<Result<Change<K, V>, Undecodable>>> + Send + Unpin {
         let unread = Some(self.unread).filter(|unread| !unread.is_empty());
-        stream::iter(unread).chain(self.versions).map(Vec::from)
+        self.budget.limit(stream::iter(unread).chain(self.versions).map(Vec::from))
     }
 }
 
@@ -182,13 +184,15 @@ impl<K, V> Stream for Changes<K, V> {
     type Item = Change<K, V>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change<K, V>>> {
+        ready!(self.budget.poll(cx));
         loop {
             while let Some(change) = self.unread.pop_front() {
                 if let Some(change) = skip(change) {
                     return Poll::Ready(Some(change));
                 }
             }
-            match ready!(self.versions.as_mut().poll_next(cx)) {
+            let next = self.versions.as_mut().poll_next(cx);
+            match ready!(self.budget.track(next)) {
                 Some(changes) => self.unread = changes,
                 None => return Poll::Ready(None),
             }
@@ -246,6 +250,7 @@ pub(crate) fn watch<C: Content>(
         backlog: backlog.clone(),
     };
     let when = watcher.collection.when().clone();
+    let budget = watcher.collection.group_when().budget().for_handle();
     let versions = stream::unfold(Some(watcher), |watcher| async move {
         let mut watcher = watcher?;
         if let Some(changes) = watcher.next().await {
@@ -254,7 +259,7 @@ pub(crate) fn watch<C: Content>(
         let deleted = watcher.collection.when().is_deleted();
         deleted.then(|| (reset::<C>(Version(watcher.seen), std::iter::empty()), None))
     });
-    Changes { versions: versions.boxed(), unread: VecDeque::new(), backlog, when }
+    Changes { versions: versions.boxed(), unread: VecDeque::new(), backlog, when, budget }
 }
 
 impl<C: Content> Watcher<C> {

@@ -29,7 +29,7 @@ use crate::{
     store_binding::{Binding, Refusal},
     store_machine::StoreMachine,
     store_reader::PartReader,
-    write::{WriteFuture, call_result, execute, options, unsent},
+    write::{WriteFuture, call_result, execute, finished, options, unsent},
 };
 
 /// A handle to this node's replica of a collection. All handles on a node share one replica.
@@ -273,7 +273,8 @@ impl<C: Content> Handle<C> {
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<Vec<T>> {
         if input.is_empty() {
-            return Box::pin(ready(Ok(self.version())));
+            let version = self.version();
+            return finished(self.group_when(), move || Ok(version));
         }
         self.write(input, command)
     }

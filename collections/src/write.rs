@@ -200,7 +200,7 @@ impl Refusal {
     ) -> WriteFuture<T, R> {
         // A deletion must not fail the writes to other collections, whether or not this one is awaited.
         if matches!(self, Self::Deleted) {
-            return Box::pin(async move { Err(Error::Deleted(input)) });
+            return finished(group.when(), || Err(Error::Deleted(input)));
         }
         unsent(group, self.into_error(input))
     }
@@ -221,8 +221,20 @@ pub(crate) fn unsent<T: Send + Sync + 'static, R>(
     error: Error<T>,
 ) -> WriteFuture<T, R> {
     let unsent = group.unsent_write();
-    Box::pin(async move {
+    finished(group.when(), move || {
         unsent.report();
         Err(error)
+    })
+}
+
+/// Returns the future of a write that has ended before it was submitted.
+pub(crate) fn finished<T: Send + Sync + 'static, R>(
+    when: &mosaik_driver::groups::When,
+    result: impl FnOnce() -> Result<R, Error<T>> + Send + Sync + 'static,
+) -> WriteFuture<T, R> {
+    let budget = Arc::clone(when.budget());
+    Box::pin(async move {
+        budget.proceed().await;
+        result()
     })
 }

@@ -5,9 +5,9 @@ use std::{
     future::Future,
     io,
     net::UdpSocket,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
     time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH},
 };
 
@@ -91,6 +91,12 @@ impl Runtime for TokioRuntime {
 
     fn tcp(&self) -> Option<Arc<dyn Tcp>> {
         Some(Arc::new(TokioTcp(self.handle.clone())))
+    }
+
+    /// While tasks are ready, tokio checks its sockets and timers only after 61 polls. The first poll
+    /// of `yield_now` makes it do that before it wakes the task.
+    fn defer(&self, waker: &Waker) {
+        let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(waker));
     }
 
     fn machines(&self) -> Machines {

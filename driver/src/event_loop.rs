@@ -261,6 +261,9 @@ impl<R: Runtime> EventLoop<R> {
         } else {
             self.node.memory_reserved()
         });
+        if !self.stopped {
+            self.requests.shared.monitor.on_round(self.clock.now.mono, || self.groups.on_resume());
+        }
         more || turns == TURNS
     }
 
@@ -325,6 +328,7 @@ impl<R: Runtime> Future for EventLoop<R> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
         this.requests.shared.inbox.register(cx.waker());
+        this.requests.shared.monitor.on_poll(cx.waker());
         if let Some(polled) = this.links.direct() {
             polled.watch(cx.waker());
         }

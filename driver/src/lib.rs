@@ -77,6 +77,9 @@ pub use self::{
     shared::one_or_many::{OneOrMany, Variant},
 };
 
+#[doc(hidden)]
+pub use self::sync::budget::Budget;
+
 #[doc(inline)]
 pub use self::{bootstrap::address_book as book, network::inspect};
 

@@ -161,7 +161,7 @@ impl Network {
     /// This is normally immediate, because the sockets are bound when the node is built. It takes
     /// longer only while the node waits for another process to release its data directory.
     pub async fn online(&self) {
-        self.shared.started().await;
+        self.local.online().await;
     }
 
     /// Returns the report that `mosaik top` would show for this node, even if remote inspection is
@@ -270,6 +270,7 @@ impl LocalNode {
 
     /// Resolves when peers can connect to this node; see [`Network::online`].
     pub async fn online(&self) {
+        self.shared.budget.proceed().await;
         self.shared.started().await;
     }
 

@@ -13,7 +13,7 @@ use std::{
     io,
     net::{SocketAddr, ToSocketAddrs as _},
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -103,6 +103,19 @@ pub trait Runtime: Send + Sync + 'static {
     /// inconsistent. Only simulators do.
     #[doc(hidden)]
     fn checks_invariants(&self) -> bool {
+        false
+    }
+
+    /// Wakes a task of this runtime that is about to yield. A runtime that rarely checks its sockets
+    /// and timers while tasks are ready does that first.
+    #[doc(hidden)]
+    fn defer(&self, waker: &Waker) {
+        waker.wake_by_ref();
+    }
+
+    /// Returns true if no time passes while a task runs, so that none has to yield.
+    #[doc(hidden)]
+    fn has_virtual_time(&self) -> bool {
         false
     }
 

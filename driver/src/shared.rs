@@ -46,8 +46,10 @@ use crate::{
     repair::Repairs,
     runtime::{Machines, blocking::Background, clock::Clock},
     sync::{
+        budget::Budget,
         event_source::{Inbox, Source},
         inbox::Queued,
+        loop_monitor::LoopMonitor,
         reply::{Replies, Reply},
         watch::{Watched, lock},
     },
@@ -137,6 +139,9 @@ pub(crate) struct Shared {
     pub(crate) machines: Machines,
     pub(crate) background: Background,
     pub(crate) inbox: Arc<Inbox>,
+    pub(crate) monitor: Arc<LoopMonitor>,
+    /// The budget of the node's own conditions.
+    pub(crate) budget: Arc<Budget>,
     pub(crate) catalog: CatalogMirror,
     pub(crate) lifecycle: Watched<Lifecycle>,
     pub(crate) metrics: NodeMetrics,
@@ -187,7 +192,15 @@ impl Shared {
     ) -> Self {
         let metrics = NodeMetrics::new(&network);
         let dir = data_dir.as_ref().map(|data_dir| data_dir.dir().to_owned());
+        let has_threads = machines != Machines::InTasks;
+        let monitor = Arc::new(LoopMonitor::new(
+            Box::new(clock.clone()),
+            has_threads,
+            metrics.stalls.clone(),
+        ));
         Self {
+            budget: Budget::shared(&monitor),
+            monitor,
             repairs: Arc::new(Repairs::new(background.clone(), dir, metrics.repairs.clone())),
             network,
             me: entry.id(),
@@ -487,6 +500,7 @@ impl Shared {
 
     /// Resolves all waiting requests, because the loop has ended.
     pub(crate) fn end(&self) {
+        self.monitor.on_end();
         self.queue.replies.close();
         self.catalog.events.close();
     }

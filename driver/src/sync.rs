@@ -3,10 +3,12 @@
 
 pub(crate) mod blocked_senders;
 pub(crate) mod broadcast;
+pub(crate) mod budget;
 pub(crate) mod buffer_pool;
 pub(crate) mod event_source;
 pub(crate) mod framing;
 pub(crate) mod inbox;
+pub(crate) mod loop_monitor;
 pub(crate) mod multipart_result;
 pub(crate) mod oneshot;
 pub(crate) mod peer_condition;

@@ -85,11 +85,11 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
         watch: Watch,
         mut convert: impl FnMut(Update) -> Vec<Decoded<K, V>> + Send + 'static,
     ) -> Self {
-        let backlog = watch.backlog();
+        let (backlog, budget) = (watch.backlog(), watch.budget());
         let next = |mut watch: Watch| async move { Some((watch.next().await?, watch)) };
         let updates = stream::unfold(watch, next).fuse();
-        let stream = updates.flat_map(move |update| stream::iter(convert(update))).boxed();
-        Self { stream, backlog }
+        let changes = updates.flat_map(move |update| stream::iter(convert(update))).boxed();
+        Self { stream: budget.limit(changes).boxed(), backlog }
     }
 
     /// Creates the stream of a collection whose entries are its keys and values.

@@ -15,7 +15,7 @@ macro_rules! eventual {
             /// Returns the state of replication and storage, with the progress of a catch-up.
             #[must_use]
             pub fn status(&self) -> $crate::eventual::Status {
-                self.0.replica.read(|view| view.status.clone())
+                self.0.replica.status()
             }
 
             /// Gives back the disk space of overwritten and removed entries now, on this node only.

@@ -143,7 +143,9 @@ impl Handle {
             }
             Err(why) => {
                 let unsent = self.replica.unsent_write();
+                let budget = Arc::clone(self.replica.budget());
                 Box::pin(async move {
+                    budget.proceed().await;
                     unsent.report();
                     Err(Error::Encoding(input, why))
                 })

@@ -73,6 +73,7 @@ type Item<T> = Result<(u64, T), LogError>;
 
 impl<T: Value> LogEntries<T> {
     pub(super) fn new(log: Handle<LogContent<T>>, after: Option<u64>) -> Self {
+        let budget = log.group_when().budget().for_handle();
         let mut reader = Reader { log, seen: after, generation: None, page: VecDeque::new() };
         // The oldest entry is fixed now, so that removals before the first poll are reported.
         if after.is_none() && reader.log.group_when().loaded().now_or_never().is_some() {
@@ -84,7 +85,7 @@ impl<T: Value> LogEntries<T> {
             let continues = !matches!(item, Err(LogError::Unavailable(_)));
             Some((item, continues.then_some(reader)))
         });
-        Self(entries.boxed().fuse())
+        Self(budget.limit(entries.boxed()).boxed().fuse())
     }
 
     /// Waits for the next entry and its offset. Returns `None` when the stream has ended.

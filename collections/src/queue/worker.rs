@@ -11,7 +11,10 @@ use std::{
 };
 
 use futures_util::{Stream, stream::FusedStream};
-use mosaik_driver::groups::{Admin, GroupFuture};
+use mosaik_driver::{
+    Budget,
+    groups::{Admin, GroupFuture},
+};
 use mosaik_proto::{
     collections::{
         Session,
@@ -46,6 +49,7 @@ use crate::{
 pub struct Worker<T: Value> {
     handle: Arc<Handle<Jobs<T>>>,
     admin: Admin,
+    budget: Budget,
     slots: u32,
     timeout: Option<Duration>,
     session_timeout: Duration,
@@ -92,6 +96,7 @@ impl<T: Value> Worker<T> {
     pub(super) fn new(handle: Handle<Jobs<T>>, slots: u32) -> Self {
         Self {
             admin: handle.admin(),
+            budget: handle.group_when().budget().for_handle(),
             closed: Some(handle.group_when().closed_or_incompatible()),
             handle: Arc::new(handle),
             slots,
@@ -148,6 +153,7 @@ impl<T: Value> Worker<T> {
     }
 
     fn poll_job(&mut self, cx: &mut Context<'_>) -> Poll<Option<Job<T>>> {
+        std::task::ready!(self.budget.poll(cx));
         loop {
             let Some(closed) = &mut self.closed else { return Poll::Ready(None) };
             if closed.as_mut().poll(cx).is_ready() || self.handle.when().blocked().is_some() {
@@ -155,7 +161,7 @@ impl<T: Value> Worker<T> {
                 continue;
             }
             if let Some(changed) = &mut self.changed {
-                std::task::ready!(changed.as_mut().poll(cx));
+                std::task::ready!(self.budget.track(changed.as_mut().poll(cx)));
             }
             // Created before the read, so that no command falls between the two.
             let changed = self.handle.group_when().committed().changed();

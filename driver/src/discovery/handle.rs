@@ -112,7 +112,7 @@ impl Discovery {
     /// Subscribes to future changes of the catalog.
     #[must_use]
     pub fn events(&self) -> Events<Event> {
-        self.shared.catalog.events.subscribe()
+        self.shared.catalog.events.subscribe().with_budget(self.shared.budget.for_handle())
     }
 
     /// Merges a signed entry that the application obtained out of band. Returns true if the entry

@@ -296,6 +296,8 @@ impl<R: Runtime> PendingLoop<R> {
     fn start(self) {
         let Self { core, seed, runtime, transport, shared, books, reach, .. } = self;
         let clock = LoopTimer::new(&runtime);
+        // A loop that is never polled is stalled too.
+        shared.monitor.on_round(clock.now.mono, || ());
         let searches = !core.discovery.no_automatic_bootstrap;
         let saved = SavedMembers::new(&shared, Arc::downgrade(&transport)).filter(|_| searches);
         let (members, task) = saved.unzip();

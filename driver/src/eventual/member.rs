@@ -26,17 +26,18 @@ use crate::{
     journal::SharedJournal,
     repair::{Registration, Repairs},
     runtime::blocking::Background,
+    shared::Shared,
     storage::LogStore,
-    sync::{
-        event_source::Inbox,
-        watch::{Watched, lock},
-    },
+    sync::budget::Budget,
+    sync::watch::{Watched, lock},
 };
 
 /// This node's member of one eventual collection.
 pub(super) struct Member {
     pub(super) settings: Settings,
     pub(super) writes: Arc<WriteQueue>,
+    /// The budget of the replica's conditions and writes.
+    pub(super) budget: Arc<Budget>,
     view: RwLock<View>,
     /// Fires after each change of the view.
     changed: Watched<()>,
@@ -96,14 +97,11 @@ impl Drop for Lease {
 }
 
 impl Member {
-    pub(super) fn new(
-        settings: Settings,
-        log: Option<Box<dyn LogStore>>,
-        inbox: &Arc<Inbox>,
-    ) -> Self {
+    pub(super) fn new(settings: Settings, log: Option<Box<dyn LogStore>>, shared: &Shared) -> Self {
         let space = log.as_ref().and_then(|log| log.space()).unwrap_or_default();
         Self {
-            writes: Arc::new(WriteQueue::new(settings.id, Arc::clone(inbox), space)),
+            writes: Arc::new(WriteQueue::new(settings.id, Arc::clone(&shared.inbox), space)),
+            budget: Budget::shared(&shared.monitor),
             settings,
             view: RwLock::default(),
             changed: Watched::default(),
@@ -134,7 +132,7 @@ impl Member {
 
     /// Waits until `ready` returns a value. Cancel safe.
     pub(super) async fn until<R>(&self, mut ready: impl FnMut(&View) -> Option<R>) -> R {
-        self.changed.until(|()| self.read(&mut ready)).await
+        self.budget.until(&self.changed, |(), _| self.read(&mut ready)).await
     }
 
     pub(super) fn is_released(&self) -> bool {

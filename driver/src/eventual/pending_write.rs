@@ -9,12 +9,14 @@ use std::{
 use mosaik_proto::{eventual::Write, groups::Rejection};
 
 use super::write_queue::{Failure, Outcome, Submitted, WriteQueue};
+use crate::sync::budget::Budget;
 use crate::sync::watch::lock;
 
 /// A write that was queued when this future was created. Dropping it does not cancel the write.
 #[derive(Debug)]
 pub struct PendingWrite {
     queue: Arc<WriteQueue>,
+    budget: Arc<Budget>,
     /// `None` once the future has resolved.
     submitted: Option<Submitted>,
     /// The position of this future's waker in its batch, once it has been polled.
@@ -26,12 +28,13 @@ pub struct PendingWrite {
 impl PendingWrite {
     pub(super) fn new(
         queue: &Arc<WriteQueue>,
+        budget: Arc<Budget>,
         write: Write,
         growth: impl FnOnce(Write) -> i64,
     ) -> Self {
         let submitted = queue.submit(write, growth);
         let number = if let Submitted::Failed(_) = submitted { queue.next_number() } else { 0 };
-        Self { queue: Arc::clone(queue), submitted: Some(submitted), waker: None, number }
+        Self { queue: Arc::clone(queue), budget, submitted: Some(submitted), waker: None, number }
     }
 
     fn outcome(&mut self, cx: &Context<'_>) -> Option<Outcome> {
@@ -73,6 +76,11 @@ impl Future for PendingWrite {
     type Output = Outcome;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
+        // A write that waits for the loop must register first, because that marks it as awaited.
+        let is_waiting = matches!(&self.submitted, Some(Submitted::Queued(outcomes, index)) if outcomes.of(*index).is_none());
+        if !is_waiting {
+            std::task::ready!(self.budget.poll(cx));
+        }
         let Some(outcome) = self.outcome(cx) else { return Poll::Pending };
         self.submitted = None;
         Poll::Ready(outcome)

@@ -96,7 +96,7 @@ impl Registry {
                 return Replica(lease);
             }
         }
-        let member = Arc::new(Member::new(settings, log, &shared.inbox));
+        let member = Arc::new(Member::new(settings, log, shared));
         let lease = Arc::new(Lease(Arc::clone(&member)));
         let has_room = open.len() < limits::ENTRY_LIST || open.contains_key(&id);
         if let Some(why) = mismatch {

@@ -16,7 +16,9 @@ use super::{
 use crate::{
     groups::{GroupFuture, UnsentWrite},
     journal::{Backlog, Progress, SharedJournal},
+    sync::budget::Budget,
 };
+use mosaik_proto::eventual::Status;
 
 /// A handle of this node's replica. The collection is closed when the last one is dropped.
 #[derive(Clone, Debug)]
@@ -55,6 +57,20 @@ impl Replica {
         &self.member().settings.id
     }
 
+    /// Returns the budget that the replica's conditions and writes share.
+    #[must_use]
+    pub fn budget(&self) -> &Arc<Budget> {
+        &self.member().budget
+    }
+
+    /// Returns the status. A stalled node cannot know that it has all writes.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let mut status = self.read(|view| view.status.clone());
+        status.synced &= !self.budget().monitor().is_stalled();
+        status
+    }
+
     /// Calls `read` with the current view. The event loop cannot publish another meanwhile.
     pub fn read<R>(&self, read: impl FnOnce(&View) -> R) -> R {
         self.member().read(read)
@@ -64,7 +80,7 @@ impl Replica {
     pub fn write(&self, write: Write) -> PendingWrite {
         let member = self.member();
         let growth = |write| member.read(|view| view.content.growth(vec![write]));
-        PendingWrite::new(&member.writes, write, growth)
+        PendingWrite::new(&member.writes, Arc::clone(&member.budget), write, growth)
     }
 
     /// Returns a guard for a write that failed before it was queued.
@@ -122,6 +138,12 @@ impl Watch {
     #[must_use]
     pub fn backlog(&self) -> Backlog {
         self.backlog.clone()
+    }
+
+    /// Creates a budget for the stream of the changes.
+    #[must_use]
+    pub fn budget(&self) -> Budget {
+        self.replica.budget().for_handle()
     }
 
     /// Waits for changes. Returns `None` once the node has shut down. Cancel safe.

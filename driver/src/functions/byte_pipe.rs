@@ -5,7 +5,7 @@ use std::{
     future::poll_fn,
     pin::pin,
     sync::{Arc, Mutex},
-    task::{Context, Poll, Waker},
+    task::{Context, Poll, Waker, ready},
 };
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -17,7 +17,10 @@ use mosaik_proto::{
 };
 
 use super::outbox::Outbox;
-use crate::{datum::Datum, sync::watch::lock};
+use crate::{
+    datum::Datum,
+    sync::{budget::Budget, loop_monitor::LoopMonitor, watch::lock},
+};
 
 /// The size in bytes at which a batch of items is sent without waiting for more.
 const BATCH: usize = 16 * 1024;
@@ -29,11 +32,12 @@ const CREDIT_REPORT_BYTES: u64 = limits::FLOW_WINDOW / 4;
 pub(super) struct Pipes {
     open: Mutex<BTreeMap<Flow, Arc<Pipe>>>,
     outbox: Arc<Outbox>,
+    monitor: Arc<LoopMonitor>,
 }
 
 impl Pipes {
-    pub(super) fn new(outbox: Arc<Outbox>) -> Self {
-        Self { open: Mutex::default(), outbox }
+    pub(super) fn new(outbox: Arc<Outbox>, monitor: Arc<LoopMonitor>) -> Self {
+        Self { open: Mutex::default(), outbox, monitor }
     }
 
     /// Calls `act` with the pipe of a streaming call, if it is still open.
@@ -182,11 +186,20 @@ impl PipeEnd {
         items: impl Stream<Item = Result<T, E>>,
     ) -> Result<Result<(), E>, Unsendable> {
         let (mut items, mut batch) = (pin!(items), BytesMut::new());
+        let budget = Budget::new(&self.pipes.monitor);
         loop {
             // A single item is sent immediately; batches form only under load.
-            let next = poll_fn(|cx| match items.as_mut().poll_next(cx) {
-                Poll::Pending if !batch.is_empty() => Poll::Ready(None),
-                next => next.map(Some),
+            let next = poll_fn(|cx| {
+                // The batch is sent before the task yields, so that the loop finds it.
+                if batch.is_empty() {
+                    ready!(budget.poll(cx));
+                } else if budget.is_spent(cx.waker()) {
+                    return Poll::Ready(None);
+                }
+                match budget.track(items.as_mut().poll_next(cx)) {
+                    Poll::Pending if !batch.is_empty() => Poll::Ready(None),
+                    next => next.map(Some),
+                }
             });
             let over = match next.await {
                 Some(Some(Ok(item))) => match append(&mut batch, &item) {
@@ -251,11 +264,13 @@ pub(super) struct Reader {
     buffer: BytesMut,
     /// Consumed bytes that have not been reported to the core yet.
     unreported: u64,
+    budget: Budget,
 }
 
 impl Reader {
     pub(super) fn new(end: Arc<PipeEnd>) -> Self {
-        Self { end, buffer: BytesMut::new(), unreported: 0 }
+        let budget = Budget::new(&end.pipes.monitor);
+        Self { end, buffer: BytesMut::new(), unreported: 0, budget }
     }
 
     /// Waits until the [`UploadGuard`] is dropped.
@@ -267,6 +282,7 @@ impl Reader {
 
     /// Polls for the next item; `None` at the end of the stream.
     pub(super) fn poll(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, ReadError>>> {
+        ready!(self.budget.poll(cx));
         loop {
             match split_item(&mut self.buffer) {
                 Ok(Some(item)) => return Poll::Ready(Some(Ok(item))),
@@ -288,7 +304,7 @@ impl Reader {
                     self.buffer.clear();
                     return Poll::Ready(Some(Err(ReadError::Truncated)));
                 }
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending => return self.budget.track(Poll::Pending),
             }
         }
     }

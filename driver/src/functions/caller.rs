@@ -6,11 +6,15 @@ use std::{
     marker::PhantomData,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
+    task::ready,
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt as _, stream::FuturesUnordered};
+use futures_util::{
+    Stream, StreamExt as _,
+    stream::{self, FuturesUnordered},
+};
 use mosaik_proto::{
     Digest, PeerId,
     discovery::{PeerEntry, PeerInfo},
@@ -30,7 +34,6 @@ use super::{
 use crate::{
     datum::Datum,
     shared::{
-        SearchTrigger,
         catch_panics::{Guarded, guarded, guarded_zone},
         one_or_many::OneOrMany,
     },
@@ -97,7 +100,11 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// connection times out. A listed handler may be full, or may refuse this caller.
     #[must_use]
     pub fn handlers(&self) -> Vec<PeerEntry> {
-        self.state.status.read(|status| status.handlers.clone())
+        let handlers = self.state.status.read(|status| status.handlers.clone());
+        if handlers.is_empty() {
+            self.open.registry.shared.start_search();
+        }
+        handlers
     }
 
     /// Calls the function and resolves to its response.
@@ -195,7 +202,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         request: &Req,
     ) -> impl Stream<Item = (PeerId, Result<Res, CallError<E>>)> + Send + use<'_, Req, Res, E> {
-        let all: FuturesUnordered<_> = self
+        let mut all: FuturesUnordered<_> = self
             .handlers()
             .iter()
             .map(|handler| {
@@ -205,7 +212,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
                 async move { (peer, result.await) }
             })
             .collect();
-        all.map(|one| one)
+        let budget = &self.open.registry.shared.budget;
+        stream::poll_fn(move |cx| {
+            // Without handlers the stream ends at once, and the application may try again.
+            if all.is_empty() {
+                ready!(budget.poll(cx));
+            }
+            all.poll_next_unpin(cx)
+        })
     }
 
     /// Returns the options for a call to the best handler with the caller's default timeout.
@@ -238,6 +252,9 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         let argument = self.encode_request(request);
         async move {
             let registry = &self.open.registry;
+            if argument.is_err() {
+                registry.shared.budget.proceed().await;
+            }
             let call = registry.next_call_id();
             let pending = registry.call(call, &self.state, argument?, terms, key);
             let guard = CancelGuard { call, pending: &pending, registry };
@@ -444,7 +461,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         if self.own {
             registry.outbox.post(Request::IncludeOwn(state.id()));
         }
-        let when = When::new(Arc::clone(&state.status), SearchTrigger::of(&registry.shared));
+        let when = When::new(Arc::clone(&state.status), &registry.shared);
         let open = Arc::new(Registration { id: state.id(), registry });
         Caller { function, state, open, when, timeout, hedge, types: PhantomData }
     }

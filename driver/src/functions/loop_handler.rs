@@ -4,7 +4,8 @@ use std::{
     any::Any,
     collections::{BTreeMap, VecDeque},
     panic::AssertUnwindSafe,
-    sync::Arc,
+    sync::{Arc, LazyLock},
+    task::{Context, Poll, Wake, Waker},
 };
 
 use futures_util::{
@@ -154,6 +155,18 @@ struct Invoked {
 
 type Panic = Box<dyn Any + Send>;
 
+/// The waker of an invocation's first poll. It does nothing, because a task polls the invocation
+/// again. With `Waker::noop`, the handles that the function uses would not yield.
+static FIRST_POLL: LazyLock<Waker> = LazyLock::new(|| Arc::new(FirstPoll).into());
+
+struct FirstPoll;
+
+impl Wake for FirstPoll {
+    fn wake(self: Arc<Self>) {}
+
+    fn wake_by_ref(self: &Arc<Self>) {}
+}
+
 /// Polls each invocation once, in order. Those that are not ready, and all that follow a slow one,
 /// continue in their own tasks.
 fn begin<R: Runtime>(batch: Vec<Invoked>, runtime: &R, registry: &Arc<Registry>) {
@@ -161,11 +174,11 @@ fn begin<R: Runtime>(batch: Vec<Invoked>, runtime: &R, registry: &Arc<Registry>)
     let mut batch = batch.into_iter();
     for mut one in batch.by_ref() {
         let begun = runtime.mono();
-        let outcome = (&mut one.run).now_or_never();
+        let outcome = one.run.poll_unpin(&mut Context::from_waker(&FIRST_POLL));
         let is_slow = one.stats.took(runtime.mono().since(begun));
         match outcome {
-            Some(outcome) => answers.extend(one.answer(outcome, registry)),
-            None => waiting.push(one),
+            Poll::Ready(outcome) => answers.extend(one.answer(outcome, registry)),
+            Poll::Pending => waiting.push(one),
         }
         if is_slow {
             break;

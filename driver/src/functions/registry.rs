@@ -139,12 +139,13 @@ impl Pending {
 impl Registry {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         let outbox = Arc::new(Outbox::new(Arc::clone(&shared.inbox)));
+        let pipes = Arc::new(Pipes::new(Arc::clone(&outbox), Arc::clone(&shared.monitor)));
         Self {
             shared,
             served: Mutex::default(),
             callers: Mutex::default(),
             calls: Mutex::default(),
-            pipes: Arc::new(Pipes::new(Arc::clone(&outbox))),
+            pipes,
             outbox,
             last: AtomicU64::new(0),
             ended: AtomicBool::new(false),

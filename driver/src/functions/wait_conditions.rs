@@ -7,8 +7,8 @@ use mosaik_proto::{discovery::PeerEntry, streams::Condition};
 
 pub use crate::streams::ChannelConditions as HandlerConditions;
 use crate::{
-    shared::SearchTrigger,
-    sync::{peer_condition::Peers, watch::Watched},
+    shared::{SearchTrigger, Shared},
+    sync::{budget::Budget, peer_condition::Peers, watch::Watched},
 };
 
 /// The handlers that are available to a caller, and whether the caller counts as online.
@@ -34,35 +34,46 @@ impl Peers for Watched<Status> {
 pub struct When {
     status: Arc<Watched<Status>>,
     search: SearchTrigger,
+    budget: Arc<Budget>,
 }
 
 impl When {
-    pub(crate) const fn new(status: Arc<Watched<Status>>, search: SearchTrigger) -> Self {
-        Self { status, search }
+    pub(crate) fn new(status: Arc<Watched<Status>>, shared: &Arc<Shared>) -> Self {
+        Self { status, search: SearchTrigger::of(shared), budget: Arc::clone(&shared.budget) }
     }
 
     /// Resolves when the [available handlers](super::Caller::handlers) meet the caller's
     /// [`online_when`](super::caller::Builder::online_when); by default when there is one. Cancel safe.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let Self { status, search } = self.clone();
+        let Self { status, search, budget } = self.clone();
         async move {
             if !status.read(|status| status.online) {
                 search.start();
             }
-            status.until(|status| status.online.then_some(())).await;
+            budget
+                .until(&status, |status, is_stalled| (status.online && !is_stalled).then_some(()))
+                .await;
         }
     }
 
     /// Resolves when the available handlers do not meet the caller's `online_when`. Cancel safe.
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let status = Arc::clone(&self.status);
-        async move { status.until(|status| (!status.online).then_some(())).await }
+        let Self { status, budget, .. } = self.clone();
+        async move {
+            budget
+                .until(&status, |status, is_stalled| (!status.online || is_stalled).then_some(()))
+                .await
+        }
     }
 
     /// Returns `true` if the available handlers meet the caller's `online_when`.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.status.read(|status| status.online)
+        let is_online = self.status.read(|status| status.online);
+        if !is_online {
+            self.search.start();
+        }
+        is_online && !self.budget.monitor().is_stalled()
     }
 
     /// Returns a future that resolves when at least one handler is
@@ -74,6 +85,7 @@ impl When {
             Some(Arc::clone(&self.status) as _),
             self.search.clone(),
         )
+        .with_budget(&self.budget)
     }
 
     /// Returns a future that resolves when no handler is [available](super::Caller::handlers).

@@ -47,14 +47,14 @@ impl Admin {
     /// This member's view of the group: leader, voters, lag, and the reason if it is offline.
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
-        self.member.published.view.read(|view| Arc::clone(&view.status))
+        self.member.published.current(|view| Arc::clone(&view.status))
     }
 
     /// Returns true if this member can serve writes and linearizable reads, as far as it knows.
     /// Otherwise [`status`](Self::status) has the reason.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.member.published.view.read(|view| view.is_online())
+        self.member.published.current(|view| view.is_online())
     }
 
     /// Returns the node's monotonic time.
@@ -81,7 +81,8 @@ impl Admin {
     /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]
     pub fn notices(&self) -> Events<Notice> {
-        self.member.published.notices.subscribe()
+        let published = &self.member.published;
+        published.notices.subscribe().with_budget(published.budget.for_handle())
     }
 
     /// Returns futures that wait for the group to reach a state.

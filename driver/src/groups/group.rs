@@ -120,20 +120,21 @@ impl<M: StateMachine> Group<M> {
     /// it is offline.
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
-        self.member.published.view.read(|view| Arc::clone(&view.status))
+        self.member.published.current(|view| Arc::clone(&view.status))
     }
 
     /// Subscribes to events that an operator should know about, such as a split brain. Use
     /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]
     pub fn notices(&self) -> Events<Notice> {
-        self.member.published.notices.subscribe()
+        let published = &self.member.published;
+        published.notices.subscribe().with_budget(published.budget.for_handle())
     }
 
     /// Returns true if this member can serve writes and linearizable reads, as far as it knows.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.member.published.view.read(|view| view.is_online())
+        self.member.published.current(|view| view.is_online())
     }
 
     /// Returns true if this node is the leader and recently had a quorum. It is false while the
@@ -144,13 +145,13 @@ impl<M: StateMachine> Group<M> {
     /// [`singleton`](crate::groups::GroupBuilder::singleton).
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.member.published.view.read(View::leads)
+        self.member.published.current(View::leads)
     }
 
     /// Returns the current leader, if this member knows one.
     #[must_use]
     pub fn leader(&self) -> Option<PeerId> {
-        self.member.published.view.read(|view| view.status.leader)
+        self.member.published.current(|view| view.status.leader)
     }
 
     /// Returns the log index of the last command that is committed and applied on this member.

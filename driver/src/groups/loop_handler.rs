@@ -114,6 +114,8 @@ impl<R: Runtime> LoopHandler<R> {
         let join = member.start(Arc::new(move |executor| runtime.spawn(executor)))?;
         let gauges =
             HealthGauges::new(&self.registry.shared.metrics, &member.settings, &member.store.space);
+        let gauges = Arc::new(gauges);
+        member.gauges.get_or_init(|| Arc::downgrade(&gauges));
         self.runtime.spawn(gauges.follow(Arc::clone(&member.published)));
         let former = member.settings.former;
         let alias = match member.settings.schema.clone() {
@@ -204,6 +206,13 @@ impl<R: Runtime> LoopHandler<R> {
             held.iter().for_each(|group| {
                 self.notify(group);
             });
+        }
+    }
+
+    /// Makes the members confirm their status, because the event loop was stalled.
+    pub(crate) fn on_resume(&self) {
+        for member in self.registry.members() {
+            member.on_resume();
         }
     }
 

@@ -10,6 +10,7 @@ mod outages;
 pub(super) mod outbox;
 mod probes;
 pub(super) mod problem;
+mod resume;
 mod salvage;
 pub(super) mod status_log;
 pub(crate) mod view;
@@ -18,7 +19,7 @@ use std::{
     any::Any,
     fmt,
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -34,6 +35,7 @@ use mosaik_proto::{
 
 use self::{
     handle_counts::{Access, HandleCounts},
+    health_metrics::HealthGauges,
     outbox::{Message, Outbox},
     status_log::StatusLog,
     view::Published,
@@ -105,6 +107,8 @@ pub(crate) struct LocalMember {
     idle: Mutex<Option<Idle>>,
     handles: Mutex<HandleCounts>,
     pub(super) status_log: Arc<StatusLog>,
+    /// The gauges of the running member.
+    pub(crate) gauges: OnceLock<Weak<HealthGauges>>,
     /// Set if the group is a store, for the CLI.
     pub(super) delete_collection: OnceLock<DeleteCollection>,
     /// Set if the group is a store, for redundancy checks.
@@ -121,7 +125,7 @@ impl LocalMember {
         let clock = &shared.clock;
         let metrics = shared.metrics.group(&config.id);
         let committed = metrics.committed();
-        let published = Arc::new(Published::new(&config));
+        let published = Arc::new(Published::new(&config, &shared.monitor));
         let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));
         let slow_syncs = health_metrics::slow_syncs(&shared.metrics, &settings);
         let space = store.as_ref().and_then(|store| store.space()).unwrap_or_default();
@@ -135,7 +139,7 @@ impl LocalMember {
         let callers =
             Client::new((metrics, tracer), Arc::clone(&published), Arc::clone(&out), clock.clone());
         let callers = Arc::new(callers);
-        let renewal = Renewal::new(Arc::clone(&callers), clock.clone(), shared.background.clone());
+        let renewal = Renewal::new(Arc::clone(&callers), shared);
         let [_, (_, name), _] = health_metrics::labels(&shared.metrics, &settings);
         let env = Environment {
             name,
@@ -172,6 +176,7 @@ impl LocalMember {
             jobs,
             idle: Mutex::new(Some(Idle { runner, env, store })),
             handles: Mutex::default(),
+            gauges: OnceLock::new(),
             delete_collection: OnceLock::new(),
             find_hidden: OnceLock::new(),
             serials: AtomicU64::new(0),

@@ -232,7 +232,7 @@ impl Registry {
 
     /// Describes why a group is offline or degraded on this node.
     pub(crate) fn problem(&self, group: &GroupId) -> Option<String> {
-        let view = self.find(group)?.published.view.read(Clone::clone);
+        let view = self.find(group)?.published.current(Clone::clone);
         let problem = Problem::of(&view.status).or_else(|| view.blocked().map(Problem::Blocked));
         problem.map(|problem| problem.to_string())
     }

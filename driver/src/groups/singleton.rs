@@ -82,7 +82,7 @@ impl GroupBuilder<'_, NoOp> {
             if !group.is_leader() {
                 continue;
             }
-            let over = select(group.when().is_follower(), group.when().closed());
+            let over = group.when().leadership_ended();
             if let Either::Left((output, _)) = select(pin!(task(fence)), over).await {
                 drop(recorder);
                 group.leave().await;

@@ -2,10 +2,11 @@
 
 use std::{
     fmt,
-    future::{Future, pending},
+    future::{Future, pending, poll_fn},
     panic::{RefUnwindSafe, UnwindSafe},
     pin::Pin,
     sync::{Arc, Weak},
+    task::{Poll, ready},
 };
 
 use mosaik_proto::{
@@ -19,7 +20,7 @@ use super::member::{
     LocalMember,
     view::{Load, Published, View},
 };
-use crate::sync::watch::Watched;
+use crate::sync::{budget::Budget, watch::Watched};
 
 /// A boxed future that borrows nothing, so it can be spawned on any runtime.
 pub type GroupFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'static>>;
@@ -50,20 +51,26 @@ impl When {
         Self { group: *member.id(), published, member: Arc::downgrade(member) }
     }
 
-    fn until<R>(
+    /// Waits for a condition on the view that the application sees.
+    fn until<R: Send + Sync + 'static>(
         &self,
-        mut ready: impl FnMut(&View) -> Option<R> + Send + Sync + 'static,
-    ) -> GroupFuture<R>
-    where
-        R: Send + Sync + 'static,
-    {
+        ready: impl Fn(&View) -> Option<R> + Send + Sync + 'static,
+    ) -> GroupFuture<R> {
+        self.until_reported(move |view, is_stalled| ready(&view.current(is_stalled)))
+    }
+
+    /// Waits for a condition on what the core reported, and on whether the node is stalled.
+    fn until_reported<R: Send + Sync + 'static>(
+        &self,
+        ready: impl Fn(&View, bool) -> Option<R> + Send + Sync + 'static,
+    ) -> GroupFuture<R> {
         let published = Arc::clone(&self.published);
-        Box::pin(async move { published.view.until(|view| ready(view)).await })
+        Box::pin(async move { published.budget.until(&published.view, ready).await })
     }
 
     fn status<R>(
         &self,
-        mut ready: impl FnMut(&Status) -> Option<R> + Send + Sync + 'static,
+        ready: impl Fn(&Status) -> Option<R> + Send + Sync + 'static,
     ) -> GroupFuture<R>
     where
         R: Send + Sync + 'static,
@@ -149,16 +156,44 @@ impl When {
 
     /// Resolves when a retiring member may leave, or has left.
     pub(crate) fn released(&self) -> GroupFuture<()> {
-        self.until(|view| view.is_released().then_some(()))
+        self.until_reported(|view, _| view.is_released().then_some(()))
+    }
+
+    /// Resolves when another member may lead, or this one has left.
+    pub(crate) fn leadership_ended(&self) -> GroupFuture<()> {
+        self.until_reported(|view, is_stalled| {
+            (!view.current(is_stalled && !view.is_sole_voter()).leads()).then_some(())
+        })
     }
 
     /// Calls `ready` with the current status and after each change, and resolves to its first
     /// `Some` value.
     pub fn status_is<R: Send + Sync + 'static>(
         &self,
-        ready: impl FnMut(&Status) -> Option<R> + Send + Sync + 'static,
+        mut ready: impl FnMut(&Status) -> Option<R> + Send + Sync + 'static,
     ) -> GroupFuture<R> {
-        self.status(ready)
+        let published = Arc::clone(&self.published);
+        Box::pin(async move {
+            let Published { view, budget, .. } = &*published;
+            budget.proceed().await;
+            let (mut changed, mut resumed) = (None, None);
+            poll_fn(|cx| {
+                loop {
+                    let is_stalled = budget.monitor().poll_stalled(&mut resumed, cx);
+                    let listener = changed.get_or_insert_with(|| view.listen());
+                    // `ready` may use the group, so it gets a copy and runs without the lock.
+                    let status = view.read(|view| {
+                        (!view.closed).then(|| Arc::clone(&view.current(is_stalled).status))
+                    });
+                    if let Some(result) = status.and_then(|status| ready(&status)) {
+                        return Poll::Ready(result);
+                    }
+                    ready!(Pin::new(listener).poll(cx));
+                    changed = None;
+                }
+            })
+            .await
+        })
     }
 
     /// Returns a watcher of the last log index that is committed and applied on this member.
@@ -185,6 +220,12 @@ impl When {
 /// For the collections of a store, which can be deleted one by one.
 #[doc(hidden)]
 impl When {
+    /// Returns the budget that the member's conditions, writes and queries share.
+    #[must_use]
+    pub fn budget(&self) -> &Arc<Budget> {
+        &self.published.budget
+    }
+
     /// Resolves when the member has closed, or its types have turned out to be incompatible.
     #[must_use]
     pub fn closed_or_incompatible(&self) -> GroupFuture<()> {
@@ -222,13 +263,14 @@ pub struct CursorWatcher<T> {
 impl<T: 'static> CursorWatcher<T> {
     fn until(
         &self,
-        mut ready: impl FnMut(Cursor, Cursor) -> bool + Send + Sync + 'static,
+        ready: impl Fn(Cursor, Cursor) -> bool + Send + Sync + 'static,
     ) -> GroupFuture<T> {
         let (published, of, show) = (Arc::clone(&self.published), self.of, self.show);
         let before = of(&published).read(|at| *at);
-        Box::pin(
-            async move { of(&published).until(|at| ready(before, *at).then(|| show(*at))).await },
-        )
+        Box::pin(async move {
+            let reached = |at: &Cursor, _| ready(before, *at).then_some(*at);
+            show(published.budget.until(of(&published), reached).await)
+        })
     }
 
     /// Resolves to the position once it differs from the one at the time of this call.

@@ -5,9 +5,12 @@ use std::net::SocketAddr;
 use mosaik_proto::{Short, groups::Blocked};
 
 use super::Network;
+#[cfg(feature = "prometheus")]
+use crate::telemetry::prometheus::probes;
 use crate::{
     groups::{member::view::View, registry::Registry},
     shared::{Lifecycle, Shared},
+    sync::loop_monitor::STALL,
 };
 
 /// The reasons why a node cannot serve requests. `Display` prints one per line.
@@ -28,8 +31,9 @@ impl Network {
     /// founders, because the other hosts open it only after this one is ready.
     ///
     /// # Errors
-    /// [`NotReady`] while the node waits for its data directory, from the start of its shutdown, and
-    /// while a group is offline. A group with writes in the data directory counts as offline until the
+    /// [`NotReady`] while the node waits for its data directory, from the start of its shutdown, while its
+    /// event loop has not run for 3 s, and while a group is offline.
+    /// A group with writes in the data directory counts as offline until the
     /// program opens it, for up to [`OPEN_GRACE`](mosaik_proto::limits::OPEN_GRACE) after the start.
     ///
     /// # Examples
@@ -50,20 +54,46 @@ impl Network {
         #[cfg(feature = "prometheus")]
         if let Some(addr) = addr {
             let registry = std::sync::Arc::downgrade(&self.groups.registry);
-            crate::telemetry::prometheus::probes::add(addr, move || {
-                let registry = registry.upgrade()?;
-                let stopped = registry.shared.lifecycle.read(|it| *it == Lifecycle::Stopped);
-                (!stopped).then(|| check(&registry).map_err(|why| why.to_string()))
-            });
+            probes::add(addr, registry);
         }
         let _ = (self, addr);
     }
 }
 
+#[cfg(feature = "prometheus")]
+impl probes::Probed for Registry {
+    fn has_stopped(&self) -> bool {
+        self.shared.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Stopped)
+    }
+
+    fn health(&self) -> Result<(), String> {
+        check_loop(&self.shared)
+    }
+
+    fn readiness(&self) -> Result<(), String> {
+        check(self).map_err(|why| why.to_string())
+    }
+
+    fn refresh_gauges(&self) {
+        for member in self.members() {
+            if let Some(gauges) = member.gauges.get().and_then(std::sync::Weak::upgrade) {
+                gauges.refresh(&member.published);
+            }
+        }
+    }
+}
+
+fn check_loop(shared: &Shared) -> Result<(), String> {
+    if shared.monitor.is_stalled() {
+        return Err(format!("the node is stalled: its event loop has not run for {STALL:?}"));
+    }
+    Ok(())
+}
+
 fn check(registry: &Registry) -> Result<(), NotReady> {
     let shared = &registry.shared;
     let of_node = match shared.lifecycle.read(|lifecycle| *lifecycle) {
-        Lifecycle::Running => shared.lock_conflict(),
+        Lifecycle::Running => shared.lock_conflict().or_else(|| check_loop(shared).err()),
         Lifecycle::Stopping => Some("the node is shutting down".into()),
         Lifecycle::Stopped => Some("the node has shut down".into()),
     };
@@ -79,7 +109,7 @@ fn offline_groups(registry: &Registry) -> Vec<String> {
     let members = registry.members();
     let is_serving = members.iter().any(|member| member.published.view.read(is_in_service));
     let offline = members.iter().filter_map(|member| {
-        let view = member.published.view.read(View::clone);
+        let view = member.published.current(View::clone);
         let why = view.blocked().unwrap_or(Blocked::CatchingUp);
         // Closing one collection must not take the node out of service.
         if view.is_online() || view.closed || why == Blocked::Leaving {

@@ -1,10 +1,11 @@
 //! Type-erased access to the runtime's clocks.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, task::Waker, time::Duration};
 
 use mosaik_proto::time::{Instant, Now};
 
-use super::Runtime;
+use super::{Runtime, blocking::pool};
+use crate::sync::loop_monitor::Scheduler;
 
 /// A type-erased handle of the runtime's monotonic and wall clocks.
 #[derive(Clone)]
@@ -14,6 +15,8 @@ trait Clocks: Send + Sync {
     fn now(&self) -> Now;
     fn mono(&self) -> Instant;
     fn uptime(&self) -> Duration;
+    fn defer(&self, waker: &Waker);
+    fn has_virtual_time(&self) -> bool;
 }
 
 impl Clock {
@@ -44,6 +47,24 @@ impl Clock {
     }
 }
 
+impl Scheduler for Clock {
+    fn now(&self) -> Instant {
+        self.0.mono()
+    }
+
+    fn defer(&self, waker: &Waker) {
+        self.0.defer(waker);
+    }
+
+    fn has_virtual_time(&self) -> bool {
+        self.0.has_virtual_time()
+    }
+
+    fn call_on_thread(&self, delay: Duration, call: Box<dyn FnOnce() + Send>) {
+        pool::run_after(delay, call);
+    }
+}
+
 impl fmt::Debug for Clock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Clock")
@@ -64,6 +85,14 @@ impl<R: Runtime> Clocks for OfRuntime<R> {
     fn uptime(&self) -> Duration {
         self.0.uptime()
     }
+
+    fn defer(&self, waker: &Waker) {
+        self.0.defer(waker);
+    }
+
+    fn has_virtual_time(&self) -> bool {
+        self.0.has_virtual_time()
+    }
 }
 
 #[cfg(test)]
@@ -78,5 +107,13 @@ impl Clocks for Now {
 
     fn uptime(&self) -> Duration {
         self.mono.since(Instant::ZERO)
+    }
+
+    fn defer(&self, waker: &Waker) {
+        waker.wake_by_ref();
+    }
+
+    fn has_virtual_time(&self) -> bool {
+        true
     }
 }

@@ -27,8 +27,7 @@ use super::{
 };
 use crate::{
     datum::Datum,
-    shared::SearchTrigger,
-    sync::broadcast::Events,
+    sync::{broadcast::Events, budget::Budget},
     telemetry::trace::{self, Operation, Span},
 };
 
@@ -101,6 +100,7 @@ pub struct Consumer<D: Datum> {
     state: Arc<ConsumerState>,
     registry: Arc<Registry>,
     when: When,
+    budget: Budget,
     stats: Stats,
     open: Option<CurrentBatch>,
     /// The subscription of the last batch, and the offset from the count of items read to that
@@ -116,8 +116,8 @@ pub struct Consumer<D: Datum> {
 
 impl<D: Datum> Consumer<D> {
     pub(crate) fn of(state: Arc<ConsumerState>, registry: Arc<Registry>) -> Self {
-        let when =
-            When::new(Arc::clone(&state.subscriptions.status), SearchTrigger::of(&registry.shared));
+        let when = When::new(Arc::clone(&state.subscriptions.status), &registry.shared);
+        let budget = Budget::new(&registry.shared.monitor);
         let stats = state.taken.clone();
         let (open, origin) = (None, (SubscriptionId(0), 0));
         let quarter =
@@ -126,6 +126,7 @@ impl<D: Datum> Consumer<D> {
             state,
             registry,
             when,
+            budget,
             stats,
             open,
             origin,
@@ -138,6 +139,10 @@ impl<D: Datum> Consumer<D> {
 
     pub(in crate::streams) const fn state(&self) -> &Arc<ConsumerState> {
         &self.state
+    }
+
+    pub(in crate::streams) const fn budget(&self) -> &Budget {
+        &self.budget
     }
 
     /// Starts the search for peers, because the application is waiting for an item.
@@ -167,7 +172,7 @@ impl<D: Datum> Consumer<D> {
     /// [`with_history`](Events::with_history). Events are delivered separately from items.
     #[must_use]
     pub fn events(&self) -> Events<StreamEvent> {
-        self.state.subscriptions.events.subscribe()
+        self.state.subscriptions.events.subscribe().with_budget(self.budget.for_handle())
     }
 
     /// Returns the number of items that producers accepted after this consumer had subscribed and
@@ -204,7 +209,7 @@ impl<D: Datum> Consumer<D> {
     /// True if the `online_when` condition is met.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.state.subscriptions.is_online()
+        self.when.is_online()
     }
 
     /// Returns the current subscriptions, including those that are still connecting.
@@ -299,6 +304,9 @@ impl<D: Datum> Consumer<D> {
 
     #[inline(always)]
     fn poll_recv(&mut self, mut cx: Option<&mut Context<'_>>) -> Poll<Option<D>> {
+        if let Some(cx) = &cx {
+            ready!(self.budget.poll(cx));
+        }
         loop {
             let Some(open) = &mut self.open else {
                 if !ready!(self.poll_batch(cx.as_deref_mut())) {
@@ -327,10 +335,8 @@ impl<D: Datum> Consumer<D> {
     /// Starts reading the next batch. Resolves to `false` if no more batches will arrive.
     #[inline(never)]
     fn poll_batch(&mut self, cx: Option<&mut Context<'_>>) -> Poll<bool> {
-        if cx.is_some() {
-            self.start_search();
-        }
-        let Some(batch) = ready!(self.state.next_batch(cx)) else {
+        self.start_search();
+        let Some(batch) = ready!(self.budget.track(self.state.next_batch(cx))) else {
             self.finished = true;
             return Poll::Ready(false);
         };

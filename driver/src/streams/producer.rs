@@ -10,7 +10,7 @@ use std::{
     marker::PhantomData,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use event_listener::EventListener;
@@ -29,8 +29,7 @@ use super::{
 };
 use crate::{
     datum::Datum,
-    shared::SearchTrigger,
-    sync::{broadcast::Events, send_queue::Refused},
+    sync::{broadcast::Events, budget::Budget, send_queue::Refused},
 };
 
 pub use mosaik_proto::streams::ProducerConfig;
@@ -46,6 +45,7 @@ pub struct Producer<D: Datum> {
     state: Arc<ProducerState>,
     registry: Arc<Registry>,
     when: When,
+    budget: Budget,
     /// The listeners that `poll_ready` waits on: for room in the send queue, and for being online.
     parked: Option<EventListener>,
     parked_online: Option<EventListener>,
@@ -59,12 +59,13 @@ pub struct Producer<D: Datum> {
 impl<D: Datum> Producer<D> {
     /// Creates a handle that [`try_add_handle`](ProducerState::try_add_handle) has already counted.
     pub(crate) fn of(state: Arc<ProducerState>, registry: Arc<Registry>) -> Self {
-        let when =
-            When::new(Arc::clone(&state.subscriptions.status), SearchTrigger::of(&registry.shared));
+        let when = When::new(Arc::clone(&state.subscriptions.status), &registry.shared);
+        let budget = Budget::new(&registry.shared.monitor);
         Self {
             state,
             registry,
             when,
+            budget,
             parked: None,
             parked_online: None,
             reserved: false,
@@ -96,7 +97,7 @@ impl<D: Datum> Producer<D> {
     /// [`with_history`](Events::with_history). Events are delivered separately from items.
     #[must_use]
     pub fn events(&self) -> Events<StreamEvent> {
-        self.state.subscriptions.events.subscribe()
+        self.state.subscriptions.events.subscribe().with_budget(self.budget.for_handle())
     }
 
     /// Returns the number of items that the producer skipped or gave up, summed over its consumers
@@ -114,7 +115,7 @@ impl<D: Datum> Producer<D> {
     /// True if items are accepted: the `online_when` condition is met.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.state.subscriptions.is_online()
+        self.when.is_online()
     }
 
     /// Returns the current subscriptions, one per consumer.
@@ -170,7 +171,9 @@ impl<D: Datum> Producer<D> {
         let (mut room, mut online) = (None, None);
         loop {
             let ready = std::future::poll_fn(|cx| {
-                std::task::ready!(turn.poll(cx));
+                ready!(turn.poll(cx));
+                // Yielding with the turn keeps later sends behind this one.
+                ready!(self.budget.poll(cx));
                 self.poll_capacity(&mut room, &mut online, false, cx)
             })
             .await;
@@ -211,6 +214,7 @@ impl<D: Datum> Producer<D> {
     /// has confirmed.
     pub async fn flush(&self) -> Result<(), Error<D>> {
         let upto = self.state.accepted();
+        self.registry.shared.budget.proceed().await;
         if self.state.receipts.expect(upto) {
             self.state.notify_loop();
         }
@@ -225,7 +229,11 @@ impl<D: Datum> Producer<D> {
     /// otherwise fails as `send` does. Each error contains the item.
     #[inline]
     pub fn try_send(&self, item: D) -> Result<(), Error<D>> {
-        self.push(item, false)
+        let sent = self.push(item, false);
+        if let Err(Error::Offline(_)) = sent {
+            self.registry.shared.start_search();
+        }
+        sent
     }
 
     #[inline]
@@ -312,8 +320,9 @@ impl<D: Datum> Sink<D> for Producer<D> {
         if self.reserved {
             return Poll::Ready(Ok(()));
         }
+        ready!(self.budget.poll(cx));
         let (mut room, mut online) = (self.parked.take(), self.parked_online.take());
-        let poll = self.poll_capacity(&mut room, &mut online, true, cx);
+        let poll = self.budget.track(self.poll_capacity(&mut room, &mut online, true, cx));
         self.parked = room;
         self.parked_online = online;
         self.reserved = poll == Poll::Ready(true);

@@ -5,7 +5,7 @@ use std::{
     future::Future,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use event_listener::EventListener;
@@ -13,8 +13,9 @@ use mosaik_proto::{discovery::PeerEntry, ids::Tag, streams::Condition};
 
 use super::subscriptions::Status;
 use crate::{
-    shared::{SearchTrigger, catch_panics::guard, one_or_many::OneOrMany},
+    shared::{SearchTrigger, Shared, catch_panics::guard, one_or_many::OneOrMany},
     sync::{
+        budget::Budget,
         peer_condition::{ConditionWaiter, Peers},
         watch::Watched,
     },
@@ -27,11 +28,12 @@ use crate::{
 pub struct When {
     status: Arc<Watched<Status>>,
     search: SearchTrigger,
+    budget: Arc<Budget>,
 }
 
 impl When {
-    pub(crate) const fn new(status: Arc<Watched<Status>>, search: SearchTrigger) -> Self {
-        Self { status, search }
+    pub(crate) fn new(status: Arc<Watched<Status>>, shared: &Arc<Shared>) -> Self {
+        Self { status, search: SearchTrigger::of(shared), budget: Arc::clone(&shared.budget) }
     }
 
     /// Resolves when the handle is online, at once if it is already; never if it has ended. Cancel
@@ -40,25 +42,35 @@ impl When {
     /// A handle is online while its [subscriptions](Self::subscribed) meet its `online_when`
     /// condition. By default a lossless producer needs one consumer, and other handles need no peer.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let Self { status, search } = self.clone();
+        let Self { status, search, budget } = self.clone();
         async move {
             if !status.read(|status| status.online) {
                 search.start();
             }
-            status.until(|status| status.online.then_some(())).await;
+            budget
+                .until(&status, |status, is_stalled| (status.online && !is_stalled).then_some(()))
+                .await;
         }
     }
 
     /// Resolves when the handle is offline, at once if it is already or has ended. Cancel safe.
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let status = Arc::clone(&self.status);
-        async move { status.until(|status| (!status.online).then_some(())).await }
+        let Self { status, budget, .. } = self.clone();
+        async move {
+            budget
+                .until(&status, |status, is_stalled| (!status.online || is_stalled).then_some(()))
+                .await
+        }
     }
 
     /// True if the handle is online now.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.status.read(|status| status.online)
+        let is_online = self.status.read(|status| status.online);
+        if !is_online {
+            self.search.start();
+        }
+        is_online && !self.budget.monitor().is_stalled()
     }
 
     /// Returns a future that resolves when at least one peer is subscribed. The condition can be
@@ -73,6 +85,7 @@ impl When {
             Some(Arc::clone(&self.status) as _),
             self.search.clone(),
         )
+        .with_budget(&self.budget)
     }
 
     /// The opposite of [`subscribed`](Self::subscribed).
@@ -105,6 +118,7 @@ pub struct ChannelConditions {
     peers: Option<Arc<dyn Peers>>,
     search: SearchTrigger,
     met: ConditionWaiter,
+    budget: Option<Arc<Budget>>,
 }
 
 impl ChannelConditions {
@@ -119,7 +133,11 @@ impl ChannelConditions {
         peers: Option<Arc<dyn Peers>>,
         search: SearchTrigger,
     ) -> Self {
-        Self { condition, peers, search, met: ConditionWaiter::default() }
+        Self { condition, peers, search, met: ConditionWaiter::default(), budget: None }
+    }
+
+    pub(crate) fn with_budget(self, budget: &Arc<Budget>) -> Self {
+        Self { budget: Some(Arc::clone(budget)), ..self }
     }
 
     pub(crate) fn into_condition(self) -> Condition {
@@ -127,7 +145,7 @@ impl ChannelConditions {
     }
 
     fn refine(self, refine: impl FnOnce(Condition) -> Condition) -> Self {
-        Self::new(refine(self.condition), self.peers, self.search)
+        Self { condition: refine(self.condition), met: ConditionWaiter::default(), ..self }
     }
 
     /// Requires at least this many peers, replacing the previous minimum.
@@ -160,6 +178,14 @@ impl ChannelConditions {
     /// Evaluates the condition now.
     #[must_use]
     pub fn is_condition_met(&self) -> bool {
+        let holds = self.holds();
+        if !holds {
+            self.search.start();
+        }
+        holds
+    }
+
+    fn holds(&self) -> bool {
         let peers = self.peers.as_ref().map(|peers| peers.entries());
         self.condition.is_met(peers.iter().flatten())
     }
@@ -169,8 +195,11 @@ impl Future for ChannelConditions {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let Self { condition, peers, search, met } = &mut *self;
+        let Self { condition, peers, search, met, budget } = &mut *self;
         let Some(peers) = peers else { return Poll::Pending };
+        if let Some(budget) = budget.as_ref().filter(|_| !met.is_waiting()) {
+            ready!(budget.poll(cx));
+        }
         let poll = met.poll(cx, || peers.listen(), || condition.is_met(peers.entries().iter()));
         if poll.is_pending() {
             search.start();
@@ -181,13 +210,14 @@ impl Future for ChannelConditions {
 
 impl Clone for ChannelConditions {
     fn clone(&self) -> Self {
-        Self::new(self.condition.clone(), self.peers.clone(), self.search.clone())
+        let new = Self::new(self.condition.clone(), self.peers.clone(), self.search.clone());
+        Self { budget: self.budget.clone(), ..new }
     }
 }
 
 impl fmt::Debug for ChannelConditions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ChannelConditions({:?}: {})", self.condition, self.is_condition_met())
+        write!(f, "ChannelConditions({:?}: {})", self.condition, self.holds())
     }
 }
 

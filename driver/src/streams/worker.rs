@@ -8,7 +8,7 @@ use std::{
     ops::{Deref, DerefMut},
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -85,14 +85,15 @@ impl<D: Datum> Worker<D> {
 
     fn poll_job(&mut self, mut cx: Option<&mut Context<'_>>) -> Poll<Option<Job<D>>> {
         loop {
+            if let Some(cx) = &cx {
+                ready!(self.consumer.budget().poll(cx));
+            }
             let state = self.consumer.state();
             let Poll::Ready(next) =
                 state.job_queue().next(cx.as_deref_mut(), || state.notify_loop())
             else {
-                if cx.is_some() {
-                    self.consumer.start_search();
-                }
-                return Poll::Pending;
+                self.consumer.start_search();
+                return self.consumer.budget().track(Poll::Pending);
             };
             let Some((claim, peer, item)) = next else {
                 self.finished = true;

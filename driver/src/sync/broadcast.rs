@@ -5,13 +5,13 @@ use std::{
     future::poll_fn,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use event_listener::EventListener;
 use futures_util::Stream;
 
-use super::watch::Watched;
+use super::{budget::Budget, watch::Watched};
 
 #[derive(Debug)]
 struct Ring<T> {
@@ -48,7 +48,8 @@ impl<T> Broadcast<T> {
 
     /// Returns a receiver of the values that are sent from now on.
     pub(crate) fn subscribe(&self) -> Events<T> {
-        Events { ring: Arc::clone(&self.0), at: self.0.read(|ring| ring.next), listener: None }
+        let at = self.0.read(|ring| ring.next);
+        Events { ring: Arc::clone(&self.0), at, listener: None, budget: None }
     }
 }
 
@@ -77,9 +78,15 @@ pub struct Events<T> {
     ring: Arc<Watched<Ring<T>>>,
     at: u64,
     listener: Option<EventListener>,
+    budget: Option<Budget>,
 }
 
 impl<T> Events<T> {
+    /// Makes the receiver yield to the event loop.
+    pub(crate) fn with_budget(self, budget: Budget) -> Self {
+        Self { budget: Some(budget), ..self }
+    }
+
     /// Rewinds to the first event ever sent, to include events from before the subscription. Those
     /// that are no longer buffered are reported as [`Lagged`](RecvError::Lagged).
     #[must_use]
@@ -111,8 +118,11 @@ impl<T: Clone> Events<T> {
     }
 
     fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, RecvError>> {
+        if let Some(budget) = &self.budget {
+            ready!(budget.poll(cx));
+        }
         let at = &mut self.at;
-        self.ring.poll_until(&mut self.listener, cx, |ring| {
+        let next = self.ring.poll_until(&mut self.listener, cx, |ring| {
             let oldest = ring.next - ring.values.len() as u64;
             if *at < oldest {
                 let missed = oldest - *at;
@@ -126,7 +136,11 @@ impl<T: Clone> Events<T> {
                 }
                 None => ring.closed.then_some(Err(RecvError::Closed)),
             }
-        })
+        });
+        match &self.budget {
+            Some(budget) => budget.track(next),
+            None => next,
+        }
     }
 }
 

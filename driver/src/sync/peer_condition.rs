@@ -27,6 +27,11 @@ pub(crate) struct ConditionWaiter {
 }
 
 impl ConditionWaiter {
+    /// Returns true if the last poll was pending.
+    pub(crate) const fn is_waiting(&self) -> bool {
+        self.listener.is_some()
+    }
+
     /// Polls the condition. `listen` must return a listener for every change that may affect it.
     pub(crate) fn poll(
         &mut self,

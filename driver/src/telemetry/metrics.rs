@@ -50,6 +50,8 @@ pub(crate) struct NodeMetrics {
     pub(crate) memory_reserved: Gauge,
     /// The number of panics in application predicates and sinks.
     pub(crate) panics: Counter,
+    /// The number of times that the event loop did not run for seconds.
+    pub(crate) stalls: Counter,
     /// The number of corrupt stores and files that were rewritten from memory.
     pub(crate) repairs: Counter,
 }
@@ -191,6 +193,7 @@ impl NodeMetrics {
             memory_budget: gauge!("mosaik.memory.budget.bytes", &label()),
             memory_reserved: gauge!("mosaik.memory.reserved.bytes", &label()),
             panics: counter!("mosaik.predicates.panicked", &label()),
+            stalls: counter!("mosaik.loop.stalls", &label()),
             repairs: counter!("mosaik.storage.repairs", &label()),
             network,
         }

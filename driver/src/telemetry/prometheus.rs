@@ -2,8 +2,8 @@
 //!
 //! The `metrics` recorder is global, so the exporter is too: the first network that needs it
 //! installs it, and it outlives all networks. It uses plain HTTP without authentication, so bind it
-//! to an address that only your scraper can reach. `/health` returns `OK`, `/ready` the
-//! readiness of the nodes, and every other path the metrics.
+//! to an address that only your scraper can reach. `/health` returns whether the nodes' event
+//! loops run, `/ready` their readiness, and every other path the metrics.
 
 mod histogram;
 pub(crate) mod probes;
@@ -192,12 +192,13 @@ impl Exporter {
         let target = request.split(' ').nth(1).unwrap_or_default();
         // Every unknown path returns 200, so a probe that missed by a character would always pass.
         let path = target.split('?').next().unwrap_or_default().trim_end_matches('/');
+        let verdict = |checked: Result<(), String>| match checked {
+            Ok(()) => ("200 OK", "OK".to_owned()),
+            Err(reasons) => ("503 Service Unavailable", reasons + "\n"),
+        };
         let (status, body) = match path {
-            "/health" => ("200 OK", "OK".to_owned()),
-            "/ready" | "/readyz" => match probes::check(|addr| covers(&at, addr)) {
-                Ok(()) => ("200 OK", "OK".to_owned()),
-                Err(reasons) => ("503 Service Unavailable", reasons + "\n"),
-            },
+            "/health" => verdict(probes::health(|addr| covers(&at, addr))),
+            "/ready" | "/readyz" => verdict(probes::readiness(|addr| covers(&at, addr))),
             _ => ("200 OK", self.page()),
         };
         let response = format!(
@@ -210,6 +211,7 @@ impl Exporter {
     }
 
     fn page(&self) -> String {
+        probes::refresh_gauges();
         if let Some(bytes) = resident_bytes() {
             metrics::gauge!("mosaik.process.resident.bytes").set(bytes as f64);
         }

@@ -121,6 +121,13 @@ pub enum Blocked {
         crate::limits::STORE_STALL
     )]
     StoreStalled,
+    /// The node's event loop has not run for seconds, or no quorum has confirmed this member's state
+    /// since it resumed. Only drivers report this.
+    #[error(
+        "this node's event loop was stalled, so its state may be outdated; keep the node's runtime \
+         running, and move blocking or long work to other threads"
+    )]
+    LoopStalled,
     /// The other members have compacted their logs, and this member cannot restore their snapshot.
     /// It retries periodically.
     #[error(

@@ -226,11 +226,7 @@ impl Deployment {
             let _ = write!(text, " on {host}");
         }
         let _ = write!(text, ": {} (at {:?})", violation.what, violation.at);
-        let known = KnownFailure::find(&Evidence {
-            violation: &violation,
-            journal: &self.journal,
-            faults: &self.faults,
-        });
+        let known = KnownFailure::find(&Evidence { violation: &violation, journal: &self.journal });
         let Some(known) = known.filter(|_| !self.is_strict) else {
             if let Some(known) = known {
                 let _ = write!(text, "\nThis is a known failure of mosaik: {known}");

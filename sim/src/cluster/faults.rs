@@ -29,8 +29,8 @@ pub(super) struct Faults {
     active: Vec<Active>,
     /// The capacities of the volumes that were shrunk.
     capacities: Vec<(HostId, u64)>,
-    /// The incidents that have ended, in that order.
-    ended: Vec<(Instant, HostId, Kind)>,
+    /// The time at which an incident last ended.
+    last_end: Option<Instant>,
 }
 
 /// What incidents act on.
@@ -56,7 +56,7 @@ impl Faults {
             pending: Vec::new(),
             active: Vec::new(),
             capacities: Vec::new(),
-            ended: Vec::new(),
+            last_end: None,
         }
     }
 
@@ -126,8 +126,7 @@ impl Faults {
     pub(super) fn calm_at(&self) -> Instant {
         let pending = self.pending.iter().map(|(at, incident)| *at + incident.duration);
         let active = self.active.iter().filter_map(|active| active.until);
-        let ended = self.ended.last().map(|(at, ..)| *at);
-        pending.chain(active).chain(ended).max().unwrap_or(Instant::ZERO)
+        pending.chain(active).chain(self.last_end).max().unwrap_or(Instant::ZERO)
     }
 
     pub(super) fn has_pending(&self) -> bool {
@@ -143,13 +142,6 @@ impl Faults {
     /// Returns the kinds of the incidents that affect a host now.
     pub(super) fn of(&self, host: HostId) -> impl Iterator<Item = Kind> {
         self.active.iter().filter(move |active| active.host == host).map(|active| active.kind)
-    }
-
-    /// Returns true if an incident of this kind has affected a host at `time` or since.
-    pub(super) fn has_affected(&self, host: HostId, kind: Kind, time: Instant) -> bool {
-        // A stall or freeze outlasts its incident by up to one step.
-        let mut ended = self.ended.iter().filter(|(at, ..)| *at + PAUSE_STEP >= time);
-        self.of(host).any(|other| other == kind) || ended.any(|end| (end.1, end.2) == (host, kind))
     }
 
     fn begin(&mut self, site: &mut Site<'_>, kind: Kind, host: HostId, duration: Duration) {
@@ -195,7 +187,7 @@ impl Faults {
         let ended: Vec<_> = self.active.extract_if(.., |active| is_over(active)).collect();
         let Site { world, hosts, .. } = site;
         for Active { kind, host, paths, .. } in ended {
-            self.ended.push((world.now(), host, kind));
+            self.last_end = Some(world.now());
             match kind {
                 _ if !paths.is_empty() => world.inject(Fault::Mend(paths)),
                 Kind::ClockJump { ms } => world.inject(Fault::Jump(host, -ms)),

@@ -9,16 +9,9 @@ mod json;
 use std::fmt;
 
 pub(super) use self::evidence::Evidence;
-use super::{incident::Kind, ledger::Rule::Readiness};
 
 /// The first entry that matches applies.
 const LIST: &[KnownFailure] = &[
-    // --- embedding ---
-    KnownFailure {
-        name: "stalled-node-is-online",
-        description: "the status of a node whose event loop does not run never expires",
-        matches: |run| run.breaks(Readiness) && run.host_suffers(Kind::Stall),
-    },
     // --- clients ---
     json::SILENT_TAIL,
     json::DELETED_NAME_STAYS_DEAD,

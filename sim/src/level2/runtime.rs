@@ -81,6 +81,10 @@ impl Runtime for SimRuntime {
         true
     }
 
+    fn has_virtual_time(&self) -> bool {
+        true
+    }
+
     fn entropy(&self) -> [u8; 32] {
         let Process { host, boot } = self.process;
         self.kernel.with(|state| state.rng.fork(&format!("node {host} {boot}")).bytes())

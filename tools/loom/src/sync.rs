@@ -2,6 +2,7 @@
 
 #[path = "../../../driver/src/sync/broadcast.rs"]
 pub(crate) mod broadcast;
+mod budget;
 #[path = "../../../driver/src/sync/buffer_pool.rs"]
 mod buffer_pool;
 #[path = "../../../driver/src/sync/inbox.rs"]

@@ -27,6 +27,7 @@ use crate::{
         member::LocalMember,
         state_machine::StateMachine,
     },
+    sync::budget::Budget,
     telemetry::trace::{Operation, Span},
 };
 
@@ -38,6 +39,7 @@ pub struct ExecuteFuture<M: StateMachine> {
     command: Option<M::Command>,
     stage: Stage<M>,
     span: Span,
+    budget: Arc<Budget>,
 }
 
 impl<M: StateMachine> ExecuteFuture<M> {
@@ -54,7 +56,7 @@ impl<M: StateMachine> ExecuteFuture<M> {
             let _entered = span.enter();
             Stage::new(member, machine, writes, until, options, slice::from_ref(&command))
         };
-        Self { command: Some(command), stage, span }
+        Self { command: Some(command), stage, span, budget: Arc::clone(&member.published.budget) }
     }
 
     /// Polls for the command's log index and, if it was requested, the state machine's response.
@@ -63,7 +65,7 @@ impl<M: StateMachine> ExecuteFuture<M> {
         cx: &mut Context<'_>,
     ) -> Poll<Result<IndexedResponse, CommandError<M>>> {
         let commands = || self.command.take().into_iter().collect();
-        self.stage.poll(cx, &self.span, commands).map_ok(|(response, _)| response)
+        self.stage.poll(cx, &self.budget, &self.span, commands).map_ok(|(response, _)| response)
     }
 }
 
@@ -83,6 +85,7 @@ pub struct ExecuteManyFuture<M: StateMachine> {
     commands: Vec<M::Command>,
     stage: Stage<M>,
     span: Span,
+    budget: Arc<Budget>,
 }
 
 impl<M: StateMachine> ExecuteManyFuture<M> {
@@ -98,7 +101,7 @@ impl<M: StateMachine> ExecuteManyFuture<M> {
             let _entered = span.enter();
             Stage::new(member, machine, writes, until, WriteOptions::default(), &commands)
         };
-        Self { commands, stage, span }
+        Self { commands, stage, span, budget: Arc::clone(&member.published.budget) }
     }
 }
 
@@ -106,8 +109,10 @@ impl<M: StateMachine> Future for ExecuteManyFuture<M> {
     type Output = Result<IndexRange, CommandError<M>>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { commands, stage, span } = &mut *self;
-        stage.poll(cx, span, || std::mem::take(commands)).map_ok(|((first, _), last)| first..=last)
+        let Self { commands, stage, span, budget } = &mut *self;
+        stage
+            .poll(cx, budget, span, || std::mem::take(commands))
+            .map_ok(|((first, _), last)| first..=last)
     }
 }
 
@@ -206,15 +211,19 @@ impl<M: StateMachine> Stage<M> {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
+        budget: &Budget,
         span: &Span,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Poll<Result<(IndexedResponse, Index), CommandError<M>>> {
         if let Self::Queued(call) = self {
             let completion = ready!(call.poll(cx));
+            // The proposal keeps its result for the next poll.
+            ready!(budget.poll(cx));
             *self = Self::Done;
             span.end(completion.error());
             return Poll::Ready(result(completion, commands));
         }
+        ready!(budget.poll(cx));
         let reported = |member: &LocalMember, of_session, why| {
             if of_session {
                 member.callers.commands.on_reported_to_session(why);

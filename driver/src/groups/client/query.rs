@@ -136,6 +136,7 @@ impl<M: StateMachine> Future for QueryFuture<M> {
         if this.on_thread.is_some() {
             return this.poll_thread(cx);
         }
+        std::task::ready!(this.member.published.budget.poll(cx));
         let outcome = match &mut this.waiter {
             Ok(None) => ReadOutcome::Ready,
             Ok(Some(waiter)) => match waiter.poll(cx) {

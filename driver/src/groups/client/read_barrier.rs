@@ -32,7 +32,11 @@ pub(crate) async fn sync(client: &Client) -> Result<Index, SyncError> {
         let deleted = view.read(|view| view.deleted);
         if deleted { SyncError::Unavailable(Blocked::Deleted) } else { SyncError::Closed }
     };
-    let (mut waiter, first) = client.reads.join().map_err(|refused| match refused {
+    let joined = client.reads.join();
+    if joined.is_err() {
+        client.published.budget.proceed().await;
+    }
+    let (mut waiter, first) = joined.map_err(|refused| match refused {
         Refused::Ended => closed(),
         Refused::Full => SyncError::Busy,
     })?;

@@ -43,12 +43,18 @@ impl HealthGauges {
 
     /// Updates the gauges until the group is closed. Dropping them then removes their series, even if
     /// the program keeps a handle.
-    pub(crate) async fn follow(self, published: Arc<Published>) {
+    pub(crate) async fn follow(self: Arc<Self>, published: Arc<Published>) {
         let update = |view: &mut View| {
-            self.set(view);
+            self.set(&view.current(false));
             view.closed.then_some(())
         };
         published.view.until(update).await;
+    }
+
+    /// Updates the gauges now. During a stall the task that follows the view does not run.
+    #[cfg(feature = "prometheus")]
+    pub(crate) fn refresh(&self, published: &Published) {
+        published.current(|view| self.set(view));
     }
 
     fn set(&self, view: &View) {

@@ -1,6 +1,7 @@
 //! The state of a group that is published to its handles.
 
 use std::{
+    borrow::Cow,
     collections::BTreeSet,
     sync::{
         Arc,
@@ -12,15 +13,21 @@ use mosaik_proto::{
     groups::{Blocked, Cursor, GroupConfig, Index, Mismatch, Notice, Status, StoreFault},
     limits,
     raft::{Role, Term},
+    time::Instant,
 };
 
 use super::{outages::Outages, probes::Probes};
-use crate::sync::{broadcast::Broadcast, watch::Watched};
+use crate::sync::{
+    broadcast::Broadcast, budget::Budget, loop_monitor::LoopMonitor, watch::Watched,
+};
 
 /// The values that a group's handles can read and wait on.
 #[derive(Debug)]
 pub(crate) struct Published {
+    /// What the core last reported. The application sees it through [`current`](Self::current).
     pub(crate) view: Watched<View>,
+    /// The budget of the member's conditions, writes and queries.
+    pub(crate) budget: Arc<Budget>,
     /// The position of the last command that the state machine applied.
     pub(crate) applied: Watched<Cursor>,
     /// The end of the log.
@@ -35,9 +42,10 @@ pub(crate) struct Published {
 }
 
 impl Published {
-    pub(crate) fn new(config: &GroupConfig) -> Self {
+    pub(crate) fn new(config: &GroupConfig, monitor: &Arc<LoopMonitor>) -> Self {
         Self {
             view: Watched::new(View::new(config)),
+            budget: Budget::shared(monitor),
             applied: Watched::default(),
             log: Watched::default(),
             resets: AtomicU64::new(0),
@@ -46,6 +54,12 @@ impl Published {
             outages: Outages::default(),
             upkeep_when_online: AtomicBool::new(false),
         }
+    }
+
+    /// Reads the view without the claims that a stall has outdated.
+    pub(crate) fn current<R>(&self, read: impl FnOnce(&View) -> R) -> R {
+        let is_stalled = self.budget.monitor().is_stalled();
+        self.view.read(|view| read(&view.current(is_stalled)))
     }
 
     /// Publishes a new status from the core.
@@ -63,6 +77,8 @@ impl Published {
             }
             view.first_online =
                 view.first_online.or_else(|| status.online.then_some(status.committed));
+            // The core has noticed the stall's effects, and decides when the member is online again.
+            view.resumed_at.take_if(|_| !status.online);
             view.status = Arc::new(status);
         });
         // The executor may have applied up to there already.
@@ -159,6 +175,8 @@ pub(crate) struct View {
     pub(crate) health: Health,
     /// Set while the group has no commands, and lacks only its founders.
     pub(crate) founders_wait: Option<FoundersWait>,
+    /// The end of the event loop's last stall, until the status is known to hold after it.
+    pub(crate) resumed_at: Option<Instant>,
 }
 
 /// The circumstances of [`Report::Founders`](mosaik_proto::groups::Report::Founders).
@@ -216,7 +234,33 @@ impl View {
             writes_without_vote: false,
             health: Health::default(),
             founders_wait: None,
+            resumed_at: None,
         }
+    }
+
+    /// Returns the view without the claims that a stall has outdated.
+    pub(crate) fn current(&self, is_stalled: bool) -> Cow<'_, Self> {
+        if self.closed || !is_stalled && self.resumed_at.is_none() {
+            return Cow::Borrowed(self);
+        }
+        let mut view = self.clone();
+        view.health.usable_voters = 0;
+        let status = Arc::make_mut(&mut view.status);
+        (status.role, status.leader, status.online) = (Role::Follower, None, false);
+        status.tolerates = 0;
+        status.bonds.clear();
+        status.learners.clear();
+        for voter in &mut status.voters {
+            voter.linked &= Some(voter.seat) == status.seat;
+            voter.lag = None;
+        }
+        status.blocked.get_or_insert(Blocked::LoopStalled);
+        Cow::Owned(view)
+    }
+
+    /// Returns true if this member is the only voter, so that nothing is committed without it.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        matches!(&*self.status.voters, [only] if Some(only.seat) == self.status.seat)
     }
 
     /// The reason why the member is offline, including a failure that the core has not seen yet.

@@ -32,7 +32,7 @@ impl Registry {
     pub(crate) fn topics(&self) -> Vec<Topic> {
         let members: Vec<_> = lock(&self.groups).values().cloned().collect();
         let topics = members.iter().filter_map(|member| {
-            let (settings, view) = (&member.settings, member.published.view.read(Clone::clone));
+            let (settings, view) = (&member.settings, member.published.current(Clone::clone));
             let mut topic = settings.reported?(settings.id, &*member.machine_lock);
             let mut membership =
                 Membership::new(&view.status, settings.key.trace(), settings.durable);

@@ -13,6 +13,8 @@ use crate::{
         client::{Client, read_barrier},
     },
     runtime::{blocking::Background, clock::Clock},
+    shared::Shared,
+    sync::loop_monitor::LoopMonitor,
     sync::watch::Watched,
 };
 
@@ -24,6 +26,7 @@ pub(crate) struct Renewal {
     client: Arc<Client>,
     clock: Clock,
     background: Background,
+    monitor: Arc<LoopMonitor>,
 }
 
 #[derive(Debug, Default)]
@@ -38,8 +41,15 @@ struct State {
 }
 
 impl Renewal {
-    pub(crate) fn new(client: Arc<Client>, clock: Clock, background: Background) -> Self {
-        Self { state: Watched::default(), client, clock, background }
+    pub(crate) fn new(client: Arc<Client>, shared: &Shared) -> Self {
+        let (clock, background) = (shared.clock.clone(), shared.background.clone());
+        Self {
+            state: Watched::default(),
+            client,
+            clock,
+            background,
+            monitor: Arc::clone(&shared.monitor),
+        }
     }
 
     /// Starts the renewals, if they are not running.
@@ -162,7 +172,12 @@ impl SessionHold {
     /// Resolves at the next confirmation or tick. There are none once the member has closed.
     #[must_use]
     pub fn tick(&self) -> GroupFuture<()> {
-        Box::pin(self.0.state.listen())
+        let tick = self.0.state.listen();
+        // The holder may run on another thread than the node, and must stop although that is stalled.
+        match self.0.monitor.backup_tick() {
+            Some(backup) => Box::pin(async move { _ = select(tick, backup).await }),
+            None => Box::pin(tick),
+        }
     }
 }
 

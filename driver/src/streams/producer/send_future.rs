@@ -58,11 +58,11 @@ where
     #[inline(always)]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         if let Some(item) = &self.item {
-            let offered = if self.producer.handle_waiters.is_empty() {
-                self.producer.offer(item, false)
-            } else {
-                Err(Refused::Full)
-            };
+            let Producer { handle_waiters, budget, state, .. } = self.producer;
+            // A send that has to yield waits like one that finds the queue full.
+            let waits = !handle_waiters.is_empty()
+                || budget.is_spent(cx.waker()) && state.subscriptions.is_online();
+            let offered = if waits { Err(Refused::Full) } else { self.producer.offer(item, false) };
             let Err(refusal) = offered else {
                 self.item = None;
                 return Poll::Ready(Ok(()));

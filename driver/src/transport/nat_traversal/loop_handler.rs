@@ -16,10 +16,12 @@ use mosaik_proto::{
 };
 
 use super::{metrics::ReachMetrics, state::ReachState};
-use crate::{shared::Shared, transport::Endpoint};
+use crate::{shared::Shared, sync::loop_monitor::STALL, transport::Endpoint};
 
 /// The interval at which the host's interfaces are checked for address changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1_500);
+// An idle loop may have no other deadline, and must not look stalled.
+const _: () = assert!(2 * CHECK_INTERVAL.as_millis() <= STALL.as_millis());
 
 /// Monitors the host's interfaces and clocks, and applies the reports of the NAT traversal core.
 pub(crate) struct Handler {

@@ -2,8 +2,6 @@
 
 use crate::cluster::{
     environment::Factor,
-    faults::Faults,
-    incident::Kind,
     journal::{Event, Journal},
     ledger::{Rule, Violation},
 };
@@ -12,7 +10,6 @@ use crate::cluster::{
 pub(in crate::cluster) struct Evidence<'a> {
     pub(in crate::cluster) violation: &'a Violation,
     pub(in crate::cluster) journal: &'a Journal,
-    pub(in crate::cluster) faults: &'a Faults,
 }
 
 impl Evidence<'_> {
@@ -24,11 +21,6 @@ impl Evidence<'_> {
 
     pub(super) fn says(&self, text: &str) -> bool {
         self.violation.what.contains(text)
-    }
-
-    pub(super) fn host_suffers(&self, kind: Kind) -> bool {
-        let Violation { host, at, .. } = self.violation;
-        host.is_some_and(|host| self.faults.has_affected(host, kind, *at))
     }
 
     // --- its workload ----------------------------------------------------------------------
