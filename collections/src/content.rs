@@ -28,7 +28,7 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Undecodable, types::Types};
+use crate::{Undecodable, key::Difference, types::Types};
 
 /// The replicated state of one kind of collection, with its key and value types.
 pub(crate) trait Content: Send + Sync + Sized + 'static {
@@ -134,9 +134,10 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         false
     }
 
-    /// Replaces each expected value of a compare-and-swap with the stored bytes, if both decode to
-    /// the same value. See [`match_stored`](crate::key::match_stored).
-    fn match_stored(&self, _: &mut Self::Command) {}
+    /// Returns the expected values of a compare-and-swap that differ from the stored bytes.
+    fn differences<'a>(&self, _: &'a mut Self::Command) -> Vec<Difference<'a>> {
+        Vec::new()
+    }
 
     /// Returns the memory that an encoded value uses, in bytes.
     fn size(raw: &Self::Raw) -> usize;

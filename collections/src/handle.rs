@@ -287,7 +287,9 @@ impl<C: Content> Handle<C> {
         result: impl FnOnce(Version, C::Answer, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> WriteFuture<T, R> {
         if let Some(command) = command.as_mut().ok().filter(|command| C::compares(command)) {
-            self.read(|content| content.match_stored(command));
+            for difference in self.read(|content| content.differences(command)) {
+                difference.resolve();
+            }
         }
         match &self.location {
             Location::Standalone(group) => match (options::<C>(&command), command) {

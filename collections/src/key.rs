@@ -102,15 +102,26 @@ fn known<T, E: std::fmt::Display>(decoded: Result<T, E>) -> Option<T> {
     decoded.inspect_err(|error| log_skipped(&format_args!("{}: {error}", type_name::<T>()))).ok()
 }
 
-/// Replaces an expected value with the stored bytes if both are the same `V`. Members compare bytes,
-/// and another version of `V` may have encoded the stored value differently.
-pub(crate) fn match_stored<V: Datum>(expected: &mut Blob, stored: Option<&Blob>) {
-    let same = |stored: &&Blob| {
-        let encoded = V::decode_or_none(stored).map(|value| value.encode());
-        matches!(encoded, Some(Ok(bytes)) if bytes[..] == expected[..])
-    };
-    if let Some(stored) = stored.filter(|stored| *stored != expected).filter(same) {
-        *expected = stored.clone();
+/// An expected value whose bytes differ from the stored ones. Members compare bytes, and another
+/// version of the type may have encoded the same value differently.
+pub(crate) struct Difference<'a> {
+    expected: &'a mut Blob,
+    stored: Blob,
+    reencode: fn(&[u8]) -> Option<Bytes>,
+}
+
+impl<'a> Difference<'a> {
+    pub(crate) fn of<V: Datum>(expected: &'a mut Blob, stored: Option<&Blob>) -> Option<Self> {
+        let stored = stored.filter(|stored| *stored != expected)?.clone();
+        Some(Self { expected, stored, reencode: |bytes| V::decode_or_none(bytes)?.encode().ok() })
+    }
+
+    /// Replaces the expected value with the stored bytes if both are the same value. This runs the
+    /// application's code, so the replica must not be locked.
+    pub(crate) fn resolve(self) {
+        if (self.reencode)(&self.stored).is_some_and(|bytes| bytes[..] == self.expected[..]) {
+            *self.expected = self.stored;
+        }
     }
 }
 

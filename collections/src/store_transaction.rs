@@ -61,7 +61,10 @@ impl<K: Key, V: Value> Keyed for Map<K, V, true> {
     fn condition(&self, condition: &Condition<K, V>) -> Encoded<table::Condition> {
         let mut condition = condition.encoded();
         if let Ok(condition @ table::Condition::Is(_, Some(_))) = &mut condition {
-            self.0.read(|entries: &Entries<K, V>| entries.match_condition(condition));
+            let difference = self.0.read(|entries: &Entries<K, V>| entries.difference(condition));
+            if let Some(difference) = difference {
+                difference.resolve();
+            }
         }
         address_to(&self.0, condition)
     }

@@ -123,6 +123,8 @@ struct PendingInput {
     queries: Vec<NodeQuery>,
     /// True if the node's zone memberships changed.
     zones_changed: bool,
+    /// Zones are left under the locks of registries, so the loop drops their validators.
+    left_zones: Vec<Zone>,
     /// A shutdown request: the leave message, unless the loop has already taken it, and the
     /// deadline.
     end: Option<(Option<Tombstone>, Instant)>,
@@ -290,11 +292,12 @@ impl Shared {
 
     /// Removes a stream, function or group from its zone. Returns `false` if it was not in one.
     pub(crate) fn leave_zone(&self, part: &ZoneResource) -> bool {
-        let left = lock(&self.local.zones).leave(part);
-        if left {
-            self.post(|input| input.zones_changed = true);
-        }
-        left
+        let Some(zone) = lock(&self.local.zones).leave(part) else { return false };
+        self.post(|input| {
+            input.zones_changed = true;
+            input.left_zones.push(zone);
+        });
+        true
     }
 
     /// Returns a snapshot of the catalog, including the local entry.
@@ -349,9 +352,13 @@ impl Shared {
     /// Changes the admission policy and passes the new one to the event loop.
     pub(crate) fn change_policy(&self, change: impl FnOnce(&mut Policy)) {
         let mut policy = lock(&self.local.policy);
+        // These copies keep the predicates and validators that the change removes until it is unlocked.
+        let before = policy.clone();
         change(&mut policy);
-        let latest = policy.clone();
-        self.post(|input| input.policy = Some(latest));
+        let mut unread = Some(policy.clone());
+        self.post(|input| std::mem::swap(&mut input.policy, &mut unread));
+        drop(policy);
+        drop((before, unread));
     }
 
     /// Calls `read` with the current admission policy.

@@ -10,7 +10,7 @@ use mosaik_proto::collections::{
 use super::{Content, Kind, RawChange, SessionNumber};
 use crate::{
     Value,
-    key::match_stored,
+    key::Difference,
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -106,10 +106,9 @@ impl<T: Value, const ONCE: bool> Content for CellContent<T, ONCE> {
         matches!(command, Command::Exchange { expected: Some(_), .. })
     }
 
-    fn match_stored(&self, command: &mut Command) {
-        if let Command::Exchange { expected: Some(expected), .. } = command {
-            match_stored::<T>(expected, self.register.get());
-        }
+    fn differences<'a>(&self, command: &'a mut Command) -> Vec<Difference<'a>> {
+        let Command::Exchange { expected: Some(expected), .. } = command else { return Vec::new() };
+        Vec::from_iter(Difference::of::<T>(expected, self.register.get()))
     }
 
     fn size(raw: &Blob) -> usize {

@@ -19,7 +19,7 @@ use mosaik_proto::{
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
 use crate::{
     Key, Value,
-    key::{ByKey, EncodeError, decode_key, match_stored, search_key},
+    key::{ByKey, Difference, EncodeError, decode_key, search_key},
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -40,12 +40,10 @@ impl<K, V> Entries<K, V> {
 }
 
 impl<K, V: Value> Entries<K, V> {
-    /// Replaces the value that a condition expects with the stored bytes, if both decode to the
-    /// same value. See [`match_stored`].
-    pub(crate) fn match_condition(&self, condition: &mut Condition) {
-        if let Condition::Is(key, Some(expected)) = condition {
-            match_stored::<V>(expected, self.table.get(key));
-        }
+    /// Returns the value that a condition expects, if it differs from the stored bytes.
+    pub(crate) fn difference<'a>(&self, condition: &'a mut Condition) -> Option<Difference<'a>> {
+        let Condition::Is(key, Some(expected)) = condition else { return None };
+        Difference::of::<V>(expected, self.table.get(key))
     }
 }
 
@@ -159,10 +157,9 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         matches!(command, Command::Transact { when, .. } if when.iter().any(on_value))
     }
 
-    fn match_stored(&self, command: &mut Command) {
-        if let Command::Transact { when, .. } = command {
-            when.iter_mut().for_each(|condition| self.match_condition(condition));
-        }
+    fn differences<'a>(&self, command: &'a mut Command) -> Vec<Difference<'a>> {
+        let Command::Transact { when, .. } = command else { return Vec::new() };
+        when.iter_mut().filter_map(|condition| self.difference(condition)).collect()
     }
 
     fn size(raw: &Blob) -> usize {

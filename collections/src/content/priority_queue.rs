@@ -14,7 +14,7 @@ use mosaik_proto::{
 use super::{Content, Kind, RawChange, SessionNumber};
 use crate::{
     Key, OrderedKey, Value,
-    key::{ByKey, decode_key, match_stored},
+    key::{ByKey, Difference, decode_key},
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -139,10 +139,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
         matches!(command, Command::Exchange { .. })
     }
 
-    fn match_stored(&self, command: &mut Command) {
-        if let Command::Exchange { key, expected, .. } = command {
-            match_stored::<V>(expected, self.ranking.get(key).map(|(_, value)| value));
-        }
+    fn differences<'a>(&self, command: &'a mut Command) -> Vec<Difference<'a>> {
+        let Command::Exchange { key, expected, .. } = command else { return Vec::new() };
+        Vec::from_iter(Difference::of::<V>(expected, self.ranking.get(key).map(|(_, value)| value)))
     }
 
     fn size((priority, value): &(Blob, Blob)) -> usize {

@@ -103,11 +103,13 @@ fn first_entry(
 
 /// Wraps the admission ticket validators in guards that catch and count their panics.
 fn guard_tickets(shared: &Arc<Shared>) {
+    let validators = shared.policy(|policy| policy.validators().to_vec());
+    let guarded: Vec<_> =
+        validators.into_iter().map(|validator| Guarded::new(validator, shared)).collect();
     shared.change_policy(|policy| {
-        let validators = policy.validators().to_vec();
         policy.forget_tickets();
-        for validator in validators {
-            policy.require_ticket(Guarded::new(validator, shared));
+        for validator in guarded {
+            policy.require_ticket(validator);
         }
     });
 }

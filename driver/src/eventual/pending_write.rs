@@ -52,12 +52,15 @@ impl PendingWrite {
             }
         };
         if outcomes.of(index).is_none() {
-            let wakers = &mut lock(&outcomes.waiters).wakers;
+            let mut waiters = lock(&outcomes.waiters);
             if outcomes.of(index).is_none() {
-                let at = *self.waker.get_or_insert(wakers.len());
-                match wakers.get_mut(at) {
-                    Some(waker) => waker.clone_from(cx.waker()),
-                    None => wakers.push(cx.waker().clone()),
+                let at = *self.waker.get_or_insert(waiters.wakers.len());
+                match waiters.wakers.get_mut(at) {
+                    Some(waker) => {
+                        let previous = std::mem::replace(waker, cx.waker().clone());
+                        drop((waiters, previous));
+                    }
+                    None => waiters.wakers.push(cx.waker().clone()),
                 }
                 return None;
             }

@@ -185,12 +185,13 @@ impl Registry {
     pub(super) fn remove_first(&self, id: &GroupId) {
         let mut open = lock(&self.open);
         let Some(slot) = open.get_mut(id) else { return };
-        if let Some(member) = slot.members.pop_front()
+        let removed = slot.members.pop_front();
+        if let Some(member) = &removed
             && member.settings.config.durable
             && member.settings.zone.is_none()
             && member.read(|view| !view.content.seen().is_empty())
         {
-            self.groups.change_stored(|stored| stored.on_eventual_closed(*id, key(&member)));
+            self.groups.change_stored(|stored| stored.on_eventual_closed(*id, key(member)));
         }
         if let Some(next) = slot.members.front() {
             let _ = self.advertise(&next.settings);
@@ -199,6 +200,9 @@ impl Registry {
             open.remove(id);
             self.withdraw(id);
         }
+        // The member owns validators of the application.
+        drop(open);
+        drop(removed);
     }
 
     pub(super) fn members(&self) -> Vec<Arc<Member>> {

@@ -19,7 +19,11 @@ use mosaik_proto::{
 use super::outbox::Outbox;
 use crate::{
     datum::Datum,
-    sync::{budget::Budget, loop_monitor::LoopMonitor, watch::lock},
+    sync::{
+        budget::Budget,
+        loop_monitor::LoopMonitor,
+        watch::{lock, set_waker},
+    },
 };
 
 /// The size in bytes at which a batch of items is sent without waiting for more.
@@ -108,13 +112,13 @@ impl Pipe {
 
     /// Polls for the next received chunk; `None` at the end of the stream.
     fn poll(&self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, ReadError>>> {
-        let state = &mut *lock(&self.0);
+        let mut state = lock(&self.0);
         match state.received.pop_front() {
             Some(bytes) => Poll::Ready(Some(Ok(bytes))),
             None if state.ended => Poll::Ready(None),
             None if state.released => Poll::Ready(Some(Err(ReadError::Aborted))),
             None => {
-                state.reader = Some(cx.waker().clone());
+                set_waker(state, |state| &mut state.reader, cx);
                 Poll::Pending
             }
         }
@@ -122,12 +126,12 @@ impl Pipe {
 
     /// Waits for send credit, and then charges `bytes` against it.
     fn poll_credit(&self, bytes: usize, cx: &Context<'_>) -> Poll<()> {
-        let state = &mut *lock(&self.0);
+        let mut state = lock(&self.0);
         if state.sent < state.allowed {
             state.sent += bytes as u64;
             return Poll::Ready(());
         }
-        state.writer = Some(cx.waker().clone());
+        set_waker(state, |state| &mut state.writer, cx);
         Poll::Pending
     }
 }
@@ -225,9 +229,12 @@ impl PipeEnd {
     /// would drop an earlier end-of-stream marker.
     pub(super) async fn finish(&self) {
         poll_fn(|cx| {
-            let state = &mut *lock(&self.pipe.0);
-            state.writer = Some(cx.waker().clone());
-            if state.allowed > 0 { Poll::Ready(()) } else { Poll::Pending }
+            let state = lock(&self.pipe.0);
+            if state.allowed > 0 {
+                return Poll::Ready(());
+            }
+            set_waker(state, |state| &mut state.writer, cx);
+            Poll::Pending
         })
         .await;
         self.send(Bytes::new());
@@ -240,6 +247,7 @@ impl PipeEnd {
 
 impl Drop for PipeEnd {
     fn drop(&mut self) {
+        // The pipe and its wakers outlive the lock, because this end has a reference too.
         lock(&self.pipes.open).remove(&self.flow);
     }
 }
@@ -275,9 +283,12 @@ impl Reader {
 
     /// Waits until the [`UploadGuard`] is dropped.
     pub(super) fn poll_released(&self, cx: &Context<'_>) -> Poll<()> {
-        let state = &mut *lock(&self.end.pipe.0);
-        state.reader = Some(cx.waker().clone());
-        if state.released { Poll::Ready(()) } else { Poll::Pending }
+        let state = lock(&self.end.pipe.0);
+        if state.released {
+            return Poll::Ready(());
+        }
+        set_waker(state, |state| &mut state.reader, cx);
+        Poll::Pending
     }
 
     /// Polls for the next item; `None` at the end of the stream.

@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{
     shared::{Shared, zones::ZoneResource},
-    sync::watch::lock,
+    sync::watch::{lock, set_waker},
     telemetry::trace::{Operation, Span},
 };
 
@@ -122,14 +122,15 @@ impl Pending {
     }
 
     pub(super) fn poll(&self, cx: &Context<'_>) -> Poll<Result<Returned, Failure>> {
-        let state = &mut *lock(&self.waiting);
+        let mut state = lock(&self.waiting);
         match state.result.take() {
             Some(result) => {
+                drop(state);
                 self.span.end(error_of(&result));
                 Poll::Ready(result)
             }
             None => {
-                state.waker = Some(cx.waker().clone());
+                set_waker(state, |state| &mut state.waker, cx);
                 Poll::Pending
             }
         }
@@ -199,10 +200,14 @@ impl Registry {
 
     pub(super) fn withdraw(&self, function: &FunctionId) {
         let mut served = lock(&self.served);
-        if served.remove(function).is_some() {
+        let run = served.remove(function);
+        if run.is_some() {
             self.unlist(function);
             self.outbox.post(Request::Withdraw(*function));
         }
+        // The function may own other handlers or the node, whose drop takes the lock.
+        drop(served);
+        drop(run);
     }
 
     /// Stops advertising a function.
@@ -248,7 +253,9 @@ impl Registry {
     }
 
     pub(super) fn close(&self, caller: CallerId) {
-        if lock(&self.callers).remove(&caller).is_some() {
+        // The state owns predicates, which may own other callers, so it outlives the lock.
+        let state = lock(&self.callers).remove(&caller);
+        if state.is_some() {
             self.shared.leave_zone(&ZoneResource::Caller(caller));
             self.outbox.post(Request::CloseCaller(caller));
         }
@@ -290,7 +297,8 @@ impl Registry {
     }
 
     pub(super) fn cancel(&self, call: CallId) {
-        if lock(&self.calls).remove(&call).is_some() {
+        let pending = lock(&self.calls).remove(&call);
+        if pending.is_some() {
             self.outbox.post(Request::GiveUp(call));
         }
     }

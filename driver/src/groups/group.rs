@@ -209,7 +209,7 @@ impl<M: StateMachine> Group<M> {
     #[doc(hidden)]
     pub fn execute_in_background(&self, command: &M::Command) {
         let callers = &self.member.callers;
-        let encode = |batch: &mut _, long| encoding::write(command, batch, long, &callers.tracer);
+        let encode = encoding::prepare(command, &callers.tracer);
         if self.writes() && callers.commands.call(Until::Applied, encode).is_ok() {
             self.member.out.notify();
         }

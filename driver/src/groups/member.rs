@@ -351,7 +351,8 @@ impl LocalMember {
 
     /// Fails all pending operations once the executor has finished its queued jobs.
     pub(crate) fn shut_down(&self) {
-        if lock(&self.idle).take().is_some() {
+        let idle = lock(&self.idle).take();
+        if idle.is_some() {
             self.end();
         } else {
             self.jobs.push(Job::End);

@@ -108,19 +108,16 @@ impl Registry {
         start: impl FnOnce() -> (Start, Arc<MachineLock<M>>),
     ) -> (Arc<LocalMember>, Arc<MachineLock<M>>) {
         let shared = &self.shared;
-        let mut groups = lock(&self.groups);
-        if let Some(member) = groups.get(&id)
-            && member.adopt(access)
-        {
-            let machine_lock = Arc::clone(&member.machine_lock).downcast::<MachineLock<M>>();
-            let machine_lock = machine_lock.unwrap_or_else(|_| {
-                member.leave(access);
-                panic!("this node has already joined group {id} with a state machine of a different type");
-            });
-            member.out.notify();
-            return (Arc::clone(member), machine_lock);
+        if let Some(joined) = adopt(&lock(&self.groups), id, access) {
+            return joined;
         }
+        // This calls the state machine, so it runs without the lock, and another thread may be faster.
         let (mut start, machine_lock) = start();
+        let mut groups = lock(&self.groups);
+        if let Some(joined) = adopt(&groups, id, access) {
+            drop(groups);
+            return joined;
+        }
         let zone = start.zone.take();
         let member = Arc::new(LocalMember::new(start, shared));
         member.adopt(access);
@@ -133,11 +130,12 @@ impl Registry {
             && (!running || zone.is_some() || advertise(&groups, &member, shared).is_ok());
         if !has_room {
             // A member that is not advertised would bootstrap alone and never replicate.
+            drop(groups);
             refuse(&member);
             return (member, machine_lock);
         }
         // If a previous member is still leaving, the event loop starts this one afterwards.
-        groups.insert(id, Arc::clone(&member));
+        let previous = groups.insert(id, Arc::clone(&member));
         shared.metrics.groups.set(groups.len() as f64);
         if running {
             member.out.notify();
@@ -147,7 +145,11 @@ impl Registry {
             self.change_stored(|stored| {
                 member.settings.durable && stored.on_opened(&member.settings)
             });
-        } else {
+        }
+        // A state machine may own handles, whose drop takes the lock.
+        drop(groups);
+        drop(previous);
+        if !running {
             member.shut_down();
         }
         (member, machine_lock)
@@ -257,6 +259,22 @@ impl Registry {
     pub(crate) fn end(&self) {
         self.members().iter().for_each(|member| member.shut_down());
     }
+}
+
+/// Counts another handle of the group's member, if there is one that is not leaving.
+fn adopt<M: StateMachine>(
+    groups: &BTreeMap<GroupId, Arc<LocalMember>>,
+    id: GroupId,
+    access: Access,
+) -> Option<(Arc<LocalMember>, Arc<MachineLock<M>>)> {
+    let member = groups.get(&id).filter(|member| member.adopt(access))?;
+    let machine_lock = Arc::clone(&member.machine_lock).downcast::<MachineLock<M>>();
+    let machine_lock = machine_lock.unwrap_or_else(|_| {
+        member.leave(access);
+        panic!("this node has already joined group {id} with a state machine of a different type");
+    });
+    member.out.notify();
+    Some((Arc::clone(member), machine_lock))
 }
 
 /// GRP-01: lists a group in this node's discovery record. If the record is full, legacy ids and key

@@ -74,15 +74,17 @@ impl Admission {
 
     /// Adds peers to the deny list. They are never admitted, whatever other rules they satisfy.
     pub fn deny<V>(&self, peers: impl OneOrMany<PeerId, V>) {
-        self.shared.change_policy(|policy| policy.denied().extend(peers.into_items()));
+        let peers: Vec<_> = peers.into_items().collect();
+        self.shared.change_policy(|policy| policy.denied().extend(peers));
     }
 
     /// Takes peers off the deny list.
     pub fn forgive<V>(&self, peers: impl OneOrMany<PeerId, V>) {
+        let peers: Vec<_> = peers.into_items().collect();
         self.shared.change_policy(|policy| {
-            peers.into_items().for_each(|peer| {
-                policy.denied().remove(&peer);
-            });
+            for peer in &peers {
+                policy.denied().remove(peer);
+            }
         });
     }
 

@@ -47,7 +47,10 @@ pub(crate) fn guarded(
 
 /// Wraps a zone's ticket validators so that a panic rejects the ticket.
 pub(crate) fn guarded_zone(zone: &Zone, shared: &Arc<Shared>) -> Zone {
-    zone.map(|validator| Arc::new(Guarded::new(validator, shared)))
+    zone.map(|validator| {
+        let signature = Some(validator.signature());
+        Arc::new(Guarded { signature, ..Guarded::new(validator, shared) })
+    })
 }
 
 fn panicked(shared: Option<&Shared>) {
@@ -79,6 +82,8 @@ fn review(weakness: &Weakness, shared: &Shared) -> bool {
 pub(crate) struct Guarded<V> {
     inner: V,
     refused: bool,
+    /// Set in a zone, which is identified under locks that the application's code must not run in.
+    signature: Option<UniqueId>,
     clock: Clock,
     shared: Weak<Shared>,
 }
@@ -86,7 +91,13 @@ pub(crate) struct Guarded<V> {
 impl<V: TicketValidator> Guarded<V> {
     pub(crate) fn new(inner: V, shared: &Arc<Shared>) -> Self {
         let refused = inner.weakness().is_some_and(|weakness| review(&weakness, shared));
-        Self { inner, refused, clock: shared.clock.clone(), shared: Arc::downgrade(shared) }
+        Self {
+            inner,
+            refused,
+            signature: None,
+            clock: shared.clock.clone(),
+            shared: Arc::downgrade(shared),
+        }
     }
 }
 
@@ -96,7 +107,7 @@ impl<V: TicketValidator> TicketValidator for Guarded<V> {
     }
 
     fn signature(&self) -> UniqueId {
-        self.inner.signature()
+        self.signature.unwrap_or_else(|| self.inner.signature())
     }
 
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {

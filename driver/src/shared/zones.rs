@@ -43,17 +43,18 @@ impl Zones {
     }
 
     /// Removes a stream, group or function from its zone. Returns false if it was in none.
-    pub(crate) fn leave(&mut self, resource: &ZoneResource) -> bool {
-        let Some(signature) = self.resources.remove(resource) else { return false };
-        if !self.resources.values().any(|other| *other == signature) {
-            self.zones.remove(&signature);
+    pub(crate) fn leave(&mut self, resource: &ZoneResource) -> Option<Zone> {
+        let signature = self.resources.remove(resource)?;
+        if self.resources.values().any(|other| *other == signature) {
+            self.zones.get(&signature).cloned()
+        } else {
+            self.zones.remove(&signature)
         }
-        true
     }
 
     /// Returns true if `resource` is in exactly this zone.
-    pub(crate) fn has(&self, zone: &Zone, resource: &ZoneResource) -> bool {
-        self.resources.get(resource) == Some(&zone.signature())
+    pub(crate) fn has(&self, zone: &UniqueId, resource: &ZoneResource) -> bool {
+        self.resources.get(resource) == Some(zone)
     }
 
     /// Returns what the core must advertise in each zone.

@@ -80,7 +80,8 @@ impl Streams {
             Ok(producer) => producer,
             Err(BuilderError::AlreadyExists(producer)) => {
                 let stream = *producer.stream_id();
-                if !shared.zones(|zones| zones.has(&zone, &ZoneResource::Stream(stream))) {
+                let signature = zone.signature();
+                if !shared.zones(|zones| zones.has(&signature, &ZoneResource::Stream(stream))) {
                     return Err(CorridorError::Leaves { zone: name(), stream });
                 }
                 producer

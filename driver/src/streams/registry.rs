@@ -80,6 +80,8 @@ impl Registry {
         zone: Option<&Zone>,
     ) -> (Arc<ProducerState>, bool) {
         let shared = &self.shared;
+        // This runs the type's `Deserialize`, so it comes before the lock.
+        let mark = type_of::<D>(&config.stream).map(|of| of.mark);
         let mut producers = lock(&self.producers);
         let datum = TypeId::of::<D>();
         if let Some(state) = producers.get(&config.stream) {
@@ -112,7 +114,6 @@ impl Registry {
             shared.metrics.streams.producers.increment(1.0);
             lock(&self.opened).producers.insert(id, Arc::clone(&state));
             state.notify_loop();
-            let mark = type_of::<D>(&stream).map(|of| of.mark);
             let listed = match zone {
                 Some(zone) => {
                     shared.enter_zone(zone, ZoneResource::Stream(stream));

@@ -2,7 +2,10 @@
 
 use std::task::{Context, Poll, Waker};
 
-use super::{primitives::Mutex, watch::lock};
+use super::{
+    primitives::Mutex,
+    watch::{lock, set_waker},
+};
 
 /// The progress of a result, behind its lock.
 #[derive(Debug)]
@@ -38,15 +41,12 @@ impl<E: Clone> MultipartResult<E> {
 
     /// Polls for the combined value, which is ready once all parts have arrived.
     pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<E> {
-        let state = &mut *lock(&self.0);
+        let state = lock(&self.0);
         match &state.merged {
             Some(answer) if state.left == 0 => return Poll::Ready(answer.clone()),
             _ => {}
         }
-        match &state.waker {
-            Some(waker) if waker.will_wake(cx.waker()) => {}
-            _ => state.waker = Some(cx.waker().clone()),
-        }
+        set_waker(state, |state| &mut state.waker, cx);
         Poll::Pending
     }
 }

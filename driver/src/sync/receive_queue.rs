@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     primitives::{Mutex, MutexGuard},
-    watch::lock,
+    watch::{lock, set_waker},
 };
 
 /// The queue and its owner's state, behind one lock.
@@ -112,10 +112,7 @@ impl<T, S> ReceiveQueue<T, S> {
             return Poll::Ready(None);
         }
         if let Some(cx) = cx {
-            match &state.waker {
-                Some(waker) if waker.will_wake(cx.waker()) => {}
-                _ => state.waker = Some(cx.waker().clone()),
-            }
+            set_waker(state, |state| &mut state.waker, cx);
         }
         Poll::Pending
     }

@@ -110,10 +110,11 @@ impl Future for Reply {
             Err(error) => return Poll::Ready(Err(error)),
         };
         let outcome = {
-            let state = &mut *lock(&self.replies.state);
+            let mut state = lock(&self.replies.state);
             match state.slots.get_mut(&id) {
                 Some(Slot::Waiting(waker)) => {
-                    *waker = Some(cx.waker().clone());
+                    let previous = waker.replace(cx.waker().clone());
+                    drop((state, previous));
                     return Poll::Pending;
                 }
                 Some(Slot::Done(outcome)) => {

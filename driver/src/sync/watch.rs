@@ -3,7 +3,7 @@
 use std::{
     future::{Future, poll_fn},
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
 };
 
 use event_listener::{Event, EventListener};
@@ -15,6 +15,21 @@ use super::primitives::{Mutex, MutexGuard, PoisonError};
 #[inline]
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Stores the task's waker and releases the lock. The previous waker is dropped after that, because it
+/// may own a task whose futures take the lock when they are dropped.
+pub(crate) fn set_waker<T>(
+    mut state: MutexGuard<'_, T>,
+    slot: impl FnOnce(&mut T) -> &mut Option<Waker>,
+    cx: &Context<'_>,
+) {
+    let slot = slot(&mut state);
+    if slot.as_ref().is_none_or(|waker| !waker.will_wake(cx.waker())) {
+        let previous = slot.replace(cx.waker().clone());
+        drop(state);
+        drop(previous);
+    }
 }
 
 /// A value behind a briefly held mutex, with an event that fires after each change.
@@ -91,7 +106,7 @@ impl<T> Watched<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::Arc, task::Waker};
+    use std::sync::Arc;
 
     use super::*;
 

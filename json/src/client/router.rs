@@ -183,13 +183,10 @@ impl Router {
     }
 
     fn route(&self, target: Target) -> Arc<Route> {
-        let mut routes = lock(&self.routes);
-        if let Some(route) = routes.get(&target) {
+        if let Some(route) = lock(&self.routes).get(&target) {
             return Arc::clone(route);
         }
-        if routes.len() >= ROUTES {
-            routes.clear();
-        }
+        // Building and dropping a route can run the zone's validators, so neither holds the lock.
         let caller = Arc::new(builder(&self.network, self.zone.as_ref(), &target).build());
         let route = Arc::new(Route {
             network: self.network.clone(),
@@ -199,8 +196,12 @@ impl Router {
             silences: AtomicU32::new(0),
             state: Mutex::new(State { caller, failed: Vec::new(), requests: 0 }),
         });
-        routes.insert(target, Arc::clone(&route));
-        route
+        let mut routes = lock(&self.routes);
+        let evicted = (routes.len() >= ROUTES).then(|| std::mem::take(&mut *routes));
+        let first = Arc::clone(routes.entry(target).or_insert_with(|| Arc::clone(&route)));
+        drop(routes);
+        drop(evicted);
+        first
     }
 }
 

@@ -73,7 +73,11 @@ impl Resource {
             })?;
             let lines = stream::poll_fn(move |cx| {
                 let _open = &open;
-                lock(&buffer).poll_line(cx.waker()).map(|line| Some(Line(line, None)))
+                let mut buffer = lock(&buffer);
+                let line = buffer.next_line();
+                let previous = line.is_none().then(|| buffer.reader.replace(cx.waker().clone()));
+                drop((buffer, previous));
+                line.map_or(Poll::Pending, |line| Poll::Ready(Some(Line(line, None))))
             });
             Ok(Response::following(Some(0), lines))
         })
@@ -163,24 +167,18 @@ impl Buffer {
             self.unknown_gap |= items == 0;
         }
         self.lines.push_back((line, bytes, items));
-        if let Some(reader) = self.reader.take() {
-            reader.wake();
-        }
     }
 
-    fn poll_line(&mut self, reader: &Waker) -> Poll<Result<String>> {
+    fn next_line(&mut self) -> Option<Result<String>> {
         if std::mem::take(&mut self.unknown_gap) {
-            return Poll::Ready(missed(None));
+            return Some(missed(None));
         }
         if self.missed > 0 {
-            return Poll::Ready(missed(Some(std::mem::take(&mut self.missed))));
+            return Some(missed(Some(std::mem::take(&mut self.missed))));
         }
-        let Some((line, bytes, _)) = self.lines.pop_front() else {
-            self.reader = Some(reader.clone());
-            return Poll::Pending;
-        };
+        let (line, bytes, _) = self.lines.pop_front()?;
         self.bytes -= bytes;
-        Poll::Ready(line)
+        Some(line)
     }
 }
 
@@ -202,6 +200,11 @@ async fn drain<D: Datum + Json>(mut consumer: Consumer<D>, buffer: Arc<Mutex<Buf
                 reported = lost;
             }
             buffer.push(line, 1);
+            let reader = buffer.reader.take();
+            drop(buffer);
+            if let Some(reader) = reader {
+                reader.wake();
+            }
         }
         yield_now().await;
     }

@@ -98,9 +98,9 @@ impl UpkeepTimers {
             return;
         }
         let sent = if self.in_flight.len() < limits::UPKEEP_COMMANDS {
-            env.callers.commands.call(Until::Applied, |batch, long| {
-                encoding::write(command, batch, long, &env.callers.tracer)
-            })
+            env.callers
+                .commands
+                .call(Until::Applied, encoding::prepare(command, &env.callers.tracer))
         } else {
             Err(Refused::Full)
         };

@@ -209,7 +209,7 @@ impl<M: StateMachine> Runner<M> {
     /// Replaces the state machine with an empty one, because this member's log was discarded.
     fn reset(&mut self, env: &Environment) {
         self.answers = ResponseCache::default();
-        let state = &mut *self.machine_lock.write();
+        let mut state = self.machine_lock.write();
         state.applied = Cursor::default();
         env.snapshots.store.clear_marks();
         env.reset();
@@ -224,11 +224,12 @@ impl<M: StateMachine> Runner<M> {
         };
         let old = std::mem::replace(&mut state.machine, fresh);
         env.report_size(|| state.machine.live_bytes(), false);
-        // The application's `drop` may panic.
-        let _ = guarded(|| drop(old));
         self.untouched = true;
         state.failed = None;
         env.published.unfence();
+        drop(state);
+        // The application's `drop` may panic, or read the group.
+        let _ = guarded(|| drop(old));
     }
 
     /// Takes a snapshot of the state machine, and serializes it on a blocking thread.

@@ -1,6 +1,6 @@
 //! Encodes a command into a batch.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use mosaik_proto::limits;
 
 use crate::{datum::Datum, sync::framing::frame, telemetry::trace::Tracer};
@@ -11,20 +11,26 @@ pub(crate) enum Unsendable<D: Datum> {
     TooLarge(usize),
 }
 
-/// Appends a command to a batch. Fails if it is too large or does not decode again.
-pub(crate) fn write<D: Datum>(
+/// Encodes a command, and returns the function that appends it to a batch. That function runs under
+/// the queue's lock, and so calls no code of the application.
+pub(crate) fn prepare<D: Datum>(
     command: &D,
-    batch: &mut BytesMut,
-    long: bool,
     tracer: &Tracer,
-) -> Result<usize, Unsendable<D>> {
-    let encode = |batch: &mut BytesMut| command.encode_into(batch).map_err(Unsendable::Encoding);
-    frame(batch, long, encode, |bytes| {
-        if bytes.len() > limits::COMMAND_BYTES {
-            return Err(Unsendable::TooLarge(bytes.len()));
-        }
-        // A committed command that cannot be decoded would stop every member permanently.
-        D::decode(bytes).map(drop).map_err(Unsendable::Decoding)
-    })
-    .inspect(|_| tracer.accepted())
+) -> impl FnOnce(&mut BytesMut, bool) -> Result<usize, Unsendable<D>> {
+    let encoded = encode(command);
+    move |batch, long| {
+        let append = |batch: &mut BytesMut| encoded.map(|bytes| batch.extend_from_slice(&bytes));
+        frame(batch, long, append, |_| Ok(())).inspect(|_| tracer.accepted())
+    }
+}
+
+/// Fails if the command is too large or does not decode again.
+fn encode<D: Datum>(command: &D) -> Result<Bytes, Unsendable<D>> {
+    let bytes = command.encode().map_err(Unsendable::Encoding)?;
+    if bytes.len() > limits::COMMAND_BYTES {
+        return Err(Unsendable::TooLarge(bytes.len()));
+    }
+    // A committed command that cannot be decoded would stop every member permanently.
+    D::decode(&bytes).map_err(Unsendable::Decoding)?;
+    Ok(bytes)
 }

@@ -16,7 +16,7 @@ use mosaik_proto::{
 
 use super::{
     command_queue::{Completion, Proposal, Refused, UnsentWrite, Until},
-    encoding::{Unsendable, write},
+    encoding::{Unsendable, prepare},
     write_options::WriteOptions,
 };
 use crate::{
@@ -178,7 +178,7 @@ impl<M: StateMachine> Stage<M> {
         let of_session = options.of_session;
         let mut wake = false;
         let queued = commands.iter().enumerate().try_for_each(|(at, command)| {
-            let encode = |batch: &mut _, long| write(command, batch, long, tracer);
+            let encode = prepare(command, tracer);
             let pushed = if checked && at == 0 {
                 queue.submit(&call, encode)
             } else {

@@ -142,13 +142,16 @@ impl Batch {
 impl ReadWaiter {
     /// Polls for the outcome. Dropping a pending read only causes one spurious wake-up.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ReadOutcome> {
-        let answer = &mut *lock(&self.batch.0);
+        let mut answer = lock(&self.batch.0);
         if answer.outcome != ReadOutcome::Waiting {
             return Poll::Ready(answer.outcome);
         }
         match self.waker {
             Some(at) if answer.wakers[at].will_wake(cx.waker()) => {}
-            Some(at) => answer.wakers[at] = cx.waker().clone(),
+            Some(at) => {
+                let previous = std::mem::replace(&mut answer.wakers[at], cx.waker().clone());
+                drop((answer, previous));
+            }
             None => {
                 self.waker = Some(answer.wakers.len());
                 answer.wakers.push(cx.waker().clone());

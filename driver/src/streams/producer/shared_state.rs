@@ -262,52 +262,58 @@ impl ProducerState {
     /// Queues an item. If `reserved`, it uses a reserved slot, which is released even on failure.
     #[inline]
     pub(super) fn push<D: Datum>(&self, item: &D, reserved: bool) -> Result<bool, Refusal<D>> {
-        let is_online = || self.subscriptions.is_online();
-        self.queue.push(reserved, is_online, |batch, long| {
-            self.write(item, batch, long).inspect(|_| self.subscriptions.tracer.accepted())
-        })
+        if !self.round_trip_checked.load(Ordering::Relaxed) || cfg!(debug_assertions) {
+            return self.push_checked(item, reserved);
+        }
+        // Encoding in place saves a copy of every item, but runs its `Serialize` under the lock.
+        self.push_with(reserved, |batch| item.encode_into(batch).map_err(Unsendable::Encoding))
     }
 
-    /// Encodes an item into a batch. Fails if it is too large or cannot be decoded again.
+    /// Queues an item if it can be decoded again. Only debug builds check more than the first one.
+    #[cold]
+    fn push_checked<D: Datum>(&self, item: &D, reserved: bool) -> Result<bool, Refusal<D>> {
+        let encoded = self.encode(item);
+        self.push_with(reserved, |batch| encoded.map(|bytes| batch.extend_from_slice(&bytes)))
+    }
+
     #[inline]
-    fn write<D: Datum>(
+    fn push_with<E>(
         &self,
-        item: &D,
-        batch: &mut BytesMut,
-        long: bool,
-    ) -> Result<usize, Unsendable<D::EncodeError>> {
-        let begins = batch.is_empty();
-        let encode = |batch: &mut BytesMut| item.encode_into(batch).map_err(Unsendable::Encoding);
-        frame(batch, long, encode, |bytes| {
-            if bytes.len() > limits::ITEM_BYTES {
-                return Err(Unsendable::TooLarge(bytes.len()));
-            }
-            // The very first item begins a batch, so that later ones need not read the flag.
-            if begins || cfg!(debug_assertions) {
-                self.check_round_trip::<D>(bytes).map_err(Unsendable::Encoding)?;
-            }
-            Ok(())
+        reserved: bool,
+        encode: impl FnOnce(&mut BytesMut) -> Result<(), Unsendable<E>>,
+    ) -> Result<bool, Refused<Unsendable<E>>> {
+        let is_online = || self.subscriptions.is_online();
+        self.queue.push(reserved, is_online, |batch, long| {
+            frame(batch, long, encode, check_size).inspect(|_| self.subscriptions.tracer.accepted())
         })
     }
 
     /// Checks that an item can be encoded, so that `send` fails early instead of waiting for a
     /// consumer.
     pub(super) fn check<D: Datum>(&self, item: D) -> Result<D, Error<D>> {
-        match self.write(&item, &mut BytesMut::new(), false) {
+        match self.encode(&item) {
             Ok(_) => Ok(item),
             Err(Unsendable::Encoding(error)) => Err(Error::Encoding(item, error)),
             Err(Unsendable::TooLarge(bytes)) => Err(Error::TooLarge(item, bytes)),
         }
     }
 
-    /// Checks that the first item can be decoded again. Debug builds check every item.
-    fn check_round_trip<D: Datum>(&self, bytes: &[u8]) -> Result<(), D::EncodeError> {
+    /// Encodes an item without a lock. Fails if it is too large or cannot be decoded again.
+    fn encode<D: Datum>(&self, item: &D) -> Result<BytesMut, Unsendable<D::EncodeError>> {
+        let mut bytes = BytesMut::new();
+        item.encode_into(&mut bytes).map_err(Unsendable::Encoding)?;
+        check_size(&bytes)?;
         if !self.round_trip_checked.load(Ordering::Relaxed) || cfg!(debug_assertions) {
-            D::prove(bytes)?;
+            D::prove(&bytes).map_err(Unsendable::Encoding)?;
             self.round_trip_checked.store(true, Ordering::Relaxed);
         }
-        Ok(())
+        Ok(bytes)
     }
+}
+
+#[inline]
+const fn check_size<E>(item: &[u8]) -> Result<(), Unsendable<E>> {
+    if item.len() > limits::ITEM_BYTES { Err(Unsendable::TooLarge(item.len())) } else { Ok(()) }
 }
 
 /// The reason why an item was not accepted, without the item.
