@@ -10,6 +10,7 @@ pub mod inspect;
 pub(crate) mod readiness;
 mod retire;
 pub(crate) mod secrets;
+mod shutdown_guard;
 
 use std::{
     fmt,
@@ -25,10 +26,8 @@ use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, limits, reach::Re
 
 use self::{
     admission::Admission,
-    inspect::{
-        Inspection, Report, Request,
-        reporter::{Reporter, Served},
-    },
+    inspect::{Inspection, Report, Request, reporter::Reporter},
+    shutdown_guard::ShutdownGuard,
 };
 use crate::{
     discovery::handle::Discovery,
@@ -48,7 +47,8 @@ use crate::{
 /// a signed leave message and closes its connections. [`shutdown`](Self::shutdown) does the same
 /// even if other clones exist, and can be awaited. A program must await it before it exits, or the
 /// last items may be lost. Producers, consumers and other handles may outlive the node; they then
-/// report that they are closed.
+/// report that they are closed. They do not keep it running: a warning is logged if some are still
+/// open when the last clone has been dropped.
 #[derive(Clone)]
 pub struct Network {
     shared: Arc<Shared>,
@@ -91,10 +91,7 @@ impl Network {
             groups: reporter.groups.clone(),
             admission: Admission { shared: Arc::clone(&shared) },
             reach,
-            _shutdown_guard: Arc::new(ShutdownGuard {
-                shared: Arc::clone(&shared),
-                _reports: reporter.serve(),
-            }),
+            _shutdown_guard: Arc::new(ShutdownGuard::new(&reporter)),
             reporter,
             shared,
         }
@@ -219,18 +216,6 @@ impl Network {
     /// Resolves when the node has stopped, for any reason. Does not start a shutdown. Cancel safe.
     pub fn closed(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         stopped(Arc::clone(&self.shared))
-    }
-}
-
-/// A guard that all clones of a [`Network`] share. Dropping it shuts the node down.
-struct ShutdownGuard {
-    shared: Arc<Shared>,
-    _reports: Option<Served>,
-}
-
-impl Drop for ShutdownGuard {
-    fn drop(&mut self) {
-        self.shared.shut_down(limits::DELIVERY);
     }
 }
 

@@ -213,6 +213,11 @@ impl Registry {
         lock(&self.open).values().filter_map(|slot| slot.members.front()).cloned().collect()
     }
 
+    /// Returns a function for each replica that tells whether the application still holds it.
+    pub(crate) fn handle_probes(&self) -> Vec<impl Fn() -> bool + Send + use<>> {
+        self.members().into_iter().map(|member| move || !member.is_released()).collect()
+    }
+
     /// Closes all collections, because the node has shut down.
     pub(crate) fn end(&self) {
         self.members().iter().for_each(|member| member.close());

@@ -311,6 +311,11 @@ impl Registry {
         self.pipes.with(Flow::Call(call), Pipe::end);
     }
 
+    /// Returns the number of handlers and callers that the application holds.
+    pub(crate) fn handles(&self) -> usize {
+        self.handlers().len() + lock(&self.callers).len()
+    }
+
     /// Fails every pending call, because the node has stopped.
     pub(crate) fn end(&self) {
         self.ended.store(true, Ordering::SeqCst);

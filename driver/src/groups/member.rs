@@ -377,6 +377,10 @@ impl LocalMember {
         *lock(&self.handles).count(access) += 1;
     }
 
+    pub(crate) fn has_handles(&self) -> bool {
+        lock(&self.handles).all() > 0
+    }
+
     /// Counts a dropped handle.
     pub(crate) fn leave(&self, access: Access) {
         self.change_handles(|handles| *handles.count(access) -= 1);

@@ -204,6 +204,12 @@ impl Registry {
         state.subscriptions.metrics.consumers_active.decrement(1.0);
     }
 
+    /// Returns the number of producers and consumers that the application holds.
+    pub(crate) fn handles(&self) -> usize {
+        let producers = lock(&self.producers).len();
+        producers + lock(&self.consumers).len()
+    }
+
     /// Ends all producers and consumers with their node, so that every handle resolves.
     pub(crate) fn end(&self) {
         // The lock is not held, because this calls functions of the application.

@@ -90,7 +90,7 @@ impl HandleCounts {
         }
     }
 
-    const fn all(&self) -> usize {
+    pub(super) const fn all(&self) -> usize {
         self.readers + self.writers + self.voters
     }
 }
