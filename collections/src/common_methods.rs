@@ -200,6 +200,8 @@ macro_rules! constructors {
             }
 
             /// Like [`writer`](Self::writer), with the given configuration.
+            ///
+            /// A type without parameters needs its alias here: `LockWriter::writer_with_config`.
             pub fn writer_with_config(
                 network: &Network,
                 store: impl Into<StoreId>,

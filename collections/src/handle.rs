@@ -1,6 +1,6 @@
 //! The read and write operations that all collection types share.
 
-use std::{future::ready, ops::RangeBounds, sync::Arc};
+use std::{ops::RangeBounds, sync::Arc};
 
 use mosaik_driver::{
     Datum, Network,

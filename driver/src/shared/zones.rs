@@ -42,7 +42,7 @@ impl Zones {
         self.resources.insert(resource, signature);
     }
 
-    /// Removes a stream, group or function from its zone. Returns false if it was in none.
+    /// Removes a stream, group or function from its zone. Returns that zone, if it was in one.
     pub(crate) fn leave(&mut self, resource: &ZoneResource) -> Option<Zone> {
         let signature = self.resources.remove(resource)?;
         if self.resources.values().any(|other| *other == signature) {
@@ -52,7 +52,7 @@ impl Zones {
         }
     }
 
-    /// Returns true if `resource` is in exactly this zone.
+    /// Returns true if `resource` is in the zone with this signature.
     pub(crate) fn has(&self, zone: &UniqueId, resource: &ZoneResource) -> bool {
         self.resources.get(resource) == Some(zone)
     }

@@ -206,7 +206,7 @@ impl<D: Datum> Consumer<D> {
         self.state.subscriptions.restarts()
     }
 
-    /// True if the `online_when` condition is met.
+    /// True if the `online_when` condition is met, and the node's event loop has run in the last 3 s.
     #[must_use]
     pub fn is_online(&self) -> bool {
         self.when.is_online()
@@ -289,7 +289,7 @@ impl<D: Datum> Consumer<D> {
         self.origin.1.wrapping_add(self.stats.datums()).wrapping_sub(1)
     }
 
-    /// Returns the next item without waiting.
+    /// Returns the next item without waiting or yielding.
     ///
     /// # Errors
     /// Returns [`TryRecvError::Empty`] if no item is available, or [`TryRecvError::Disconnected`]

@@ -112,7 +112,8 @@ impl<D: Datum> Producer<D> {
         self.state.subscriptions.missed()
     }
 
-    /// True if items are accepted: the `online_when` condition is met.
+    /// True if the `online_when` condition is met, so that items are accepted, and the node's event
+    /// loop has run in the last 3 s.
     #[must_use]
     pub fn is_online(&self) -> bool {
         self.when.is_online()
@@ -132,6 +133,9 @@ impl<D: Datum> Producer<D> {
     /// Concurrent sends through one handle are accepted in the order in which they were first
     /// polled. A waiting send that is no longer polled blocks later ones for a few seconds and is
     /// then skipped. Tasks that need no common order are faster with one clone each.
+    ///
+    /// A task that has kept the node's event loop waiting for 1 ms yields before the item is queued,
+    /// except in `now_or_never`.
     ///
     /// # Cancel safety
     /// If the future is dropped before it resolves, the item is dropped and is guaranteed not to
@@ -222,7 +226,7 @@ impl<D: Datum> Producer<D> {
         if arrived { Ok(()) } else { Err(Error::Closed(None)) }
     }
 
-    /// Sends an item without waiting.
+    /// Sends an item without waiting or yielding.
     ///
     /// # Errors
     /// Returns [`Error::Full`] or [`Error::Offline`] where [`send`](Self::send) would wait, and

@@ -56,6 +56,7 @@ const COUNTERS: &[(&str, &str)] = &[
     ("mosaik.network.connections.opened", "Connections that were established."),
     ("mosaik.network.egress.bytes", "Bytes sent on channels, excluding QUIC overhead."),
     ("mosaik.network.ingress.bytes", "Bytes received on channels, excluding QUIC overhead."),
+    ("mosaik.loop.stalls", "Times that the event loop did not run for 3 s."),
     ("mosaik.predicates.panicked", "Panics in predicates, validators, sinks and functions."),
     ("mosaik.queues.dead_letters", "Jobs of a queue that became dead letters."),
     ("mosaik.relay.bytes", "Bytes relayed for other nodes."),
