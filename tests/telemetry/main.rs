@@ -6,6 +6,6 @@ mod dashboard;
 mod groups;
 mod health;
 mod job_queues;
-mod prometheus;
+pub(crate) mod prometheus;
 mod stream_logs;
 mod traces;
