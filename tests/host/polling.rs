@@ -31,8 +31,12 @@ fn assert_connects<P>(
 #[test]
 fn disc_51_polling_starts_the_search_for_peers() {
     let open = |node: &Network| node.streams().produce::<u8>();
-    assert_connects(open, |it| _ = it.try_send(1), |it| _ = it.try_recv());
-    assert_connects(open, |it| _ = it.is_online(), |it| _ = it.when().subscribed() == true);
+    assert_connects(open, |producer| _ = producer.try_send(1), |consumer| _ = consumer.try_recv());
+    assert_connects(
+        open,
+        |producer| _ = producer.is_online(),
+        |consumer| _ = consumer.when().subscribed().is_condition_met(),
+    );
 }
 
 #[tokio::test]

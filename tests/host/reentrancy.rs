@@ -88,7 +88,7 @@ async fn a_callers_condition_may_own_another_caller() {
     let inner = node.functions().caller::<u8, u8, ()>().build();
     let outer = node.functions().caller::<(), (), ()>();
     let outer =
-        outer.online_when(|it| it.with_predicate(move |_| inner.when().is_online())).build();
+        outer.online_when(|when| when.with_predicate(move |_| inner.when().is_online())).build();
     assert_returns(move || drop(outer)).await;
 }
 

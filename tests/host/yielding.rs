@@ -75,7 +75,10 @@ async fn workers_yield() {
     for item in 0..BACKLOG {
         soon(producer.send(item)).await.expect("sent");
     }
-    eventually(|| worker.producers().any(|it| it.stats().datums() == BACKLOG)).await;
+    eventually(|| {
+        worker.producers().any(|from| from.stats().datums() + from.lag().items == BACKLOG)
+    })
+    .await;
     assert_yields("a worker", async || worker.next().await.map(|job| job.confirm())).await;
 }
 
@@ -267,11 +270,15 @@ async fn handlers_yield() {
     assert!(matches!(answers.last(), Some(Ok(true))), "the response stream never yields");
 
     let reader = server.functions().handler::<u64, (), ()>();
-    let _reads = reader.serve_upload(async |mut requests, _| {
+    let _reads = reader.serve_upload(|mut requests, _| async move {
         requests.next().await;
-        assert_yields("an upload", async || requests.next().await).await;
-        Ok(())
+        let other = tokio::spawn(async {});
+        for _ in 0..STEPS {
+            requests.next().await;
+            thread::sleep(WORK);
+        }
+        if other.is_finished() { Ok(()) } else { Err(()) }
     });
     let caller = client.functions().caller::<u64, (), ()>().build();
-    soon(caller.upload(stream::iter(0..BACKLOG))).await.expect("no panic");
+    soon(caller.upload(stream::iter(0..BACKLOG))).await.expect("the upload yields");
 }
