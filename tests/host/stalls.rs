@@ -70,7 +70,8 @@ fn a_sole_voter_is_online_again_at_once_and_keeps_its_singleton() {
         counter.fetch_add(1, Ordering::Relaxed);
         std::future::pending::<()>()
     };
-    let mut singleton = Box::pin(async move { groups.singleton("job", task).await });
+    let mut singleton =
+        Box::pin(async move { groups.singleton(mosaik::GroupKey::from_secret("job"), task).await });
     cluster.assert_pending(20 * SECOND, &mut singleton);
     assert!(map.is_online());
 

@@ -11,7 +11,6 @@ use futures::{
 };
 use mosaik::{
     collections::{Log, Map, Queue, eventual},
-    groups::Consistency,
     streams::{Consumer, Producer},
     *,
 };
@@ -23,13 +22,19 @@ use crate::common::{counter::online_counters, nodes};
 const WORK: Duration = Duration::from_millis(2);
 /// The steps after which a task must have yielded.
 const STEPS: u64 = 12;
+/// The steps that a handle may take without reading the clock, after it was used quickly.
+const UNCHECKED: u64 = 64;
 /// Enough for a handle to stay ready for all steps.
 const BACKLOG: u64 = 3 * STEPS;
 
 /// Repeats a step with work in between, and asserts that another task runs meanwhile.
-async fn assert_yields<T>(what: &str, mut step: impl AsyncFnMut() -> T) {
+async fn assert_yields<T>(what: &str, step: impl AsyncFnMut() -> T) {
+    assert_yields_within(STEPS, what, step).await;
+}
+
+async fn assert_yields_within<T>(steps: u64, what: &str, mut step: impl AsyncFnMut() -> T) {
     let other = tokio::spawn(async {});
-    for _ in 0..STEPS {
+    for _ in 0..steps {
         step().await;
         if other.is_finished() {
             return;
@@ -75,10 +80,7 @@ async fn workers_yield() {
     for item in 0..BACKLOG {
         soon(producer.send(item)).await.expect("sent");
     }
-    eventually(|| {
-        worker.producers().any(|from| from.stats().datums() + from.lag().items == BACKLOG)
-    })
-    .await;
+    eventually(|| worker.producers().any(|from| from.stats().datums() == BACKLOG)).await;
     assert_yields("a worker", async || worker.next().await.map(|job| job.confirm())).await;
 }
 
@@ -96,6 +98,8 @@ async fn a_task_that_selects_among_consumers_yields() {
 async fn concurrent_sends_yield_and_keep_their_order() {
     let nodes = nodes().await;
     let (producer, consumer) = stream_with_backlog(&nodes, "items").await;
+    // A clone has a budget of its own, which the quick sends of the backlog have not touched.
+    let producer = Producer::clone(&producer);
     let items = stream::iter(BACKLOG..2 * BACKLOG);
     let mut sends = items.map(|item| producer.send(item)).buffer_unordered(4);
     assert_yields("buffer_unordered", async || sends.next().await).await;
@@ -113,6 +117,7 @@ async fn concurrent_sends_yield_and_keep_their_order() {
 async fn a_send_that_is_cancelled_while_it_yields_sends_nothing() {
     let nodes = nodes().await;
     let (producer, consumer) = stream_with_backlog(&nodes, "items").await;
+    let producer = Producer::clone(&producer);
     let mut sent = Vec::from_iter(0..BACKLOG);
     for item in BACKLOG..2 * BACKLOG {
         if futures::poll!(pin!(producer.send(item))).is_ready() {
@@ -183,7 +188,8 @@ async fn groups_yield() {
     for _ in 0..1_000 {
         group.query((), Consistency::Weak).await.expect("answered");
     }
-    assert_yields("a query", async || group.query((), Consistency::Weak).await.is_ok()).await;
+    let query = async || group.query((), Consistency::Weak).await.is_ok();
+    assert_yields_within(UNCHECKED + STEPS, "a query", query).await;
 }
 
 #[tokio::test]
