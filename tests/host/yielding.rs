@@ -186,9 +186,9 @@ async fn groups_yield() {
     assert_yields("finished writes", &mut next).await;
     // The first queries run on a thread, until they are known to be fast.
     for _ in 0..1_000 {
-        group.query((), Consistency::Weak).await.expect("answered");
+        group.query((), Weak).await.expect("answered");
     }
-    let query = async || group.query((), Consistency::Weak).await.is_ok();
+    let query = async || group.query((), Weak).await.is_ok();
     assert_yields_within(UNCHECKED + STEPS, "a query", query).await;
 }
 
