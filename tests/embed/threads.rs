@@ -2,7 +2,7 @@
 
 #![cfg(target_os = "linux")]
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use mosaik::{
     Bytes, Wait,
@@ -49,4 +49,29 @@ fn a_node_without_threads_starts_none_in_its_whole_life() {
         drop((map, notes, network));
         assert_eq!(threads(), before);
     }
+}
+
+#[test]
+fn a_node_without_threads_waits_for_the_lock_of_another_host() {
+    if !in_own_process(module_path!(), "a_node_without_threads_waits_for_the_lock_of_another_host")
+    {
+        return;
+    }
+    let before = threads();
+    let dir = TempDir::new();
+    let theirs = fs::File::create(dir.path().join("lock")).unwrap();
+    theirs.try_lock().unwrap();
+    let holder = "mosaik 1\nhost far-away\nkernel another\nprocess 4711\nstarted 1\n";
+    fs::write(dir.path().join("holder"), holder).unwrap();
+
+    let mut own = OwnLoop::new(Threads::None);
+    let network = own.builder().with_data_dir(dir.path()).build().wait().unwrap();
+    let local = network.local().clone();
+    let mut online = own.driver.spawn(async move { local.online().await });
+    // The first retry finds the lock still taken.
+    own.finish(network.local().sleep(Duration::from_millis(1_100)));
+    assert_eq!(online.try_take(), None);
+    drop(theirs);
+    own.until(|_| online.try_take());
+    assert_eq!(threads(), before);
 }
