@@ -21,16 +21,16 @@ pub(super) struct OwnLoop {
 
 impl OwnLoop {
     pub(super) fn new(threads: Threads) -> Self {
-        Self::on(UdpSocket::bind("127.0.0.1:0").unwrap(), threads)
+        Self::on(UdpSocket::bind("127.0.0.1:0").expect("a socket"), threads)
     }
 
     pub(super) fn on(socket: UdpSocket, threads: Threads) -> Self {
-        socket.set_nonblocking(true).unwrap();
-        Self { driver: Driver::new(socket.local_addr().unwrap(), threads), socket }
+        socket.set_nonblocking(true).expect("a non-blocking socket");
+        Self { driver: Driver::new(socket.local_addr().expect("an address"), threads), socket }
     }
 
     pub(super) fn addr(&self) -> SocketAddr {
-        self.socket.local_addr().unwrap()
+        self.socket.local_addr().expect("an address")
     }
 
     /// Returns the builder of a node that finds no peers by itself.
@@ -86,11 +86,11 @@ impl TokioPeer {
         configure: impl FnOnce(mosaik::NetworkBuilder) -> mosaik::NetworkBuilder,
     ) -> Self {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
+        let runtime = runtime.worker_threads(1).enable_all().build().expect("a runtime");
         let builder = mosaik::Network::builder("embed")
             .with_books(Books::isolated())
             .with_addresses(([127, 0, 0, 1], 0));
-        let network = runtime.block_on(configure(builder).build()).unwrap();
+        let network = runtime.block_on(configure(builder).build()).expect("a node");
         Self { network, _runtime: runtime }
     }
 }

@@ -10,10 +10,10 @@ use super::own_loop::{OwnLoop, TokioPeer};
 /// Lets a node on tokio dial the loop at `ip`, and the loop dial a second one there. Each must
 /// receive an item.
 fn connects_both_ways(mut own: OwnLoop, ip: &str) {
-    let ip = ip.parse().unwrap();
+    let ip = ip.parse().expect("an IP address");
     let listener = TokioPeer::new(|builder| builder.with_addresses(SocketAddr::new(ip, 0)));
     let network = own.builder().with_bootstrap(listener.network.local().addr()).build();
-    let network = network.wait().unwrap();
+    let network = network.wait().expect("a node");
     let addr = SocketAddr::new(ip, own.addr().port());
     assert!(network.local().addr().addrs.contains(&addr), "{:?}", network.local().addr());
     let dialler = TokioPeer::new(|builder| {
@@ -23,7 +23,7 @@ fn connects_both_ways(mut own: OwnLoop, ip: &str) {
     let producer = network.streams().produce::<u64>();
     let mut consumers = [&listener, &dialler].map(|peer| peer.network.streams().consume::<u64>());
     own.finish(producer.when().subscribed().minimum_of(2));
-    producer.try_send(7).unwrap();
+    producer.try_send(7).expect("the stream has room");
     for consumer in &mut consumers {
         assert_eq!(own.until(|_| consumer.try_recv().ok()), 7);
     }

@@ -12,7 +12,7 @@ use super::own_loop::OwnLoop;
 
 #[track_caller]
 fn assert_refused(builder: NetworkBuilder, text: &str) {
-    let error = builder.build().wait().unwrap_err();
+    let error = builder.build().wait().expect_err("the setting is refused");
     assert!(matches!(error, Error::Unsupported(_)), "{error}");
     assert!(error.to_string().contains(text), "{error}");
 }

@@ -35,9 +35,9 @@ fn dropping_the_driver_resolves_handles_and_frees_the_directory(threads: Threads
     let dir = TempDir::new();
     let mut own = OwnLoop::new(threads);
     let builder = own.builder().with_data_dir(dir.path()).with_solo_bootstrap(true);
-    let network = builder.build().wait().unwrap();
+    let network = builder.build().wait().expect("a node");
     let map = Map::<u64, u64>::new(&network, "map");
-    own.finish(map.insert(1, 1)).unwrap();
+    own.finish(map.insert(1, 1)).expect("the write commits");
     let mut consumer = network.streams().consume::<u64>();
     let write = map.insert(2, 2);
     let task = own.driver.spawn(std::future::pending::<()>());
@@ -49,7 +49,8 @@ fn dropping_the_driver_resolves_handles_and_frees_the_directory(threads: Threads
     soon(network.closed());
 
     let mut own = OwnLoop::new(threads);
-    let network = own.builder().with_data_dir(dir.path()).build().wait().unwrap();
+    let network =
+        own.builder().with_data_dir(dir.path()).build().wait().expect("the directory is free");
     let map = Map::<u64, u64>::new(&network, "map");
     assert_eq!(own.until(|_| map.get(&1)), 1);
 }

@@ -14,7 +14,7 @@ use mosaik_testkit::{TempDir, alone::in_own_process};
 use super::own_loop::OwnLoop;
 
 fn threads() -> usize {
-    fs::read_dir("/proc/self/task").unwrap().count()
+    fs::read_dir("/proc/self/task").expect("a process has threads").count()
 }
 
 /// Threads of the pool and of the allocator stay for at least a second, so none escapes the count.

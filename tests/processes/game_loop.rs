@@ -16,7 +16,7 @@ impl Deployment {
         let dir = self.dirs.path().join(member.to_string());
         let addr = self.addrs[member].to_string();
         let seeds = format!("{},{}", self.addrs[0], self.addrs[1]);
-        let args = [&[dir.to_str().unwrap(), &addr, &seeds], flags].concat();
+        let args = [&[dir.to_str().expect("a UTF-8 path"), &addr, &seeds], flags].concat();
         self.runtime.start_example(example, &args)
     }
 }
@@ -36,7 +36,8 @@ fn wait_for_score(process: &Process, at_least: u64) {
 
 fn assert_one_thread(process: &Process) {
     if cfg!(target_os = "linux") {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", process.pid())).unwrap();
+        let threads = std::fs::read_dir(format!("/proc/{}/task", process.pid()))
+            .expect("the process is running");
         assert_eq!(threads.count(), 1);
     }
 }
