@@ -9,7 +9,8 @@
 //!  clock ◄── timeout ──── run ◄──► handles
 //! ```
 
-#[cfg(all(test, feature = "conformance"))]
+#[cfg(test)]
+#[cfg(feature = "conformance")]
 mod conformance;
 mod current_thread;
 mod driver;
