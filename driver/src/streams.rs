@@ -51,7 +51,7 @@ pub use mosaik_proto::{
 };
 
 pub use self::{
-    corridor::CorridorError,
+    corridor::{Corridor, CorridorError},
     dead_letter::DeadLetter,
     defaults::Config,
     handle::{StreamDef, Streams},

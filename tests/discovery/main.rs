@@ -3,6 +3,7 @@
 mod admission;
 mod bootstrap;
 mod catalog_sync;
+mod corridors;
 mod departure;
 mod link_cleanup;
 mod manual_entries;

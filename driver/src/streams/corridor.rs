@@ -1,21 +1,27 @@
 //! Corridors: pipelines of streams whose items never leave a zone (a ticket-protected namespace).
 
+use std::any::type_name;
+
 use mosaik_proto::{
     ids::StreamId,
     tickets::{Refusal, Zone},
 };
 
 use super::{
-    consumer::Consumer,
+    consumer::{Consumer, builder::ConsumerBuilder},
     handle::Streams,
-    producer::{Producer, builder::BuilderError},
+    producer::{
+        Producer,
+        builder::{BuilderError, ProducerBuilder},
+    },
 };
 use crate::{
     datum::Datum,
     shared::{catch_panics::guarded_zone, zones::ZoneResource},
 };
 
-/// The error returned when a corridor stage cannot be opened. No producer or consumer was created.
+/// The error returned when a corridor cannot be defined, or a stage cannot be opened. No producer or
+/// consumer was created.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CorridorError {
@@ -42,13 +48,133 @@ pub enum CorridorError {
         /// The id of the conflicting stream.
         stream: StreamId,
     },
+    /// A stage would write to a stream that it or an earlier stage reads.
+    #[error(
+        "a stage would feed itself: the stream `{stream}` comes both before and after it, so items \
+         would loop and skip stages; give each stream a name of its own with `Corridor::new`"
+    )]
+    #[non_exhaustive]
+    FeedsItself {
+        /// The name of the stream, or of its item type.
+        stream: String,
+    },
+    /// The corridor has no stage.
+    #[error("a corridor needs at least two streams: the input and the output of a stage")]
+    TooShort,
+    /// No stage of the corridor produces this stream.
+    #[error("no stage of the corridor produces `{output}`; its stages produce {stages:?}")]
+    #[non_exhaustive]
+    NoSuchStage {
+        /// The name that was asked for.
+        output: String,
+        /// The streams that the stages produce.
+        stages: Vec<String>,
+    },
+}
+
+/// A pipeline of named streams within a zone. A stage turns the items of one stream into those of
+/// the next.
+///
+/// The id of each stream derives from its name and from the names of all streams before it. Stages
+/// therefore cannot form a cycle, and a node whose definition leaves out or reorders a stream cannot
+/// feed the later stages of the others.
+///
+/// ```no_run
+/// # use mosaik_driver::{Network, streams::Corridor, tickets::Zone};
+/// # async fn redact(network: &Network, zone: Zone) -> Result<(), Box<dyn std::error::Error>> {
+/// let records = Corridor::new(&zone, ["raw", "redacted", "trimmed"])?;
+/// let (mut raw, redacted) =
+///     network.streams().corridor_stage::<String, String>(&records, "redacted")?;
+/// while let Some(text) = raw.next().await {
+///     redacted.send(text.replace(char::is_numeric, "*")).await?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Corridor {
+    zone: Zone,
+    /// The name of each stream, and its id before it is placed in the zone. There are at least two.
+    streams: Vec<(String, StreamId)>,
+}
+
+impl Corridor {
+    /// Defines a corridor by the names of its streams, from the source's to the sink's.
+    ///
+    /// # Errors
+    /// [`CorridorError::FeedsItself`] if a name occurs twice, and [`CorridorError::TooShort`] for
+    /// fewer than two names.
+    pub fn new(
+        zone: &Zone,
+        names: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Self, CorridorError> {
+        let mut streams: Vec<(String, StreamId)> = Vec::new();
+        for name in names {
+            let name: String = name.into();
+            if streams.iter().any(|(earlier, _)| *earlier == name) {
+                return Err(CorridorError::FeedsItself { stream: name });
+            }
+            let id = match streams.last() {
+                Some((_, previous)) => previous.derive("mosaik corridor").derive(&name),
+                None => StreamId::from(name.as_str()),
+            };
+            streams.push((name, id));
+        }
+        if streams.len() < 2 {
+            return Err(CorridorError::TooShort);
+        }
+        Ok(Self { zone: zone.clone(), streams })
+    }
 }
 
 impl Streams {
-    /// Opens one stage of a corridor, a pipeline that never leaves a zone: a consumer of the input
-    /// stream and a producer of the output stream. Both are in the zone, so adjacent stages need
-    /// its tickets, and other peers do not learn that the streams exist. The pipeline starts and
-    /// ends with a producer and a consumer [in the same zone](super::producer::Builder::in_zone).
+    /// Configures a producer of a corridor's first stream, in its zone.
+    pub fn corridor_source<D: Datum>(&self, corridor: &Corridor) -> ProducerBuilder<'_, D> {
+        self.producer().with_stream_id(corridor.streams[0].1).in_zone(&corridor.zone)
+    }
+
+    /// Opens the stage of a corridor that produces the stream `output`: a consumer of the stream
+    /// before it, and the producer. Stages on one node feed each other like any others. If several
+    /// nodes open the same stage, each gets every item.
+    ///
+    /// # Errors
+    /// [`CorridorError`] if no stage produces `output`, this node is not in the zone, or an item
+    /// would leave it.
+    ///
+    /// # Panics
+    /// As [`ProducerBuilder::build`](super::producer::Builder::build).
+    pub fn corridor_stage<In: Datum, Out: Datum>(
+        &self,
+        corridor: &Corridor,
+        output: &str,
+    ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
+        let Corridor { zone, streams } = corridor;
+        let Some([(_, input), (_, output)]) = streams.windows(2).find(|pair| pair[1].0 == output)
+        else {
+            let stages = streams[1..].iter().map(|(name, _)| name.clone()).collect();
+            return Err(CorridorError::NoSuchStage { output: output.to_owned(), stages });
+        };
+        self.check_membership(zone)?;
+        let producer = self.stage_output(zone, *output)?;
+        let consumer = self.consumer().with_stream_id(*input).in_zone(zone).with_own(true);
+        Ok((consumer.build(), producer))
+    }
+
+    /// Configures a consumer of a corridor's last stream, in its zone. It receives only items that
+    /// have passed every stage, including stages on this node.
+    pub fn corridor_sink<D: Datum>(&self, corridor: &Corridor) -> ConsumerBuilder<'_, D> {
+        let (_, last) = corridor.streams[corridor.streams.len() - 1];
+        self.consumer().with_stream_id(last).in_zone(&corridor.zone).with_own(true)
+    }
+
+    /// Opens one stage of a corridor whose streams are identified by their item types: a consumer
+    /// of the input stream and a producer of the output stream. Both are in the zone, so adjacent
+    /// stages need its tickets, and other peers do not learn that the streams exist. The pipeline
+    /// starts and ends with a producer and a consumer
+    /// [in the same zone](super::producer::Builder::in_zone).
+    ///
+    /// Each type must occur once in the whole pipeline, which a single stage cannot check. A
+    /// [`Corridor`] has no such rule.
     ///
     /// ```no_run
     /// # use mosaik_driver::{Network, tickets::Zone};
@@ -63,7 +189,8 @@ impl Streams {
     /// ```
     ///
     /// # Errors
-    /// [`CorridorError`] if this node is not in the zone, or an item would leave it.
+    /// [`CorridorError`] if this node is not in the zone, an item would leave it, or both types
+    /// identify the same stream.
     ///
     /// # Panics
     /// As [`ProducerBuilder::build`](super::producer::Builder::build).
@@ -71,22 +198,41 @@ impl Streams {
         &self,
         zone: &Zone,
     ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
+        self.check_membership(zone)?;
+        if In::derived_stream_id() == Out::derived_stream_id() {
+            return Err(CorridorError::FeedsItself { stream: type_name::<Out>().to_owned() });
+        }
+        let producer = self.stage_output(zone, Out::derived_stream_id())?;
+        Ok((self.consumer::<In>().in_zone(zone).build(), producer))
+    }
+
+    fn check_membership(&self, zone: &Zone) -> Result<(), CorridorError> {
+        let shared = &self.registry.shared;
+        match guarded_zone(zone, shared).judge(shared.me().entry(), shared.clock.now().wall) {
+            Ok(_) => Ok(()),
+            Err(refusal) => Err(CorridorError::Outside { zone: zone.name().to_owned(), refusal }),
+        }
+    }
+
+    /// Returns the producer of a stage, unless one exists that admits consumers outside the zone.
+    fn stage_output<D: Datum>(
+        &self,
+        zone: &Zone,
+        stream: StreamId,
+    ) -> Result<Producer<D>, CorridorError> {
         let shared = &self.registry.shared;
         let zone = guarded_zone(zone, shared);
-        let name = || zone.name().to_owned();
-        zone.judge(shared.me().entry(), shared.clock.now().wall)
-            .map_err(|refusal| CorridorError::Outside { zone: name(), refusal })?;
-        let producer = match self.producer::<Out>().in_zone(&zone).build() {
-            Ok(producer) => producer,
+        match self.producer().with_stream_id(stream).in_zone(&zone).build() {
+            Ok(producer) => Ok(producer),
             Err(BuilderError::AlreadyExists(producer)) => {
                 let stream = *producer.stream_id();
                 let signature = zone.signature();
-                if !shared.zones(|zones| zones.has(&signature, &ZoneResource::Stream(stream))) {
-                    return Err(CorridorError::Leaves { zone: name(), stream });
+                if shared.zones(|zones| zones.has(&signature, &ZoneResource::Stream(stream))) {
+                    Ok(producer)
+                } else {
+                    Err(CorridorError::Leaves { zone: zone.name().to_owned(), stream })
                 }
-                producer
             }
-        };
-        Ok((self.consumer::<In>().in_zone(&zone).build(), producer))
+        }
     }
 }
