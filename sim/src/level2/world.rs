@@ -113,6 +113,12 @@ impl World {
         self.kernel.with(|state| state.packets.is_some())
     }
 
+    /// Sets the one-way latency between two hosts, for the packets that are sent from now on.
+    /// Jitter is added to it.
+    pub fn set_latency(&mut self, a: HostId, b: HostId, latency: Duration) {
+        self.kernel.with(|state| state.net.set_latency(a, b, latency));
+    }
+
     /// Limits the rate of QUIC packets between two hosts, in each direction separately.
     ///
     /// # Panics

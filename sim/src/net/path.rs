@@ -46,6 +46,10 @@ impl Net {
         latency
     }
 
+    pub(crate) fn set_latency(&mut self, a: HostId, b: HostId, latency: Duration) {
+        self.latencies.insert((a.min(b), a.max(b)), latency);
+    }
+
     /// The latency of one packet.
     pub(crate) fn flight(&mut self, a: HostId, b: HostId) -> Duration {
         let latency = self.latency(a, b);
