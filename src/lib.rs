@@ -166,7 +166,8 @@ pub mod discovery {
         RecvError, SyncWith,
     };
     pub use mosaik_proto::discovery::{
-        EndpointAddr, EntryError, PeerEntry, PeerEntryVersion, PeerInfo, SignedPeerEntry,
+        EndpointAddr, EntryError, InvalidLocation, Location, PeerEntry, PeerEntryVersion, PeerInfo,
+        SignedPeerEntry,
     };
 
     /// The configuration of discovery.

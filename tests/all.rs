@@ -30,6 +30,8 @@ mod groups;
 mod host;
 #[path = "hostile/main.rs"]
 mod hostile;
+#[path = "preferences/main.rs"]
+mod preferences;
 #[path = "processes/main.rs"]
 mod processes;
 #[path = "streams/main.rs"]

@@ -8,6 +8,7 @@ pub(crate) mod env_flags;
 #[cfg(feature = "conformance")]
 pub(crate) mod event_tap;
 pub(crate) mod one_or_many;
+pub(crate) mod rankings;
 pub(crate) mod zones;
 
 use std::{

@@ -36,7 +36,8 @@ impl Requirements<'_> {
         now: Now,
     ) -> Decision {
         // A predicate may read state that changes without an event.
-        let tick = self.predicate.can_refuse().then(|| next_tick(now.mono));
+        let tick =
+            self.predicate.can_refuse().then(|| now.mono.next_multiple_of(limits::TICKET_LOOK));
         if tick.is_some() && !subject.satisfies(self.predicate) {
             return Decision { outcome: Err(Denial::Predicate), recheck: tick };
         }
@@ -123,12 +124,6 @@ impl Decision {
 pub(crate) enum Denial {
     Predicate,
     Ticket(Refusal),
-}
-
-/// Returns the next multiple of [`limits::TICKET_LOOK`], so that one wake-up serves all predicates.
-fn next_tick(now: Instant) -> Instant {
-    let interval = limits::TICKET_LOOK.as_millis() as u64;
-    Instant::from_millis((now.as_millis() / interval + 1) * interval)
 }
 
 #[cfg(test)]

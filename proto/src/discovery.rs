@@ -88,6 +88,7 @@ mod invariants;
 mod join;
 mod liveness;
 mod local_record;
+mod location;
 mod merge;
 pub(crate) mod monitoring_clients;
 mod overlay;
@@ -127,6 +128,7 @@ pub use self::{
     events::{Change, Command, CommandError, Counter, Env, Input, News, Output},
     extensions::Abilities,
     local_record::{Draft, EntryError, LocalEntry},
+    location::{InvalidLocation, Location},
     peer_info::PeerInfo,
     peer_search::{SearchEvent, SearchStatus},
     rejection::Refused,

@@ -53,12 +53,12 @@ mod outgoing_message;
 mod probes;
 mod response_cache;
 mod rpc_channel;
+mod rtt_probes;
 mod send_queue;
 mod server;
 
 pub use self::events::{
-    Demands, Env, Failure, Flow, Form, Input, Output, Ranking, Report, Request, Returned, Target,
-    Terms,
+    Demands, Env, Failure, Flow, Form, Input, Output, Report, Request, Returned, Target, Terms,
 };
 pub(crate) use self::frames::first_limit as first_frame_limit;
 use self::{
@@ -68,6 +68,7 @@ use self::{
     rpc_channel::{MessageHeader, Received, RpcChannel},
     server::{Incoming, Server},
 };
+pub use crate::preference::Ranking;
 use crate::{
     channels::{ChannelEvent, ChannelTable, Opened},
     core::{Core, Outbox},
@@ -348,6 +349,7 @@ impl Core for FunctionsCore {
             Input::Connected(peer) => client.connected(&peer, cx),
             Input::Disconnected(peer, reason) => client.disconnected(peer, reason, cx),
             Input::Packet(link) => client.on_packet(link, cx),
+            Input::Measure(peer) => client.measure(peer, cx),
             Input::PeerChanged(peer) => {
                 server.recheck(&peer, cx);
                 client.on_peer_changed(&peer, cx);

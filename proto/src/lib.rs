@@ -71,6 +71,7 @@ mod meter;
 pub mod mutant;
 pub mod node;
 mod paths;
+mod preference;
 pub mod raft;
 pub mod reach;
 pub mod refusals;

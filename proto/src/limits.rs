@@ -12,6 +12,7 @@ mod groups;
 mod links;
 mod node;
 mod operations;
+mod preference;
 mod reach;
 mod secrets;
 mod storage;
@@ -50,6 +51,8 @@ pub use self::{
     },
     windows::{MEMORY_BUDGET, MEMORY_BUDGET_MIN},
 };
+
+pub(crate) use self::preference::*;
 
 // All others are public only for the other crates of mosaik, and for released programs.
 #[doc(hidden)]

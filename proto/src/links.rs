@@ -486,6 +486,11 @@ impl Core for LinksCore {
             }
             Input::LinkDown { link, reason } => self.on_link_down(env, link, reason, out),
             Input::LinkRtt { link, rtt } => self.on_rtt(link, rtt, out),
+            Input::Measured { link, rtt } => {
+                if let Some(state) = self.links.get(&link) {
+                    self.paths.set_probed_rtt(state.peer, link, rtt);
+                }
+            }
             Input::DialFailed { peer, reason } => {
                 tracing::debug!(?peer, ?reason, "dial failed");
                 self.on_dial_failed(env, peer, reason, out);

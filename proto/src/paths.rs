@@ -59,6 +59,8 @@ pub enum DialError {
 pub struct Paths {
     by_peer: BTreeMap<PeerId, Path>,
     min_rtts: BTreeMap<PeerId, MinRtt>,
+    /// The latest round-trip time that a probe has measured on each connection (PREF-07).
+    probed_rtts: BTreeMap<PeerId, Duration>,
     /// When the process at the other end of each connection started, in Unix milliseconds.
     process_starts: BTreeMap<PeerId, i64>,
     /// The connected peers that have redirected this node's join, and want the connection back.
@@ -154,6 +156,18 @@ impl Paths {
         self.by_peer.get(peer).map(|path| path.rtt)
     }
 
+    /// Returns the round-trip time of the latest probe to a connected peer, or else the transport's.
+    pub(crate) fn latest_rtt(&self, peer: &PeerId) -> Option<Duration> {
+        self.probed_rtts.get(peer).copied().or_else(|| self.rtt(peer))
+    }
+
+    /// Records the result of a probe, unless `link` is not the peer's admitted link.
+    pub(crate) fn set_probed_rtt(&mut self, peer: PeerId, link: LinkId, rtt: Duration) {
+        if self.get(&peer).is_some_and(|path| path.link == link) {
+            self.probed_rtts.insert(peer, rtt);
+        }
+    }
+
     /// Returns the minimum of the recent round-trip times to a peer, if it is connected.
     pub(crate) fn min_rtt(&self, peer: &PeerId) -> Option<Duration> {
         self.min_rtts.get(peer).map(MinRtt::get)
@@ -229,6 +243,7 @@ impl Paths {
 
     /// Adds, replaces or removes the path to a peer.
     pub fn set(&mut self, peer: PeerId, path: Option<Path>) {
+        self.probed_rtts.remove(&peer);
         match path {
             Some(path) => {
                 self.by_peer.insert(peer, path);

@@ -48,6 +48,9 @@
 //! cursor. Their unconfirmed jobs are stored outside the log, and count against their windows
 //! instead of credit.
 //!
+//! **Preferences** (PREF-09). A consumer with a ranking subscribes only to its best producers, and
+//! replaces one that fails or is outranked.
+//!
 //! | subscription state at the consumer | what ends it |
 //! |---|---|
 //! | `Unlinked` | the connection is admitted |
@@ -283,12 +286,16 @@ impl StreamsCore {
 
     /// STR-02: re-evaluates all subscriptions to and from a peer whose entry changed.
     fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Output>) {
+        let ranking: Vec<_> = self.shared.ranked.of(&peer).collect();
+        for id in &ranking {
+            self.with_consumer(env, *id, out, |consumer, cx| consumer.review_soon(cx));
+        }
         if peer == self.me && !self.follows_own {
             return;
         }
         let ours = env.catalog.local().map(SignedPeerEntry::entry).filter(|_| peer == self.me);
         let entry = ours.or_else(|| env.catalog.get(&peer));
-        let mut concerned: BTreeSet<_> = self.shared.followers.of(&peer).collect();
+        let mut concerned: BTreeSet<_> = self.shared.followers.of(&peer).chain(ranking).collect();
         if let Some(entry) = entry {
             for stream in entry.streams().iter().chain(entry.hidden_streams()) {
                 concerned.extend(self.consumers_of(*stream));

@@ -56,6 +56,12 @@ impl Instant {
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+
+    /// Returns the next multiple of `interval`, so that periodic timers share one wake-up.
+    pub(crate) const fn next_multiple_of(self, interval: Duration) -> Self {
+        let interval = interval.as_nanos() as u64;
+        Self((self.0 / interval + 1).saturating_mul(interval))
+    }
 }
 
 /// Returns the earliest of the deadlines. This runs after every step, and compiles to fewer

@@ -123,6 +123,8 @@ pub enum Reason {
     /// The peer is a connected worker whose consumer group has this many jobs that have failed. The
     /// group gets no new jobs until some are confirmed or dead-lettered.
     JobsFailing(u64),
+    /// The peer is an acceptable producer, but the consumer prefers others.
+    Outranked,
 }
 
 impl fmt::Display for Reason {
@@ -153,6 +155,7 @@ impl fmt::Display for Reason {
             Self::Indirect => {
                 f.write_str("is a member, and exchanges writes through other members")
             }
+            Self::Outranked => f.write_str("produces it, but this node prefers other producers"),
             Self::HasIt => f.write_str("advertises it, but this node has not opened it"),
             Self::OtherType(difference) => write!(
                 f,
@@ -271,11 +274,12 @@ pub(crate) struct Findings(Vec<Finding>);
 
 impl Findings {
     pub(crate) fn push(&mut self, peer: PeerId, reason: Reason) {
+        let is_minor = |reason| matches!(reason, Reason::Indirect | Reason::Outranked);
         if self.0.len() < limits::FINDINGS {
             self.0.push(Finding { peer, reason });
-        } else if reason == Reason::Indirect {
-            // The least informative finding displaces no other.
-        } else if let Some(found) = self.0.iter_mut().find(|it| it.reason == Reason::Indirect) {
+        } else if is_minor(reason) {
+            // The least informative findings displace no other.
+        } else if let Some(found) = self.0.iter_mut().find(|found| is_minor(found.reason)) {
             *found = Finding { peer, reason };
         } else if reason != Reason::Connected {
             // Peers with a problem displace connected ones, but one connected peer is always kept.

@@ -53,6 +53,7 @@ const ROWS: &[Row] = &[
     Row::new("locks", queues::locks).history(RESULTS),
     Row::new("streams", streams::streams).warm_up(NAMES).settle(15),
     Row::new("consumers", streams::consumers).warm_up(300),
+    Row::new("consumers with a preference", streams::preferring_consumers).warm_up(300),
     Row::new("producers", streams::producers).warm_up(300),
     Row::new("consumer groups", streams::consumer_groups).warm_up(330),
     Row::new("jobs that fail", streams::failing_jobs).warm_up(300),

@@ -42,6 +42,15 @@ pub(super) fn consumers(site: &mut Site) -> Operation {
     })
 }
 
+pub(super) fn preferring_consumers(site: &mut Site) -> Operation {
+    let [a, b] = [site.node(), site.node()];
+    let producer = producer(&a, "stream").build().expect("the only one");
+    Box::new(move |site, _| {
+        let _node = &a;
+        pass(site, &producer, &mut consumer(&b, "stream").prefer_lowest_rtt().build());
+    })
+}
+
 pub(super) fn producers(site: &mut Site) -> Operation {
     let [a, b] = [site.node(), site.node()];
     let mut consumer = consumer(&b, "stream").build();

@@ -9,7 +9,7 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    discovery::{Command, EndpointAddr, PeerEntry, SignedPeerEntry},
+    discovery::{Command, EndpointAddr, Location, PeerEntry, SignedPeerEntry},
     ids::{Tag, TicketClass, UniqueId},
     limits,
     tickets::Ticket,
@@ -173,6 +173,17 @@ impl Discovery {
     pub fn remove_tags<V>(&self, tags: impl OneOrMany<Tag, V>) -> Result<(), Error> {
         let tags: Vec<_> = tags.into_items().collect();
         Ok(self.shared.edit(|entry| entry.tags().retain(|tag| !tags.contains(tag)))?)
+    }
+
+    /// Declares where this node is, or removes its location with `None`. Consumers and callers that
+    /// [prefer the nearest](crate::streams::consumer::Builder::prefer_nearest) peer follow the
+    /// change. Every peer of the network can read it.
+    ///
+    /// # Errors
+    /// [`Error::Entry`] if the entry would exceed a size limit. The entry is then unchanged.
+    pub fn set_location(&self, location: impl Into<Option<Location>>) -> Result<(), Error> {
+        let location = location.into();
+        Ok(self.shared.edit(|entry| entry.set_location(location))?)
     }
 
     /// Adds a ticket (a signed credential) to this node's entry.

@@ -86,6 +86,7 @@ fn first_entry(
     entry.edit(now, |entry| {
         entry.addrs().extend(advert.addrs);
         entry.set_access(&advert.access);
+        entry.set_location(config.location);
         let is_restored = config.identity.opened_dir.as_ref().is_some_and(|dir| dir.is_restored);
         let extra = [
             traverses.then_some(Abilities::REACH),

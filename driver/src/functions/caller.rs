@@ -4,7 +4,6 @@ use std::{
     fmt,
     future::{Future, poll_fn},
     marker::PhantomData,
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     task::ready,
     time::Duration,
@@ -36,6 +35,7 @@ use crate::{
     shared::{
         catch_panics::{Guarded, guarded, guarded_zone},
         one_or_many::OneOrMany,
+        rankings,
     },
     telemetry::trace::Tracer,
 };
@@ -413,21 +413,40 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// Ranks handlers by priority. Calls go to the fastest handler with the lowest rank, and to
-    /// higher ranks only if those handlers reject the call, disconnect or answer no probes.
+    /// higher ranks only if those handlers reject the call, disconnect or answer no probes. A later
+    /// preference replaces this one.
     ///
-    /// `rank` is called again when a handler's entry changes. It must not block. If it panics, the
-    /// handler ranks last.
-    pub fn prefer(mut self, rank: impl Fn(&PeerInfo) -> u32 + Send + Sync + 'static) -> Self {
-        self.ranking = Ranking::new(move |peer| {
-            catch_unwind(AssertUnwindSafe(|| rank(peer))).unwrap_or(u32::MAX)
-        });
-        self
+    /// `rank` is called again when a handler's entry changes and once a second, so it may depend on
+    /// the application's state. If it depends on [`rtt`](PeerInfo::rtt), handlers are measured as for
+    /// [`prefer_lowest_rtt`](Self::prefer_lowest_rtt). To find that out and to apply the margin, it
+    /// is also called with other round-trip times. It must not block. If it panics, the handler
+    /// ranks last.
+    pub fn prefer(self, rank: impl Fn(&PeerInfo) -> u32 + Send + Sync + 'static) -> Self {
+        self.with_ranking(rankings::by_function(rank))
     }
 
     /// Prefers handlers that have all these tags, such as those in the same rack.
     pub fn prefer_tags<V>(self, tags: impl OneOrMany<Tag, V>) -> Self {
-        let tags: Vec<Tag> = tags.into_items().collect();
-        self.prefer(move |peer| u32::from(!tags.iter().all(|tag| peer.tags().contains(tag))))
+        self.with_ranking(rankings::by_tags(tags.into_items().collect()))
+    }
+
+    /// Prefers the handler with the lowest round-trip time, which is measured once a second. Another
+    /// one takes over when it has been faster by a fifth and 2 ms for some seconds.
+    pub fn prefer_lowest_rtt(self) -> Self {
+        self.with_ranking(Ranking::by_rtt())
+    }
+
+    /// Prefers the handlers whose [location](crate::discovery::Discovery::set_location) is nearest
+    /// to this node's. Those without one come last. If this node has none, all rank alike.
+    pub fn prefer_nearest(self) -> Self {
+        self.with_ranking(Ranking::by_distance())
+    }
+
+    /// Sets a ranking that does not panic.
+    #[doc(hidden)]
+    pub fn with_ranking(mut self, ranking: Ranking) -> Self {
+        self.ranking = ranking;
+        self
     }
 
     /// Sets the condition on the available handlers under which the caller counts as online.

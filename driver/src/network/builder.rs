@@ -9,7 +9,7 @@ use mosaik_proto::{
     NetworkId,
     address::Address,
     crypto::SecretKey,
-    discovery::PeerEntry,
+    discovery::{Location, PeerEntry},
     ids::Tag,
     links::LinkLimits,
     reach::RelayMode,
@@ -320,6 +320,13 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Adds one or more tags, which are labels that the node advertises about itself.
     pub fn with_tags<V>(mut self, tags: impl OneOrMany<Tag, V>) -> Self {
         self.config.extras.tags.extend(tags.into_items());
+        self
+    }
+
+    /// Declares where the node is; see
+    /// [`Discovery::set_location`](crate::discovery::Discovery::set_location).
+    pub const fn with_location(mut self, location: Location) -> Self {
+        self.config.location = Some(location);
         self
     }
 

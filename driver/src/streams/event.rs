@@ -91,4 +91,12 @@ pub enum StreamEvent {
     /// This producer restarted. Its sequence numbers start again. Items that its previous run had
     /// not sent are reported as a [`Gap`](Self::Gap) or an [`UnknownGap`](Self::UnknownGap).
     Restarted(PeerId),
+    /// A consumer with a [preference](super::consumer::Builder::prefer) has replaced one producer
+    /// with another. Each producer numbers its own items, so the switch may skip or repeat content.
+    Switched {
+        /// The producer that failed, left or was outranked.
+        from: PeerId,
+        /// The producer that has taken its place, and is connected.
+        to: PeerId,
+    },
 }

@@ -9,7 +9,6 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_proto::{
-    PeerId,
     ids::{ConsumerId, ProducerId, StreamId},
     limits::BATCH_BYTES,
     node::{Event, Node},
@@ -46,8 +45,8 @@ pub(crate) struct LoopHandler {
     report_at: Option<Instant>,
     /// Subscription changes from the current event, which are published to handles together.
     changes: BTreeMap<Owner, Vec<Change>>,
-    /// Unknown gaps from the current event, whose events follow those of the changes.
-    unknown_gaps: Vec<(ConsumerId, PeerId)>,
+    /// The consumers' events that follow those of the changes.
+    later_events: Vec<(ConsumerId, StreamEvent)>,
     stalls: StallMonitor,
     queues: QueueSampler,
 }
@@ -81,7 +80,7 @@ impl LoopHandler {
             events: VecDeque::new(),
             report_at: None,
             changes: BTreeMap::new(),
-            unknown_gaps: Vec::new(),
+            later_events: Vec::new(),
             stalls: StallMonitor::default(),
             queues: QueueSampler::default(),
         }
@@ -327,10 +326,8 @@ impl LoopHandler {
                 }
             }
         }
-        for (consumer, peer) in std::mem::take(&mut self.unknown_gaps) {
-            self.with_consumer(consumer, |it| {
-                it.subscriptions.events.send(StreamEvent::UnknownGap { peer });
-            });
+        for (consumer, event) in std::mem::take(&mut self.later_events) {
+            self.with_consumer(consumer, |state| state.subscriptions.events.send(event));
         }
     }
 
@@ -361,7 +358,10 @@ impl LoopHandler {
             }
             Report::UnknownGap { consumer, peer } => {
                 self.with_consumer(consumer, |it| it.subscriptions.count_unknown_gap(peer));
-                self.unknown_gaps.push((consumer, peer));
+                self.later_events.push((consumer, StreamEvent::UnknownGap { peer }));
+            }
+            Report::Switched { consumer, from, to } => {
+                self.later_events.push((consumer, StreamEvent::Switched { from, to }));
             }
             Report::Unsubscribed { consumer, subscription } => {
                 self.with_consumer(consumer, |it| it.unsubscribed(subscription));

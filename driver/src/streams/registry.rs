@@ -19,8 +19,11 @@ use mosaik_proto::{
 };
 
 use super::{
-    consumer::shared_state::ConsumerState, job_queue::WorkerConfig,
-    producer::shared_state::ProducerState, subscriptions::Subscriptions, undelivered::Sinks,
+    consumer::shared_state::{ConsumerState, Preference},
+    job_queue::WorkerConfig,
+    producer::shared_state::ProducerState,
+    subscriptions::Subscriptions,
+    undelivered::Sinks,
 };
 use crate::{
     datum::{Datum, type_of},
@@ -162,6 +165,7 @@ impl Registry {
         of: Option<StreamType>,
         own: bool,
         worker: Option<WorkerConfig>,
+        preference: Option<Preference>,
         zone: Option<&Zone>,
     ) -> Arc<ConsumerState> {
         let shared = &self.shared;
@@ -175,6 +179,7 @@ impl Registry {
         let state = Arc::new(
             ConsumerState::new(id, config, of, own, subscriptions, inbox)
                 .with_worker(worker)
+                .with_preference(preference)
                 .with_fixed_window(fixed_window),
         );
         let this: Weak<ConsumerState> = Arc::downgrade(&state);

@@ -15,6 +15,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     Digest, PeerId,
+    functions::Ranking,
     ids::FunctionId,
     tickets::{Refusal, Zone},
     wire::CloseCode,
@@ -254,10 +255,11 @@ impl Route {
     /// Replaces the caller, whose ranks are fixed. Its calls continue.
     fn rank(&self, state: &mut State) {
         let failed = state.failed.clone();
+        let ranking = Ranking::by_record(move |peer| {
+            (1..).zip(&failed).find(|(_, id)| **id == peer.id()).map_or(0, |(rank, _)| rank)
+        });
         let builder =
-            builder(&self.network, self.zone.as_ref(), &self.target).prefer(move |peer| {
-                (1..).zip(&failed).find(|(_, id)| **id == peer.id()).map_or(0, |(rank, _)| rank)
-            });
+            builder(&self.network, self.zone.as_ref(), &self.target).with_ranking(ranking);
         state.caller = Arc::new(builder.build());
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use super::{Abilities, EndpointAddr, extensions::Functions, zone_only::Hidden};
+use super::{Abilities, EndpointAddr, Location, extensions::Functions, zone_only::Hidden};
 use crate::{
     address::Address,
     crypto::{SecretKey, Signature},
@@ -122,6 +122,12 @@ impl PeerEntry {
     #[must_use]
     pub fn tags(&self) -> &BTreeSet<Tag> {
         &self.0.tags
+    }
+
+    /// Returns the location that the peer declares, if any.
+    #[must_use]
+    pub fn location(&self) -> Option<Location> {
+        self.0.functions.location()
     }
 
     /// Returns true if the peer currently produces `stream`.

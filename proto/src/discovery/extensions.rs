@@ -13,7 +13,7 @@ use core::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeSeq};
 
-use super::access::Access;
+use super::{access::Access, location::Location};
 use crate::ids::{Digest, FunctionId, GroupId, StreamId, TypeMark};
 
 /// The prefix of every extension. A real function id has this prefix with probability 2^-64.
@@ -34,6 +34,8 @@ const ACCESS: u8 = 5;
 const FURTHER_GROUPS: u8 = 6;
 /// The extension kind that lists the groups that the node has on its disk.
 const STORED_GROUPS: u8 = 7;
+/// The extension kind that gives the node's location.
+const LOCATION: u8 = 8;
 /// The length of an overflowing group's hash prefix. Four fit in one extension, so all of a node's
 /// groups fit in its record.
 const GROUP_PREFIX: usize = 5;
@@ -254,6 +256,19 @@ impl Functions {
                 content[1..=piece.len()].copy_from_slice(piece);
                 self.notes.insert(note(ACCESS, content));
             }
+        }
+    }
+
+    pub(super) fn location(&self) -> Option<Location> {
+        Location::from_bytes(*self.of_kind(LOCATION).next()?.first_chunk()?)
+    }
+
+    pub(super) fn set_location(&mut self, location: Option<Location>) {
+        self.notes.retain(|note| kind(note) != LOCATION);
+        if let Some(bytes) = location.map(Location::to_bytes) {
+            let mut content = [0; CONTENT];
+            content[..bytes.len()].copy_from_slice(&bytes);
+            self.notes.insert(note(LOCATION, content));
         }
     }
 
@@ -486,6 +501,23 @@ mod tests {
         let changed = local.edit(UnixMillis(7), |entry| entry.set_abilities(Abilities::NONE));
         assert_eq!(changed, Ok(true));
         assert_eq!(local.signed().abilities(), Abilities::NONE);
+    }
+
+    #[test]
+    fn disc_09_the_first_release_reads_an_entry_with_a_location() {
+        let key = SecretKey::from_bytes(&[7; 32]);
+        let mut local = LocalEntry::new(NetworkId::from("n"), key, UnixMillis(5));
+        let location = Location::new(-33.87, 151.21).ok();
+        local.edit(UnixMillis(6), |entry| entry.set_location(location)).unwrap();
+        let sent = wire::encode(local.signed());
+        let (payload, _): (Vec<u8>, Signature) = wire::decode(&sent).unwrap();
+        let released: Released = wire::decode(&payload).unwrap();
+        assert_eq!(wire::encode(&released), payload);
+        let read: crate::discovery::SignedPeerEntry = wire::decode(&sent).unwrap();
+        assert_eq!(read.location(), location);
+        assert!(read.functions().is_empty());
+        local.edit(UnixMillis(7), |entry| entry.set_location(None)).unwrap();
+        assert_eq!(local.signed().location(), None);
     }
 
     /// Functions and extensions are separated correctly on decoding, however their ids sort.

@@ -67,6 +67,11 @@ impl Draft<'_> {
         &mut self.0.tags
     }
 
+    /// Sets or removes the location that this node declares.
+    pub fn set_location(&mut self, location: Option<super::Location>) {
+        self.0.functions.set_location(location);
+    }
+
     /// Returns the streams that this node advertises as a producer.
     pub fn streams(&mut self) -> &mut BTreeSet<StreamId> {
         &mut self.0.streams

@@ -4,6 +4,7 @@ mod access;
 mod callers;
 mod failover;
 mod invariants;
+mod preference;
 mod queueing;
 mod responses;
 mod root_cause;
@@ -26,6 +27,7 @@ use super::{
     idempotency_key::Key,
     key_bindings::{self, Binding, KeyBindings},
     probes::Probes,
+    rtt_probes::RttProbes,
 };
 use crate::{
     by_peer::ByPeer,
@@ -56,6 +58,7 @@ pub(super) struct Client {
     /// peer has a different one.
     draining: BTreeMap<PeerId, Option<LinkId>>,
     probes: Probes,
+    rtt_probes: RttProbes,
     /// Peers that became usable or unusable in this step.
     changed: BTreeSet<PeerId>,
     /// Callers whose backlog may be able to advance.
@@ -144,6 +147,7 @@ impl Client {
             own: BTreeSet::new(),
             draining: BTreeMap::new(),
             probes: Probes::new(),
+            rtt_probes: RttProbes::new(),
             changed: BTreeSet::new(),
             ready: BTreeSet::new(),
             awaited: BTreeSet::new(),
@@ -356,6 +360,8 @@ impl Client {
             }
             Timer::Probe(caller) => self.probe(caller, cx),
             Timer::Liveness(peer) => self.on_liveness_timer(peer, cx),
+            Timer::Rank(caller) => self.rank_handlers(caller, cx),
+            Timer::RttProbesIdle(peer) => self.rtt_probes.close(&peer, cx),
             Timer::Queued(..) | Timer::Keyed(_) => {}
             Timer::Recheck(peer) | Timer::Moved(peer) => self.on_peer_changed(&peer, cx),
             Timer::Idle(channel) => {

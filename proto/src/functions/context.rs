@@ -9,7 +9,7 @@ use super::{Demands, Env, Output, Report, frames, rpc_channel::RpcChannel};
 use crate::{
     authorization::{Stage, Subject},
     core::Outbox,
-    discovery::{Abilities, PeerEntry, PeerInfo},
+    discovery::{Abilities, PeerEntry},
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
     refusals::{By, Refusals},
     resources::Resources,
@@ -36,6 +36,10 @@ pub(super) enum Timer {
     Probe(CallerId),
     /// Check that a node with pending calls still responds.
     Liveness(PeerId),
+    /// Rank the handlers of a caller again.
+    Rank(CallerId),
+    /// The round-trip time to a peer is no longer measured.
+    RttProbesIdle(PeerId),
     /// A call has waited for a slot at this handler for too long.
     Queued(ChannelId, u64),
     /// A keyed call has run for too long.
@@ -248,11 +252,6 @@ impl<'a> Cx<'a> {
             self.shared.timers.set(timer, Some(at));
         }
         decision.for_peer(entry, CloseCode::FUNCTION_NOT_ALLOWED)
-    }
-
-    /// Combines a peer's record with the round-trip time to that peer.
-    pub(super) fn info(&self, entry: &PeerEntry) -> PeerInfo {
-        PeerInfo::new(entry.clone(), self.rtt(&entry.id()))
     }
 
     /// Returns the numbers of the calls on a channel that have not been sent at all.

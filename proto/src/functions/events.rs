@@ -9,9 +9,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     authorization::{Predicate, Requirements},
     channels::ChannelEvent,
-    discovery::{PeerEntry, PeerInfo},
+    discovery::PeerEntry,
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
     paths::DownReason,
+    preference::Ranking,
     refusals::Refusal,
     tickets::TicketValidator,
     trace::SpanContext,
@@ -49,37 +50,6 @@ impl Default for Demands {
 impl fmt::Debug for Demands {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Demands({} validators)", self.validators.len())
-    }
-}
-
-/// A function that ranks handlers. Those with the lowest rank are called first.
-#[derive(Clone)]
-pub struct Ranking(Arc<dyn Fn(&PeerInfo) -> u32 + Send + Sync>);
-
-impl Ranking {
-    /// Creates a ranking from a function, which runs inside a step and so must be fast and must not
-    /// block.
-    pub fn new(rank: impl Fn(&PeerInfo) -> u32 + Send + Sync + 'static) -> Self {
-        Self(Arc::new(rank))
-    }
-
-    /// Returns the rank of one handler.
-    #[must_use]
-    pub fn of(&self, peer: &PeerInfo) -> u32 {
-        (self.0)(peer)
-    }
-}
-
-impl Default for Ranking {
-    /// Returns a ranking that gives every handler the same rank.
-    fn default() -> Self {
-        Self::new(|_| 0)
-    }
-}
-
-impl fmt::Debug for Ranking {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Ranking")
     }
 }
 
@@ -317,6 +287,8 @@ pub enum Input {
     Request(Request),
     /// The node is shutting down.
     Shutdown,
+    /// Measure the round-trip time to a peer, if it is connected.
+    Measure(PeerId),
 }
 
 /// An output of the functions core, for the links core or the host.
@@ -335,4 +307,6 @@ pub enum Output {
     Close(ChannelId, CloseCode),
     /// A report for the host.
     Report(Report),
+    /// A probe has measured the round-trip time of a connection.
+    Measured(LinkId, Duration),
 }

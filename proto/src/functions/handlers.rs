@@ -7,7 +7,7 @@ use alloc::{
 use core::time::Duration;
 
 use super::{
-    Demands, Ranking,
+    Demands,
     backlog::Backlog,
     health::{Health, Outcome},
 };
@@ -17,6 +17,7 @@ use crate::{
     inspect::{Partner, Topic},
     limits,
     paths::Paths,
+    preference::{Ranking, Selection},
     time::Instant,
 };
 
@@ -37,7 +38,8 @@ const MISSED_FACTOR: u32 = 10;
 pub(super) struct Caller {
     pub(super) function: FunctionId,
     pub(super) demands: Demands,
-    pub(super) ranking: Ranking,
+    /// The order of the handlers, if the caller has a preference.
+    pub(super) selection: Option<Selection>,
     pub(super) handlers: BTreeMap<PeerId, Handler>,
     /// Calls that are waiting for a handler to become available.
     pub(super) waiting: BTreeSet<CallId>,
@@ -86,10 +88,10 @@ pub(super) struct Handler {
 }
 
 impl Handler {
-    pub(super) fn new(entry: PeerEntry, rank: u32) -> Self {
+    pub(super) fn new(entry: PeerEntry) -> Self {
         Self {
             entry,
-            rank,
+            rank: 0,
             available: false,
             pending: 0,
             last_response: Instant::ZERO,
@@ -180,7 +182,8 @@ impl Handler {
 impl Caller {
     pub(super) fn new(function: FunctionId, demands: Demands, ranking: Ranking) -> Self {
         let (handlers, waiting, backlog) = Default::default();
-        Self { function, demands, ranking, handlers, waiting, backlog, own: false, attempts: 0 }
+        let selection = (!ranking.is_equal()).then(|| Selection::new(ranking, 1));
+        Self { function, demands, selection, handlers, waiting, backlog, own: false, attempts: 0 }
     }
 
     /// Returns the best `free` handler among the eligible ones, for which `may` returns a
@@ -250,7 +253,7 @@ mod tests {
     fn fun_05_the_fastest_handler_gets_the_calls() {
         let handlers = [1, 2].map(|n| {
             let entry = local_entry(n);
-            (entry.id(), Handler::new(entry.signed().entry().clone(), 0))
+            (entry.id(), Handler::new(entry.signed().entry().clone()))
         });
         let [near, far] = [handlers[0].0, handlers[1].0];
         let mut caller = Caller::new(FunctionId::zero(), Demands::default(), Ranking::default());

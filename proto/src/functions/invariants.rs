@@ -26,12 +26,15 @@ impl Invariants for FunctionsCore {
                 Timer::Deadline(call) | Timer::Retry(call) | Timer::Hedge(call) => {
                     self.client.has_call(call)
                 }
-                Timer::Probe(caller) => self.client.has_caller(caller),
+                Timer::Probe(caller) | Timer::Rank(caller) => self.client.has_caller(caller),
                 Timer::Idle(channel) => shared.channels.contains_key(&channel),
                 Timer::Queued(channel, number) => self.server.is_queued((channel, number)),
                 Timer::Keyed(invocation) => self.server.is_running(invocation),
                 // These are about a peer, and are left to expire.
-                Timer::Recheck(_) | Timer::Moved(_) | Timer::Liveness(_) => true,
+                Timer::Recheck(_)
+                | Timer::Moved(_)
+                | Timer::Liveness(_)
+                | Timer::RttProbesIdle(_) => true,
             };
             assert!(has_owner, "{timer:?} has no owner");
         }

@@ -6,8 +6,6 @@
 
 use alloc::collections::BTreeMap;
 
-use bytes::Bytes;
-
 use super::{
     Output, Report,
     context::{Cx, Timer},
@@ -135,15 +133,16 @@ impl Probes {
         cx.report(Report::Probing(link));
         if watch.written < limits::CALL_LIVENESS_BACKLOG {
             watch.written += 1;
-            let body = probe();
-            let head = Head::new().with(&header(frames::CALL, body.len() as u32));
-            cx.out.push(Output::Write(channel, head, body));
+            write_probe(channel, cx);
         }
     }
 }
 
-/// Encodes a probe. The handler keeps no state for a refused call, so the number can repeat.
-fn probe() -> Bytes {
+/// Sends a probe. The handler keeps no state for a refused call, so the number can repeat.
+pub(super) fn write_probe(channel: ChannelId, cx: &mut Cx<'_>) {
     let (function, options) = (frames::PROBE_FUNCTION, Options::default());
-    wire::encode(&Call { number: 1, function, left: 0, key: None, size: 0, span: None, options })
+    let call = Call { number: 1, function, left: 0, key: None, size: 0, span: None, options };
+    let body = wire::encode(&call);
+    let head = Head::new().with(&header(frames::CALL, body.len() as u32));
+    cx.out.push(Output::Write(channel, head, body));
 }

@@ -96,7 +96,7 @@ impl Obstacle {
             Reason::Connected | Reason::Working(_) | Reason::Connecting | Reason::HasIt => {
                 return None;
             }
-            Reason::Stalled(_) | Reason::Indirect => return None,
+            Reason::Stalled(_) | Reason::Indirect | Reason::Outranked => return None,
             Reason::CannotDecode(jobs) => {
                 (Cause::Undecodable, alloc::format!("the worker cannot decode {jobs} jobs"))
             }

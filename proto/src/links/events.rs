@@ -38,6 +38,8 @@ pub enum Input {
     LinkDown { link: LinkId, reason: DownReason },
     /// The transport has a new estimate of the round-trip time.
     LinkRtt { link: LinkId, rtt: Duration },
+    /// A probe has measured the round-trip time.
+    Measured { link: LinkId, rtt: Duration },
     /// A requested dial failed.
     DialFailed { peer: PeerId, reason: DialError },
     /// The peer opened a channel.

@@ -10,6 +10,8 @@
 //! | reach | links | the outcome of a dial, connections that replace others |
 //! | discovery | all | a peer's visible record changed |
 //! | all | links | want a peer, open a channel, write, close |
+//! | streams | functions | measure the round-trip time to a peer |
+//! | functions | links | the round-trip time that a probe measured |
 //! | discovery | links | which connections failure detection depends on |
 //! | discovery | groups, eventual, links | the search and the seeds allow a bootstrap, or do not |
 //! | eventual | groups | every collection has closed: the groups may be left |
@@ -347,6 +349,9 @@ impl Router {
             S::CarriesJobs(channel) => links::Input::CarriesCalls(channel),
             S::Write { channel, head, body } => links::Input::Write { channel, head, body },
             S::Close { channel, code } => self.close(channel, code),
+            S::Measure(peer) => {
+                return self.queue.push_back(Functions(functions::Input::Measure(peer)));
+            }
             S::Deliver(delivery) => return out.push(Action::Deliver(delivery).into()),
             S::Window { producer, items, bytes } => {
                 return out.push(Action::Window { producer, items, bytes }.into());
@@ -375,6 +380,7 @@ impl Router {
             F::Open(link, channel) => self.open_for_calls(interest, link, channel),
             F::Write(channel, head, body) => links::Input::Write { channel, head, body },
             F::Close(channel, code) => self.close(channel, code),
+            F::Measured(link, rtt) => links::Input::Measured { link, rtt },
             F::Report(report) => return O::report(Output::Functions(report), out),
         };
         self.queue.push_back(Links(input));

@@ -4,6 +4,7 @@ mod invariants;
 mod listing;
 mod losses;
 mod migration;
+mod preference;
 mod window;
 mod worker;
 
@@ -32,6 +33,7 @@ use crate::{
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
     paths::DownReason,
+    preference::Selection,
     refusals::By,
     wire::{CloseCode, FrameReader},
 };
@@ -46,6 +48,8 @@ pub(super) struct Consumer {
     subscriptions: BTreeMap<SubscriptionId, PeerId>,
     /// The resume positions for producers that left the catalog, oldest first.
     left: VecDeque<(PeerId, Position, Remainder)>,
+    /// The acceptable producers and the best of them, if the consumer has a preference.
+    selection: Option<Selection>,
     online: bool,
     /// True if the consumer also subscribes to this node's producer (STR-26).
     own: bool,
@@ -75,11 +79,15 @@ impl Consumer {
             producers: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
             left: VecDeque::new(),
+            selection: cx.shared.selections.remove(&id),
             online: false,
             own: false,
             group,
             tracked: cx.shared.tracked.remove(&id),
         };
+        if consumer.selection.is_some() {
+            cx.shared.ranked.add(cx.env.catalog.local_id(), id);
+        }
         consumer.update_online(cx);
         let stream = consumer.config.stream;
         let known: Vec<_> = cx
@@ -129,10 +137,14 @@ impl Consumer {
         let Some(entry) = entry else { return self.on_gone(peer, cx) };
         cx.set_timer(Timer::Leave(self.id, *peer), None);
         let listed = cx.shared.types.find(entry, &self.config.stream).stream();
-        if listed.is_none() && !self.producers.contains_key(peer) {
+        let is_subscribed = self.producers.contains_key(peer);
+        if listed.is_none() {
+            self.remove_candidate(peer, cx);
+        }
+        if listed.is_none() && !is_subscribed || !self.authorize(entry, cx) {
             return;
         }
-        if !self.authorize(entry, cx) {
+        if listed.is_some() && !self.add_candidate(entry, cx) && !is_subscribed {
             return;
         }
         let stream = match (listed, self.producers.get_mut(peer)) {
@@ -146,7 +158,7 @@ impl Consumer {
             (None, Some(incoming)) if incoming.needs_resume => incoming.stream,
             (None, _) => return self.leave(peer, EndReason::NotProduced, cx),
         };
-        if !self.producers.contains_key(peer) {
+        if !is_subscribed {
             self.follow(entry, stream, cx);
         }
         let Some(incoming) = self.producers.get_mut(peer) else { return };
@@ -170,7 +182,8 @@ impl Consumer {
         let peer = entry.id();
         let window = Credit { items: self.config.window_items, bytes: self.config.window_bytes };
         let known = self.left.iter().position(|(left, ..)| *left == peer);
-        let known = known.and_then(|at| self.left.remove(at));
+        let known =
+            known.and_then(|at| self.left.remove(at)).filter(|_| !self.starts_afresh(&peer));
         let position = known.map(|(_, position, _)| position);
         let subscription = cx.next_subscription();
         let mut incoming = Incoming::new(subscription, entry.clone(), stream, window, position);
@@ -185,6 +198,7 @@ impl Consumer {
     /// flight. If the peer returns, the subscription resumes. After a lost connection the delay is
     /// as long as the producer waits for us (STR-28).
     fn on_gone(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        self.remove_candidate(peer, cx);
         let Some(incoming) = self.producers.get(peer) else { return };
         let grace = match incoming.channel() {
             Some(_) => limits::FAREWELL,
@@ -208,6 +222,7 @@ impl Consumer {
             cx.refused((Direction::In, config.stream, peer), By::Us, refusal.code());
         }
         if let Err(code) = decision.for_peer(entry, CloseCode::STREAM_NOT_ALLOWED) {
+            self.remove_candidate(&peer, cx);
             self.leave_with(&peer, EndReason::NotAllowed, code, cx);
         }
         cx.set_timer(Timer::RecheckProducer(self.id, peer), decision.recheck);
@@ -276,6 +291,7 @@ impl Consumer {
 
     /// Handles a lost connection to a producer. Its channels have already been reported as closed.
     pub(super) fn on_disconnected(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        self.review_soon(cx);
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         if incoming.channel().is_none() {
             incoming.phase = Phase::Unlinked;
@@ -355,6 +371,7 @@ impl Consumer {
         self.update_online(cx);
         self.regrant(peer, cx);
         self.send_control(peer, cx);
+        self.review(cx);
         Ok(())
     }
 
@@ -503,13 +520,14 @@ impl Consumer {
             cx.set_timer(Timer::RecheckProducer(self.id, *peer), None);
             cx.set_timer(Timer::Ack(self.id, *peer), None);
             cx.set_timer(Timer::Window(self.id, *peer), None);
-            cx.unfollow(*peer, self.id);
+            self.release(peer, cx);
             self.update_online(cx);
         }
     }
 
     /// Ends all subscriptions, because the handle was dropped or the node is shutting down.
     pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
+        self.end_selection(cx);
         for peer in self.peers().collect::<Vec<_>>() {
             // A consumer that leaves does not want further items, so it misses none.
             if let Some(incoming) = self.producers.get_mut(&peer) {
@@ -521,6 +539,10 @@ impl Consumer {
 
     /// Marks a subscription as disconnected, and retries it after a backoff (STR-10).
     fn interrupted(&mut self, peer: &PeerId, reason: EndReason, cx: &mut Cx<'_>) {
+        // A consumer that is too slow would be so for any producer.
+        if reason != EndReason::TooSlow {
+            self.fail_over(peer, cx);
+        }
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         if let Some(unacked) = &mut incoming.unacked {
             unacked.lose();

@@ -19,6 +19,7 @@ use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
+    preference::Selection,
     refusals::{By, Refusals},
     resources::Resources,
     rng::Rng,
@@ -51,6 +52,8 @@ pub(super) enum Timer {
     Leave(ConsumerId, PeerId),
     /// Check the authorization of a remote producer again.
     RecheckProducer(ConsumerId, PeerId),
+    /// A consumer with a preference ranks its producers again.
+    Review(ConsumerId),
     /// A consumer's grown window is compared with its recent throughput.
     Window(ConsumerId, PeerId),
     /// A producer stops keeping a grown replay buffer for consumers that left.
@@ -88,6 +91,8 @@ pub(super) struct Shared {
     pub(super) reports: Reports,
     /// The local consumers that need a connection to each peer.
     pub(super) followers: ByPeer<ConsumerId>,
+    /// The local consumers whose ranking depends on each peer's record, including this node's.
+    pub(super) ranked: ByPeer<ConsumerId>,
     /// Each peer's current and disconnected subscriptions to local producers.
     pub(super) subscribers: ByPeer<(ProducerId, SubscriptionId)>,
     /// The consumer group names of workers that are about to be opened.
@@ -96,6 +101,8 @@ pub(super) struct Shared {
     pub(super) tracked: BTreeSet<ConsumerId>,
     /// Consumers about to be opened whose window must keep its configured size.
     pub(super) fixed_windows: BTreeSet<ConsumerId>,
+    /// The preferences of consumers that are about to be opened.
+    pub(super) selections: BTreeMap<ConsumerId, Selection>,
     next_subscription: u64,
 }
 
@@ -111,10 +118,12 @@ impl Shared {
             loopback: LoopbackChannels::new(),
             reports: Reports::new(),
             followers: ByPeer::new(),
+            ranked: ByPeer::new(),
             subscribers: ByPeer::new(),
             groups: BTreeMap::new(),
             tracked: BTreeSet::new(),
             fixed_windows: BTreeSet::new(),
+            selections: BTreeMap::new(),
             next_subscription: 0,
         }
     }
@@ -176,6 +185,11 @@ impl<'a> Cx<'a> {
         }
     }
 
+    /// Returns `true` if a channel to this peer can be opened now.
+    pub(super) fn is_connected(&self, peer: &PeerId) -> bool {
+        *peer == self.env.catalog.local_id() || self.env.paths.get(peer).is_some()
+    }
+
     /// Opens a stream channel to a connected peer, or a loopback channel to this node.
     pub(super) fn open(&mut self, peer: &PeerId, route: Route) -> Option<ChannelId> {
         let channel = if *peer == self.env.catalog.local_id() {
@@ -216,7 +230,7 @@ impl<'a> Cx<'a> {
         }
     }
 
-    /// Records that a consumer subscribes to a peer, and requests a connection unless the peer is
+    /// Records that a consumer needs a peer, and requests a connection unless the peer is
     /// this node.
     pub(super) fn follow(&mut self, peer: PeerId, consumer: ConsumerId) {
         if self.shared.followers.add(peer, consumer) && peer != self.env.catalog.local_id() {

@@ -106,9 +106,10 @@ impl StreamsCore {
         let mark = self.shared.types.mark(stream);
         for entry in env.catalog.peers() {
             let peer = entry.id();
-            let states = self.consumers_of(*stream).filter_map(|id| self.consumers.get(&id));
+            let consumers = self.consumers_of(*stream).filter_map(|id| self.consumers.get(&id));
+            let is_candidate = consumers.clone().any(|consumer| consumer.is_candidate(&peer));
             // The furthest of several consumers counts.
-            let states = states.map(|consumer| consumer.state(&peer));
+            let states = consumers.map(|consumer| consumer.state(&peer));
             let is_any_refused = states.clone().any(|state| state == Some(false));
             let state = states.max().flatten();
             let refusal = self.shared.refusals.get(&(Direction::In, *stream, peer));
@@ -116,6 +117,7 @@ impl StreamsCore {
                 (_, Some(true)) => Reason::Connected,
                 (Found::Nothing, _) => continue,
                 (Found::Mismatch(difference), _) => Reason::OtherType(difference),
+                (Found::Stream(_), None) if is_candidate => Reason::Outranked,
                 (Found::Stream(_), None) => Reason::NotAllowed,
                 (Found::Stream(_), Some(false)) => match refusal {
                     Some(refusal) => Reason::Refused(refusal),

@@ -229,6 +229,8 @@ pub enum Output {
     Write { channel: ChannelId, head: Head, body: Bytes },
     /// To links: end a channel.
     Close { channel: ChannelId, code: CloseCode },
+    /// To functions: measure the round-trip time to this peer, for a ranking.
+    Measure(PeerId),
     /// To the host: items for a consumer's application.
     Deliver(Delivery),
     /// To the host: raises the total items and bytes that may be offered to a producer. Both count

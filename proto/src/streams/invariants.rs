@@ -2,6 +2,7 @@
 
 use super::{
     StreamsCore,
+    consumer::Consumer,
     context::{Route, Timer},
 };
 use crate::invariants::{Check, Invariants};
@@ -41,8 +42,13 @@ impl Invariants for StreamsCore {
             assert_eq!(used, Some(channel), "INV-STR-3: the channel of {route:?}");
         }
         for (peer, id) in check.each(shared.followers.iter()) {
-            let follows = self.consumers.get(&id).is_some_and(|consumer| consumer.follows(peer));
-            assert!(follows, "{id:?} wants {peer} without a subscription");
+            let consumer = self.consumers.get(&id);
+            let is_needed = consumer.is_some_and(|consumer| consumer.needs_connection(peer));
+            assert!(is_needed, "{id:?} wants {peer} without a subscription or a selection");
+        }
+        for (peer, id) in check.each(shared.ranked.iter()) {
+            let ranks = |consumer: &Consumer| *peer == self.me || consumer.is_candidate(peer);
+            assert!(self.consumers.get(&id).is_some_and(ranks), "{id:?} does not rank {peer}");
         }
         for (peer, (id, subscription)) in check.each(shared.subscribers.iter()) {
             let actual =
@@ -73,6 +79,7 @@ impl StreamsCore {
             | Timer::Resume(id, peer) => {
                 self.consumers.get(&id).is_some_and(|consumer| consumer.follows(&peer))
             }
+            Timer::Review(id) => self.consumers.contains_key(&id),
             // This one is left to expire if the subscription ends during a migration.
             Timer::ProducerMigration(..) => true,
             // A refused producer is checked again, although it has no subscription.

@@ -127,6 +127,16 @@ pub enum Report {
         /// The consumer that reported the unknown gap.
         consumer: ConsumerId,
     },
+    /// A consumer with a [preference](super::Request::Prefer) has replaced one producer with another
+    /// (PREF-10).
+    Switched {
+        /// The consumer that has switched.
+        consumer: ConsumerId,
+        /// The producer that failed, left or was outranked.
+        from: PeerId,
+        /// The producer that has taken its place.
+        to: PeerId,
+    },
     /// A consumer has given up a producer. The subscription's id is not used again.
     Unsubscribed {
         /// The consumer that had the subscription.

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     core::Outbox,
     ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
+    preference::{Ranking, Selection},
     trace::Spans,
 };
 
@@ -122,6 +123,16 @@ pub enum Request {
     /// Disable automatic resizing of a producer's replay buffer, which otherwise applies to the
     /// default size (WIN-06). Send this after the producer is opened.
     FixTail(ProducerId),
+    /// Subscribe a consumer only to its best producers (PREF-09). Send this before the consumer is
+    /// opened.
+    Prefer {
+        /// The consumer that chooses.
+        consumer: ConsumerId,
+        /// The order of the producers.
+        ranking: Ranking,
+        /// How many producers to subscribe to; 0 counts as 1.
+        producers: usize,
+    },
 }
 
 impl StreamsCore {
@@ -173,6 +184,9 @@ impl StreamsCore {
             Request::FixWindow(consumer) => drop(self.shared.fixed_windows.insert(consumer)),
             Request::FixTail(producer) => {
                 self.with_producer(env, producer, out, Producer::fix_buffer_size)
+            }
+            Request::Prefer { consumer, ranking, producers } => {
+                self.shared.selections.insert(consumer, Selection::new(ranking, producers));
             }
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
         }

@@ -1,6 +1,9 @@
 //! Passes each expired timer to the producer or consumer that set it.
 
-use super::{EndReason, Env, Output, StreamsCore, context::Timer, producer::Producer, terms::End};
+use super::{
+    EndReason, Env, Output, StreamsCore, consumer::Consumer, context::Timer, producer::Producer,
+    terms::End,
+};
 use crate::{core::Outbox, paths::DownReason, wire::CloseCode};
 
 impl StreamsCore {
@@ -31,6 +34,7 @@ impl StreamsCore {
                 Timer::Resume(id, peer) => {
                     self.with_consumer(env, id, out, |c, cx| c.on_resume_timer(&peer, cx));
                 }
+                Timer::Review(id) => self.with_consumer(env, id, out, Consumer::review),
                 Timer::Reclaim => self.reclaim(env, out),
                 Timer::ReplayBuffer(id) => {
                     self.with_producer(env, id, out, Producer::on_buffer_timer)

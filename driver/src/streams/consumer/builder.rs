@@ -4,16 +4,21 @@ use std::{fmt, marker::PhantomData, sync::Arc};
 
 use mosaik_proto::{
     discovery::PeerInfo,
-    ids::StreamId,
+    functions::Ranking,
+    ids::{StreamId, Tag},
     limits,
     streams::{Backoff, ConsumerConfig, Criteria, Replay},
     tickets::{TicketValidator, Zone},
 };
 
-use super::Consumer;
+use super::{Consumer, shared_state::Preference};
 use crate::{
     datum::{Datum, type_of},
-    shared::catch_panics::{Guarded, guarded, guarded_zone},
+    shared::{
+        catch_panics::{Guarded, guarded, guarded_zone},
+        one_or_many::OneOrMany,
+        rankings,
+    },
     streams::{job_queue::WorkerConfig, registry::Registry, wait_conditions::ChannelConditions},
 };
 
@@ -25,6 +30,7 @@ pub struct ConsumerBuilder<'a, D: Datum> {
     own: bool,
     /// True if the application set the window size.
     windowed: bool,
+    preference: Option<Preference>,
     zone: Option<Zone>,
     datum: PhantomData<fn() -> D>,
 }
@@ -33,7 +39,15 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     pub(in crate::streams) fn new(registry: &'a Arc<Registry>, stream: StreamId) -> Self {
         let config =
             ConsumerConfig { backoff: registry.shared.backoff, ..ConsumerConfig::new(stream) };
-        Self { registry, config, own: false, windowed: false, zone: None, datum: PhantomData }
+        Self {
+            registry,
+            config,
+            own: false,
+            windowed: false,
+            preference: None,
+            zone: None,
+            datum: PhantomData,
+        }
     }
 
     /// Subscribes only to producers that satisfy this predicate and all earlier ones.
@@ -59,6 +73,61 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// with the same id outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(guarded_zone(zone, &self.registry.shared));
+        self
+    }
+
+    /// Subscribes only to the producer with the lowest rank, or to the best
+    /// [few](Self::with_max_producers). The next one takes over when it ranks better, or when a
+    /// producer refuses, closes or is lost. Each switch is reported as
+    /// [`StreamEvent::Switched`](crate::streams::StreamEvent::Switched). A later preference replaces
+    /// this one.
+    ///
+    /// `rank` is called again when a producer's entry changes and once a second, so it may depend on
+    /// the application's state. If it depends on [`rtt`](PeerInfo::rtt), producers are measured as
+    /// for [`prefer_lowest_rtt`](Self::prefer_lowest_rtt). To find that out and to apply the margin,
+    /// it is also called with other round-trip times. It must not block. If it panics, the producer
+    /// ranks last.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # fn example(network: mosaik::Network, primary: mosaik::PeerId) {
+    /// let prices = network.streams().consumer::<u64>();
+    /// let prices = prices.prefer(move |peer| u32::from(peer.id() != primary)).build();
+    /// # }
+    /// ```
+    pub fn prefer(self, rank: impl Fn(&PeerInfo) -> u32 + Send + Sync + 'static) -> Self {
+        self.with_ranking(rankings::by_function(rank))
+    }
+
+    /// [Prefers](Self::prefer) producers that have all these tags, such as those in the same rack.
+    pub fn prefer_tags<V>(self, tags: impl OneOrMany<Tag, V>) -> Self {
+        self.with_ranking(rankings::by_tags(tags.into_items().collect()))
+    }
+
+    /// [Prefers](Self::prefer) the producer with the lowest round-trip time. The best few are
+    /// measured once a second, and the others in turn. Another one takes over when it has been
+    /// faster by a fifth and 2 ms for some seconds.
+    pub fn prefer_lowest_rtt(self) -> Self {
+        self.with_ranking(Ranking::by_rtt())
+    }
+
+    /// [Prefers](Self::prefer) the producer whose
+    /// [location](crate::discovery::Discovery::set_location) is nearest to this node's. Those
+    /// without one come last. If this node has none, all rank alike.
+    pub fn prefer_nearest(self) -> Self {
+        self.with_ranking(Ranking::by_distance())
+    }
+
+    /// Subscribes to this many producers (at least 1), and replaces one that fails. They are the best
+    /// by the [preference](Self::prefer), or any if there is none. Default: one with a preference,
+    /// and otherwise all.
+    pub fn with_max_producers(mut self, producers: usize) -> Self {
+        self.preference.get_or_insert_default().producers = producers;
+        self
+    }
+
+    fn with_ranking(mut self, ranking: Ranking) -> Self {
+        self.preference.get_or_insert_default().ranking = ranking;
         self
     }
 
@@ -157,6 +226,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
             of,
             self.own,
             worker,
+            self.preference,
             self.zone.as_ref(),
         );
         Consumer::of(state, Arc::clone(self.registry))

@@ -8,6 +8,7 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
+    functions::Ranking,
     ids::{ConsumerId, SubscriptionId},
     node,
     streams::{Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Request, StreamType},
@@ -75,6 +76,19 @@ impl Consumption {
     }
 }
 
+/// Which of its producers a consumer subscribes to.
+#[derive(Clone, Debug)]
+pub(crate) struct Preference {
+    pub(super) ranking: Ranking,
+    pub(super) producers: usize,
+}
+
+impl Default for Preference {
+    fn default() -> Self {
+        Self { ranking: Ranking::default(), producers: 1 }
+    }
+}
+
 /// The state of one consumer, shared by its handle and the event loop.
 #[derive(Debug)]
 pub(crate) struct ConsumerState {
@@ -82,6 +96,7 @@ pub(crate) struct ConsumerState {
     pub(crate) config: ConsumerConfig,
     /// The item type, if the stream id is derived from it.
     of: Option<StreamType>,
+    preference: Option<Preference>,
     pub(crate) subscriptions: Subscriptions,
     /// The counts of items that the application has received, updated with every item.
     pub(super) taken: Stats,
@@ -123,12 +138,29 @@ impl ConsumerState {
         let (queue, queued) = (ReceiveQueue::<Delivery, Consumption>::default(), Queued::default());
         queue.lock().extra.requests.extend(own.then_some(Request::FollowOwn(id)));
         queue.lock().extra.report_bytes = config.window_bytes.div_ceil(4);
-        Self { id, config, of, subscriptions, taken, queue, job_queue: None, queued, inbox }
+        Self {
+            id,
+            config,
+            of,
+            preference: None,
+            subscriptions,
+            taken,
+            queue,
+            job_queue: None,
+            queued,
+            inbox,
+        }
     }
 
     /// Makes the consumer a worker of a consumer group, if `worker` is set.
     pub(crate) fn with_worker(mut self, worker: Option<WorkerConfig>) -> Self {
         self.job_queue = worker.map(JobQueue::new);
+        self
+    }
+
+    /// Makes the consumer subscribe only to its best producers, if `preference` is set.
+    pub(crate) fn with_preference(mut self, preference: Option<Preference>) -> Self {
+        self.preference = preference;
         self
     }
 
@@ -166,6 +198,10 @@ impl ConsumerState {
             events.extend(
                 queue.fixed_window.then_some(node::Event::Streams(Request::FixWindow(consumer))),
             );
+            if let Some(Preference { ranking, producers }) = self.preference.clone() {
+                let prefer = Request::Prefer { consumer, ranking, producers };
+                events.push_back(node::Event::Streams(prefer));
+            }
             events.push_back(node::Event::OpenConsumer { consumer, config });
         }
         self.progress(queue, events);

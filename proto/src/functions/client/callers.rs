@@ -41,6 +41,7 @@ impl Client {
         self.by_function.remove(&(caller.function, id));
         self.former.retain(|(_, of), _| *of != id);
         cx.shared.timers.cancel(&Timer::Probe(id));
+        cx.shared.timers.cancel(&Timer::Rank(id));
         for peer in caller.handlers.keys() {
             if self.known.remove(peer, &id) && !cx.is_me(peer) {
                 cx.out.push(Output::Unwant(*peer));
@@ -105,6 +106,12 @@ impl Client {
         for id in concerned {
             self.update_handler(id, peer, entry, cx);
         }
+        if cx.is_me(peer) {
+            // Distances are measured from this node's location.
+            for id in self.callers.keys().copied().collect::<Vec<_>>() {
+                self.rank_handlers(id, cx);
+            }
+        }
     }
 
     /// Returns the handlers known to this node's callers of a function, or `None` if it has no
@@ -152,12 +159,10 @@ impl Client {
             (Some(entry), Some(handler)) if handler.entry == *entry => false,
             (Some(entry), Some(handler)) => {
                 handler.entry = entry.clone();
-                handler.rank = caller.ranking.of(&cx.info(entry));
                 true
             }
             (Some(entry), None) if room => {
-                let rank = caller.ranking.of(&cx.info(entry));
-                caller.handlers.insert(*peer, Handler::new(entry.clone(), rank));
+                caller.handlers.insert(*peer, Handler::new(entry.clone()));
                 true
             }
             (Some(_), None) => false,
@@ -171,7 +176,8 @@ impl Client {
         if let Some(handler) = caller.handlers.get_mut(peer) {
             handler.available = available;
         }
-        if was_available != (knows && available) || was_available && changed {
+        let has_turned = was_available != (knows && available);
+        if has_turned || was_available && changed {
             let peers = caller.entries();
             cx.report(Report::Handlers { caller: id, peers });
         }
@@ -179,6 +185,9 @@ impl Client {
             cx.out.push(Output::Want(*peer));
         } else if known && !knows && self.known.remove(peer, &id) && remote {
             cx.out.push(Output::Unwant(*peer));
+        }
+        if changed || has_turned {
+            self.update_rank(id, peer, cx);
         }
         self.recheck_former(id, peer, cx);
         if knows || changed {
@@ -211,6 +220,7 @@ impl Client {
             self.on_channel_down(channel, cx);
             cx.out.push(Output::Close(channel, CloseCode::SUCCESS));
         }
+        self.rtt_probes.close(&peer, cx);
         if reason.is_move() {
             cx.shared.timers.set(Timer::Moved(peer), Some(cx.env.now.mono + limits::CALL_GRACE));
         } else {

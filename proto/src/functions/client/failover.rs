@@ -10,7 +10,8 @@ use crate::{
 
 impl Client {
     /// Handles data on an outgoing RPC channel or on a probe channel.
-    pub(in crate::functions) fn on_channel_data(&mut self, channel: ChannelId, cx: &Cx<'_>) {
+    pub(in crate::functions) fn on_channel_data(&mut self, channel: ChannelId, cx: &mut Cx<'_>) {
+        self.rtt_probes.on_data(channel, cx);
         let rpc = cx.shared.channels.get(&channel).filter(|rpc| rpc.ours);
         let peer = rpc.map(|rpc| rpc.peer).or_else(|| self.probes.peer_of(channel));
         if let Some(peer) = peer
@@ -24,6 +25,7 @@ impl Client {
     /// Handles the end of a channel. If it carried probes, either the node closed it, which is a
     /// response, or the link is gone and the next one starts without suspicion.
     pub(in crate::functions) fn on_channel_down(&mut self, channel: ChannelId, cx: &Cx<'_>) {
+        self.rtt_probes.on_channel_down(channel);
         let Some(peer) = self.probes.peer_of(channel) else { return };
         self.probes.forget_channel(&peer);
         if self.probes.on_response(&peer, cx.now()) {

@@ -38,6 +38,7 @@ impl Consumer {
             self.account_for_interruption(peer, EndReason::LinkLost, cx);
             self.hide(peer, EndReason::LinkLost, cx);
             self.update_online(cx);
+            self.fail_over(peer, cx);
         }
     }
 }

@@ -64,6 +64,7 @@ impl Consumer {
             CloseCode::STREAM_NOT_SHARED,
         );
         self.hide(peer, EndReason::NotShared, cx);
+        self.fail_over(peer, cx);
     }
 
     /// STR-29: handles a `JOBS` frame, whose items are assigned to this worker only.
