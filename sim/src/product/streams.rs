@@ -1,5 +1,7 @@
 //! A producer and a consumer of one stream on every host (`docs/reference/guarantees.md#streams`).
 
+mod preferring;
+
 use std::{
     collections::BTreeMap,
     ops::{Range, RangeInclusive},
@@ -19,6 +21,7 @@ use mosaik_driver::{
 use mosaik_proto::{PeerId, rng::Rng};
 use serde::{Deserialize, Serialize};
 
+use self::preferring::Preferring;
 use super::{
     Draw,
     home::watch_outsider,
@@ -40,6 +43,8 @@ pub(super) struct StreamUsers {
     /// If true, a few items fill the replay buffer and the window.
     is_tight: bool,
     item_bytes: usize,
+    /// A second consumer on every host, which takes only its best producers.
+    preferring: Option<Preferring>,
     /// The runs of all producers, in the order of their starts.
     runs: Mutex<Vec<Run>>,
     views: Processes<Mutex<View>>,
@@ -96,6 +101,7 @@ impl Draw for StreamUsers {
             is_lossy: rng.chance(250_000),
             is_tight: rng.chance(500_000),
             item_bytes: if rng.chance(200_000) { 4_000 } else { 10 },
+            preferring: rng.chance(400_000).then(|| Preferring::draw(rng)),
             runs: Mutex::default(),
             views: Processes::new(),
         }
@@ -108,6 +114,9 @@ impl Workload for StreamUsers {
         let consumer = self.consumer(&node);
         let view = self.views.add(&node, Mutex::new(View::new(&node, &consumer)));
         node.spawn(consume(node.clone(), consumer, Arc::clone(&view)));
+        if let Some(preferring) = &self.preferring {
+            preferring.start(&node, consumer_builder(&node, &self.name));
+        }
         let audits = async {
             loop {
                 node.next_operation(self.pause).await;
@@ -125,6 +134,9 @@ impl Workload for StreamUsers {
                 node.note_error(format_args!("the consumer is not subscribed to {host}"));
                 node.host().sleep(Duration::from_secs(1)).await;
             }
+        }
+        if let Some(preferring) = &self.preferring {
+            preferring.check(&node).await?;
         }
         self.audit(&node, &view).await;
         Ok(())
