@@ -257,15 +257,17 @@ impl Selection {
         others.sort_by_cached_key(|peer| self.candidates[peer].last_wanted);
         for peer in others {
             let Some(candidate) = self.candidates.get_mut(&peer) else { continue };
-            let kind = candidate.next_survey();
-            let is_redial = kind == SurveyKind::Redial;
-            let has_room =
-                surveys < limits::SURVEYS && (!is_redial || redials < limits::SURVEY_REDIALS);
-            if has_room && candidate.survey().is_none() {
-                candidate.start_survey(kind, now);
-                surveys += 1;
-                redials += usize::from(is_redial);
+            if candidate.survey().is_some() {
+                continue;
             }
+            let kind = candidate.next_survey();
+            surveys += 1;
+            redials += usize::from(kind == SurveyKind::Redial);
+            // No peer jumps the queue, or surveys would keep the same connections open for ever.
+            if surveys > limits::SURVEYS || redials > limits::SURVEY_REDIALS {
+                return;
+            }
+            candidate.start_survey(kind, now);
         }
     }
 }

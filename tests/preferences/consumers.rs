@@ -198,7 +198,7 @@ fn the_only_producer_is_resumed() {
     let mut star = Star::new(&[2]);
     let producers = star.produce();
     let mut subscriber = star.consume(|all| all.prefer_lowest_rtt());
-    star.sim.wait(producers[0].when().subscribed());
+    star.assert_takes(&subscriber, &[0], secs(1));
     let heal = star.sim.isolate(star.client.host);
     star.sim.wait(producers[0].send(1)).expect("accepted");
     star.sim.pass(secs(30));

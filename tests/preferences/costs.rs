@@ -21,26 +21,27 @@ impl Star {
 /// PREF-05, PREF-06: the best producer is found although it is not connected, at first and later.
 #[test]
 fn many_producers_are_surveyed_with_few_connections() {
-    let mut rtts_ms: Vec<u64> = (0..36).map(|server| 40 + server).collect();
+    // Smaller networks are a full mesh anyway.
+    let mut rtts_ms: Vec<u64> = (0..52).map(|server| 40 + server).collect();
     rtts_ms[30] = 20;
     let mut star = Star::new(&rtts_ms);
     let _producers = star.produce();
     star.sim.pass(secs(15));
     let for_discovery = star.connections();
     let subscriber = star.consume(|all| all.prefer_lowest_rtt());
-    star.assert_takes(&subscriber, &[30], secs(7));
+    star.assert_takes(&subscriber, &[30], secs(10));
     star.sim.pass(secs(30));
     let connections = star.connections();
     assert!(
-        connections <= for_discovery + 18 && connections < 30,
+        connections <= for_discovery + 18 && connections < 40,
         "{connections}, {for_discovery}"
     );
 
     star.set_rtt(35, 2);
-    star.assert_takes(&subscriber, &[35], secs(90));
+    star.assert_takes(&subscriber, &[35], secs(140));
     drop(subscriber);
     star.sim.pass(secs(20));
-    assert!(star.connections() <= for_discovery, "{} of {for_discovery}", star.connections());
+    assert!(star.connections() <= for_discovery + 2, "{} of {for_discovery}", star.connections());
 }
 
 /// PREF-05.

@@ -151,7 +151,10 @@ const fn is_visible(output: &Output) -> bool {
         // withdrawn only afterwards, when the exact one has been counted.
         Output::Streams(report) => matches!(
             report,
-            Report::Gap { .. } | Report::UnknownGap { .. } | Report::GapRepeated { .. }
+            Report::Gap { .. }
+                | Report::UnknownGap { .. }
+                | Report::GapRepeated { .. }
+                | Report::Switched { .. }
         ),
         _ => false,
     }
