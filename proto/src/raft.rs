@@ -52,6 +52,7 @@
 //! References: D. Ongaro, *Consensus: Bridging Theory and Practice* (2014), by section; rules
 //! RAFT-nn in `docs/spec/raft.md`.
 
+pub(crate) mod codec;
 mod compat;
 mod config;
 mod deferred_replication;

@@ -27,7 +27,7 @@
 //! | none | 40 `TOMBSTONES` | opener, first and only | a list of [`DeletionClaim`]s; only to peers that read it |
 //! | none | 41 `TOMBSTONES_WITH_ENDS` | opener, first and only | a list of [`FullClaim`]s; only to peers that read it |
 
-mod raft;
+mod append;
 
 use alloc::{boxed::Box, vec::Vec};
 use core::time::Duration;
@@ -35,7 +35,6 @@ use core::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use self::raft::{is_in_range, valid_number};
 use crate::{
     Digest,
     groups::{
@@ -45,7 +44,10 @@ use crate::{
     },
     ids::{GroupId, PeerId},
     limits,
-    raft::{Lineage, LogIndex, Message, Position, Refused, SeatId, Snapshot, Term},
+    raft::{
+        Lineage, LogIndex, Message, Position, Refused, SeatId, Snapshot, Term,
+        codec::{self, is_in_range, valid_number},
+    },
     streams::item,
     time::UnixMillis,
     trace::{self, Spans},
@@ -85,9 +87,6 @@ const RUN_HEAD: usize = 10 + 5 + 1 + 10 + 10 + 5;
 const APPEND_HEADS: usize = 96 + limits::APPEND_RUNS * RUN_HEAD;
 /// One entry of the largest command, with its length.
 const LARGEST_ENTRY: usize = item::LONG + limits::COMMAND_BYTES;
-/// The upper bound on indexes and sequence numbers from peers, so that local arithmetic cannot
-/// overflow.
-const NUMBER_MAX: u64 = 1 << 62;
 
 /// The purpose of a group's channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -473,11 +472,11 @@ pub(in crate::groups) fn put_frame(
 ) {
     let (kind, body) = match frame {
         Frame::Raft { message: Message::Append(append), .. } => {
-            return raft::put_append(append, heard, scratch, sink);
+            return append::put_append(append, heard, scratch, sink);
         }
         Frame::Raft { message, .. } => {
             encode(scratch, &heard);
-            raft::encode(message, scratch);
+            codec::put(message, scratch);
             (RAFT, Bytes::new())
         }
         Frame::Digest { lineage, at, digest } => put_value(DIGEST, &(lineage, at, digest), scratch),
@@ -565,9 +564,12 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Decoded, Deco
     Ok(Decoded::Frame(match kind {
         RAFT => {
             let (heard, rest) = wire::decode_first::<u32>(payload)?;
-            return Ok(Decoded::Raft { heard, message: raft::read(rest)? });
+            return Ok(Decoded::Raft { heard, message: codec::read(rest)? });
         }
-        APPEND => return raft::read_append(payload.clone()),
+        APPEND => {
+            let (heard, append) = codec::read_append(payload.clone())?;
+            return Ok(Decoded::Raft { heard, message: Message::Append(append) });
+        }
         DIGEST => {
             let (lineage, at, digest) = wire::decode(payload)?;
             Frame::Digest { lineage, at: is_in_range(at)?, digest }

@@ -2,14 +2,14 @@ use alloc::vec;
 
 use proptest::prelude::*;
 
-use super::{
-    raft::{AppendHead, RunHead},
-    *,
-};
+use super::*;
 use crate::{
     fixtures::seat,
     ids::PeerId,
-    raft::{Ack, Append, Kind, Origin, Outcome, Run, Voters},
+    raft::{
+        Ack, Append, Kind, Origin, Outcome, Run, Voters,
+        codec::{AppendHead, NUMBER_MAX, RunHead},
+    },
     wire::{Frame as Cut, FrameReader},
 };
 
@@ -304,9 +304,8 @@ fn grp_08_too_many_runs_are_rejected() {
     assert!(read(APPEND, &cut(&said(Message::Append(most.clone())), 3).payload).is_ok());
     // One head more than allowed, written by hand.
     let mut heads = Vec::new();
-    let AppendHead { heard, term, prev, commit, round } =
-        AppendHead { heard: 3, term: most.term, prev: most.prev, commit: most.commit, round: 0 };
-    wire::encode_into(&AppendHead { heard, term, prev, commit, round }, &mut heads);
+    let Append { term, prev, commit, .. } = most;
+    wire::encode_into(&AppendHead { envelope: 3_u32, term, prev, commit, round: 0 }, &mut heads);
     for _ in 0..=limits::APPEND_RUNS {
         let origin = Origin::default();
         let head = RunHead { term, count: 1, kind: Kind::Noop, origin, length: 0 };
