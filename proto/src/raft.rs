@@ -6,6 +6,7 @@
 //! them, and commits an entry once a quorum of voters has stored it durably. Every decision of a
 //! step is returned as an action; the host delivers messages, writes to storage and applies
 //! committed entries. Members are identified by a replica id (`Seat`).
+//! To run a [`RaftCore`] alone, see `docs/guides/cores.md` in the repository.
 //!
 //! ```text
 //!            election timeout            pre-vote granted          majority votes
@@ -57,6 +58,7 @@ mod compat;
 mod config;
 mod deferred_replication;
 mod election;
+mod encoding;
 mod events;
 mod follower;
 mod forced_recovery;
@@ -68,6 +70,7 @@ mod progress;
 mod read_index;
 mod replication;
 mod store;
+mod stored;
 mod voters;
 
 use alloc::{
@@ -85,6 +88,7 @@ pub use self::{
         Outcome, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write, sole,
     },
     log::Log,
+    stored::{InvalidWrite, Stored},
     voters::{Lineage, Membership, Seat, SeatId, Voters},
 };
 use self::{
@@ -105,17 +109,6 @@ enum State {
     PreCandidate(VoteTally),
     Candidate(VoteTally),
     Leader(Leader),
-}
-
-/// The persistent state that a member starts from.
-#[derive(Clone, Debug, Default)]
-pub struct Stored {
-    /// The current term and vote.
-    pub hard: HardState,
-    /// The snapshot that precedes the first log entry.
-    pub base: Snapshot,
-    /// The log entries after `base`.
-    pub runs: Vec<Run>,
 }
 
 /// A connected member of the cluster.

@@ -125,7 +125,8 @@ pub struct HardState {
     pub vote: Option<Seat>,
 }
 
-/// A Raft message between members. Its envelope carries the cluster id.
+/// A Raft message between members. Its envelope carries the cluster id. [`encode`](Self::encode)
+/// turns it into bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// Asks whether the receiver would vote for the sender, without changing its state
@@ -254,7 +255,8 @@ pub enum Outcome {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// Changes to storage, applied atomically in the order of the fields.
+/// Changes to storage, applied atomically in the order of the fields. [`encode`](Self::encode)
+/// turns them into bytes, and [`Stored::apply`](super::Stored::apply) applies them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Write {
     /// Replace the whole log with one that starts after this snapshot.

@@ -335,7 +335,7 @@ impl Run {
     ///
     /// # Panics
     /// If either part would be empty. Only runs of commands have several entries.
-    fn split(self, count: u32) -> (Self, Self) {
+    pub(super) fn split(self, count: u32) -> (Self, Self) {
         assert!(count > 0 && count < self.count, "both parts have entries");
         let end = if self.is_unloaded() {
             0

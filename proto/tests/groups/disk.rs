@@ -8,7 +8,6 @@ use mosaik_proto::{
     rng::Rng,
     time::Instant,
 };
-use mosaik_testkit::raft_store;
 
 use crate::state_machine::Frozen;
 
@@ -201,6 +200,6 @@ impl Contents {
         if let Some(base) = &write.reset {
             self.begin(base.last);
         }
-        raft_store::apply(&mut self.stored, write);
+        self.stored.apply(write).unwrap();
     }
 }

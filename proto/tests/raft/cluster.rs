@@ -18,7 +18,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::{
     net::{Network, Queues, pairs, random_delay},
-    raft_store, seeds,
+    seeds,
 };
 
 use crate::invariants::Invariants;
@@ -238,7 +238,7 @@ impl Cluster {
         let it = &mut self.hosts[host];
         it.raft = None;
         for (_, write) in std::iter::from_fn(|| self.writes.pop(host)).take(done) {
-            raft_store::apply(&mut it.disk, write);
+            it.disk.apply(write).unwrap();
         }
         self.writes.discard(|of| of == host);
         self.fetches.retain(|(_, to, _)| *to != host);
@@ -352,7 +352,7 @@ impl Cluster {
     /// Completes and reports a host's oldest pending write.
     pub(crate) fn write_one(&mut self, host: usize) {
         if let Some((ticket, write)) = self.writes.pop(host) {
-            raft_store::apply(&mut self.hosts[host].disk, write);
+            self.hosts[host].disk.apply(write).unwrap();
             self.feed(host, Event::Persisted(ticket));
         }
     }

@@ -26,7 +26,6 @@ pub mod net;
 pub mod peers;
 mod ports;
 mod process;
-pub mod raft_store;
 mod runtime_dir;
 pub mod seeds;
 pub mod size;
