@@ -193,7 +193,10 @@ impl LocalMember {
             }
             raft::Action::Apply(run) => replica.commit(&run),
             raft::Action::Role { role, leader, .. } => self.on_role(role, leader, cx),
-            raft::Action::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
+            raft::Action::Faulty { seat, fault } => {
+                assert!(seat.peer != cx.me, "the host must submit only complete commands");
+                self.on_faulty(seat.peer, fault, cx);
+            }
             raft::Action::ReadReady { id, index } => self.on_read_index(id, index),
             raft::Action::Truncated(from) => {
                 self.snapshots.on_truncated(from);

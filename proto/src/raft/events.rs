@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Lineage, Membership, Seat, Voters};
-use crate::ids::PeerId;
+use crate::{ids::PeerId, streams::item};
 
 /// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -339,6 +339,9 @@ pub enum Input {
     /// Proposes entries for the log. Only a leader accepts them. `kind` is [`Kind::Commands`] or
     /// [`Kind::Control`]. `count` is the number of entries; one unless they are commands. `asker`
     /// is the proposing member, which is notified as soon as the entries commit (RAFT-08).
+    ///
+    /// Each command in `data` needs a length prefix, which [`Input::command`] and
+    /// [`Input::commands`] add. A leader answers a malformed proposal with [`Action::Faulty`].
     Propose { kind: Kind, count: u32, origin: Origin, data: Bytes, asker: Option<Seat> },
     /// Requests a read index, up to which the host must apply the log before a linearizable read.
     /// `id` is the read's id, which is not used again.
@@ -386,6 +389,38 @@ pub enum Input {
     Release(LogIndex),
 }
 
+impl Input {
+    /// Proposes one command. It is answered by [`Action::Accepted`] or [`Action::Refused`].
+    ///
+    /// # Panics
+    /// If the command has 2 GiB or more.
+    #[must_use]
+    pub fn command(command: impl AsRef<[u8]>) -> Self {
+        Self::commands([command]).expect("a command is smaller than 2 GiB")
+    }
+
+    /// Proposes a batch of commands, which are appended together. Returns `None` if there are none,
+    /// or if they have 2 GiB or more.
+    pub fn commands(commands: impl IntoIterator<Item: AsRef<[u8]>>) -> Option<Self> {
+        let mut data = Vec::new();
+        let mut count = 0;
+        for command in commands {
+            let command = command.as_ref();
+            // A length prefix has 31 bits.
+            i32::try_from(data.len().checked_add(command.len())?).ok()?;
+            item::append(&mut data, command);
+            count += 1;
+        }
+        (count > 0).then(|| Self::Propose {
+            kind: Kind::Commands,
+            count,
+            origin: Origin::default(),
+            data: data.into(),
+            asker: None,
+        })
+    }
+}
+
 /// An action that a Raft member asks its host to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -413,6 +448,7 @@ pub enum Action {
     /// The last [`Input::Propose`] or [`Input::Read`] was refused, and changed nothing.
     Refused(Refused),
     /// Apply these entries, which are committed and follow those applied so far.
+    /// [`Run::payloads`] returns the commands among them.
     Apply(Run),
     /// A read may be served once everything up to `index` is applied.
     ReadReady {
@@ -440,6 +476,8 @@ pub enum Action {
         leader: Option<Seat>,
     },
     /// A member violated the protocol or lost acknowledged entries, and must be disconnected.
+    ///
+    /// If `seat` is this member's own, the last [`Input::Propose`] was malformed and changed nothing.
     Faulty {
         /// The faulty member.
         seat: Seat,
@@ -475,7 +513,7 @@ pub enum Fault {
     ContradictsCommit,
     /// The member acknowledged fewer entries than before, so its storage has lost data.
     LostStore,
-    /// The member sent an invalid message.
+    /// The member sent an invalid message, or its host made a malformed proposal.
     Nonsense,
 }
 

@@ -302,6 +302,12 @@ impl Run {
         if self.kind == Kind::Commands { u64::from(self.count) } else { self.gap() }
     }
 
+    /// Returns the run's commands without their length prefixes. Other kinds of runs have none.
+    pub fn payloads(&self) -> impl Iterator<Item = Bytes> + use<> {
+        let batch = if self.kind == Kind::Commands { self.data.clone() } else { Bytes::new() };
+        item::Items::new(batch).map_while(Result::ok)
+    }
+
     /// The number of command indexes that a restore skipped at this entry (STORE-27).
     #[must_use]
     pub fn gap(&self) -> u64 {

@@ -168,16 +168,14 @@ impl RaftCore {
         data: Bytes,
         out: &mut Outbox<Action>,
     ) {
-        assert!(
-            matches!(kind, Kind::Commands | Kind::Control),
-            "the host may propose only command and control entries"
-        );
         if let Some(refused) = self.refusal(kind) {
             return out.push(Action::Refused(refused));
         }
         let (term, index) = (self.hard.term, self.log.last().index.next());
         let run = Run { term, first: index, count, kind, origin, data };
-        assert!(run.is_valid(), "the host must propose only complete entries");
+        if !matches!(kind, Kind::Commands | Kind::Control) || !run.is_valid() {
+            return self.reject_malformed(&run, out);
+        }
         if self.log.commands() == 0
             && let State::Leader(leader) = &mut self.state
         {
@@ -185,6 +183,19 @@ impl RaftCore {
         }
         self.append(run);
         out.push(Action::Accepted { first: Position { term, index }, count });
+    }
+
+    /// RAFT-36: reports the host's own mistake. [`Refused`] is exhaustive, and has no reason for it.
+    #[cold]
+    fn reject_malformed(&self, run: &Run, out: &mut Outbox<Action>) {
+        tracing::error!(
+            kind = ?run.kind,
+            count = run.count,
+            bytes = run.data.len(),
+            "ignoring a malformed Raft proposal: it must be one control entry, or `count` commands \
+             with length prefixes; build it with `raft::Input::commands`"
+        );
+        out.push(Action::Faulty { seat: self.config.seat, fault: Fault::Nonsense });
     }
 
     /// Records that `asker` must be notified as soon as the last entry commits.
