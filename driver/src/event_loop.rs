@@ -40,7 +40,7 @@ use std::{
 use mosaik_proto::{
     Core, Outbox,
     invariants::{Invariants, Pace},
-    node::{self, Node},
+    node::{self, NodeCore},
     time::earliest,
 };
 
@@ -71,7 +71,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// The event loop, as a future that ends when the node has stopped.
 struct EventLoop<R: Runtime> {
     clock: LoopTimer<R>,
-    node: Node,
+    node: NodeCore,
     out: Outbox<node::Output>,
     requests: NodeRequests,
     links: link_handler::LinkHandler<R>,
@@ -98,7 +98,7 @@ impl<R: Runtime> EventLoop<R> {
         if let Some(tap) = &self.tap {
             tap.event(self.clock.now, &event);
         }
-        self.node.step(self.clock.now, event, &mut self.out);
+        self.node.handle(self.clock.now, event, &mut self.out);
         #[cfg(feature = "conformance")]
         if let Some(tap) = &self.tap {
             for output in self.out.iter() {

@@ -3,7 +3,7 @@
 //! An adapter crate adds constructors and implements [`runtime::Runtime`] (a clock, a timer and
 //! spawning). This crate depends on no async runtime, and uses one only through that trait and
 //! [`transport`]. Protocol decisions are made in `mosaik-proto`: the event loop feeds events to a
-//! [`Node`](mosaik_proto::node::Node) and executes its actions.
+//! [`NodeCore`](mosaik_proto::node::NodeCore) and executes its actions.
 //!
 //! # Source layout
 //!

@@ -32,7 +32,7 @@ use mosaik_proto::{
     },
     ids::{RequestId, StreamId, TypeMark},
     links::{LinkLimits, Policy},
-    node::{self, Node},
+    node::{self, NodeCore},
     raft::Founders,
     tickets::Zone,
     time::{Instant, Now},
@@ -71,10 +71,10 @@ pub(crate) enum Lifecycle {
 /// A query that runs in the event loop against the node's state, and delivers its own result.
 pub(crate) struct NodeQuery(Box<QueryFn>);
 
-type QueryFn = dyn FnOnce(&Node, Now) + Send;
+type QueryFn = dyn FnOnce(&NodeCore, Now) + Send;
 
 impl NodeQuery {
-    pub(crate) fn answer(self, node: &Node, now: Now) {
+    pub(crate) fn answer(self, node: &NodeCore, now: Now) {
         (self.0)(node, now);
     }
 }
@@ -417,7 +417,7 @@ impl Shared {
     /// has stopped.
     pub(crate) async fn query<T: Send + 'static>(
         &self,
-        run: impl FnOnce(&Node, Now) -> T + Send + 'static,
+        run: impl FnOnce(&NodeCore, Now) -> T + Send + 'static,
     ) -> Option<T> {
         let answer = Arc::new(Watched::new(None));
         let slot = Arc::clone(&answer);

@@ -92,10 +92,10 @@ macro_rules! frozen_enum {
 
 /// Forwards views from a released type to its `core()`.
 macro_rules! forward_views {
-    ($core:ident: $([$($const:ident)?] $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {
+    ($core:ident: $([$($const:ident)?] $name:ident($($arg:ident: $type:ty),*) $(-> $result:ty)?;)*) => {
         $(
             #[doc = concat!("See [`", stringify!($core), "::", stringify!($name), "`].")]
-            pub $($const)? fn $name(&self $(, $arg: $type)*) -> $result {
+            pub $($const)? fn $name(&self $(, $arg: $type)*) $(-> $result)? {
                 self.core().$name($($arg),*)
             }
         )*

@@ -6,7 +6,7 @@
 //!                  └──────────────── renewal ────────────┘
 //! ```
 //!
-//! This core runs separately from the [`Node`](crate::node::Node), which advertises a mapped
+//! This core runs separately from the [`NodeCore`](crate::node::NodeCore), which advertises a mapped
 //! address only after a peer has verified it.
 
 mod events;

@@ -1,7 +1,7 @@
 //! The sans-I/O protocol cores of mosaik: state machines that make every protocol decision.
 //!
-//! A [`node::Node`] is one peer. Pass it [`node::Event`]s (a connection opened, bytes arrived, the
-//! application produced items, time passed) and execute the [`node::Action`]s that it leaves in an
+//! A [`node::NodeCore`] is one peer. Pass it [`node::Event`]s (a connection opened, bytes arrived, the
+//! application produced items, time passed) and execute the [`node::Output`]s that it leaves in an
 //! [`Outbox`]. It uses no sockets, clocks, entropy or threads, so the same events produce the same
 //! actions on any runtime, in a simulator or in a fuzzer. The code that runs a node and performs
 //! its I/O is called the *driver*.

@@ -2,15 +2,15 @@
 //!
 //! # Theory of operation
 //!
-//! A `Node` has its cores, a router and a table of channel owners. It changes a core only through
+//! A [`NodeCore`] has its cores, a router and a table of channel owners. It changes a core only through
 //! [`Core::handle`]. A step turns the event into an input for one core, and then works off a queue:
 //! pop an input, pass it to its core, drain that core's outputs at once. Each output either leaves
 //! the node or becomes an input for another core. Nothing is left over when the step ends,
 //! and the work is iterative, so no chain of consequences can overflow the stack.
 //!
 //! ```text
-//!              ┌───────────────────────────── Node ─────────────────────────────┐
-//!   Event ───► │  work queue ──► links ──────┐                                  │ ───► Action
+//!              ┌─────────────────────────── NodeCore ───────────────────────────┐
+//!   Event ───► │  work queue ──► links ──────┐                                  │ ───► Output
 //!              │      ▲          discovery ──┼── actions: out, or to a sibling ─┤
 //!              │      │          reach ──────┤                                  │
 //!              │      │          streams ────┤            (node/route.rs)       │
@@ -33,13 +33,15 @@
 //! - INV-NODE-2: a step passes at most [`limits::HOPS`] inputs to its cores.
 
 mod channels;
+mod compat;
 mod events;
 mod inspect;
 mod route;
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use self::events::StepOutput;
+#[doc(hidden)]
+pub use self::compat::Node;
 pub use self::events::{Action, Event, Output};
 use self::route::{Routed, Router};
 use crate::{
@@ -71,7 +73,7 @@ pub struct Config {
 
 /// The sans-I/O state machine of one node in a network. See the module's documentation.
 #[derive(Debug)]
-pub struct Node {
+pub struct NodeCore {
     links: LinksCore,
     reach: ReachCore,
     discovery: DiscoveryCore,
@@ -96,7 +98,7 @@ struct Scratch {
     eventual: Outbox<eventual::Action>,
 }
 
-impl Node {
+impl NodeCore {
     /// Creates a node with no known peers. All its randomness derives from `seed`. Its first event
     /// must be [`Event::LocalEntry`].
     #[must_use]
@@ -147,7 +149,7 @@ impl Node {
         self.share_resources()
     }
 
-    /// Makes [`step`](Self::step) emit [`Output::KeepAlive`]. A transport that follows it with a
+    /// Makes the node emit [`Output::KeepAlive`]. A transport that follows it with a
     /// [`KeepAliveTimer`](links::KeepAliveTimer) per link sends far fewer pings in a network of ten
     /// or more nodes, and the node detects failures sooner.
     #[must_use]
@@ -280,41 +282,8 @@ impl Node {
         self.reach.transports(peer)
     }
 
-    /// Handles an event like [`handle`](Core::handle), and also outputs the reports of the cores.
-    pub fn step(&mut self, now: Now, event: Event, out: &mut Outbox<Output>) {
-        self.process(now, event, out);
-    }
-
-    fn process<O: StepOutput>(&mut self, now: Now, event: Event, out: &mut Outbox<O>) {
-        debug_assert!(
-            self.router.queue.is_empty() && self.router.deferred.is_empty(),
-            "INV-NODE-1"
-        );
-        while matches!(event, Event::Timeout)
-            && let Some(channel) = self.router.channels.pop_expired(now.mono, None)
-        {
-            self.router.refuse(channel, CloseCode::TIMEOUT, out);
-        }
-        self.router.on_event(event, self.links.is_steered());
-        let mut hops = 0;
-        loop {
-            while let Some(input) = self.router.queue.pop_front() {
-                hops += 1;
-                assert!(hops < limits::HOPS, "INV-NODE-2: the cores exchange inputs endlessly");
-                self.dispatch(now, input, out);
-            }
-            if !self.router.deferred.is_empty() {
-                self.router.queue.extend(self.router.deferred.pop_front());
-            } else if self.resources.is_memory_short() {
-                self.router.queue.push_back(Routed::Streams(streams::Input::MemoryShort));
-            } else {
-                return;
-            }
-        }
-    }
-
     /// Runs one step of one core, and routes its outputs.
-    fn dispatch<O: StepOutput>(&mut self, now: Now, input: Routed, out: &mut Outbox<O>) {
+    fn dispatch(&mut self, now: Now, input: Routed, out: &mut Outbox<Output>) {
         let Self { links, discovery, router, scratch, .. } = self;
         match input {
             Routed::Links(input) => {
@@ -373,13 +342,37 @@ impl Node {
     }
 }
 
-impl Core for Node {
+impl Core for NodeCore {
     type Env<'a> = Now;
     type Event = Event;
-    type Action = Action;
+    type Action = Output;
 
-    fn handle(&mut self, now: Now, event: Event, out: &mut Outbox<Action>) {
-        self.process(now, event, out);
+    fn handle(&mut self, now: Now, event: Event, out: &mut Outbox<Output>) {
+        debug_assert!(
+            self.router.queue.is_empty() && self.router.deferred.is_empty(),
+            "INV-NODE-1"
+        );
+        while matches!(event, Event::Timeout)
+            && let Some(channel) = self.router.channels.pop_expired(now.mono, None)
+        {
+            self.router.refuse(channel, CloseCode::TIMEOUT, out);
+        }
+        self.router.on_event(event, self.links.is_steered());
+        let mut hops = 0;
+        loop {
+            while let Some(input) = self.router.queue.pop_front() {
+                hops += 1;
+                assert!(hops < limits::HOPS, "INV-NODE-2: the cores exchange inputs endlessly");
+                self.dispatch(now, input, out);
+            }
+            if !self.router.deferred.is_empty() {
+                self.router.queue.extend(self.router.deferred.pop_front());
+            } else if self.resources.is_memory_short() {
+                self.router.queue.push_back(Routed::Streams(streams::Input::MemoryShort));
+            } else {
+                return;
+            }
+        }
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -390,7 +383,7 @@ impl Core for Node {
     }
 }
 
-impl Invariants for Node {
+impl Invariants for NodeCore {
     fn check_invariants(&self, check: &Check) {
         self.links.check_invariants(check);
         self.reach.check_invariants(check);

@@ -36,7 +36,7 @@ impl Resources {
         Self { budget: Budget::NONE, tables: Tables::Shared(Arc::default()) }
     }
 
-    /// Adds a memory budget; see [`Node::with_memory_budget`](crate::node::Node::with_memory_budget).
+    /// Adds a memory budget; see [`NodeCore::with_memory_budget`](crate::node::NodeCore::with_memory_budget).
     #[must_use]
     pub fn with_memory_budget(mut self, bytes: u64) -> Self {
         self.budget = Budget::new(bytes);

@@ -1,5 +1,5 @@
 //! Diagnostics that explain why a stream, function or group is or is not connected:
-//! [`Node::why`](crate::node::Node::why).
+//! [`NodeCore::why`](crate::node::NodeCore::why).
 //!
 //! The answer is built from local state only, without sending anything.
 

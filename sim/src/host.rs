@@ -12,7 +12,7 @@ use mosaik_proto::{
     groups::{CommitPoint, OperatorError},
     ids::{ChannelId, ConsumerId, GroupId, ProducerId, RequestId, StreamId, SubscriptionId, Tag},
     invariants::Pace,
-    node::{Event, Node},
+    node::{Event, NodeCore},
     raft::SeatId,
     streams::{Owner, State},
     time::Instant,
@@ -68,7 +68,7 @@ impl NodeSpec {
 /// A running process.
 #[derive(Debug)]
 pub(crate) struct Running {
-    pub(crate) node: Node,
+    pub(crate) node: NodeCore,
     pub(crate) invariant_checks: Pace,
     pub(crate) entry: LocalEntry,
     pub(crate) producers: BTreeMap<ProducerId, ProducerApp>,
@@ -199,7 +199,7 @@ impl Host {
 }
 
 impl Running {
-    pub(crate) fn new(node: Node, entry: LocalEntry) -> Self {
+    pub(crate) fn new(node: NodeCore, entry: LocalEntry) -> Self {
         Self {
             node,
             invariant_checks: Pace::default(),

@@ -2,7 +2,7 @@
 //!
 //! # How it works
 //!
-//! A [`World`] is a discrete-event simulation that steps [`Node`](mosaik_proto::node::Node)s
+//! A [`World`] is a discrete-event simulation that steps [`NodeCore`](mosaik_proto::node::NodeCore)s
 //! directly, without tasks, sockets or the system clock. A run depends only on the commit, the seed
 //! and the options, and a simulated second takes milliseconds.
 //!

@@ -356,7 +356,7 @@ impl World {
         let checked = self.checkers.event(process, &event);
         let is_shutdown = matches!(event, Event::Shutdown(_));
         let mut out = mem::take(&mut self.out);
-        running.node.step(host.clock.read(self.now), event, &mut out);
+        running.node.handle(host.clock.read(self.now), event, &mut out);
         running.invariant_checks.after_step(|check| running.node.check_invariants(check));
         self.check(checked);
         if is_shutdown {

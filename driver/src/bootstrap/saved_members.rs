@@ -17,7 +17,7 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use mosaik_proto::{
-    PeerId, address::Address, discovery::EndpointAddr, limits, node::Node, time::Instant,
+    PeerId, address::Address, discovery::EndpointAddr, limits, node::NodeCore, time::Instant,
 };
 
 use self::file::Member;
@@ -63,7 +63,7 @@ impl SavedMembers {
     }
 
     /// Saves the node's members if their addresses have changed.
-    pub(crate) fn follow(&mut self, node: &Node) {
+    pub(crate) fn follow(&mut self, node: &NodeCore) {
         if std::mem::replace(&mut self.version, node.members_version()) != self.version {
             let members = node.members().map(|member| member.id);
             let members = members

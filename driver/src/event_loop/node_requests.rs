@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use mosaik_proto::{
     discovery::Tombstone,
-    node::{Event, Node},
+    node::{Event, NodeCore},
     time::{Instant, Now},
 };
 
@@ -47,7 +47,7 @@ impl NodeRequests {
 
     /// Answers queries one pass through the inbox after they arrived, so that the node knows every
     /// handle created before them.
-    pub(super) fn answer(&mut self, node: &Node, now: Now) {
+    pub(super) fn answer(&mut self, node: &NodeCore, now: Now) {
         let query = std::mem::replace(&mut self.queries, self.shared.queries());
         query.into_iter().for_each(|query| query.answer(node, now));
         if !self.queries.is_empty() {

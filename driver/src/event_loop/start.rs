@@ -9,7 +9,7 @@ use mosaik_proto::{
     discovery::{self, Abilities, EndpointAddr, LocalEntry, SearchEvent},
     invariants::Pace,
     limits,
-    node::{self, Node},
+    node::{self, NodeCore},
     time::UnixMillis,
 };
 
@@ -310,7 +310,7 @@ impl<R: Runtime> PendingLoop<R> {
         let budget = self.memory_budget - self.memory_budget / 4;
         let is_tcp_only = reach.state().status.read(|status| status.is_tcp_only);
         let task = EventLoop {
-            node: Node::new(core, shared.network, shared.me, seed, clock.now)
+            node: NodeCore::new(core, shared.network, shared.me, seed, clock.now)
                 .with_memory_budget(budget)
                 .with_keep_alive_control(),
             clock,

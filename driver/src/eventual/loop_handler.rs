@@ -13,7 +13,7 @@ use mosaik_proto::{
     groups::{Blocked, StoreFault},
     ids::GroupId,
     limits,
-    node::Node,
+    node::NodeCore,
     time::Instant,
 };
 
@@ -161,7 +161,7 @@ impl LoopHandler {
     }
 
     /// Shows the changes of this round to the handles, and then completes their writes.
-    pub(crate) fn publish(&mut self, node: &Node, now: Instant) {
+    pub(crate) fn publish(&mut self, node: &NodeCore, now: Instant) {
         while let Some(id) = self.dirty.pop() {
             let Some(running) = self.running.get_mut(&id) else { continue };
             running.dirty = false;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mosaik_proto::{
     ids::{ConsumerId, ProducerId, StreamId},
     limits::BATCH_BYTES,
-    node::{Event, Node},
+    node::{Event, NodeCore},
     streams::{Change, Counter, Delivery, Owner, Report, Request},
     time::Instant,
     wire::CloseCode,
@@ -198,7 +198,7 @@ impl LoopHandler {
 
     /// Updates the metrics of job queues, if that is due.
     #[inline]
-    pub(crate) fn sample_queues(&mut self, node: &Node, now: Instant) {
+    pub(crate) fn sample_queues(&mut self, node: &NodeCore, now: Instant) {
         if self.queues.is_due(now) {
             self.queues.sample(node, &self.producers, &self.registry.shared.metrics, now);
         }

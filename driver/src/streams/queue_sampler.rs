@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{ids::ProducerId, node::Node, time::Instant};
+use mosaik_proto::{ids::ProducerId, node::NodeCore, time::Instant};
 
 use super::producer::shared_state::ProducerState;
 use crate::telemetry::{job_queues::QueueMetrics, metrics::NodeMetrics};
@@ -36,7 +36,7 @@ impl QueueSampler {
     /// Samples the producers that have changed, and all others once per [`INTERVAL`].
     pub(super) fn sample(
         &mut self,
-        node: &Node,
+        node: &NodeCore,
         producers: &BTreeMap<ProducerId, Arc<ProducerState>>,
         metrics: &NodeMetrics,
         now: Instant,

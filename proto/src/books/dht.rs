@@ -1,7 +1,7 @@
 //! The schedule of a node's Mainline DHT operations: looking up its network, announcing itself and
 //! publishing its record.
 //!
-//! This core runs separately from the [`Node`](crate::node::Node) and only decides when to act. The
+//! This core runs separately from the [`NodeCore`](crate::node::NodeCore) and only decides when to act. The
 //! driver implements the DHT protocol.
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Finds the peers behind a seed that is configured by host name or address (DISC-58).
 //!
-//! This core runs separately from the [`Node`](crate::node::Node). It decides when the name is
+//! This core runs separately from the [`NodeCore`](crate::node::NodeCore). It decides when the name is
 //! resolved and when its addresses are probed; the driver does both.
 
 mod sampler;

@@ -6,7 +6,6 @@ use core::{net::SocketAddr, time::Duration};
 use bytes::Bytes;
 
 use crate::{
-    core::Outbox,
     discovery::{self, EndpointAddr, PeerEntryVersion, SignedPeerEntry, Tombstone},
     eventual, functions, groups,
     ids::{
@@ -184,8 +183,7 @@ pub enum Event {
     /// collections and leaves its groups, which may take up to the longest
     /// [`leave_timeout`](groups::ConsensusConfig). Ends with [`Action::Stopped`].
     Shutdown(Tombstone),
-    /// An input for one eventual collection, whose outputs only [`Node::step`](super::Node::step)
-    /// returns.
+    /// An input for one eventual collection, which reports with [`Output::Eventual`].
     Eventual {
         /// The id of the collection.
         collection: GroupId,
@@ -315,7 +313,7 @@ pub enum Action {
     },
 }
 
-/// The output of [`Node::step`](super::Node::step), in order.
+/// An output of a [`NodeCore`](super::NodeCore). A driver executes them in order.
 ///
 /// Cores that report more than an [`Action`] can express have a variant of their own, so there may
 /// be new ones. A new one carries only what a host asked for: ignore unknown ones with `_ => {}`.
@@ -333,7 +331,7 @@ pub enum Output {
     /// A request from the NAT traversal core, if the host has enabled it.
     Reach(reach::Report),
     /// Changes how the transport monitors a link, if the host has
-    /// [asked for that](super::Node::with_keep_alive_control).
+    /// [asked for that](super::NodeCore::with_keep_alive_control).
     KeepAlive {
         /// The connection to monitor.
         link: LinkId,
@@ -353,20 +351,4 @@ impl From<Action> for Output {
     fn from(action: Action) -> Self {
         Self::Action(action)
     }
-}
-
-/// The two types that the output of a step can have: [`Action`] and [`Output`].
-pub(super) trait StepOutput: From<Action> {
-    /// Emits an output that is not an [`Action`], if this type can represent it.
-    fn report(output: Output, out: &mut Outbox<Self>);
-}
-
-impl StepOutput for Output {
-    fn report(output: Output, out: &mut Outbox<Self>) {
-        out.push(output);
-    }
-}
-
-impl StepOutput for Action {
-    fn report(_: Output, _: &mut Outbox<Self>) {}
 }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::Node;
+use super::NodeCore;
 use crate::{
     eventual, functions, groups,
     ids::{PeerId, ProducerId},
@@ -12,7 +12,7 @@ use crate::{
     why::{Findings, Question, Reason},
 };
 
-impl Node {
+impl NodeCore {
     /// Returns a status report with the node's clocks and connections. The host adds names,
     /// streams, functions and groups.
     #[must_use]

@@ -22,7 +22,7 @@ use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 
 use self::Routed::{Discovery, Eventual, Functions, Groups, Links, Reach, Streams};
-use super::{Action, Event, Output, channels::Channels, events::StepOutput};
+use super::{Action, Event, Output, channels::Channels};
 use crate::{
     channels::ChannelEvent,
     core::{CoreId, Outbox},
@@ -170,12 +170,12 @@ impl Router {
 
     // --- outputs of the cores ----------------------------------------------------------------
 
-    pub(super) fn on_links<O: StepOutput>(
+    pub(super) fn on_links(
         &mut self,
         output: links::Output,
         steered: bool,
         now: Instant,
-        out: &mut Outbox<O>,
+        out: &mut Outbox<Output>,
     ) {
         use {discovery::Input as D, links::Output as L};
         let input = match output {
@@ -197,7 +197,7 @@ impl Router {
             L::Path { peer, rtt } => return out.push(Action::Path { peer, rtt }.into()),
             L::Count(counter) => return out.push(Action::CountLinks(counter).into()),
             L::KeepAlive(..) if !self.controls_keep_alive => return,
-            L::KeepAlive(link, mode) => return O::report(Output::KeepAlive { link, mode }, out),
+            L::KeepAlive(link, mode) => return out.push(Output::KeepAlive { link, mode }),
             L::RefusalsChanged => {
                 return self
                     .deferred
@@ -253,10 +253,10 @@ impl Router {
         self.queue.push_back(Discovery(discovery::Input::Disconnected { peer, link, reason }));
     }
 
-    pub(super) fn on_reach<O: StepOutput>(&mut self, output: reach::Output, out: &mut Outbox<O>) {
+    pub(super) fn on_reach(&mut self, output: reach::Output, out: &mut Outbox<Output>) {
         use {links::Input as L, reach::Output as R};
         let input = match output {
-            R::Report(report) => return O::report(Output::Reach(report), out),
+            R::Report(report) => return out.push(Output::Reach(report)),
             R::Dial(peer, addrs) => return out.push(Action::Dial { peer, addrs }.into()),
             R::DialFailed(peer, reason) => L::DialFailed { peer, reason },
             R::Steer(steer) => L::Steer(steer),
@@ -273,11 +273,7 @@ impl Router {
         self.queue.push_back(Links(input));
     }
 
-    pub(super) fn on_discovery<O: StepOutput>(
-        &mut self,
-        output: discovery::Output,
-        out: &mut Outbox<O>,
-    ) {
+    pub(super) fn on_discovery(&mut self, output: discovery::Output, out: &mut Outbox<Output>) {
         use {discovery::Output as D, links::Input as L};
         let interest = CoreId::Discovery;
         let input = match output {
@@ -335,11 +331,7 @@ impl Router {
         }
     }
 
-    pub(super) fn on_streams<O: StepOutput>(
-        &mut self,
-        output: streams::Output,
-        out: &mut Outbox<O>,
-    ) {
+    pub(super) fn on_streams(&mut self, output: streams::Output, out: &mut Outbox<Output>) {
         use streams::Output as S;
         let interest = CoreId::Streams;
         let input = match output {
@@ -362,16 +354,12 @@ impl Router {
             S::Finished(producer) => return out.push(Action::Finished(producer).into()),
             S::Publish(change) => return out.push(Action::Streams(change).into()),
             S::Count(counter) => return out.push(Action::CountStreams(counter).into()),
-            S::Report(report) => return O::report(Output::Streams(report), out),
+            S::Report(report) => return out.push(Output::Streams(report)),
         };
         self.queue.push_back(Links(input));
     }
 
-    pub(super) fn on_functions<O: StepOutput>(
-        &mut self,
-        output: functions::Output,
-        out: &mut Outbox<O>,
-    ) {
+    pub(super) fn on_functions(&mut self, output: functions::Output, out: &mut Outbox<Output>) {
         use functions::Output as F;
         let interest = CoreId::Functions;
         let input = match output {
@@ -381,16 +369,12 @@ impl Router {
             F::Write(channel, head, body) => links::Input::Write { channel, head, body },
             F::Close(channel, code) => self.close(channel, code),
             F::Measured(link, rtt) => links::Input::Measured { link, rtt },
-            F::Report(report) => return O::report(Output::Functions(report), out),
+            F::Report(report) => return out.push(Output::Functions(report)),
         };
         self.queue.push_back(Links(input));
     }
 
-    pub(super) fn on_groups<O: StepOutput>(
-        &mut self,
-        output: groups::CoreOutput,
-        out: &mut Outbox<O>,
-    ) {
+    pub(super) fn on_groups(&mut self, output: groups::CoreOutput, out: &mut Outbox<Output>) {
         use groups::CoreOutput as G;
         let interest = CoreId::Groups;
         let input = match output {
@@ -401,7 +385,7 @@ impl Router {
             G::Close { channel, code } => self.close(channel, code),
             G::Output { group, output } => return out.push(Action::Group { group, output }.into()),
             G::Count(counter) => return out.push(Action::CountGroups(counter).into()),
-            G::Report(report) => return O::report(Output::Groups(report), out),
+            G::Report(report) => return out.push(Output::Groups(report)),
             G::Left => {
                 let depart = self.leave_message.take().map(discovery::Input::Depart);
                 return self.queue.extend(depart.map(Discovery));
@@ -410,11 +394,7 @@ impl Router {
         self.queue.push_back(Links(input));
     }
 
-    pub(super) fn on_eventual<O: StepOutput>(
-        &mut self,
-        output: eventual::Action,
-        out: &mut Outbox<O>,
-    ) {
+    pub(super) fn on_eventual(&mut self, output: eventual::Action, out: &mut Outbox<Output>) {
         use eventual::Action as E;
         let interest = CoreId::Eventual;
         let input = match output {
@@ -424,7 +404,7 @@ impl Router {
             E::Write(channel, head, body) => links::Input::Write { channel, head, body },
             E::Close(channel, code) => self.close(channel, code),
             E::Report(collection, report) => {
-                return O::report(Output::Eventual { collection, report }, out);
+                return out.push(Output::Eventual { collection, report });
             }
             E::Left => return self.queue.push_back(Groups(groups::CoreInput::Shutdown)),
         };
@@ -468,12 +448,7 @@ impl Router {
     }
 
     #[cold]
-    fn on_early_data<O: StepOutput>(
-        &mut self,
-        channel: ChannelId,
-        chunk: Bytes,
-        out: &mut Outbox<O>,
-    ) {
+    fn on_early_data(&mut self, channel: ChannelId, chunk: Bytes, out: &mut Outbox<Output>) {
         match self.channels.on_early_data(channel, chunk) {
             Some(Ok((owner, events))) => {
                 for event in events {
@@ -486,12 +461,7 @@ impl Router {
     }
 
     /// Closes a stream channel that no core owns.
-    pub(super) fn refuse<O: StepOutput>(
-        &mut self,
-        channel: ChannelId,
-        code: CloseCode,
-        out: &mut Outbox<O>,
-    ) {
+    pub(super) fn refuse(&mut self, channel: ChannelId, code: CloseCode, out: &mut Outbox<Output>) {
         out.push(Action::CountStreams(streams::Counter::Refused(code)).into());
         self.queue.push_back(Links(links::Input::CloseChannel { channel, code }));
     }

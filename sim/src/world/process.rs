@@ -7,7 +7,7 @@ use mosaik_proto::{
     discovery::{Abilities, SearchEvent},
     groups::Fact,
     ids::{ConsumerId, ProducerId},
-    node::{self, Event, Node},
+    node::{self, Event, NodeCore},
 };
 
 use super::{Task, World};
@@ -40,7 +40,7 @@ impl World {
         let config = node::Config { discovery };
         let seed = self.rng.fork(&format!("node {id} {}", process.boot)).bytes();
         let now = host.clock.read(self.now);
-        let node = Node::new(config, host.spec.network, host.peer, seed, now)
+        let node = NodeCore::new(config, host.spec.network, host.peer, seed, now)
             .with_memory_budget(mosaik_proto::limits::MEMORY_BUDGET)
             .with_keep_alive_control()
             .with_verifier(super::signatures::verify);
