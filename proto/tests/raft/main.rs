@@ -4,10 +4,12 @@
 mod cluster;
 mod commit_notifications;
 mod elections;
+mod encoding;
 mod invariants;
 mod membership_changes;
 #[cfg(mosaik_mutants)]
 mod mutants;
+mod proposals;
 mod random_faults;
 mod rules;
 mod scenarios;
