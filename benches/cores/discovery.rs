@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mosaik_bench_support::steps::{Case, Steps};
 use mosaik_proto::{
     Core as _, Outbox,
-    discovery::{Action, Config, Discovery, Env, Event, LocalEntry, frames},
+    discovery::{Config, DiscoveryCore, Env, Input, LocalEntry, Output, frames},
     ids::{LinkId, PeerId, Side},
     links::Paths,
     rng::Rng,
@@ -20,16 +20,16 @@ const KNOWN: u64 = 300;
 const TIMEOUTS: usize = 64;
 
 pub(crate) fn run(steps: &mut Steps) {
-    steps.run("cores/discovery/idle", TIMEOUTS, || Step::new(8, Input::Idle));
-    steps.run("cores/discovery/merge-new", 1, || Step::new(1, Input::New));
-    steps.run("cores/discovery/merge-update", 1, || Step::new(1, Input::Update));
-    steps.run("cores/discovery/merge-known", 1, || Step::new(1, Input::Known));
-    steps.run("cores/discovery/relay-8", 1, || Step::new(9, Input::Update));
+    steps.run("cores/discovery/idle", TIMEOUTS, || Step::new(8, Workload::Idle));
+    steps.run("cores/discovery/merge-new", 1, || Step::new(1, Workload::New));
+    steps.run("cores/discovery/merge-update", 1, || Step::new(1, Workload::Update));
+    steps.run("cores/discovery/merge-known", 1, || Step::new(1, Workload::Known));
+    steps.run("cores/discovery/relay-8", 1, || Step::new(9, Workload::Update));
 }
 
 /// The event that a step handles.
 #[derive(Clone, Copy)]
-enum Input {
+enum Workload {
     /// A timeout while no timer is due.
     Idle,
     /// The record of a new peer, which is gossiped on all other links.
@@ -41,42 +41,42 @@ enum Input {
 }
 
 struct Step {
-    core: Discovery,
-    out: Outbox<Action>,
+    core: DiscoveryCore,
+    out: Outbox<Output>,
     paths: Paths,
     peer: PeerId,
-    input: Input,
+    workload: Workload,
     /// The number from which the key of the next new peer is derived.
     next: u64,
     /// The record that `Update` and `Known` steps receive.
     changing: LocalEntry,
-    event: Option<Event>,
+    event: Option<Input>,
 }
 
 /// The link on which peer records arrive.
 const FROM: LinkId = LinkId(1);
 
 impl Step {
-    fn new(links: u64, input: Input) -> Self {
+    fn new(links: u64, workload: Workload) -> Self {
         let me = entry(0, None);
         let config = Config { no_automatic_bootstrap: true, ..Config::default() };
-        let core = Discovery::new(config, network(), me.id(), Rng::new([1; 32]), NOW);
+        let core = DiscoveryCore::new(config, network(), me.id(), Rng::new([1; 32]), NOW);
         let changing = entry(100, None);
         let mut step = Self {
             core,
             out: Outbox::new(),
             paths: Paths::default(),
             peer: entry(1, None).id(),
-            input,
+            workload,
             next: 101,
             changing,
             event: None,
         };
-        step.handle(Event::Local(me.signed().clone()));
+        step.handle(Input::Local(me.signed().clone()));
         for n in 1..=links {
             let entry = entry(n, None).signed().clone();
             let (peer, link, side) = (entry.id(), LinkId(n), Side::Listener);
-            step.handle(Event::Connected { peer, link, side, entry });
+            step.handle(Input::Connected { peer, link, side, entry });
         }
         let event = step.frame(&step.changing);
         step.handle(event);
@@ -88,19 +88,19 @@ impl Step {
         step
     }
 
-    fn new_peer(&mut self) -> Event {
+    fn new_peer(&mut self) -> Input {
         let entry = entry(self.next, None);
         self.next += 1;
         self.frame(&entry)
     }
 
     /// Encodes a gossip frame with one peer record. Variant 0 of a gossip item is a record.
-    fn frame(&self, entry: &LocalEntry) -> Event {
+    fn frame(&self, entry: &LocalEntry) -> Input {
         let payload: Bytes = wire::encode(&(0_u8, entry.signed()));
-        Event::Frame { peer: self.peer, link: FROM, kind: frames::ITEMS, payload }
+        Input::Frame { peer: self.peer, link: FROM, kind: frames::ITEMS, payload }
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle(&mut self, event: Input) {
         self.core.handle(Env { now: NOW, paths: &self.paths }, event, &mut self.out);
         self.execute_actions();
     }
@@ -109,16 +109,16 @@ impl Step {
     fn execute_actions(&mut self) {
         while !self.out.is_empty() {
             for action in self.out.drain().collect::<Vec<_>>() {
-                assert!(!matches!(action, Action::Close { .. }), "the core closed the link");
-                if let Action::Send { link, payload, .. } = action {
+                assert!(!matches!(action, Output::Close { .. }), "the core closed the link");
+                if let Output::Send { link, payload, .. } = action {
                     let bytes = (payload.len() + wire::HEADER_LEN) as u32;
-                    let event = Event::Drained { link, bytes };
+                    let event = Input::Drained { link, bytes };
                     self.core.handle(Env { now: NOW, paths: &self.paths }, event, &mut self.out);
                 }
             }
         }
         if self.core.deadline().is_some_and(|at| at <= NOW.mono) {
-            self.handle(Event::Timeout);
+            self.handle(Input::Timeout);
         }
     }
 }
@@ -128,14 +128,14 @@ impl Case for Step {
 
     fn prepare(&mut self) {
         self.execute_actions();
-        self.event = match self.input {
-            Input::Idle => None,
-            Input::New => Some(self.new_peer()),
-            Input::Update => {
+        self.event = match self.workload {
+            Workload::Idle => None,
+            Workload::New => Some(self.new_peer()),
+            Workload::Update => {
                 self.changing.raise(NOW.wall, self.changing.signed().update_version());
                 Some(self.frame(&self.changing))
             }
-            Input::Known => Some(self.frame(&self.changing)),
+            Workload::Known => Some(self.frame(&self.changing)),
         };
     }
 
@@ -145,7 +145,7 @@ impl Case for Step {
             Some(event) => self.core.handle(env, event, &mut self.out),
             None => {
                 for _ in 0..TIMEOUTS {
-                    self.core.handle(env, Event::Timeout, &mut self.out);
+                    self.core.handle(env, Input::Timeout, &mut self.out);
                 }
             }
         }

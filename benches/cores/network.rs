@@ -7,7 +7,7 @@ use mosaik_proto::{
     Core, Outbox,
     discovery::{Config, LocalEntry},
     ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
-    node::{self, Action, Event, Node},
+    node::{self, Action, Event, NodeCore, Output},
     streams::{ConsumerConfig, ProducerConfig, item},
     time::{Instant, Now, UnixMillis},
 };
@@ -33,7 +33,7 @@ pub(crate) fn entry(n: u64, stream: Option<StreamId>) -> LocalEntry {
 /// A producer, which is node 0, and the nodes that consume its stream.
 pub(crate) struct Network {
     pub(crate) nodes: Nodes,
-    pub(crate) out: Outbox<Action>,
+    pub(crate) out: Outbox<Output>,
     delivered: Vec<Delivered>,
     /// True if `settle` reports delivered items to the cores as read.
     pub(crate) consuming: bool,
@@ -61,7 +61,7 @@ impl Network {
             discovery: Config { no_automatic_bootstrap: true, ..Config::default() },
         };
         let cores = entries.iter().enumerate().map(|(n, entry)| {
-            Node::new(config.clone(), network(), entry.id(), [n as u8 + 1; 32], NOW)
+            NodeCore::new(config.clone(), network(), entry.id(), [n as u8 + 1; 32], NOW)
         });
         let (cores, rtt) = (cores.collect(), Duration::from_micros(100));
         let mut net = Self {
@@ -114,7 +114,8 @@ impl Network {
 
     /// Executes the pending actions of node `n`.
     pub(crate) fn execute_actions(&mut self, n: usize) {
-        for action in self.out.drain() {
+        for output in self.out.drain() {
+            let Output::Action(action) = output else { continue };
             match action {
                 // Consumers are connected only to the producer.
                 Action::Dial { .. } => {}

@@ -7,7 +7,7 @@ use mosaik_bench_support::steps::Case;
 use mosaik_proto::{
     Core as _, Digest, Outbox, PeerId,
     discovery::Catalog,
-    groups::{Action, Env, Event, GroupConfig, Groups, Input, Outcome, Output},
+    groups::{CoreInput, CoreOutput, Env, GroupConfig, GroupsCore, Input, Outcome, Output},
     ids::{GroupId, Side},
     links::{Path, Paths},
     raft::{LogIndex, Role},
@@ -33,7 +33,7 @@ pub(crate) enum Request {
 }
 
 struct Host {
-    groups: Groups,
+    groups: GroupsCore,
     catalog: Catalog,
     paths: Paths,
     leads: bool,
@@ -46,8 +46,8 @@ pub(crate) struct Cluster {
     peers: Vec<PeerId>,
     now: Instant,
     net: Network,
-    queue: VecDeque<(usize, Event)>,
-    out: Outbox<Action>,
+    queue: VecDeque<(usize, CoreInput)>,
+    out: Outbox<CoreOutput>,
     batch: BytesMut,
     request: Request,
     /// The index of the member that submits the requests.
@@ -78,7 +78,7 @@ impl Cluster {
                 let rtt = Duration::from_micros(50);
                 paths.set(peers[other], net.link(at, other).map(|link| Path { link, rtt, side }));
             }
-            let groups = Groups::new(peers[at], Rng::new([at as u8; 32]));
+            let groups = GroupsCore::new(peers[at], Rng::new([at as u8; 32]));
             let reports = VecDeque::new();
             Host { groups, catalog, paths, leads: false, reports }
         };
@@ -109,7 +109,7 @@ impl Cluster {
             for other in (0..3).filter(|other| *other != at) {
                 let link = self.net.link(at, other).expect("all members are connected");
                 let (peer, binding) = (self.peers[other], [link.0 as u8; 32]);
-                self.handle(at, Event::Connected { peer, link, binding });
+                self.handle(at, CoreInput::Connected { peer, link, binding });
             }
         }
         self.deliver();
@@ -130,17 +130,17 @@ impl Cluster {
         self.now = self.now + time;
         for at in 0..3 {
             if self.hosts[at].groups.deadline().is_some_and(|at| at <= self.now) {
-                self.handle(at, Event::Timeout);
+                self.handle(at, CoreInput::Timeout);
             }
         }
         self.deliver();
     }
 
     fn input(&mut self, at: usize, input: Input) {
-        self.handle(at, Event::Input { group: group(), input });
+        self.handle(at, CoreInput::Input { group: group(), input });
     }
 
-    fn handle(&mut self, at: usize, event: Event) {
+    fn handle(&mut self, at: usize, event: CoreInput) {
         let host = &mut self.hosts[at];
         let now = Now { mono: self.now, wall: WALL };
         let env = Env { now, catalog: &host.catalog, paths: &host.paths };
@@ -152,25 +152,25 @@ impl Cluster {
         self.out = out;
     }
 
-    fn act(&mut self, at: usize, action: Action) {
+    fn act(&mut self, at: usize, action: CoreOutput) {
         match action {
-            Action::Open { link, channel } => {
+            CoreOutput::Open { link, channel } => {
                 let (to, theirs) = self.net.open(link, (at, channel)).expect("the link exists");
-                let accepted = Event::Accepted { peer: self.peers[at], channel: theirs };
+                let accepted = CoreInput::Accepted { peer: self.peers[at], channel: theirs };
                 self.queue.push_back((to, accepted));
             }
-            Action::Write { channel, head, body } => {
+            CoreOutput::Write { channel, head, body } => {
                 let bytes = (head.as_slice().len() + body.len()) as u32;
                 let (_, (to, theirs)) = self.net.route((at, channel)).expect("the channel is open");
-                self.queue.push_back((at, Event::Drained { channel, bytes }));
+                self.queue.push_back((at, CoreInput::Drained { channel, bytes }));
                 for chunk in [Bytes::copy_from_slice(head.as_slice()), body] {
                     if !chunk.is_empty() {
-                        self.queue.push_back((to, Event::Data { channel: theirs, chunk }));
+                        self.queue.push_back((to, CoreInput::Data { channel: theirs, chunk }));
                     }
                 }
                 self.frames += 1;
             }
-            Action::Output { output, .. } => self.output(at, output),
+            CoreOutput::Output { output, .. } => self.output(at, output),
             _ => {}
         }
     }

@@ -6,7 +6,8 @@ use bytes::{BufMut as _, BytesMut};
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
     raft::{
-        Action, Config, Event, Kind, LogIndex, Message, Origin, Raft, Role, Seat, SeatId, Stored,
+        Action, Config, Input, Kind, LogIndex, Message, Origin, RaftCore, Role, Seat, SeatId,
+        Stored,
     },
     rng::Rng,
     streams::item,
@@ -17,7 +18,7 @@ use crate::{raft_rows::COMPACT_EVERY, steps::Case};
 
 /// The members and the messages between them.
 pub struct Cluster {
-    members: Vec<Raft>,
+    members: Vec<RaftCore>,
     seats: Vec<Seat>,
     inbox: VecDeque<(usize, usize, Message)>,
     out: Outbox<Action>,
@@ -37,9 +38,9 @@ impl Cluster {
             .collect();
         let now = Instant::from_millis(1);
         let rng = Rng::new([7; 32]);
-        let found = Raft::found(Config::new(seats[0]), rng.clone(), now);
+        let found = RaftCore::found(Config::new(seats[0]), rng.clone(), now);
         let empty =
-            |seat: &Seat| Raft::new(Config::new(*seat), Stored::default(), rng.fork("m"), now);
+            |seat: &Seat| RaftCore::new(Config::new(*seat), Stored::default(), rng.fork("m"), now);
         let members = std::iter::once(found).chain(seats[1..].iter().map(empty)).collect();
         let mut group = Self {
             members,
@@ -53,10 +54,10 @@ impl Cluster {
             compacted: 0,
             messages: 0,
         };
-        group.handle(0, Event::Timeout);
+        group.handle(0, Input::Timeout);
         for at in 0..3 {
             for other in (0..3).filter(|other| *other != at) {
-                group.handle(at, Event::Linked { seat: seats[other], can_vote: true });
+                group.handle(at, Input::Linked { seat: seats[other], can_vote: true });
             }
         }
         group.deliver();
@@ -67,7 +68,7 @@ impl Cluster {
         group
     }
 
-    fn handle(&mut self, at: usize, event: Event) {
+    fn handle(&mut self, at: usize, event: Input) {
         self.members[at].handle(Instant::from_millis(1), event, &mut self.out);
         let seats = &self.seats;
         for action in self.out.drain() {
@@ -89,7 +90,7 @@ impl Cluster {
         while let Some((from, to, message)) = self.inbox.pop_front() {
             self.messages += u64::from(!matches!(message, Message::Commit { .. }));
             let from = self.seats[from];
-            self.handle(to, Event::Message { from, message });
+            self.handle(to, Input::Message { from, message });
         }
     }
 }
@@ -105,13 +106,13 @@ impl Case for Cluster {
         }
         let (count, data) = (self.outstanding as u32, self.batch.split().freeze());
         let (kind, origin, asker) = (Kind::Commands, Origin::default(), None);
-        self.handle(0, Event::Propose { kind, count, origin, data, asker });
+        self.handle(0, Input::Propose { kind, count, origin, data, asker });
         self.deliver();
         if self.committed - self.compacted >= COMPACT_EVERY {
             self.compacted = self.committed;
             for at in 0..3 {
                 let commit = LogIndex(self.members[at].commit().0);
-                self.handle(at, Event::Compact(commit));
+                self.handle(at, Input::Compact(commit));
             }
         }
         assert_eq!(self.committed - before, self.outstanding as u64);

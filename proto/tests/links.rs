@@ -14,18 +14,16 @@ use bytes::Bytes;
 use common::{
     args::code,
     clock, entry, id, key,
-    links::{Bench, HELLO, READY, frame, hello},
+    links::{Bench, HELLO, READY, connection_outputs, frame, hello},
     network,
 };
 use mosaik_proto::{
-    Core as _, Outbox,
+    Core as _, CoreId, Outbox,
     crypto::SecretKey,
     discovery::{Catalog, LocalEntry, SignedPeerEntry},
     ids::{ChannelId, LinkId, Side},
     limits,
-    links::{
-        Action, Counter, DialError, DownReason, Env, Event, Interest, LinkLimits, Links, Policy,
-    },
+    links::{Counter, DialError, DownReason, Env, Input, LinkLimits, LinksCore, Output, Policy},
     rng::Rng,
     time::{Instant, UnixMillis},
     wire::{self, CloseCode, PROTOCOL_VERSION},
@@ -37,9 +35,9 @@ fn refusal(payload: &[u8]) -> Option<CloseCode> {
     bench.run("up 1 x listener");
     bench.run("channel 1 3 data=01");
     let chunk = frame(HELLO, payload);
-    let actions = bench.step(Event::Data { channel: ChannelId(3), chunk });
+    let actions = bench.step(Input::Data { channel: ChannelId(3), chunk });
     actions.iter().find_map(|action| match action {
-        Action::CloseLink { code, .. } => Some(*code),
+        Output::CloseLink { code, .. } => Some(*code),
         _ => None,
     })
 }
@@ -66,9 +64,9 @@ fn wire_05_the_signature_covers_the_received_bytes() {
     let mut bench = Bench::new();
     bench.run("up 1 x listener");
     bench.run("channel 1 3 data=01");
-    bench.step(Event::Data { channel: ChannelId(3), chunk: frame(HELLO, &hello) });
-    let actions = bench.step(Event::Data { channel: ChannelId(3), chunk: frame(READY, &[]) });
-    let Some(Action::Connected { entry, .. }) = actions.last() else { panic!("{actions:?}") };
+    bench.step(Input::Data { channel: ChannelId(3), chunk: frame(HELLO, &hello) });
+    let actions = bench.step(Input::Data { channel: ChannelId(3), chunk: frame(READY, &[]) });
+    let Some(Output::Connected { entry, .. }) = actions.last() else { panic!("{actions:?}") };
     assert_eq!(wire::encode(entry), wire::encode(&(&other, signature)));
 }
 
@@ -90,7 +88,7 @@ fn wire_07_codes_are_numbers() {
     bench.run("hello 1 0");
     bench.run("ready 1");
     let reason = DownReason::Closed(CloseCode::from(4_711));
-    let ended = bench.shown(Event::LinkDown { link: LinkId(1), reason });
+    let ended = bench.shown(Input::LinkDown { link: LinkId(1), reason });
     assert_eq!(ended, ["path x none", "disconnected x link1 closed 4711"]);
 }
 
@@ -104,7 +102,7 @@ fn wire_03_too_long_a_frame_closes_the_link_at_its_header() {
             bench.run("channel 1 3 data=01");
             let mut chunk = frame(kind, &[]).to_vec();
             chunk[1..].copy_from_slice(&length.to_be_bytes());
-            let event = Event::Data { channel: ChannelId(3), chunk: chunk.into() };
+            let event = Input::Data { channel: ChannelId(3), chunk: chunk.into() };
             let closed = !bench.step(event).is_empty();
             // READY is complete with its header, and comes too early.
             assert_eq!(closed, closes || kind == READY, "kind {kind}, {length}");
@@ -114,7 +112,7 @@ fn wire_03_too_long_a_frame_closes_the_link_at_its_header() {
 
 /// A harness for the links core that supports more than 26 peers.
 struct Crowd {
-    core: Links,
+    core: LinksCore,
     catalog: Catalog,
     now: Instant,
 }
@@ -127,39 +125,39 @@ fn stranger(n: u64) -> SignedPeerEntry {
 
 impl Crowd {
     fn new() -> Self {
-        let core = Links::new(network(), id("m"), Rng::new([1; 32]));
+        let core = LinksCore::new(network(), id("m"), Rng::new([1; 32]));
         let catalog = Catalog::new(network(), id("m"));
         let mut crowd = Self { core, catalog, now: Instant::ZERO };
-        crowd.step(Event::Local(entry("m")));
+        crowd.step(Input::Local(entry("m")));
         crowd
     }
 
-    fn step(&mut self, event: Event) -> Vec<Action> {
+    fn step(&mut self, event: Input) -> Vec<Output> {
         let mut out = Outbox::new();
         let env = Env { now: clock(self.now), catalog: &self.catalog };
         self.core.handle(env, event, &mut out);
-        out.drain().collect()
+        connection_outputs(out)
     }
 
-    fn up(&mut self, n: u64, side: Side) -> Vec<Action> {
+    fn up(&mut self, n: u64, side: Side) -> Vec<Output> {
         let (link, peer) = (LinkId(n), stranger(n).id());
-        self.step(Event::LinkUp { link, peer, side, rtt: Duration::ZERO, binding: [n as u8; 32] })
+        self.step(Input::LinkUp { link, peer, side, rtt: Duration::ZERO, binding: [n as u8; 32] })
     }
 
-    fn admit(&mut self, n: u64) -> Vec<Action> {
+    fn admit(&mut self, n: u64) -> Vec<Output> {
         let (link, channel) = (LinkId(n), ChannelId::driver(n));
         let mut actions = self.up(n, Side::Listener);
-        actions.extend(self.step(Event::ChannelUp { link, channel }));
+        actions.extend(self.step(Input::ChannelUp { link, channel }));
         let hello = hello(PROTOCOL_VERSION, network(), 0, &stranger(n));
         let bytes = [&[1], &frame(HELLO, &hello)[..], &frame(READY, &[])].concat();
-        actions.extend(self.step(Event::Data { channel, chunk: bytes.into() }));
+        actions.extend(self.step(Input::Data { channel, chunk: bytes.into() }));
         actions
     }
 }
 
-fn closed(actions: &[Action]) -> Option<CloseCode> {
+fn closed(actions: &[Output]) -> Option<CloseCode> {
     actions.iter().find_map(|action| match action {
-        Action::CloseLink { code, .. } | Action::CloseChannel { code, .. } => Some(*code),
+        Output::CloseLink { code, .. } | Output::CloseChannel { code, .. } => Some(*code),
         _ => None,
     })
 }
@@ -171,7 +169,7 @@ fn link_18_the_binding_comes_with_the_link() {
     for n in 1..3 {
         let actions = crowd.admit(n);
         let bindings = actions.iter().filter_map(|action| match action {
-            Action::Connected { binding, .. } => Some(*binding),
+            Output::Connected { binding, .. } => Some(*binding),
             _ => None,
         });
         assert_eq!(bindings.collect::<Vec<_>>(), [[n as u8; 32]]);
@@ -182,14 +180,14 @@ fn link_18_the_binding_comes_with_the_link() {
 fn link_14_a_peer_that_is_denied_during_its_handshake_is_not_admitted() {
     let (mut crowd, channel) = (Crowd::new(), ChannelId::driver(1));
     crowd.up(1, Side::Listener);
-    crowd.step(Event::ChannelUp { link: LinkId(1), channel });
+    crowd.step(Input::ChannelUp { link: LinkId(1), channel });
     let hello = frame(HELLO, &hello(PROTOCOL_VERSION, network(), 0, &stranger(1)));
-    let answer = crowd.step(Event::Data { channel, chunk: [&[1], &hello[..]].concat().into() });
+    let answer = crowd.step(Input::Data { channel, chunk: [&[1], &hello[..]].concat().into() });
     assert_eq!(closed(&answer), None);
     let mut policy = Policy::everybody();
     policy.denied().insert(stranger(1).id());
-    crowd.step(Event::Policy(policy));
-    let actions = crowd.step(Event::Data { channel, chunk: frame(READY, &[]) });
+    crowd.step(Input::Policy(policy));
+    let actions = crowd.step(Input::Data { channel, chunk: frame(READY, &[]) });
     assert_eq!(closed(&actions), Some(CloseCode::NOT_ADMITTED));
 }
 
@@ -204,12 +202,12 @@ fn link_10_handshakes_are_limited() {
     }
     assert_eq!(closed(&crowd.up(limit, Side::Listener)), Some(CloseCode::BUSY));
     let peer = stranger(limit + 1).id();
-    crowd.step(Event::Want { interest: Interest::Streams, peer, addrs: Vec::new() });
-    assert!(matches!(crowd.step(Event::Timeout)[..], [Action::Dial { .. }]));
+    crowd.step(Input::Want { interest: CoreId::Streams, peer, addrs: Vec::new() });
+    assert!(matches!(crowd.step(Input::Timeout)[..], [Output::Dial { .. }]));
     assert_eq!(closed(&crowd.up(limit + 1, Side::Dialer)), None, "our own dial");
     // Closing one connection makes room for exactly one more.
-    crowd.step(Event::LinkDown { link: LinkId(7), reason: DownReason::Lost });
-    assert!(crowd.admit(limit + 2).iter().any(|a| matches!(a, Action::Connected { .. })));
+    crowd.step(Input::LinkDown { link: LinkId(7), reason: DownReason::Lost });
+    assert!(crowd.admit(limit + 2).iter().any(|a| matches!(a, Output::Connected { .. })));
     assert_eq!(closed(&crowd.up(limit + 3, Side::Listener)), None);
     assert_eq!(closed(&crowd.up(limit + 4, Side::Listener)), Some(CloseCode::BUSY));
 }
@@ -221,7 +219,7 @@ fn link_10_links_are_limited() {
         assert_eq!(closed(&crowd.admit(n)), None, "{n}");
     }
     assert_eq!(closed(&crowd.admit(5_000)), Some(CloseCode::BUSY));
-    crowd.step(Event::LinkDown { link: LinkId(3), reason: DownReason::Lost });
+    crowd.step(Input::LinkDown { link: LinkId(3), reason: DownReason::Lost });
     assert_eq!(closed(&crowd.admit(5_001)), None);
 }
 
@@ -229,9 +227,9 @@ fn link_10_links_are_limited() {
 fn link_10_channels_are_limited() {
     let mut crowd = Crowd::new();
     crowd.admit(0);
-    let up = |n| Event::ChannelUp { link: LinkId(0), channel: ChannelId::driver(10 + n) };
+    let up = |n| Input::ChannelUp { link: LinkId(0), channel: ChannelId::driver(10 + n) };
     let name =
-        |n| Event::Data { channel: ChannelId::driver(10 + n), chunk: Bytes::from_static(&[2]) };
+        |n| Input::Data { channel: ChannelId::driver(10 + n), chunk: Bytes::from_static(&[2]) };
     // Only a few channels may be open without having sent their protocol byte.
     let unnamed = limits::UNNAMED_CHANNELS_PER_LINK as u64;
     for n in 0..unnamed {
@@ -247,7 +245,7 @@ fn link_10_channels_are_limited() {
     }
     assert_eq!(closed(&crowd.step(up(100_000))), Some(CloseCode::BUSY));
     let channel = ChannelId::driver(10);
-    crowd.step(Event::ChannelDown { channel, reason: DownReason::Finished });
+    crowd.step(Input::ChannelDown { channel, reason: DownReason::Finished });
     assert_eq!(closed(&crowd.step(up(100_001))), None);
 }
 
@@ -258,7 +256,7 @@ fn link_15_limits_change_while_links_are_there() {
     let mut crowd = Crowd::new();
     (0..8).for_each(|n| assert_eq!(closed(&crowd.admit(n)), None));
     (100..108).for_each(|n| assert_eq!(closed(&crowd.up(n, Side::Listener)), None));
-    let up = |n: u64| Event::ChannelUp { link: LinkId(0), channel: ChannelId::driver(1_000 + n) };
+    let up = |n: u64| Input::ChannelUp { link: LinkId(0), channel: ChannelId::driver(1_000 + n) };
     (0..4).for_each(|n| assert_eq!(closed(&crowd.step(up(n))), None));
 
     let few = LinkLimits {
@@ -268,25 +266,25 @@ fn link_15_limits_change_while_links_are_there() {
         handshake_timeout: Duration::from_secs(1),
         ..LinkLimits::default()
     };
-    assert!(crowd.step(Event::Limits(few)).is_empty(), "nobody is put out");
+    assert!(crowd.step(Input::Limits(few)).is_empty(), "nobody is put out");
     assert_eq!(closed(&crowd.step(up(4))), Some(CloseCode::BUSY));
     assert_eq!(closed(&crowd.up(108, Side::Listener)), Some(CloseCode::BUSY));
-    crowd.step(Event::Limits(LinkLimits { handshakes: 100, ..few }));
+    crowd.step(Input::Limits(LinkLimits { handshakes: 100, ..few }));
     assert_eq!(closed(&crowd.admit(9)), Some(CloseCode::BUSY), "no more links");
     assert_eq!(closed(&crowd.up(109, Side::Listener)), None);
     assert_eq!(crowd.core.paths().len(), 8);
 
     // Earlier handshakes keep their original timeout.
     crowd.now = crowd.now + Duration::from_secs(2);
-    let late = crowd.step(Event::Timeout);
-    let refused = |action: &Action| match action {
-        Action::CloseLink { link, code } => Some((link.0, *code)),
+    let late = crowd.step(Input::Timeout);
+    let refused = |action: &Output| match action {
+        Output::CloseLink { link, code } => Some((link.0, *code)),
         _ => None,
     };
     let late: Vec<_> = late.iter().filter_map(refused).collect();
     assert_eq!(late, [(109, CloseCode::TIMEOUT)]);
 
-    crowd.step(Event::Limits(LinkLimits::default()));
+    crowd.step(Input::Limits(LinkLimits::default()));
     assert_eq!(closed(&crowd.admit(10)), None);
     assert_eq!(closed(&crowd.step(up(5))), None);
 }
@@ -297,14 +295,14 @@ fn link_15_limits_change_while_links_are_there() {
 fn link_15_large_hellos_may_be_refused() {
     for (bytes, expected) in [(1_024, None), (1_025, Some(CloseCode::NOT_ADMITTED))] {
         let mut bench = Bench::new();
-        bench.step(Event::Limits(LinkLimits { hello_bytes: 1_024, ..LinkLimits::default() }));
+        bench.step(Input::Limits(LinkLimits { hello_bytes: 1_024, ..LinkLimits::default() }));
         bench.run("up 1 x listener");
         bench.run("channel 1 3 data=01");
         let mut chunk = frame(HELLO, &[]).to_vec();
         chunk[1..].copy_from_slice(&u32::to_be_bytes(bytes));
-        let actions = bench.step(Event::Data { channel: ChannelId(3), chunk: chunk.into() });
+        let actions = bench.step(Input::Data { channel: ChannelId(3), chunk: chunk.into() });
         assert_eq!(closed(&actions), expected, "{bytes}");
-        let violation = actions.iter().any(|a| matches!(a, Action::Count(Counter::Violation)));
+        let violation = actions.iter().any(|a| matches!(a, Output::Count(Counter::Violation)));
         assert!(!violation);
     }
 }
@@ -312,31 +310,31 @@ fn link_15_large_hellos_may_be_refused() {
 /// Every refusal is counted once, under the code that is sent to the peer.
 #[test]
 fn link_15_refusals_are_counted_by_code() {
-    let counted = |actions: &[Action]| {
+    let counted = |actions: &[Output]| {
         let mut codes = actions.iter().filter_map(|action| match action {
-            Action::Count(Counter::Refused(code)) => Some(*code),
+            Output::Count(Counter::Refused(code)) => Some(*code),
             _ => None,
         });
         (codes.next(), codes.next())
     };
     let mut crowd = Crowd::new();
-    crowd.step(Event::Limits(LinkLimits { links: 1, handshakes: 1, ..LinkLimits::default() }));
+    crowd.step(Input::Limits(LinkLimits { links: 1, handshakes: 1, ..LinkLimits::default() }));
     assert_eq!(counted(&crowd.admit(0)), (None, None));
     assert_eq!(counted(&crowd.admit(1)), (Some(CloseCode::BUSY), None));
     assert_eq!(counted(&crowd.up(2, Side::Listener)), (None, None));
     assert_eq!(counted(&crowd.up(3, Side::Listener)), (Some(CloseCode::BUSY), None));
     crowd.now = crowd.now + limits::HANDSHAKE_TIMEOUT;
-    assert_eq!(counted(&crowd.step(Event::Timeout)), (Some(CloseCode::TIMEOUT), None));
+    assert_eq!(counted(&crowd.step(Input::Timeout)), (Some(CloseCode::TIMEOUT), None));
     crowd.up(4, Side::Listener);
     let (link, channel) = (LinkId(4), ChannelId::driver(4));
-    crowd.step(Event::ChannelUp { link, channel });
+    crowd.step(Input::ChannelUp { link, channel });
     let chunk = Bytes::from_static(&[9]);
-    let nonsense = crowd.step(Event::Data { channel, chunk });
+    let nonsense = crowd.step(Input::Data { channel, chunk });
     assert_eq!(counted(&nonsense), (Some(CloseCode::PROTOCOL_VIOLATION), None));
     // On an admitted link, the same close counts as a violation instead of a refusal.
     let (link, code) = (LinkId(0), CloseCode::PROTOCOL_VIOLATION);
-    let found = crowd.step(Event::CloseLink { link, code });
-    assert!(matches!(found[0], Action::Count(Counter::Violation)));
+    let found = crowd.step(Input::CloseLink { link, code });
+    assert!(matches!(found[0], Output::Count(Counter::Violation)));
     assert_eq!((counted(&found), closed(&found)), ((None, None), Some(code)));
 }
 
@@ -346,29 +344,29 @@ fn link_15_refusals_are_counted_by_code() {
 fn link_17_invented_peers_do_not_delay_those_we_know() {
     let mut crowd = Crowd::new();
     crowd.admit(0);
-    let interest = Interest::Discovery;
+    let interest = CoreId::Discovery;
     for n in 1..10_000 {
-        crowd.step(Event::Want { interest, peer: stranger(n).id(), addrs: Vec::new() });
+        crowd.step(Input::Want { interest, peer: stranger(n).id(), addrs: Vec::new() });
     }
-    let first = crowd.step(Event::Timeout);
+    let first = crowd.step(Input::Timeout);
     assert_eq!(first.len(), limits::STRANGER_DIALS);
     assert_eq!(crowd.core.deadline(), None, "waiting for peers needs no timer");
     let known = stranger(0).id();
-    crowd.step(Event::Want { interest: Interest::Streams, peer: known, addrs: Vec::new() });
-    crowd.step(Event::LinkDown { link: LinkId(0), reason: DownReason::Lost });
+    crowd.step(Input::Want { interest: CoreId::Streams, peer: known, addrs: Vec::new() });
+    crowd.step(Input::LinkDown { link: LinkId(0), reason: DownReason::Lost });
     crowd.now = crowd.core.deadline().expect("its next dial");
-    let again = crowd.step(Event::Timeout);
-    assert!(matches!(again[..], [Action::Dial { peer, .. }] if peer == known), "{again:?}");
+    let again = crowd.step(Input::Timeout);
+    assert!(matches!(again[..], [Output::Dial { peer, .. }] if peer == known), "{again:?}");
     // Nor do they delay a peer that the application asks for.
     let named = stranger(20_000).id();
     let addrs = vec![([127, 0, 0, 1], 9).into()];
-    crowd.step(Event::Want { interest, peer: named, addrs });
-    let asked = crowd.step(Event::Timeout);
-    assert!(matches!(asked[..], [Action::Dial { peer, .. }] if peer == named), "{asked:?}");
+    crowd.step(Input::Want { interest, peer: named, addrs });
+    let asked = crowd.step(Input::Timeout);
+    assert!(matches!(asked[..], [Output::Dial { peer, .. }] if peer == named), "{asked:?}");
     // Each finished dial lets the next one start, in order.
-    let Action::Dial { peer, .. } = first[0] else { panic!() };
-    let next = crowd.step(Event::DialFailed { peer, reason: DialError::Timeout });
-    let dials = next.iter().filter(|action| matches!(action, Action::Dial { .. })).count();
+    let Output::Dial { peer, .. } = first[0] else { panic!() };
+    let next = crowd.step(Input::DialFailed { peer, reason: DialError::Timeout });
+    let dials = next.iter().filter(|action| matches!(action, Output::Dial { .. })).count();
     assert_eq!(dials, 1);
 }
 
@@ -376,19 +374,19 @@ fn link_17_invented_peers_do_not_delay_those_we_know() {
 fn link_10_dials_wait_their_turn() {
     let mut crowd = Crowd::new();
     let all = 2 * limits::DIALS;
-    let interest = Interest::Discovery;
+    let interest = CoreId::Discovery;
     for n in 0..all as u64 {
         let addrs = vec![([127, 0, 0, 1], 9).into()];
-        crowd.step(Event::Want { interest, peer: stranger(n).id(), addrs });
+        crowd.step(Input::Want { interest, peer: stranger(n).id(), addrs });
     }
-    let mut running: VecDeque<_> = crowd.step(Event::Timeout).into();
+    let mut running: VecDeque<_> = crowd.step(Input::Timeout).into();
     assert_eq!(running.len(), limits::DIALS);
     let mut dialled = 0;
     while let Some(action) = running.pop_front() {
-        let Action::Dial { peer, .. } = action else { panic!("{action:?}") };
+        let Output::Dial { peer, .. } = action else { panic!("{action:?}") };
         dialled += 1;
-        crowd.step(Event::Unwant { interest, peer });
-        running.extend(crowd.step(Event::DialFailed { peer, reason: DialError::Timeout }));
+        crowd.step(Input::Unwant { interest, peer });
+        running.extend(crowd.step(Input::DialFailed { peer, reason: DialError::Timeout }));
         assert!(running.len() <= limits::DIALS);
     }
     assert_eq!((dialled, crowd.core.deadline()), (all, None));

@@ -16,7 +16,7 @@ use mosaik_proto::{
     links::{DialError, DownReason},
     node::{Action, Event, Output},
     rng::Rng,
-    streams::{ConsumerConfig, ProducerConfig, Report, Request},
+    streams::{ConsumerConfig, ProducerConfig},
     time::{Instant, Now},
     wire::CloseCode,
 };
@@ -44,7 +44,8 @@ impl World {
     fn step(&mut self, end: usize, event: Event) {
         let mut out = Outbox::new();
         self.nodes.cores[end].handle(clock(self.nodes.now), event, &mut out);
-        for action in out.drain() {
+        for output in out.drain() {
+            let Output::Action(action) = output else { continue };
             self.nodes.execute(end, &action);
             self.trace.push((end, format!("{action:?}")));
             self.actions.push((end, action));
@@ -155,34 +156,6 @@ fn node_03_the_same_events_give_the_same_actions() {
     for seed in 0..size::count(5) as u8 {
         assert_eq!(run(seed), run(seed), "seed {seed}");
     }
-}
-
-/// The output API yields the same actions as the action API, plus reports.
-#[test]
-fn outputs_are_actions_and_reports() {
-    let mut worlds = [World::new(1), World::new(1)];
-    let (now, producer) = (clock(Instant::ZERO), ProducerId(1));
-    let config = ProducerConfig::new(StreamId::from("s"));
-    let mut reports = Vec::new();
-    for event in [
-        Event::OpenProducer { producer, config },
-        Event::Streams(Request::Await { producer, upto: 0 }),
-        Event::CloseProducer(producer),
-    ] {
-        let (mut actions, mut outputs) = (Outbox::new(), Outbox::new());
-        worlds[0].nodes.cores[0].handle(now, event.clone(), &mut actions);
-        worlds[1].nodes.cores[0].step(now, event, &mut outputs);
-        let mut told = Vec::new();
-        for output in outputs.drain() {
-            match output {
-                Output::Action(action) => told.push(format!("{action:?}")),
-                Output::Streams(report) => reports.push(report),
-                other => panic!("{other:?}"),
-            }
-        }
-        assert_eq!(told, actions.drain().map(|a| format!("{a:?}")).collect::<Vec<_>>());
-    }
-    assert_eq!(reports, [Report::Arrived { producer, upto: 0 }]);
 }
 
 /// LINK-13: a node tolerates late, early and stale events, and clocks that go backwards.

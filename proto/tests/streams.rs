@@ -27,7 +27,7 @@ use mosaik_proto::{
     ids::{ChannelId, ConsumerId, ProducerId, StreamId, SubscriptionId},
     links::DownReason,
     rng::Rng,
-    streams::{Action, Condition, Event, ProducerConfig, Replay, item},
+    streams::{Condition, Input, Output, ProducerConfig, Replay, item},
     wire::{self, CloseCode},
 };
 
@@ -40,22 +40,22 @@ fn after(commands: &[&str]) -> Bench {
     bench
 }
 
-fn data(channel: u64, chunk: Bytes) -> Event {
-    Event::Data { channel: ChannelId(channel), chunk }
+fn data(channel: u64, chunk: Bytes) -> Input {
+    Input::Data { channel: ChannelId(channel), chunk }
 }
 
-fn closed(actions: &[Action]) -> Option<CloseCode> {
+fn closed(actions: &[Output]) -> Option<CloseCode> {
     actions.iter().find_map(|action| match action {
-        Action::Close { code, .. } => Some(*code),
+        Output::Close { code, .. } => Some(*code),
         _ => None,
     })
 }
 
 /// Returns the channel, first sequence number, count and batch of each `ITEMS` frame in these
 /// actions.
-fn sent(actions: &[Action]) -> Vec<(ChannelId, u64, u32, Bytes)> {
+fn sent(actions: &[Output]) -> Vec<(ChannelId, u64, u32, Bytes)> {
     let writes = actions.iter().filter_map(|action| match action {
-        Action::Write { channel, head, body } if head.as_slice()[0] == ITEMS => {
+        Output::Write { channel, head, body } if head.as_slice()[0] == ITEMS => {
             let payload = [&head.as_slice()[5..], body].concat().into();
             let (first, count, _) = read_items(&payload);
             Some((*channel, first, count, body.clone()))
@@ -77,7 +77,7 @@ fn str_14_all_subscribers_share_one_body() {
     }
     let data = batch(3, 1_000);
     let (producer, payload) = (ProducerId(1), 3_000);
-    let actions = bench.step(Event::Offer { producer, items: 3, payload, data: data.clone() });
+    let actions = bench.step(Input::Offer { producer, items: 3, payload, data: data.clone() });
     let sent = sent(&actions);
     assert_eq!(sent.len(), 20);
     assert!(sent.iter().all(|(.., body)| body.as_ptr() == data.as_ptr() && *body == data));
@@ -87,7 +87,7 @@ fn str_14_all_subscribers_share_one_body() {
     bench.run("subscribe 101 s window=1/100000");
     let data = batch(2, 1_000);
     let payload = 2_000;
-    let actions = bench.step(Event::Offer { producer, items: 2, payload, data: data.clone() });
+    let actions = bench.step(Input::Offer { producer, items: 2, payload, data: data.clone() });
     let part = self::sent(&actions).into_iter().find(|(channel, ..)| channel.0 == 101).unwrap();
     assert_eq!((part.3.as_ptr(), part.3.len()), (data.as_ptr(), 1_002));
 }
@@ -299,16 +299,16 @@ fn link_13_events_for_what_is_gone_are_ignored() {
     let (consumer, producer) = (ConsumerId(9), ProducerId(9));
     let subscription = SubscriptionId(9);
     for event in [
-        Event::Timeout,
-        Event::ChannelDown { channel, reason },
-        Event::Drained { channel, bytes: 7 },
-        Event::Data { channel, chunk: Bytes::from_static(b"123") },
-        Event::CloseProducer(producer),
-        Event::CloseConsumer(consumer),
-        Event::Consumed { consumer, subscription, items: 7, bytes: u64::MAX },
-        Event::PeerChanged(common::id("b")),
-        Event::Disconnected { peer: common::id("b"), link: mosaik_proto::ids::LinkId(1) },
-        Event::Shutdown,
+        Input::Timeout,
+        Input::ChannelDown { channel, reason },
+        Input::Drained { channel, bytes: 7 },
+        Input::Data { channel, chunk: Bytes::from_static(b"123") },
+        Input::CloseProducer(producer),
+        Input::CloseConsumer(consumer),
+        Input::Consumed { consumer, subscription, items: 7, bytes: u64::MAX },
+        Input::PeerChanged(common::id("b")),
+        Input::Disconnected { peer: common::id("b"), link: mosaik_proto::ids::LinkId(1) },
+        Input::Shutdown,
     ] {
         assert_eq!(bench.shown(event), [""; 0]);
     }
@@ -344,7 +344,7 @@ fn a_changed_peer_is_looked_at_by_its_own_producers_only() {
             looks.fetch_add(1, Relaxed);
             true
         });
-        bench.step(Event::OpenProducer { producer: ProducerId(n), config });
+        bench.step(Input::OpenProducer { producer: ProducerId(n), config });
         bench.run(&format!("accept b {}", 2 * n + 1));
         bench.step(data(2 * n + 1, subscription(&stream)));
     }

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use mosaik_proto::{
-    Core, NetworkId, Outbox, PeerId,
+    Core, CoreId, NetworkId, Outbox, PeerId,
     discovery::{Catalog, SignedPeerEntry},
     ids::{ChannelId, LinkId, Side},
-    links::{Action, Counter, DialError, Env, Event, Interest, Links},
+    links::{Counter, DialError, Env, Input, LinksCore, Output},
     rng::Rng,
     time::{Instant, Now},
     wire::{self, FrameReader, PROTOCOL_VERSION, Protocol, header},
@@ -34,8 +34,15 @@ pub(crate) fn frame(kind: u8, payload: &[u8]) -> Bytes {
     [&header(kind, payload.len() as u32)[..], payload].concat().into()
 }
 
+/// Returns a step's outputs without the hints on keep-alives and refusals, which `cores` checks.
+pub(crate) fn connection_outputs(mut out: Outbox<Output>) -> Vec<Output> {
+    let is_hint =
+        |output: &Output| matches!(output, Output::KeepAlive(..) | Output::RefusalsChanged);
+    out.drain().filter(|output| !is_hint(output)).collect()
+}
+
 pub(crate) struct Bench {
-    pub(crate) core: Links,
+    pub(crate) core: LinksCore,
     pub(crate) now: Now,
     catalog: Catalog,
     links: BTreeMap<LinkId, Held>,
@@ -64,7 +71,7 @@ impl Bench {
 
     pub(crate) fn of(me: &str, seed: [u8; 32]) -> Self {
         let mut bench = Self {
-            core: Links::new(network(), id(me), Rng::new(seed)),
+            core: LinksCore::new(network(), id(me), Rng::new(seed)),
             now: clock(Instant::ZERO),
             catalog: Catalog::new(network(), id(me)),
             links: BTreeMap::new(),
@@ -73,7 +80,7 @@ impl Bench {
             named: BTreeMap::new(),
             connected: BTreeMap::new(),
         };
-        bench.step(Event::Local(entry(me)));
+        bench.step(Input::Local(entry(me)));
         bench
     }
 
@@ -97,21 +104,21 @@ impl Bench {
     }
 
     /// Translates a transcript command into events for the core.
-    fn events(&mut self, verb: &str, args: &Args<'_>) -> Vec<Event> {
+    fn events(&mut self, verb: &str, args: &Args<'_>) -> Vec<Input> {
         match verb {
             "up" => vec![self.up(args)],
             "drop" => {
                 let link = LinkId(args.read(0));
                 self.links.get_mut(&link).unwrap().up = false;
-                vec![Event::LinkDown { link, reason: args.reason(1) }]
+                vec![Input::LinkDown { link, reason: args.reason(1) }]
             }
             "rtt" => {
-                vec![Event::LinkRtt { link: LinkId(args.read(0)), rtt: duration(args.word(1)) }]
+                vec![Input::LinkRtt { link: LinkId(args.read(0)), rtt: duration(args.word(1)) }]
             }
             "fail" => {
                 let reason =
                     args.key("closed").map_or(DialError::Timeout, |c| DialError::Closed(code(c)));
-                vec![Event::DialFailed { peer: id(args.word(0)), reason }]
+                vec![Input::DialFailed { peer: id(args.word(0)), reason }]
             }
             "hello" => self.hello(args),
             "ready" => self.control(
@@ -126,46 +133,46 @@ impl Bench {
             "channel" => {
                 let (link, channel) = (LinkId(args.read(0)), ChannelId(args.read(1)));
                 self.channels.insert(channel, (link, None));
-                let mut events = vec![Event::ChannelUp { link, channel }];
+                let mut events = vec![Input::ChannelUp { link, channel }];
                 events.extend(
-                    args.key("data").map(|data| Event::Data { channel, chunk: hex(data).into() }),
+                    args.key("data").map(|data| Input::Data { channel, chunk: hex(data).into() }),
                 );
                 events
             }
             "deliver" => {
-                vec![Event::Data {
+                vec![Input::Data {
                     channel: ChannelId(args.read(0)),
                     chunk: hex(args.word(1)).into(),
                 }]
             }
             "drained" => {
-                vec![Event::Drained { channel: ChannelId(args.read(0)), bytes: args.read(1) }]
+                vec![Input::Drained { channel: ChannelId(args.read(0)), bytes: args.read(1) }]
             }
             "down" => {
                 let channel = ChannelId(args.read(0));
                 self.channels.remove(&channel);
-                vec![Event::ChannelDown { channel, reason: args.reason(1) }]
+                vec![Input::ChannelDown { channel, reason: args.reason(1) }]
             }
             _ => vec![sibling(verb, args)],
         }
     }
 
-    fn up(&mut self, args: &Args<'_>) -> Event {
+    fn up(&mut self, args: &Args<'_>) -> Input {
         let side = if args.has("dialer") { Side::Dialer } else { Side::Listener };
         let mut event = self.link_up(LinkId(args.read(0)), args.word(1), side);
-        if let (Event::LinkUp { rtt, .. }, Some(other)) = (&mut event, args.key("rtt")) {
+        if let (Input::LinkUp { rtt, .. }, Some(other)) = (&mut event, args.key("rtt")) {
             *rtt = duration(other);
         }
         event
     }
 
     /// Registers a new link in the simulated transport, and returns the event that reports it.
-    pub(crate) fn link_up(&mut self, link: LinkId, peer: &str, side: Side) -> Event {
+    pub(crate) fn link_up(&mut self, link: LinkId, peer: &str, side: Side) -> Input {
         let peer = id(peer);
         let held = Held { peer, side, control: None, up: true };
         assert!(self.links.insert(link, held).is_none(), "a link is named once");
         let binding = [link.0 as u8; 32];
-        Event::LinkUp { link, peer, side, rtt: Duration::from_millis(10), binding }
+        Input::LinkUp { link, peer, side, rtt: Duration::from_millis(10), binding }
     }
 
     /// Registers a channel that the peer opened in the simulated transport.
@@ -180,7 +187,7 @@ impl Bench {
 
     /// Builds the events for the command `hello LINK SERIAL [version=…] [network=…]
     /// [inside=NETWORK] [of=PEER] [by=PEER] [since=…]`.
-    fn hello(&mut self, args: &Args<'_>) -> Vec<Event> {
+    fn hello(&mut self, args: &Args<'_>) -> Vec<Input> {
         let link = LinkId(args.read(0));
         let peer = name(&self.links[&link].peer);
         let network = args.key("network").map_or_else(network, NetworkId::from);
@@ -204,15 +211,15 @@ impl Bench {
     }
 
     /// Returns the events that deliver bytes on a link's control channel, opening it if necessary.
-    fn control(&mut self, link: LinkId, bytes: Bytes) -> Vec<Event> {
+    fn control(&mut self, link: LinkId, bytes: Bytes) -> Vec<Input> {
         let held = self.links.get_mut(&link).unwrap();
         if let Some(channel) = held.control {
-            return vec![Event::Data { channel, chunk: bytes }];
+            return vec![Input::Data { channel, chunk: bytes }];
         }
         let channel = ChannelId::driver(1_000 + link.0);
         held.control = Some(channel);
         let chunk = [&[Protocol::Control as u8], &bytes[..]].concat().into();
-        vec![Event::ChannelUp { link, channel }, Event::Data { channel, chunk }]
+        vec![Input::ChannelUp { link, channel }, Input::Data { channel, chunk }]
     }
 
     /// Advances virtual time, and fires each of the core's timers on the way.
@@ -221,7 +228,7 @@ impl Bench {
         let mut shown = Vec::new();
         while let Some(at) = self.core.deadline().filter(|at| *at <= end) {
             self.now = clock(at.max(self.now.mono));
-            let done = self.shown(Event::Timeout);
+            let done = self.shown(Input::Timeout);
             assert!(self.core.deadline().is_none_or(|next| next > at), "a timeout makes progress");
             let at = self.now.mono.as_millis();
             shown.extend(done.into_iter().map(|line| format!("{at}ms {line}")));
@@ -240,17 +247,17 @@ impl Bench {
     }
 
     /// Handles one event and formats the resulting actions as transcript lines.
-    pub(crate) fn shown(&mut self, event: Event) -> Vec<String> {
+    pub(crate) fn shown(&mut self, event: Input) -> Vec<String> {
         let actions = self.step(event);
         actions.iter().map(|action| self.show(action)).collect()
     }
 
     /// Handles one event, checks the link invariants, and returns the actions.
-    pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
+    pub(crate) fn step(&mut self, event: Input) -> Vec<Output> {
         let mut out = Outbox::new();
         let env = Env { now: self.now, catalog: &self.catalog };
         self.core.handle(env, event, &mut out);
-        let actions: Vec<_> = out.drain().collect();
+        let actions = connection_outputs(out);
         for action in &actions {
             self.watch(action);
         }
@@ -261,7 +268,7 @@ impl Bench {
     }
 
     /// Checks an action against INV-LINK-2 and INV-LINK-3, on which the other cores rely.
-    fn watch(&mut self, action: &Action) {
+    fn watch(&mut self, action: &Output) {
         let known = |channel: &ChannelId| {
             let (link, protocol) = self.channels[channel];
             let owned = matches!(protocol, Some(Protocol::Stream | Protocol::Group));
@@ -269,18 +276,18 @@ impl Bench {
             assert!(self.connected.values().any(|known| *known == link), "INV-LINK-3: {link:?}");
         };
         match action {
-            Action::Connected { peer, link, entry, .. } => {
+            Output::Connected { peer, link, entry, .. } => {
                 assert_eq!(entry.id(), *peer);
                 assert_eq!(self.connected.insert(*peer, *link), None, "INV-LINK-1");
             }
-            Action::Disconnected { peer, link, .. } => {
+            Output::Disconnected { peer, link, .. } => {
                 assert_eq!(self.connected.remove(peer), Some(*link), "INV-LINK-2");
                 let left = self.channels.values().find(|(of, name)| {
                     of == link && name.is_some_and(|is| is != Protocol::Control)
                 });
                 assert_eq!(left, None, "INV-LINK-2: channels end first");
             }
-            Action::OpenChannel { link, channel, protocol } => {
+            Output::OpenChannel { link, channel, protocol } => {
                 self.unnamed.insert(*channel);
                 self.named.insert(*channel, *protocol);
                 self.channels.insert(*channel, (*link, Some(*protocol)));
@@ -288,77 +295,79 @@ impl Bench {
                     self.links.get_mut(link).unwrap().control = Some(*channel);
                 }
             }
-            Action::Accepted { channel, protocol, .. } => {
+            Output::Accepted { channel, protocol, .. } => {
                 self.channels.get_mut(channel).unwrap().1 = Some(*protocol);
                 self.named.insert(*channel, *protocol);
             }
-            Action::Data { channel, .. } | Action::Drained { channel, .. } => known(channel),
-            Action::Control { link, .. } => {
+            Output::Data { channel, .. } | Output::Drained { channel, .. } => known(channel),
+            Output::Control { link, .. } => {
                 assert!(self.connected.values().any(|known| known == link), "INV-LINK-3");
             }
-            Action::ChannelDown { channel, .. } | Action::CloseChannel { channel, .. } => {
+            Output::ChannelDown { channel, .. } | Output::CloseChannel { channel, .. } => {
                 self.channels.remove(channel);
             }
-            Action::CloseLink { link, .. } => {
+            Output::CloseLink { link, .. } => {
                 let held = self.links.get_mut(link).unwrap();
                 assert!(held.up, "a link is closed once");
                 held.up = false;
             }
-            Action::Dial { .. }
-            | Action::Write { .. }
-            | Action::Unreachable { .. }
-            | Action::ControlDrained { .. }
-            | Action::Path { .. }
-            | Action::Count(_) => {}
+            Output::Dial { .. }
+            | Output::Write { .. }
+            | Output::Unreachable { .. }
+            | Output::ControlDrained { .. }
+            | Output::Path { .. }
+            | Output::Count(_) => {}
+            other => panic!("unexpected {other:?}"),
         }
     }
 
-    fn show(&mut self, action: &Action) -> String {
+    fn show(&mut self, action: &Output) -> String {
         match action {
-            Action::Dial { peer, addrs } => {
+            Output::Dial { peer, addrs } => {
                 let addrs: Vec<_> = addrs.iter().map(ToString::to_string).collect();
                 format!("dial {} {}", name(peer), addrs.join(" ")).trim_end().to_owned()
             }
-            Action::OpenChannel { link, channel, protocol } => {
+            Output::OpenChannel { link, channel, protocol } => {
                 format!("open {channel:?} on {link:?} for {protocol:?}")
             }
-            Action::Write { channel, head, body } => {
+            Output::Write { channel, head, body } => {
                 let bytes = [head.as_slice(), body].concat();
                 format!("write {channel:?}: {}", self.show_bytes(*channel, bytes))
             }
-            Action::CloseChannel { channel, code } => {
+            Output::CloseChannel { channel, code } => {
                 format!("end {channel:?} {}", code_name(*code))
             }
-            Action::CloseLink { link, code } => format!("close {link:?} {}", code_name(*code)),
-            Action::Connected { peer, link, side, .. } => {
+            Output::CloseLink { link, code } => format!("close {link:?} {}", code_name(*code)),
+            Output::Connected { peer, link, side, .. } => {
                 format!("connected {} {link:?} {}", name(peer), show_side(*side))
             }
-            Action::Disconnected { peer, link, reason } => {
+            Output::Disconnected { peer, link, reason } => {
                 format!("disconnected {} {link:?} {}", name(peer), show_reason(*reason))
             }
-            Action::Unreachable { peer, foreign } => {
+            Output::Unreachable { peer, foreign } => {
                 format!("unreachable {}{}", name(peer), if *foreign { ", foreign" } else { "" })
             }
-            Action::Control { peer, kind, payload, .. } => {
+            Output::Control { peer, kind, payload, .. } => {
                 format!("control from {}: kind {kind}, {} B", name(peer), payload.len())
             }
-            Action::ControlDrained { link, bytes } => {
+            Output::ControlDrained { link, bytes } => {
                 format!("control of {link:?} drained {bytes}")
             }
-            Action::Accepted { peer, channel, protocol } => {
+            Output::Accepted { peer, channel, protocol } => {
                 format!("accepted {channel:?} from {} for {protocol:?}", name(peer))
             }
-            Action::Data { channel, chunk, .. } => format!("data {channel:?}: {} B", chunk.len()),
-            Action::Drained { channel, bytes, .. } => format!("drained {channel:?} {bytes}"),
-            Action::ChannelDown { channel, reason, .. } => {
+            Output::Data { channel, chunk, .. } => format!("data {channel:?}: {} B", chunk.len()),
+            Output::Drained { channel, bytes, .. } => format!("drained {channel:?} {bytes}"),
+            Output::ChannelDown { channel, reason, .. } => {
                 format!("down {channel:?} {}", show_reason(*reason))
             }
-            Action::Path { peer, rtt } => match rtt {
+            Output::Path { peer, rtt } => match rtt {
                 Some(rtt) => format!("path {} {}ms", name(peer), rtt.as_millis()),
                 None => format!("path {} none", name(peer)),
             },
-            Action::Count(Counter::Refused(code)) => format!("count refused {}", code_name(*code)),
-            Action::Count(counter) => format!("count {counter:?}").to_lowercase(),
+            Output::Count(Counter::Refused(code)) => format!("count refused {}", code_name(*code)),
+            Output::Count(counter) => format!("count {counter:?}").to_lowercase(),
+            other => panic!("unexpected {other:?}"),
         }
     }
 
@@ -406,34 +415,33 @@ fn signed_bytes(of: &SignedPeerEntry) -> Vec<u8> {
 }
 
 /// Translates a command into a request that another core makes to the links core.
-fn sibling(verb: &str, args: &Args<'_>) -> Event {
+fn sibling(verb: &str, args: &Args<'_>) -> Input {
     match verb {
         "want" | "unwant" => {
-            let interest =
-                if args.has("streams") { Interest::Streams } else { Interest::Discovery };
+            let interest = if args.has("streams") { CoreId::Streams } else { CoreId::Discovery };
             let peer = id(args.word(0));
             if verb == "unwant" {
-                return Event::Unwant { interest, peer };
+                return Input::Unwant { interest, peer };
             }
             let addrs = args.read_key("addr").into_iter().collect();
-            Event::Want { interest, peer, addrs }
+            Input::Want { interest, peer, addrs }
         }
         "open" => {
             let (link, channel) = (LinkId(args.read(0)), ChannelId(args.read(1)));
-            Event::Open { link, channel, protocol: Protocol::Stream }
+            Input::Open { link, channel, protocol: Protocol::Stream }
         }
         "write" => {
             let head = wire::Head::new().with(&hex(args.word(1)));
-            Event::Write { channel: ChannelId(args.read(0)), head, body: Bytes::new() }
+            Input::Write { channel: ChannelId(args.read(0)), head, body: Bytes::new() }
         }
         "send" => {
             let payload = hex(args.word(2)).into();
-            Event::SendControl { link: LinkId(args.read(0)), kind: args.read(1), payload }
+            Input::SendControl { link: LinkId(args.read(0)), kind: args.read(1), payload }
         }
-        "end" => Event::CloseChannel { channel: ChannelId(args.read(0)), code: code(args.word(1)) },
-        "close" => Event::CloseLink { link: LinkId(args.read(0)), code: code(args.word(1)) },
-        "retire" => Event::RetireLink { link: LinkId(args.read(0)) },
-        "shutdown" => Event::Shutdown,
+        "end" => Input::CloseChannel { channel: ChannelId(args.read(0)), code: code(args.word(1)) },
+        "close" => Input::CloseLink { link: LinkId(args.read(0)), code: code(args.word(1)) },
+        "retire" => Input::RetireLink { link: LinkId(args.read(0)) },
+        "shutdown" => Input::Shutdown,
         _ => panic!("no verb `{verb}`"),
     }
 }

@@ -21,8 +21,8 @@ use mosaik_proto::{
     links::{DownReason, Path, Paths},
     rng::Rng,
     streams::{
-        Action, Change, ConsumerConfig, Counter, Criteria, Env, Event, Owner, Predicate,
-        ProducerConfig, Replay, Request, StreamKind, Streams, item,
+        Change, ConsumerConfig, Counter, Criteria, Env, Input, Output, Owner, Predicate,
+        ProducerConfig, Replay, Report, Request, StreamKind, StreamsCore, item,
     },
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     time::{Instant, Now, UnixMillis},
@@ -68,9 +68,9 @@ pub(crate) fn items(first: u64, count: u32, batch: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the event that offers a batch of `items` items of `size` bytes to a producer.
-pub(crate) fn offer(producer: u64, items: u32, size: usize) -> Event {
+pub(crate) fn offer(producer: u64, items: u32, size: usize) -> Input {
     let (payload, data) = (u64::from(items) * size as u64, batch(items, size));
-    Event::Offer { producer: ProducerId(producer), items, payload, data }
+    Input::Offer { producer: ProducerId(producer), items, payload, data }
 }
 
 pub(crate) fn batch(count: u32, size: usize) -> Bytes {
@@ -98,7 +98,7 @@ impl TicketValidator for Pass {
 }
 
 pub(crate) struct Bench {
-    pub(crate) core: Streams,
+    pub(crate) core: StreamsCore,
     pub(crate) now: Now,
     /// Added to the wall clock, in milliseconds.
     wall_offset: i64,
@@ -116,7 +116,9 @@ pub(crate) struct Bench {
     /// The next sequence number of each subscription of a consumer; `None` after a restart.
     expected: BTreeMap<SubscriptionId, Option<u64>>,
     listed: BTreeSet<(Owner, SubscriptionId)>,
-    recent: Vec<Action>,
+    recent: Vec<Output>,
+    /// The reports that no test or transcript has taken yet.
+    pub(crate) reports: Vec<Report>,
 }
 
 impl Bench {
@@ -126,7 +128,7 @@ impl Bench {
 
     pub(crate) fn of(me: &str, seed: [u8; 32]) -> Self {
         Self {
-            core: Streams::new(id(me), Rng::new(seed)),
+            core: StreamsCore::new(id(me), Rng::new(seed)),
             now: clock(Instant::ZERO),
             wall_offset: 0,
             catalog: Catalog::new(network(), id(me)),
@@ -140,6 +142,7 @@ impl Bench {
             expected: BTreeMap::new(),
             listed: BTreeSet::new(),
             recent: Vec::new(),
+            reports: Vec::new(),
         }
     }
 
@@ -150,7 +153,7 @@ impl Bench {
             "advance" => return self.advance(duration(args.word(0))),
             "jump" => {
                 self.wall_offset += args.read::<i64>(0) * 1_000;
-                return self.shown(Event::Timeout);
+                return self.shown(Input::Timeout);
             }
             "state" => return self.state(),
             "await" | "seal" | "undecodable" | "own" => return self.ask(request(verb, &args)),
@@ -161,7 +164,7 @@ impl Bench {
         events.into_iter().flat_map(|event| self.shown(event)).collect()
     }
 
-    fn events(&mut self, verb: &str, args: &Args<'_>) -> Vec<Event> {
+    fn events(&mut self, verb: &str, args: &Args<'_>) -> Vec<Input> {
         match verb {
             "producer" => vec![self.producer(args)],
             "consumer" => vec![self.consumer(args)],
@@ -171,13 +174,13 @@ impl Bench {
                 let (peer, link) = (id(args.word(0)), LinkId(args.read(1)));
                 let rtt = Duration::from_millis(10);
                 self.paths.set(peer, Some(Path { link, rtt, side: Side::Dialer }));
-                vec![Event::Connected { peer, link }]
+                vec![Input::Connected { peer, link }]
             }
             "drop" => self.lose(args),
             "accept" => {
                 let (peer, channel) = (id(args.word(0)), ChannelId(args.read(1)));
                 self.channels.insert(channel, peer);
-                vec![Event::Accepted { peer, channel }]
+                vec![Input::Accepted { peer, channel }]
             }
             "subscribe" => {
                 let window = args.key("window").map_or((8, 1_000), pair);
@@ -205,12 +208,12 @@ impl Bench {
             }
             "bytes" => vec![data(args, hex(args.word(1)).into())],
             "drained" => {
-                vec![Event::Drained { channel: ChannelId(args.read(0)), bytes: args.read(1) }]
+                vec![Input::Drained { channel: ChannelId(args.read(0)), bytes: args.read(1) }]
             }
             "down" => {
                 let channel = ChannelId(args.read(0));
                 self.forget(channel);
-                vec![Event::ChannelDown { channel, reason: args.reason(1) }]
+                vec![Input::ChannelDown { channel, reason: args.reason(1) }]
             }
             "offer" => {
                 let (producer, count) = (args.read(0), args.read(1));
@@ -220,13 +223,13 @@ impl Bench {
                 let (consumer, subscription) =
                     (ConsumerId(args.read(0)), SubscriptionId(args.read(1)));
                 let (items, bytes) = args.pair(2);
-                vec![Event::Consumed { consumer, subscription, items, bytes }]
+                vec![Input::Consumed { consumer, subscription, items, bytes }]
             }
             "close" if args.word(0) == "producer" => {
-                vec![Event::CloseProducer(ProducerId(args.read(1)))]
+                vec![Input::CloseProducer(ProducerId(args.read(1)))]
             }
-            "close" => vec![Event::CloseConsumer(ConsumerId(args.read(1)))],
-            "shutdown" => vec![Event::Shutdown],
+            "close" => vec![Input::CloseConsumer(ConsumerId(args.read(1)))],
+            "shutdown" => vec![Input::Shutdown],
             _ => panic!("no verb `{verb}`"),
         }
     }
@@ -239,7 +242,7 @@ impl Bench {
 
     /// Parses the command `producer ID STREAM [max=…] [lag=…] [tail=I/B] [require=TAG] [tickets]
     /// [online=…] [patient] [lossy] [undelivered]`.
-    fn producer(&mut self, args: &Args<'_>) -> Event {
+    fn producer(&mut self, args: &Args<'_>) -> Input {
         let mut config = ProducerConfig::new(self.stream(args.word(1)));
         config.max_consumers = args.read_key("max").unwrap_or(usize::MAX);
         config.lag_timeout = args.key("lag").map_or(config.lag_timeout, duration);
@@ -251,23 +254,23 @@ impl Bench {
         config.require = require(args);
         config.validators = validators(args);
         config.online_when = args.key("online").map_or(config.online_when, condition);
-        Event::OpenProducer { producer: ProducerId(args.read(0)), config }
+        Input::OpenProducer { producer: ProducerId(args.read(0)), config }
     }
 
     /// Parses the command `consumer ID STREAM [window=I/B] [require=TAG] [tickets] [online=…]
     /// [replay=N|all]`.
-    fn consumer(&mut self, args: &Args<'_>) -> Event {
+    fn consumer(&mut self, args: &Args<'_>) -> Input {
         let mut config = ConsumerConfig::new(self.stream(args.word(1)));
         config.replay = replay(args);
         (config.window_items, config.window_bytes) = args.key("window").map_or((8, 1_000), pair);
         config.require = require(args);
         config.validators = validators(args);
         config.online_when = args.key("online").map_or(config.online_when, condition);
-        Event::OpenConsumer { consumer: ConsumerId(args.read(0)), config }
+        Input::OpenConsumer { consumer: ConsumerId(args.read(0)), config }
     }
 
     /// Updates a peer's entry from `peer NAME [streams=…,…] [tag=…] [ticket=SECONDS] [old]`.
-    fn peer(&mut self, args: &Args<'_>) -> Vec<Event> {
+    fn peer(&mut self, args: &Args<'_>) -> Vec<Input> {
         let peer = args.word(0);
         let streams: Vec<_> =
             args.key("streams").iter().flat_map(|s| s.split(',')).map(|s| self.stream(s)).collect();
@@ -284,19 +287,19 @@ impl Bench {
             }
         });
         self.catalog.set(entry);
-        vec![Event::PeerChanged(id(peer))]
+        vec![Input::PeerChanged(id(peer))]
     }
 
-    fn gone(&mut self, peer: &str) -> Vec<Event> {
+    fn gone(&mut self, peer: &str) -> Vec<Input> {
         let rest: Vec<_> =
             self.catalog.signed_peers().filter(|e| e.id() != id(peer)).cloned().collect();
         self.catalog = Catalog::new(network(), id("m"));
         rest.into_iter().for_each(|entry| self.catalog.set(entry));
-        vec![Event::PeerChanged(id(peer))]
+        vec![Input::PeerChanged(id(peer))]
     }
 
     /// Returns the events for a lost link: first its channels close, then the link.
-    fn lose(&mut self, args: &Args<'_>) -> Vec<Event> {
+    fn lose(&mut self, args: &Args<'_>) -> Vec<Input> {
         let peer = id(args.word(0));
         let link = self.paths.get(&peer).expect("a link").link;
         self.paths.set(peer, None);
@@ -305,9 +308,9 @@ impl Bench {
         let mut events = Vec::new();
         for channel in lost {
             self.forget(channel);
-            events.push(Event::ChannelDown { channel, reason: args.reason(1) });
+            events.push(Input::ChannelDown { channel, reason: args.reason(1) });
         }
-        events.push(Event::Disconnected { peer, link });
+        events.push(Input::Disconnected { peer, link });
         events
     }
 
@@ -322,7 +325,7 @@ impl Bench {
         let mut shown = Vec::new();
         while let Some(at) = self.core.deadline().filter(|at| *at <= end) {
             self.now = clock(at.max(self.now.mono));
-            let done = self.shown(Event::Timeout);
+            let done = self.shown(Input::Timeout);
             assert!(self.core.deadline().is_none_or(|next| next > at), "a timeout makes progress");
             let at = self.now.mono.as_millis();
             shown.extend(done.into_iter().map(|line| format!("{at}ms {line}")));
@@ -338,17 +341,15 @@ impl Bench {
     }
 
     /// Handles one event and formats the resulting actions as transcript lines.
-    pub(crate) fn shown(&mut self, event: Event) -> Vec<String> {
+    pub(crate) fn shown(&mut self, event: Input) -> Vec<String> {
         let actions = self.step(event);
         self.all_shown(&actions)
     }
 
     /// Formats a step's actions, followed by the core's pending reports.
-    fn all_shown(&mut self, actions: &[Action]) -> Vec<String> {
+    fn all_shown(&mut self, actions: &[Output]) -> Vec<String> {
         let mut lines: Vec<_> = actions.iter().map(|action| self.show(action)).collect();
-        while let Some(report) = self.core.report() {
-            lines.push(show_report(report));
-        }
+        lines.extend(self.reports.drain(..).map(show_report));
         lines
     }
 
@@ -356,14 +357,14 @@ impl Bench {
     fn ask(&mut self, request: Request) -> Vec<String> {
         let mut out = Outbox::new();
         let env = Env { now: self.now, catalog: &self.catalog, paths: &self.paths };
-        self.core.request(env, request, &mut out);
+        self.core.handle(env, Input::Request(request), &mut out);
         let actions = self.done(out);
         self.all_shown(&actions)
     }
 
     /// Handles one event, checks the stream invariants, and returns the actions.
-    pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
-        if let Event::Offer { producer, items, data, .. } = &event {
+    pub(crate) fn step(&mut self, event: Input) -> Vec<Output> {
+        if let Input::Offer { producer, items, data, .. } = &event {
             let payload = item::Items::new(data.clone()).map(|item| item.unwrap().len() as u64);
             let (window, offered) = self.windows.get_mut(producer).unwrap();
             assert!(offered.0 < window.0 && offered.1 < window.1, "within the window");
@@ -378,8 +379,14 @@ impl Bench {
         self.done(out)
     }
 
-    fn done(&mut self, mut out: Outbox<Action>) -> Vec<Action> {
-        let actions: Vec<_> = out.drain().collect();
+    fn done(&mut self, mut out: Outbox<Output>) -> Vec<Output> {
+        let mut actions = Vec::new();
+        for output in out.drain() {
+            match output {
+                Output::Report(report) => self.reports.push(report),
+                action => actions.push(action),
+            }
+        }
         for action in &actions {
             self.watch(action);
         }
@@ -388,19 +395,19 @@ impl Bench {
     }
 
     /// All actions since the last call.
-    pub(crate) fn take(&mut self) -> Vec<Action> {
+    pub(crate) fn take(&mut self) -> Vec<Output> {
         core::mem::take(&mut self.recent)
     }
 
     /// Offers `count` items of `size` bytes.
-    pub(crate) fn step_offer(&mut self, producer: u64, count: u32, size: usize) -> Vec<Action> {
+    pub(crate) fn step_offer(&mut self, producer: u64, count: u32, size: usize) -> Vec<Output> {
         self.step(offer(producer, count, size))
     }
 
     /// Closes a channel from the peer's side.
     pub(crate) fn end(&mut self, channel: ChannelId, reason: DownReason) {
         self.forget(channel);
-        self.step(Event::ChannelDown { channel, reason });
+        self.step(Input::ChannelDown { channel, reason });
     }
 
     /// Returns the items and bytes left in a producer's window.
@@ -410,39 +417,40 @@ impl Bench {
     }
 
     /// Checks an action against the invariants that the driver and the links core rely on.
-    fn watch(&mut self, action: &Action) {
+    fn watch(&mut self, action: &Output) {
         match action {
-            Action::Want(peer) => assert!(self.wanted.insert(*peer), "wanted once"),
-            Action::Unwant(peer) => assert!(self.wanted.remove(peer), "not wanted"),
-            Action::Open { link, channel } => {
+            Output::Want(peer) => assert!(self.wanted.insert(*peer), "wanted once"),
+            Output::Unwant(peer) => assert!(self.wanted.remove(peer), "not wanted"),
+            Output::Open { link, channel } => {
                 let peer =
                     self.paths.iter().find(|(_, path)| path.link == *link).expect("a link").0;
                 self.channels.insert(*channel, *peer);
             }
-            Action::Write { channel, .. } => {
+            Output::Write { channel, .. } => {
                 assert!(self.channels.contains_key(channel), "INV-STR-3: {channel:?} is open");
             }
-            Action::Close { channel, .. } => {
+            Output::Close { channel, .. } => {
                 assert!(self.channels.contains_key(channel), "INV-STR-3: {channel:?} is open");
                 self.forget(*channel);
             }
-            Action::Window { producer, items, bytes } => {
+            Output::Window { producer, items, bytes } => {
                 let (window, _) = self.windows.entry(*producer).or_default();
                 assert!(*items >= window.0 && *bytes >= window.1, "a window is never taken back");
                 *window = (*items, *bytes);
             }
-            Action::Deliver(delivery) => {
+            Output::Deliver(delivery) => {
                 let next = delivery.first + u64::from(delivery.items);
                 let expected = self.expected.insert(delivery.subscription, Some(next)).flatten();
                 let first = expected.unwrap_or(delivery.first);
                 assert_eq!(delivery.first, first, "INV-STR-2");
                 assert_eq!(item::Items::new(delivery.data.clone()).count() as u32, delivery.items);
             }
-            Action::Publish(change) => self.watch_change(change),
-            Action::Undelivered { items, data, .. } => {
+            Output::Publish(change) => self.watch_change(change),
+            Output::Undelivered { items, data, .. } => {
                 assert_eq!(item::Items::new(data.clone()).count() as u32, *items);
             }
-            Action::Finished(_) | Action::Count(_) => {}
+            Output::Finished(_) | Output::Count(_) => {}
+            other => panic!("unexpected {other:?}"),
         }
     }
 
@@ -466,17 +474,17 @@ impl Bench {
         }
     }
 
-    fn show(&self, action: &Action) -> String {
+    fn show(&self, action: &Output) -> String {
         match action {
-            Action::Want(peer) => format!("want {}", name(peer)),
-            Action::Unwant(peer) => format!("unwant {}", name(peer)),
-            Action::Open { link, channel } => format!("open {channel:?} on {link:?}"),
-            Action::Write { channel, head, body } => {
+            Output::Want(peer) => format!("want {}", name(peer)),
+            Output::Unwant(peer) => format!("unwant {}", name(peer)),
+            Output::Open { link, channel } => format!("open {channel:?} on {link:?}"),
+            Output::Write { channel, head, body } => {
                 let bytes = [head.as_slice(), body].concat();
                 format!("write {channel:?}: {}", self.show_frame(bytes.into()))
             }
-            Action::Close { channel, code } => format!("close {channel:?} {}", code_name(*code)),
-            Action::Deliver(delivery) => {
+            Output::Close { channel, code } => format!("close {channel:?} {}", code_name(*code)),
+            Output::Deliver(delivery) => {
                 let last = delivery.first + u64::from(delivery.items) - 1;
                 let (consumer, subscription) = (delivery.consumer, delivery.subscription);
                 let bytes = delivery.data.len();
@@ -485,15 +493,16 @@ impl Bench {
                     delivery.first
                 )
             }
-            Action::Window { producer, items, bytes } => {
+            Output::Window { producer, items, bytes } => {
                 format!("window {producer:?} {items}/{bytes}")
             }
-            Action::Finished(producer) => format!("finished {producer:?}"),
-            Action::Publish(change) => show_change(change),
-            Action::Undelivered { producer, items, data } => {
+            Output::Finished(producer) => format!("finished {producer:?}"),
+            Output::Publish(change) => show_change(change),
+            Output::Undelivered { producer, items, data } => {
                 format!("undelivered {producer:?} {items}, {} B", data.len())
             }
-            Action::Count(counter) => format!("count {}", self.show_counter(counter)),
+            Output::Count(counter) => format!("count {}", self.show_counter(counter)),
+            other => panic!("unexpected {other:?}"),
         }
     }
 
@@ -560,8 +569,8 @@ pub(crate) fn read_items(payload: &Bytes) -> (u64, u32, Bytes) {
     (first, count, payload.slice(12..))
 }
 
-fn data(args: &Args<'_>, chunk: Bytes) -> Event {
-    Event::Data { channel: ChannelId(args.read(0)), chunk }
+fn data(args: &Args<'_>, chunk: Bytes) -> Input {
+    Input::Data { channel: ChannelId(args.read(0)), chunk }
 }
 
 fn kind(args: &Args<'_>) -> StreamKind {

@@ -22,4 +22,5 @@ macro_rules! find {
 mod connections;
 mod harness;
 mod raft;
+mod released;
 mod services;

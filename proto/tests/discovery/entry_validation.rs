@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mosaik_proto::{
     NetworkId, PeerId,
     discovery::{
-        Command, Config, Event, LocalEntry, PeerEntryVersion, SignedPeerEntry, Tombstone, frames,
+        Command, Config, Input, LocalEntry, PeerEntryVersion, SignedPeerEntry, Tombstone, frames,
     },
     ids::{LinkId, Side},
     time::UnixMillis,
@@ -25,7 +25,7 @@ fn offer_everywhere(world: &mut World, link: LinkId, entry: &SignedPeerEntry) {
     world.inject(0, link, frames::ITEMS, items([entry]));
     world.command(0, 500, Command::Feed(entry.clone()));
     let hello = LinkId(9999);
-    let event = Event::Connected {
+    let event = Input::Connected {
         peer: entry.id(),
         link: hello,
         side: Side::Listener,
@@ -139,7 +139,7 @@ fn disc_22_garbage_ends_the_link() {
         let local = stranger(world.clock().wall.0);
         let peer = world.id(1);
         let payload = items([local.signed()]).into();
-        world.step(0, Event::Frame { peer, link, kind: frames::ITEMS, payload });
+        world.step(0, Input::Frame { peer, link, kind: frames::ITEMS, payload });
         assert!(world.nodes[0].core.catalog().get(&local.id()).is_none());
     }
 }
@@ -199,7 +199,7 @@ fn disc_05_a_restart_with_an_old_clock_is_visible_again() {
     world.join(2, Config::default());
     let local = LocalEntry::new(network(), key(2), UnixMillis(1_000_000));
     let seed = mosaik_proto::rng::Rng::new([2; 32]);
-    let core = mosaik_proto::discovery::Discovery::new(
+    let core = mosaik_proto::discovery::DiscoveryCore::new(
         Config::default(),
         network(),
         local.id(),
@@ -208,7 +208,7 @@ fn disc_05_a_restart_with_an_old_clock_is_visible_again() {
     );
     world.nodes[2].core = core;
     world.nodes[2].local = local.clone();
-    world.step(2, Event::Local(local.signed().clone()));
+    world.step(2, Input::Local(local.signed().clone()));
     world.dial(2, 0);
     world.run_for(Duration::from_secs(3));
     assert!(world.nodes[2].raises >= 1);
@@ -275,7 +275,7 @@ fn disc_15_a_peer_that_only_asks_is_cut_off() {
     let peer = world.id(1);
     for _ in 0..100_000 {
         let payload = range.clone();
-        world.step(0, Event::Frame { peer, link, kind: frames::HAVE, payload });
+        world.step(0, Input::Frame { peer, link, kind: frames::HAVE, payload });
         if !world.nodes[0].closes.is_empty() {
             break;
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::{Abilities, Command, CommandError, Config, EndpointAddr, Event, News, frames},
+    discovery::{Abilities, Command, CommandError, Config, EndpointAddr, Input, News, frames},
     limits,
 };
 use mosaik_testkit::size;
@@ -136,7 +136,7 @@ fn disc_12_sync_with_nobody_ends_in_time_and_releases_the_link() {
     let nobody = key(77).public();
     world.sync_with(0, 1, nobody);
     world.sync_with(0, 2, nobody);
-    world.step(0, Event::Cancel(mosaik_proto::ids::RequestId(2)));
+    world.step(0, Input::Cancel(mosaik_proto::ids::RequestId(2)));
     assert!(world.nodes[0].wanted.contains(&nobody));
     world.run_for(limits::SYNC_TIMEOUT + Duration::from_millis(1));
     assert_eq!(world.nodes[0].replies.get(&1), Some(&Err(CommandError::Unreachable)));
@@ -172,7 +172,7 @@ fn disc_14_a_peer_of_another_network_is_no_error() {
     let mut world = World::new(1);
     let foreign = key(50).public();
     world.sync_with(0, 1, foreign);
-    world.step(0, Event::Unreachable { peer: foreign, foreign: true });
+    world.step(0, Input::Unreachable { peer: foreign, foreign: true });
     assert_eq!(world.nodes[0].replies.get(&1), Some(&Ok(())));
     assert!(world.nodes[0].wanted.is_empty());
     assert_eq!(world.nodes[0].core.catalog().held_count(), 0);
@@ -228,7 +228,7 @@ fn disc_52_discovered_addresses_are_dialled_for_a_limited_time() {
     let ghosts = (100..100 + 2 * limits::HINTS).map(|n| EndpointAddr::from(key(n).public()));
     let mut found: Vec<EndpointAddr> = vec![world.id(1).into()];
     found.extend(ghosts);
-    world.step(0, Event::Found(found));
+    world.step(0, Input::Found(found));
     assert_eq!(world.nodes[0].wanted.len(), limits::HINTS);
     world.run_for(limits::ATTEMPT + Duration::from_millis(1));
     let friend = world.id(1);
@@ -309,7 +309,7 @@ fn disc_16_equal_catalogs_are_known_by_their_fingerprint() {
     // Two current nodes would compare digests instead.
     let (wall, old) = (world.clock().wall, Abilities::OURS.without(Abilities::GOSSIP));
     world.nodes[1].local.edit(wall, |draft| draft.set_abilities(old)).unwrap();
-    world.step(1, Event::Local(world.nodes[1].local.signed().clone()));
+    world.step(1, Input::Local(world.nodes[1].local.signed().clone()));
     let feed = |world: &mut World, n: usize| {
         let wall = world.clock().wall;
         let local = mosaik_proto::discovery::LocalEntry::new(network(), key(n), wall);

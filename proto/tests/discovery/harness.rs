@@ -8,8 +8,8 @@ use std::{
 use mosaik_proto::{
     Core, Outbox, PeerId,
     discovery::{
-        Action, Change, Command, CommandError, Config, Discovery, EndpointAddr, Env, Event,
-        LocalEntry, News, Presence, SignedPeerEntry,
+        Change, Command, CommandError, Config, DiscoveryCore, EndpointAddr, Env, Input, LocalEntry,
+        News, Output, Presence, SignedPeerEntry,
     },
     ids::{LinkId, RequestId, Side},
     links::{DownReason, Paths},
@@ -41,7 +41,7 @@ pub(crate) fn forged(entry: &SignedPeerEntry) -> Vec<u8> {
 
 /// A simulated node: its core, its editable entry, and a record of its actions.
 pub(crate) struct Node {
-    pub(crate) core: Discovery,
+    pub(crate) core: DiscoveryCore,
     pub(crate) local: LocalEntry,
     pub(crate) up: bool,
     /// The skew of the node's wall clock, in milliseconds.
@@ -76,8 +76,8 @@ pub(crate) struct World {
 }
 
 enum Due {
-    Event(usize, Event),
-    OnLink(usize, LinkId, Event),
+    Event(usize, Input),
+    OnLink(usize, LinkId, Input),
     Dial(usize, PeerId),
     Idle(LinkId),
 }
@@ -124,7 +124,7 @@ impl World {
         now.wall.0 = now.wall.0.saturating_add_signed(wall_offset);
         let local = LocalEntry::new(network(), key(n), now.wall);
         let seed = Rng::new([n as u8; 32]);
-        let core = Discovery::new(config, network(), local.id(), seed, now);
+        let core = DiscoveryCore::new(config, network(), local.id(), seed, now);
         let entry = local.signed().clone();
         let node = Node {
             core,
@@ -151,7 +151,7 @@ impl World {
             self.by_id.insert(node.local.id(), n);
             self.nodes.push(node);
         }
-        self.step(n, Event::Local(entry));
+        self.step(n, Input::Local(entry));
     }
 
     pub(crate) fn clock(&self) -> Now {
@@ -184,7 +184,7 @@ impl World {
     }
 
     pub(crate) fn command(&mut self, n: usize, request: u64, command: Command) {
-        self.step(n, Event::Command { request: RequestId(request), command });
+        self.step(n, Input::Command { request: RequestId(request), command });
     }
 
     pub(crate) fn sync_with(&mut self, n: usize, request: u64, to: PeerId) {
@@ -199,13 +199,13 @@ impl World {
         });
         assert!(changed.unwrap());
         let entry = self.nodes[n].local.signed().clone();
-        self.step(n, Event::Local(entry.clone()));
+        self.step(n, Input::Local(entry.clone()));
         entry
     }
 
     pub(crate) fn depart(&mut self, n: usize) {
         let tombstone = self.nodes[n].local.depart(self.clock_of(n).wall);
-        self.step(n, Event::Depart(tombstone));
+        self.step(n, Input::Depart(tombstone));
     }
 
     /// Kills a node. Its peers detect the lost links one second later.
@@ -219,7 +219,7 @@ impl World {
         let Some((a, b)) = self.net.disconnect(link) else { return };
         for (n, other) in [(a, b), (b, a)] {
             let reason = DownReason::Timeout;
-            let event = Event::Disconnected { peer: self.id(other), link, reason };
+            let event = Input::Disconnected { peer: self.id(other), link, reason };
             self.push(after, Due::Event(n, event));
         }
     }
@@ -247,7 +247,7 @@ impl World {
         payload: impl Into<bytes::Bytes>,
     ) {
         let peer = self.id(self.net.peer(link, to).unwrap());
-        self.step(to, Event::Frame { peer, link, kind, payload: payload.into() });
+        self.step(to, Input::Frame { peer, link, kind, payload: payload.into() });
     }
 
     pub(crate) fn run_for(&mut self, time: Duration) {
@@ -259,29 +259,29 @@ impl World {
             if let Some(due) = self.queue.pop_due(at) {
                 self.carry(due);
             } else if let Some(n) = self.timers.pop_due(at) {
-                self.step(n, Event::Timeout);
+                self.step(n, Input::Timeout);
             }
         }
         self.now = end;
     }
 
-    pub(crate) fn step(&mut self, n: usize, event: Event) {
+    pub(crate) fn step(&mut self, n: usize, event: Input) {
         if !self.nodes[n].up {
             return;
         }
-        self.call(n, |core, env, out| core.handle(env, event, out));
+        self.handle(n, event);
     }
 
     /// Replaces the set of zones in which a node takes part.
     pub(crate) fn enter_zones(&mut self, n: usize, ours: Vec<Presence>) {
-        self.call(n, |core, env, out| core.enter_zones(env, ours, out));
+        self.handle(n, Input::Zones(ours));
     }
 
-    fn call(&mut self, n: usize, what: impl FnOnce(&mut Discovery, Env<'_>, &mut Outbox<Action>)) {
+    fn handle(&mut self, n: usize, input: Input) {
         let now = self.clock_of(n);
         let paths = Paths::default();
         let mut out = Outbox::new();
-        what(&mut self.nodes[n].core, Env { now, paths: &paths }, &mut out);
+        self.nodes[n].core.handle(Env { now, paths: &paths }, input, &mut out);
         self.timers.set(n, self.nodes[n].core.deadline());
         for action in out.drain() {
             if !self.quiet {
@@ -295,67 +295,68 @@ impl World {
         self.queue.push(self.now + after, due);
     }
 
-    fn act(&mut self, n: usize, action: Action) {
+    fn act(&mut self, n: usize, action: Output) {
         let now = self.clock_of(n);
         let node = &mut self.nodes[n];
         match action {
-            Action::Want { peer, addrs } => {
+            Output::Want { peer, addrs } => {
                 node.wants += 1;
                 node.sought.insert(peer, addrs);
                 node.wanted.insert(peer);
                 self.push(LATENCY, Due::Dial(n, peer));
             }
-            Action::Unwant(peer) => {
+            Output::Unwant(peer) => {
                 assert!(node.wanted.remove(&peer), "INV-DISC-9");
                 let other = self.index(&peer);
                 if let Some(link) = other.and_then(|other| self.net.link(n, other)) {
                     self.push(Duration::from_millis(500), Due::Idle(link));
                 }
             }
-            Action::Send { link, kind, payload } => {
+            Output::Send { link, kind, payload } => {
                 *node.sent.entry(kind).or_insert(0) += 1;
                 node.bytes += payload.len() + HEADER_LEN;
                 let Some(to) = self.net.peer(link, n) else { return };
                 let bytes = (payload.len() + HEADER_LEN) as u32;
                 let peer = self.id(n);
-                let frame = Event::Frame { peer, link, kind, payload };
+                let frame = Input::Frame { peer, link, kind, payload };
                 self.push(LATENCY, Due::OnLink(to, link, frame));
-                self.push(LATENCY, Due::OnLink(n, link, Event::Drained { link, bytes }));
+                self.push(LATENCY, Due::OnLink(n, link, Input::Drained { link, bytes }));
             }
-            Action::Close { link, code } => {
+            Output::Close { link, code } => {
                 node.closes.push(code);
                 self.close(n, link, code);
             }
-            Action::Retire(link) => self.close(n, link, CloseCode::GRACEFUL_SHUTDOWN),
-            Action::Changed(peer) => node.changed.push(peer),
-            Action::Publish(Change::Entry { entry, news, .. }) => {
+            Output::Retire(link) => self.close(n, link, CloseCode::GRACEFUL_SHUTDOWN),
+            Output::Changed(peer) => node.changed.push(peer),
+            Output::Publish(Change::Entry { entry, news, .. }) => {
                 node.news.extend(news.map(|news| (news, entry.id())));
             }
-            Action::Publish(Change::Gone { peer, departed }) => {
+            Output::Publish(Change::Gone { peer, departed }) => {
                 if departed {
                     node.gone.push(peer);
                 }
             }
-            Action::Publish(Change::Unsigned(_) | Change::UnsignedGone(_)) => {}
-            Action::Reply { request, result } => {
+            Output::Publish(Change::Unsigned(_) | Change::UnsignedGone(_)) => {}
+            Output::Reply { request, result } => {
                 assert!(node.replies.insert(request.0, result).is_none(), "INV-DISC-10");
             }
-            Action::Raise { above } => {
+            Output::Raise { above } => {
                 node.raises += 1;
                 node.local.correct_dates(node.core.date_correction());
                 node.local.raise(now.wall, above);
                 let entry = node.local.signed().clone();
-                self.push(Duration::ZERO, Due::Event(n, Event::Local(entry)));
+                self.push(Duration::ZERO, Due::Event(n, Input::Local(entry)));
             }
-            Action::Seek => node.seeks.push(self.now),
-            Action::Count(_) => {}
-            Action::Departed => {
+            Output::Seek => node.seeks.push(self.now),
+            Output::Count(_) | Output::Role(..) | Output::SearchDue | Output::Search(_) => {}
+            Output::Departed => {
                 node.departed = true;
                 for link in self.net.links_of(n) {
                     self.close(n, link, CloseCode::GRACEFUL_SHUTDOWN);
                 }
                 self.nodes[n].up = false;
             }
+            other => panic!("unexpected {other:?}"),
         }
     }
 
@@ -363,8 +364,8 @@ impl World {
         let Some(other) = self.net.peer(link, n) else { return };
         self.net.disconnect(link);
         let (me, peer) = (self.id(n), self.id(other));
-        let local = Event::Disconnected { peer, link, reason: DownReason::Local(code) };
-        let remote = Event::Disconnected { peer: me, link, reason: DownReason::Closed(code) };
+        let local = Input::Disconnected { peer, link, reason: DownReason::Local(code) };
+        let remote = Input::Disconnected { peer: me, link, reason: DownReason::Closed(code) };
         self.push(Duration::ZERO, Due::Event(n, local));
         self.push(LATENCY, Due::Event(other, remote));
     }
@@ -397,7 +398,7 @@ impl World {
         });
         let Some(other) = reachable else {
             self.push(Duration::from_millis(700), Due::Dial(n, peer));
-            return self.step(n, Event::Unreachable { peer, foreign: false });
+            return self.step(n, Input::Unreachable { peer, foreign: false });
         };
         if self.net.link(n, other).is_some() {
             // Check again later, because a wanted link is redialled when it is lost.
@@ -406,7 +407,7 @@ impl World {
         let link = self.net.connect(n, other);
         for (at, from, side) in [(n, other, Side::Dialer), (other, n, Side::Listener)] {
             let entry = self.nodes[from].local.signed().clone();
-            let event = Event::Connected { peer: self.id(from), link, side, entry };
+            let event = Input::Connected { peer: self.id(from), link, side, entry };
             self.push(LATENCY, Due::OnLink(at, link, event));
         }
         self.push(Duration::from_millis(500), Due::Dial(n, peer));

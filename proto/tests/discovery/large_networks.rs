@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    discovery::{Abilities, Command, Config, Event, LocalEntry, frames},
+    discovery::{Abilities, Command, Config, Input, LocalEntry, frames},
     limits,
     wire::{self, CloseCode},
 };
@@ -189,7 +189,7 @@ fn disc_22_malformed_and_unagreed_frames_close_the_connection() {
     let mut old = LocalEntry::new(network(), key(60), world.clock().wall);
     old.edit(world.clock().wall, |draft| draft.set_abilities(Abilities::NONE)).unwrap();
     let (peer, side) = (old.id(), mosaik_proto::ids::Side::Listener);
-    world.step(0, Event::Connected { peer, link, side, entry: old.signed().clone() });
-    world.step(0, Event::Frame { peer, link, kind: frames::PULLED, payload: Bytes::new() });
+    world.step(0, Input::Connected { peer, link, side, entry: old.signed().clone() });
+    world.step(0, Input::Frame { peer, link, kind: frames::PULLED, payload: Bytes::new() });
     assert_eq!(world.nodes[0].closes, [CloseCode::PROTOCOL_VIOLATION]);
 }

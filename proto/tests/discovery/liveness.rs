@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::{Config, Event, LocalEntry, News, PeerEntryVersion, Tombstone, frames},
+    discovery::{Config, Input, LocalEntry, News, PeerEntryVersion, Tombstone, frames},
     limits,
     links::DownReason,
     wire,
@@ -182,10 +182,10 @@ fn disc_34_a_late_loop_doubts_itself_first() {
     let link = world.net.link(0, 2).unwrap();
     world.net.disconnect(link);
     let reason = DownReason::Timeout;
-    world.step(0, Event::Disconnected { peer, link, reason });
+    world.step(0, Input::Disconnected { peer, link, reason });
     // The loop stalls past the deadline, and then handles the timer before the waiting packets.
     world.now = world.now + limits::SILENCE_MAX + Duration::from_secs(5);
-    world.step(0, Event::Timeout);
+    world.step(0, Input::Timeout);
     assert!(world.nodes[0].gone.is_empty());
     world.run_for(Duration::from_secs(10));
     assert!(world.converged() && world.nodes[0].gone.is_empty());
@@ -251,7 +251,7 @@ fn disc_35_a_lost_tombstone_is_handled_like_a_crash() {
         let link = world.net.link(n, 2).unwrap();
         world.net.disconnect(link);
         let reason = DownReason::Closed(wire::CloseCode::GRACEFUL_SHUTDOWN);
-        world.step(n, Event::Disconnected { peer: left, link, reason });
+        world.step(n, Input::Disconnected { peer: left, link, reason });
     }
     world.run_for(limits::SILENCE_MAX + Duration::from_millis(10));
     assert!((0..2).all(|n| world.nodes[n].gone == [left]));
@@ -264,17 +264,17 @@ fn disc_31_without_a_failed_dial_there_is_more_time() {
     let peer = LocalEntry::new(network(), key(60), world.clock().wall);
     let link = mosaik_proto::ids::LinkId(1);
     let side = mosaik_proto::ids::Side::Listener;
-    let up = |link| Event::Connected { peer: peer.id(), link, side, entry: peer.signed().clone() };
-    let down = |link| Event::Disconnected { peer: peer.id(), link, reason: DownReason::Lost };
+    let up = |link| Input::Connected { peer: peer.id(), link, side, entry: peer.signed().clone() };
+    let down = |link| Input::Disconnected { peer: peer.id(), link, reason: DownReason::Lost };
     // Step manually, because the simulated network's own dials would fail.
     world.step(0, up(link));
     world.step(0, down(link));
     for _ in 0..70 {
         world.now = world.now + Duration::from_millis(100);
-        world.step(0, Event::Timeout);
+        world.step(0, Input::Timeout);
     }
     assert!(world.nodes[0].gone.is_empty());
-    world.step(0, Event::Unreachable { peer: peer.id(), foreign: false });
-    world.step(0, Event::Timeout);
+    world.step(0, Input::Unreachable { peer: peer.id(), foreign: false });
+    world.step(0, Input::Timeout);
     assert_eq!(world.nodes[0].gone, [peer.id()]);
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
-    discovery::{Config, Event, PeerEntry, Presence, frames},
+    discovery::{Config, Input, PeerEntry, Presence, frames},
     ids::{StreamId, TicketClass, UniqueId},
     limits,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator, Zone},
@@ -39,7 +39,7 @@ fn badge(world: &mut World, n: usize, has: bool) {
     });
     assert!(edited.unwrap());
     let entry = world.nodes[n].local.signed().clone();
-    world.step(n, Event::Local(entry));
+    world.step(n, Input::Local(entry));
 }
 
 fn stream(n: usize) -> StreamId {

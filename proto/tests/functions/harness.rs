@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    Digest, Outbox, PeerId, discovery,
+    Core as _, Digest, Outbox, PeerId, discovery,
     functions::{Demands, Failure, Form, Ranking, Report, Request, Returned, Target, Terms},
     ids::{CallId, CallerId, FunctionId},
     limits,
-    node::{Action, Config, Event, Node, Output},
+    node::{Action, Config, Event, NodeCore, Output},
     streams,
     time::Instant,
     wire::CloseCode,
@@ -122,7 +122,7 @@ impl World {
         self.lose(0);
         self.run(2 * DELAY);
         let now = clock(self.nodes.now);
-        self.nodes.cores[0] = Node::new(Config::default(), network(), self.id(0), [8; 32], now);
+        self.nodes.cores[0] = NodeCore::new(Config::default(), network(), self.id(0), [8; 32], now);
         self.nodes.entries[0] = local(NAMES[0], network(), now.wall.0);
         self.announce(0, false);
         (1..self.conduct.len()).for_each(|node| self.step(0, self.nodes.dial(node)));
@@ -135,7 +135,7 @@ impl World {
         self.run(2 * DELAY);
         let now = clock(self.nodes.now);
         self.nodes.cores[node] =
-            Node::new(Config::default(), network(), self.id(node), [8; 32], now);
+            NodeCore::new(Config::default(), network(), self.id(node), [8; 32], now);
         self.nodes.entries[node] = local(NAMES[node], network(), now.wall.0 - 60_000);
         self.announce(node, true);
         self.serve(node, Demands::default(), usize::MAX);
@@ -206,7 +206,7 @@ impl World {
             return withheld.push((node, event));
         }
         let mut out = Outbox::new();
-        self.nodes.cores[node].step(clock(self.nodes.now), event, &mut out);
+        self.nodes.cores[node].handle(clock(self.nodes.now), event, &mut out);
         for output in out.drain() {
             match output {
                 Output::Streams(streams::Report::Spans { .. }) => self.spans.push(node),

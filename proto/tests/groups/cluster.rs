@@ -12,8 +12,8 @@ use mosaik_proto::{
     Core, Digest, Outbox, PeerId,
     discovery::{Catalog, LocalEntry, SignedPeerEntry},
     groups::{
-        Action, Counter, Cursor, Env, Event, Fact, GroupConfig, Groups, Input, Notice,
-        OperatorError, Outcome, Output, Status,
+        CoreInput, CoreOutput, Counter, Cursor, Env, Fact, GroupConfig, GroupsCore, Input, Notice,
+        OperatorError, Outcome, Output, Report, Status,
     },
     ids::{ChannelId, GroupId, RequestId, Side},
     limits,
@@ -40,7 +40,7 @@ pub(crate) type Command = u64;
 
 /// A simulated node: its core while it runs, and the state that survives a crash.
 pub(crate) struct Host {
-    pub(crate) groups: Option<Groups>,
+    pub(crate) groups: Option<GroupsCore>,
     pub(crate) config: GroupConfig,
     /// The group's legacy id, if this host knows it.
     pub(crate) former: Option<GroupId>,
@@ -54,6 +54,8 @@ pub(crate) struct Host {
     pub(crate) notices: Vec<Notice>,
     pub(crate) closed: bool,
     pub(crate) replies: Vec<Reply>,
+    /// The reports since the last start that no test has taken yet.
+    pub(crate) reports: Vec<Report>,
     /// The commands submitted since the last start, in order.
     pub(crate) sent: Vec<Command>,
     pub(crate) window: (u64, u64),
@@ -182,6 +184,7 @@ impl Cluster {
             notices: Vec::new(),
             closed: false,
             replies: Vec::new(),
+            reports: Vec::new(),
             sent: Vec::new(),
             window: (0, 0),
             bytes: 0,
@@ -223,7 +226,8 @@ impl Cluster {
         let host = &mut self.hosts[at];
         assert!(!host.is_up());
         host.lives += 1;
-        host.groups = Some(Groups::new(peer(at), rng));
+        host.reports.clear();
+        host.groups = Some(GroupsCore::new(peer(at), rng));
         host.begin();
         host.catalog = Catalog::new(network(), peer(at));
         host.paths = Paths::default();
@@ -252,7 +256,7 @@ impl Cluster {
         for other in self.known_to(at) {
             self.hosts[other].catalog.set(entry.clone());
             if other != at {
-                self.feed(other, Event::PeerChanged(peer(at)));
+                self.feed(other, CoreInput::PeerChanged(peer(at)));
             }
         }
     }
@@ -319,29 +323,25 @@ impl Cluster {
     }
 
     pub(crate) fn input(&mut self, at: usize, input: Input) {
-        self.feed(at, Event::Input { group: self.hosts[at].config.id, input });
+        self.feed(at, CoreInput::Input { group: self.hosts[at].config.id, input });
+    }
+
+    pub(crate) fn learn(&mut self, at: usize, fact: Fact) {
+        self.feed(at, CoreInput::Fact(fact));
     }
 
     // --- simulation ------------------------------------------------------------------------
 
-    pub(crate) fn feed(&mut self, at: usize, event: Event) {
-        if self.trace && !matches!(event, Event::Data { .. } | Event::Drained { .. }) {
+    /// Runs one step of a host's core and executes the resulting actions.
+    pub(crate) fn feed(&mut self, at: usize, event: CoreInput) {
+        if self.trace && !matches!(event, CoreInput::Data { .. } | CoreInput::Drained { .. }) {
             eprintln!("{:?} {at} < {event:?}", self.now);
         }
-        self.drive(at, |groups, env, out| groups.handle(env, event, out));
-    }
-
-    /// Runs one step of a host's core and executes the resulting actions.
-    pub(crate) fn drive(
-        &mut self,
-        at: usize,
-        step: impl FnOnce(&mut Groups, Env<'_>, &mut Outbox<Action>),
-    ) {
         let host = &mut self.hosts[at];
         let Some(groups) = &mut host.groups else { return };
         let env = Env { now: clock(self.now), catalog: &host.catalog, paths: &host.paths };
         let mut out = Outbox::new();
-        step(groups, env, &mut out);
+        groups.handle(env, event, &mut out);
         for action in out.drain().collect::<Vec<_>>() {
             self.act(at, action);
         }
@@ -350,36 +350,41 @@ impl Cluster {
         let enough = |(_, bytes): &(&End, &u32)| u64::from(**bytes) >= limits::DRAIN_REPORT;
         while let Some((&(at, channel), &bytes)) = self.drained.iter().find(enough) {
             self.drained.remove(&(at, channel));
-            self.feed(at, Event::Drained { channel, bytes });
+            self.feed(at, CoreInput::Drained { channel, bytes });
         }
     }
 
-    fn act(&mut self, at: usize, action: Action) {
-        if self.trace && !matches!(action, Action::Write { .. } | Action::Count(_)) {
+    fn act(&mut self, at: usize, action: CoreOutput) {
+        if self.trace && !matches!(action, CoreOutput::Write { .. } | CoreOutput::Count(_)) {
             eprintln!("{:?} {at} > {action:?}", self.now);
         }
         match action {
-            Action::Open { link, channel } => {
+            CoreOutput::Open { link, channel } => {
                 self.net.open(link, (at, channel));
                 self.send((at, channel), Message::Opened);
             }
-            Action::Write { channel, head, body } => {
+            CoreOutput::Write { channel, head, body } => {
                 let bytes = written(head, &body);
                 let drained = bytes.len() as u32;
                 self.send((at, channel), Message::Data(bytes));
                 *self.drained.entry((at, channel)).or_default() += drained;
             }
-            Action::Close { channel, .. } => {
+            CoreOutput::Close { channel, .. } => {
                 self.send((at, channel), Message::Closed);
                 self.net.close((at, channel));
                 self.drained.remove(&(at, channel));
             }
-            Action::Output { group: of, output } => {
+            CoreOutput::Output { group: of, output } => {
                 assert_eq!(of, self.hosts[at].config.id);
                 self.output(at, output);
             }
-            Action::Count(Counter::Violation(_)) => panic!("nobody here breaks the rules"),
-            Action::Want(_) | Action::Unwant(_) | Action::Count(_) | Action::Left => {}
+            CoreOutput::Count(Counter::Violation(_)) => panic!("nobody here breaks the rules"),
+            CoreOutput::Want(_)
+            | CoreOutput::Unwant(_)
+            | CoreOutput::Count(_)
+            | CoreOutput::Left => {}
+            CoreOutput::Report(report) => self.hosts[at].reports.push(report),
+            other => panic!("unexpected {other:?}"),
         }
     }
 
@@ -396,16 +401,16 @@ impl Cluster {
         match message {
             Message::Opened => {
                 let Some((_, (from, _))) = self.net.route(to) else { return };
-                self.feed(at, Event::Accepted { peer: peer(from), channel });
+                self.feed(at, CoreInput::Accepted { peer: peer(from), channel });
             }
             Message::Data(chunk) if self.net.route(to).is_some() => {
-                self.feed(at, Event::Data { channel, chunk });
+                self.feed(at, CoreInput::Data { channel, chunk });
             }
             Message::Data(_) => {}
             Message::Closed => {
                 self.wires.discard(|end| end == to);
                 if self.net.close(to) {
-                    self.feed(at, Event::ChannelDown { channel, reason: DownReason::Lost });
+                    self.feed(at, CoreInput::ChannelDown { channel, reason: DownReason::Lost });
                 }
             }
         }
@@ -511,7 +516,7 @@ impl Cluster {
                 let input = self.hosts[host].later.pop_front().map(|(_, input)| input);
                 input.into_iter().for_each(|input| self.input(host, input));
             }
-            _ => self.feed(host, Event::Timeout),
+            _ => self.feed(host, CoreInput::Timeout),
         }
         true
     }

@@ -158,8 +158,7 @@ fn grp_64_a_restart_without_quorum_applies_what_was_committed() {
     cluster.partition(&[leader]);
     cluster.execute(leader);
     cluster.run(SECOND);
-    let groups = cluster.hosts[leader].groups.as_mut().unwrap();
-    let reports = std::iter::from_fn(|| groups.report());
+    let reports = cluster.hosts[leader].reports.drain(..);
     let commits = reports.filter(|report| matches!(report, Report::Committed { .. }));
     let Some(Report::Committed { group, point }) = commits.last() else {
         panic!("no commit point was reported");

@@ -99,8 +99,7 @@ fn grp_71_a_member_whose_state_machine_is_stuck_goes_offline() {
     cluster.learn(stuck, Fact::Options { group: group(), options });
     cluster.commit(leader);
     cluster.until("offline", 7 * SECOND, |c| blocked(c, stuck) == Some(Blocked::Lagging));
-    let groups = cluster.hosts[stuck].groups.as_mut().unwrap();
-    let barrier = std::iter::from_fn(|| groups.report()).find_map(|report| match report {
+    let barrier = cluster.hosts[stuck].reports.drain(..).find_map(|report| match report {
         Report::Barrier { barrier, .. } => Some(barrier),
         _ => None,
     });

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use mosaik_proto::{
     Core, Digest, Outbox,
     discovery::Catalog,
-    groups::{Action, Env, Event, GroupConfig, Groups, Input, Outcome, Rejection},
+    groups::{CoreInput, CoreOutput, Env, GroupConfig, GroupsCore, Input, Outcome, Rejection},
     ids::{ChannelId, LinkId, Side},
     limits,
     links::{Path, Paths},
@@ -25,7 +25,7 @@ use crate::{
 
 /// Feeds events to member `at`, whose link to `of` has this channel binding. Returns the bytes that
 /// it writes and whether it closes the channel.
-fn member(at: usize, of: usize, binding: u8, events: Vec<Event>) -> (Vec<u8>, bool) {
+fn member(at: usize, of: usize, binding: u8, events: Vec<CoreInput>) -> (Vec<u8>, bool) {
     let mut catalog = Catalog::new(network(), peer(at));
     for name in ["a", "b"] {
         let mut entry = local(name, network(), WALL);
@@ -36,10 +36,10 @@ fn member(at: usize, of: usize, binding: u8, events: Vec<Event>) -> (Vec<u8>, bo
     let (mut paths, link) = (Paths::default(), LinkId(1));
     let side = if at < of { Side::Dialer } else { Side::Listener };
     paths.set(peer(of), Some(Path { link, rtt: Duration::from_millis(1), side }));
-    let mut groups = Groups::new(peer(at), Rng::new([at as u8; 32]));
+    let mut groups = GroupsCore::new(peer(at), Rng::new([at as u8; 32]));
     let linked = [
-        Event::Input { group: group(), input: Input::Join(Box::new(config())) },
-        Event::Connected { peer: peer(of), link, binding: [binding; 32] },
+        CoreInput::Input { group: group(), input: Input::Join(Box::new(config())) },
+        CoreInput::Connected { peer: peer(of), link, binding: [binding; 32] },
     ];
     let (mut written, mut closed) = (Vec::new(), false);
     for event in linked.into_iter().chain(events) {
@@ -48,10 +48,10 @@ fn member(at: usize, of: usize, binding: u8, events: Vec<Event>) -> (Vec<u8>, bo
         groups.handle(env, event, &mut out);
         for action in out.drain() {
             match action {
-                Action::Write { head, body, .. } => {
+                CoreOutput::Write { head, body, .. } => {
                     written.extend([head.as_slice(), &body].concat());
                 }
-                Action::Close { .. } => closed = true,
+                CoreOutput::Close { .. } => closed = true,
                 _ => {}
             }
         }
@@ -67,8 +67,8 @@ fn grp_02_a_proof_of_another_link_is_none() {
     assert!(!said.is_empty(), "the smaller id opens");
     let channel = ChannelId::driver(1);
     let hears = |binding| {
-        let accepted = Event::Accepted { peer: peer(opener), channel };
-        let data = Event::Data { channel, chunk: Bytes::from(said.clone()) };
+        let accepted = CoreInput::Accepted { peer: peer(opener), channel };
+        let data = CoreInput::Data { channel, chunk: Bytes::from(said.clone()) };
         member(acceptor, opener, binding, vec![accepted, data])
     };
     let (answer, closed) = hears(7);

@@ -25,10 +25,6 @@ impl Cluster {
         );
     }
 
-    pub(crate) fn learn(&mut self, at: usize, fact: Fact) {
-        self.drive(at, |groups, env, out| groups.learn(env, fact, out));
-    }
-
     fn tell_set_aside(&mut self, at: usize, reached: Index) {
         let store = SetAside::new("log.damaged".into(), Some(reached));
         self.learn(at, Fact::SetAside { group: group(), store });

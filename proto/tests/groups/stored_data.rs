@@ -2,7 +2,7 @@
 
 use mosaik_proto::{
     discovery::StoredGroup,
-    groups::{Blocked, Event, GroupConfig, Input},
+    groups::{Blocked, CoreInput, GroupConfig, Input},
     ids::{GroupId, RequestId},
     raft::Founders,
 };
@@ -39,7 +39,7 @@ fn reopen(cluster: &mut Cluster) {
     let entry = edited(&mut cluster.hosts[0].entry, |draft| draft.add_group(group()));
     cluster.know(0, &entry);
     cluster.again(0);
-    (1..3).for_each(|other| cluster.feed(0, Event::PeerChanged(peer(other))));
+    (1..3).for_each(|other| cluster.feed(0, CoreInput::PeerChanged(peer(other))));
 }
 
 fn waits(cluster: &Cluster) -> bool {

@@ -25,9 +25,7 @@ fn a_span_outlives_its_leader_and_passes_other_members_by() {
     let caller = (leader + 1) % 3;
     cluster.execute_many(leader, 5);
     cluster.run(Duration::from_secs(1));
-    cluster.drive(caller, |groups, env, out| {
-        groups.learn(env, Fact::Spans { group: group(), spans: vec![(1, span)] }, out)
-    });
+    cluster.learn(caller, Fact::Spans { group: group(), spans: vec![(1, span)] });
     let [_, traced, _] = [(); 3].map(|()| cluster.execute(caller));
     cluster.crash(leader);
     cluster.run(Duration::from_secs(10));
@@ -36,9 +34,8 @@ fn a_span_outlives_its_leader_and_passes_other_members_by() {
     };
     for at in (0..4).filter(|at| *at != leader) {
         assert_eq!(cluster.hosts[at].log, cluster.hosts[caller].log);
-        let groups = cluster.hosts[at].groups.as_mut().unwrap();
         let expected =
             (at < 3).then(|| Report::Spans { group: group(), spans: vec![(index.0, span)] });
-        assert_eq!((groups.report(), groups.report()), (expected, None), "member {at}");
+        assert_eq!(cluster.hosts[at].reports, expected.as_slice(), "member {at}");
     }
 }

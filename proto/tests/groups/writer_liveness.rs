@@ -21,8 +21,7 @@ fn longest_silence(cluster: &mut Cluster, at: usize, host: usize) -> Duration {
         cluster.learn(at, Fact::Probe { group: group(), peer: peer(host) });
         cluster.run(limits::MEMBER_PROBE);
     }
-    let groups = cluster.hosts[at].groups.as_mut().unwrap();
-    let silences = std::iter::from_fn(|| groups.report()).filter_map(|report| match report {
+    let silences = cluster.hosts[at].reports.drain(..).filter_map(|report| match report {
         Report::Silence { silence, .. } => Some(silence),
         _ => None,
     });

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use mosaik_proto::{
-    Core as _,
+    Core as _, CoreId,
     ids::{ChannelId, LinkId, Side},
-    links::{Action, DownReason, Event, Interest},
+    links::{DownReason, Input, Output},
     rng::Rng,
     time::Instant,
     wire::{CloseCode, Protocol},
@@ -21,7 +21,7 @@ const NAMES: [&str; 2] = ["b", "x"];
 enum Due {
     Up(Side),
     ChannelUp(ChannelId),
-    Data(Event),
+    Data(Input),
     Down(DownReason),
 }
 
@@ -53,43 +53,43 @@ impl Pair {
 
     fn want(&mut self, end: usize) {
         let peer = id(NAMES[1 - end]);
-        self.step(end, Event::Want { interest: Interest::Streams, peer, addrs: Vec::new() });
+        self.step(end, Input::Want { interest: CoreId::Streams, peer, addrs: Vec::new() });
     }
 
-    fn step(&mut self, end: usize, event: Event) {
+    fn step(&mut self, end: usize, event: Input) {
         for action in self.ends[end].step(event) {
             self.act(end, action);
         }
     }
 
-    fn act(&mut self, end: usize, action: Action) {
+    fn act(&mut self, end: usize, action: Output) {
         let other = 1 - end;
         match action {
-            Action::Dial { .. } => {
+            Output::Dial { .. } => {
                 let link = self.net.connect(end, other);
                 self.push(end, link, None, Due::Up(Side::Dialer));
             }
-            Action::OpenChannel { link, channel, .. } => {
+            Output::OpenChannel { link, channel, .. } => {
                 let (_, theirs) = self.net.open(link, (end, channel)).unwrap();
                 self.push(other, link, Some(theirs), Due::ChannelUp(theirs));
             }
-            Action::Write { channel, head, body } => {
+            Output::Write { channel, head, body } => {
                 let (link, (_, channel)) = self.net.route((end, channel)).unwrap();
-                let data = Event::Data { channel, chunk: written(head, &body) };
+                let data = Input::Data { channel, chunk: written(head, &body) };
                 self.push(other, link, Some(channel), Due::Data(data));
             }
-            Action::CloseLink { link, code } => {
+            Output::CloseLink { link, code } => {
                 self.up.remove(&(end, link));
                 self.queues.discard(|key| (key.0, key.1) == (end, link));
                 self.push(other, link, None, Due::Down(DownReason::Closed(code)));
             }
             // Open a stream as soon as the link is up, so that it may overtake `READY`.
-            Action::Connected { link, .. } => {
+            Output::Connected { link, .. } => {
                 self.streams += 1;
                 let channel = Protocol::Stream.channel(self.streams);
-                self.step(end, Event::Open { link, channel, protocol: Protocol::Stream });
+                self.step(end, Input::Open { link, channel, protocol: Protocol::Stream });
             }
-            Action::ChannelDown { .. } => self.cut += 1,
+            Output::ChannelDown { .. } => self.cut += 1,
             _ => {}
         }
     }
@@ -114,13 +114,13 @@ impl Pair {
             }
             Due::ChannelUp(channel) => {
                 self.ends[end].channel_up(link, channel);
-                self.step(end, Event::ChannelUp { link, channel });
+                self.step(end, Input::ChannelUp { link, channel });
             }
             Due::Data(event) => self.step(end, event),
             Due::Down(reason) => {
                 self.queues.discard(|key| (key.0, key.1) == (end, link));
                 if self.up.remove(&(end, link)) {
-                    self.step(end, Event::LinkDown { link, reason });
+                    self.step(end, Input::LinkDown { link, reason });
                 }
             }
         }
@@ -147,7 +147,7 @@ impl Pair {
         for end in [0, 1] {
             let now = at.max(self.ends[end].now.mono);
             self.ends[end].now = clock(now);
-            self.step(end, Event::Timeout);
+            self.step(end, Input::Timeout);
         }
     }
 

@@ -8,7 +8,7 @@ use mosaik_proto::{
     ids::{ChannelId, LinkId, Side},
     limits,
     links::{DownReason, Policy},
-    node::{Action, Event},
+    node::{Action, Event, Output},
     refusals::{By, Refusal},
     why::{Question, Reason},
     wire::{CloseCode, Protocol},
@@ -64,7 +64,8 @@ impl Pair {
     fn step(&mut self, node: usize, event: Event) {
         let mut out = Outbox::new();
         self.nodes.cores[node].handle(clock(self.nodes.now), event, &mut out);
-        for action in out.drain() {
+        for output in out.drain() {
+            let Output::Action(action) = output else { continue };
             self.nodes.execute(node, &action);
             self.actions.push((node, action));
         }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use mosaik_proto::{
     Core, Outbox, PeerId,
     raft::{
-        Action, Config, Event, Kind, LogIndex, Message, Origin, Position, Raft, Role, Run, Seat,
-        SeatId, Snapshot, Stored, Term, Ticket, Write,
+        Action, Config, Input, Kind, LogIndex, Message, Origin, Position, RaftCore, Role, Run,
+        Seat, SeatId, Snapshot, Stored, Term, Ticket, Write,
     },
     rng::Rng,
     streams::item,
@@ -29,7 +29,7 @@ pub(crate) type Applied = (u64, u64, Bytes);
 /// A simulated host: its Raft member while it runs, and the state that survives a crash.
 pub(crate) struct Host {
     pub(crate) config: Config,
-    pub(crate) raft: Option<Raft>,
+    pub(crate) raft: Option<RaftCore>,
     pub(crate) disk: Stored,
     pub(crate) applied: Vec<Applied>,
     pub(crate) reads: BTreeMap<u64, LogIndex>,
@@ -37,7 +37,7 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    pub(crate) fn raft(&self) -> &Raft {
+    pub(crate) fn raft(&self) -> &RaftCore {
         self.raft.as_ref().expect("it runs")
     }
 
@@ -123,9 +123,9 @@ impl Cluster {
             let config = config(Config::new(seat(host, 0)));
             let rng = cluster.rng.fork(&format!("host {host}"));
             let raft = if host == 0 {
-                Raft::found(config.clone(), rng, cluster.now)
+                RaftCore::found(config.clone(), rng, cluster.now)
             } else {
-                Raft::new(config.clone(), Stored::default(), rng, cluster.now)
+                RaftCore::new(config.clone(), Stored::default(), rng, cluster.now)
             };
             cluster.hosts.push(Host {
                 config,
@@ -142,7 +142,7 @@ impl Cluster {
 
     // --- test operations -------------------------------------------------------------------
 
-    pub(crate) fn running(&self) -> impl Iterator<Item = (usize, &Raft)> {
+    pub(crate) fn running(&self) -> impl Iterator<Item = (usize, &RaftCore)> {
         self.hosts.iter().enumerate().filter_map(|(at, host)| Some((at, host.raft.as_ref()?)))
     }
 
@@ -161,7 +161,7 @@ impl Cluster {
         let before = self.proposed.len();
         let data = data.into();
         let (kind, origin, asker) = (Kind::Commands, Origin::default(), None);
-        self.feed(host, Event::Propose { kind, count: 1, origin, data, asker });
+        self.feed(host, Input::Propose { kind, count: 1, origin, data, asker });
         self.proposed.len() > before
     }
 
@@ -169,11 +169,11 @@ impl Cluster {
     pub(crate) fn read(&mut self, host: usize) -> u64 {
         let id = self.asked.len() as u64;
         self.asked.insert(id, self.acknowledged_to);
-        self.feed(host, Event::Read { id });
+        self.feed(host, Input::Read { id });
         id
     }
 
-    pub(crate) fn feed(&mut self, host: usize, event: Event) {
+    pub(crate) fn feed(&mut self, host: usize, event: Input) {
         let Some(raft) = &mut self.hosts[host].raft else { return };
         if self.trace {
             eprintln!("{:?} {host} < {event:?}", self.now);
@@ -199,7 +199,7 @@ impl Cluster {
             self.net.connect(a, b);
             for (at, of) in [(a, b), (b, a)] {
                 let (seat, can_vote) = (self.hosts[of].config.seat, self.hosts[of].config.can_vote);
-                self.feed(at, Event::Linked { seat, can_vote });
+                self.feed(at, Input::Linked { seat, can_vote });
             }
         }
     }
@@ -210,7 +210,7 @@ impl Cluster {
             for (at, of) in [(a, b), (b, a)] {
                 self.wires.discard(|wire| wire == (at, of));
                 let seat = self.hosts[of].config.seat;
-                self.feed(at, Event::Unlinked(seat));
+                self.feed(at, Input::Unlinked(seat));
             }
         }
     }
@@ -257,7 +257,7 @@ impl Cluster {
         }
         // The state machine is rebuilt from the snapshot at the log's base.
         it.applied.retain(|(index, _, _)| *index <= it.disk.base.last.index.0);
-        it.raft = Some(Raft::new(it.config.clone(), it.disk.clone(), rng, self.now));
+        it.raft = Some(RaftCore::new(it.config.clone(), it.disk.clone(), rng, self.now));
         (0..self.hosts.len()).filter(|it| *it != host).for_each(|other| self.link(host, other));
     }
 
@@ -283,7 +283,7 @@ impl Cluster {
     }
 
     pub(crate) fn describe(&self) -> String {
-        let one = |(at, raft): (usize, &Raft)| {
+        let one = |(at, raft): (usize, &RaftCore)| {
             format!(
                 "{at}: {:?} {:?} leader {:?} last {:?} commit {:?} durable {:?} voters {:?}\n",
                 raft.role(),
@@ -328,7 +328,7 @@ impl Cluster {
     /// Delivers the next message from one host to another; true if there was one.
     pub(crate) fn deliver_one(&mut self, from: usize, to: usize) -> bool {
         let Some(message) = self.wires.pop((from, to)) else { return false };
-        self.feed(to, Event::Message { from: self.hosts[from].config.seat, message });
+        self.feed(to, Input::Message { from: self.hosts[from].config.seat, message });
         true
     }
 
@@ -353,7 +353,7 @@ impl Cluster {
     pub(crate) fn write_one(&mut self, host: usize) {
         if let Some((ticket, write)) = self.writes.pop(host) {
             self.hosts[host].disk.apply(write).unwrap();
-            self.feed(host, Event::Persisted(ticket));
+            self.feed(host, Input::Persisted(ticket));
         }
     }
 
@@ -361,10 +361,10 @@ impl Cluster {
     pub(crate) fn can_vote(&mut self, host: usize, can_vote: bool) {
         self.hosts[host].config.can_vote = can_vote;
         let seat = self.hosts[host].config.seat;
-        self.feed(host, Event::CanVote(can_vote));
+        self.feed(host, Input::CanVote(can_vote));
         for other in 0..self.hosts.len() {
             if other != host && self.is_linked(host, other) {
-                self.feed(other, Event::Linked { seat, can_vote });
+                self.feed(other, Input::Linked { seat, can_vote });
             }
         }
     }
@@ -373,7 +373,7 @@ impl Cluster {
     /// election.
     pub(crate) fn campaign(&mut self, host: usize) {
         self.now = self.now + Duration::from_secs(10);
-        self.feed(host, Event::Timeout);
+        self.feed(host, Input::Timeout);
     }
 
     /// Makes a host campaign, and delivers all resulting messages.
@@ -402,7 +402,7 @@ impl Cluster {
         data.resize(item::LONG + bytes, self.next_command as u8);
         let data = data.into();
         let (kind, origin, asker) = (Kind::Commands, Origin::default(), None);
-        self.feed(host, Event::Propose { kind, count: 1, origin, data, asker });
+        self.feed(host, Input::Propose { kind, count: 1, origin, data, asker });
     }
 
     // --- simulation ------------------------------------------------------------------------
@@ -425,7 +425,7 @@ impl Cluster {
         } else if let Some((_, host)) = fetch.filter(|fetch| fetch.0 == at) {
             self.install(host);
         } else if let Some((_, host)) = timer {
-            self.feed(host, Event::Timeout);
+            self.feed(host, Input::Timeout);
         }
         true
     }
@@ -510,7 +510,7 @@ impl Cluster {
         if self.hosts[host].raft().commit() < last.index {
             self.hosts[host].applied = applied;
             let snapshot = Snapshot { last, membership, commands, ..Snapshot::default() };
-            self.feed(host, Event::Install { term: of_term, snapshot });
+            self.feed(host, Input::Install { term: of_term, snapshot });
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mosaik_proto::{
     Core as _, Outbox,
     raft::{
-        Action, Config, Event, LogIndex, Membership, Message, Position, Raft, Role, Snapshot,
+        Action, Config, Input, LogIndex, Membership, Message, Position, RaftCore, Role, Snapshot,
         Stored, Term, Voters,
     },
     rng::Rng,
@@ -18,7 +18,7 @@ const LAST: Position = Position { term: Term(0), index: LogIndex(0) };
 
 /// The first voter of a cluster without a leader. The test plays the others.
 struct Voter {
-    raft: Raft,
+    raft: RaftCore,
     config: Config,
     now: Instant,
 }
@@ -30,7 +30,7 @@ impl Voter {
         let membership = Membership { voters, ..Membership::default() };
         let base = Snapshot { lineage: config.lineage, membership, ..Snapshot::default() };
         let stored = Stored { base, ..Stored::default() };
-        let raft = Raft::new(config.clone(), stored, Rng::new([1; 32]), now);
+        let raft = RaftCore::new(config.clone(), stored, Rng::new([1; 32]), now);
         let mut voter = Self { raft, config, now };
         (1..connected).for_each(|host| drop(voter.connect(host)));
         voter
@@ -39,7 +39,7 @@ impl Voter {
     fn candidate(voters: usize, connected: usize) -> Self {
         let mut voter = Self::new(voters, connected);
         voter.now = voter.raft.deadline().unwrap();
-        voter.feed(Event::Timeout);
+        voter.feed(Input::Timeout);
         for host in 1..connected {
             voter.hear(host, Message::PreVoteReply { term: Term(1), granted: true });
         }
@@ -47,7 +47,7 @@ impl Voter {
         voter
     }
 
-    fn feed(&mut self, event: Event) -> Vec<Message> {
+    fn feed(&mut self, event: Input) -> Vec<Message> {
         let mut out = Outbox::new();
         self.raft.handle(self.now, event, &mut out);
         let sent = |action| match action {
@@ -58,11 +58,11 @@ impl Voter {
     }
 
     fn connect(&mut self, host: usize) -> Vec<Message> {
-        self.feed(Event::Linked { seat: seat(host, 0), can_vote: true })
+        self.feed(Input::Linked { seat: seat(host, 0), can_vote: true })
     }
 
     fn hear(&mut self, host: usize, message: Message) -> Vec<Message> {
-        self.feed(Event::Message { from: seat(host, 0), message })
+        self.feed(Input::Message { from: seat(host, 0), message })
     }
 
     fn asked_by(&mut self, host: usize) {
@@ -99,7 +99,7 @@ fn raft_30_a_late_voter_does_not_interrupt_an_election() {
 fn raft_30_a_disconnected_candidate_is_not_awaited() {
     let mut voter = Voter::new(3, 3);
     voter.asked_by(1);
-    voter.feed(Event::Unlinked(seat(1, 0)));
+    voter.feed(Input::Unlinked(seat(1, 0)));
     assert!(voter.grants_pre_vote(2));
 }
 
@@ -108,7 +108,7 @@ fn raft_30_a_vote_ends_the_voters_own_pre_vote() {
     let mut voter = Voter::new(3, 3);
     voter.hear(1, Message::PreVoteReply { term: Term(1), granted: false });
     voter.now = voter.raft.deadline().unwrap();
-    voter.feed(Event::Timeout);
+    voter.feed(Input::Timeout);
     voter.asked_by(1);
     voter.hear(2, Message::PreVoteReply { term: Term(2), granted: true });
     assert_eq!((voter.raft.role(), voter.raft.term()), (Role::Follower, Term(1)));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mosaik_proto::raft::{Ack, Config, Event, LogIndex, Message, Outcome, Role, SeatId};
+use mosaik_proto::raft::{Ack, Config, Input, LogIndex, Message, Outcome, Role, SeatId};
 
 use crate::{
     SECOND,
@@ -374,7 +374,7 @@ fn stale_ack_of_old_seat_is_not_counted() {
     assert_ne!(cluster.hosts[1].config.seat.id, SeatId(from.id.0));
     let outcome = Outcome::Matched { received: index, durable: index };
     let message = Message::Ack(Ack { term, round: 0, outcome });
-    cluster.feed(0, Event::Message { from, message });
+    cluster.feed(0, Input::Message { from, message });
     assert!(cluster.hosts[0].raft().commit() < index, "nobody has it but the leader");
     calm(&mut cluster, 3);
 }
@@ -431,7 +431,7 @@ fn raft_13_a_question_ends_with_the_leader_that_was_asked() {
     let mut cluster = formed(3, true);
     let read = cluster.read(2);
     let to = cluster.hosts[2].config.seat;
-    cluster.feed(0, Event::Transfer(Some(to)));
+    cluster.feed(0, Input::Transfer(Some(to)));
     cluster.play(&[(0, 2), (2, 1), (1, 2)], |cluster| cluster.leader() == Some(2));
     cluster.run(Duration::from_millis(500));
     assert_eq!(cluster.leader(), Some(2));

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mosaik_proto::raft::{Config, Event, Seat};
+use mosaik_proto::raft::{Config, Input, Seat};
 
 use crate::{
     SECOND,
@@ -95,7 +95,7 @@ impl Plan {
             88..91 => {
                 if let Some(leader) = cluster.leader() {
                     let to = cluster.rng.chance(500_000).then(|| cluster.hosts[host].config.seat);
-                    cluster.feed(leader, Event::Transfer(to));
+                    cluster.feed(leader, Input::Transfer(to));
                 }
             }
             95..100 if cluster.hosts[host].raft.is_some() => {
@@ -105,7 +105,7 @@ impl Plan {
             }
             91..95 if cluster.hosts[host].raft.is_some() => {
                 let commit = cluster.hosts[host].raft().commit();
-                cluster.feed(host, Event::Compact(commit));
+                cluster.feed(host, Input::Compact(commit));
             }
             _ => {}
         }

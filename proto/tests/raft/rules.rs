@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use mosaik_proto::{
     Core as _, Outbox,
     raft::{
-        Action, Append, Config, Event, Founders, HardState, Kind, LogIndex, Message, Origin,
-        Position, Raft, Role, Run, Stored, Term, Ticket,
+        Action, Append, Config, Founders, HardState, Input, Kind, LogIndex, Message, Origin,
+        Position, RaftCore, Role, Run, Stored, Term, Ticket,
     },
     rng::Rng,
     time::Instant,
@@ -20,7 +20,7 @@ use crate::{
 
 /// A single durable follower, to which tests send messages directly.
 struct Lone {
-    raft: Raft,
+    raft: RaftCore,
     now: Instant,
 }
 
@@ -28,21 +28,21 @@ impl Lone {
     fn new(stored: Stored) -> Self {
         let now = Instant::from_millis(1);
         let config = Config { durable: true, ..Config::new(seat(0, 0)) };
-        let mut lone = Self { raft: Raft::new(config, stored, Rng::new([1; 32]), now), now };
+        let mut lone = Self { raft: RaftCore::new(config, stored, Rng::new([1; 32]), now), now };
         (1..4).for_each(|other| {
-            lone.feed(Event::Linked { seat: seat(other, 0), can_vote: true });
+            lone.feed(Input::Linked { seat: seat(other, 0), can_vote: true });
         });
         lone
     }
 
-    fn feed(&mut self, event: Event) -> Vec<Action> {
+    fn feed(&mut self, event: Input) -> Vec<Action> {
         let mut out = Outbox::new();
         self.raft.handle(self.now, event, &mut out);
         out.drain().collect()
     }
 
     fn hear(&mut self, from: usize, message: Message) -> Vec<Action> {
-        self.feed(Event::Message { from: seat(from, 0), message })
+        self.feed(Input::Message { from: seat(from, 0), message })
     }
 
     /// Requests the follower's vote and completes its writes. Returns `None` if it does not
@@ -58,7 +58,7 @@ impl Lone {
                 _ => None,
             })
             .collect();
-        tickets.into_iter().for_each(|ticket| said.extend(self.feed(Event::Persisted(ticket))));
+        tickets.into_iter().for_each(|ticket| said.extend(self.feed(Input::Persisted(ticket))));
         said.iter().find_map(|action| match action {
             Action::Send { message: Message::VoteReply { granted, .. }, .. } => Some(*granted),
             _ => None,
@@ -87,11 +87,11 @@ fn raft_03_a_member_with_a_live_leader_does_not_disrupt_it() {
     let last = cluster.hosts[2].raft().log().last();
     let from = cluster.hosts[2].config.seat;
     let vote = |transfer| Message::Vote { term: Term(term.0 + 7), last, transfer };
-    cluster.feed(1, Event::Message { from, message: vote(false) });
-    cluster.feed(0, Event::Message { from, message: vote(false) });
+    cluster.feed(1, Input::Message { from, message: vote(false) });
+    cluster.feed(0, Input::Message { from, message: vote(false) });
     assert_eq!(cluster.hosts[1].raft().term(), term);
     assert_eq!(cluster.hosts[0].raft().role(), Role::Leader);
-    cluster.feed(1, Event::Message { from, message: vote(true) });
+    cluster.feed(1, Input::Message { from, message: vote(true) });
     assert_eq!(cluster.hosts[1].raft().term(), Term(term.0 + 7), "the leader wished it");
 }
 
@@ -112,7 +112,7 @@ fn raft_10_no_change_before_an_entry_of_the_own_term_is_committed() {
     }
     assert_eq!(cluster.hosts[1].raft().role(), Role::Leader);
     cluster.hosts[0].config.can_vote = false;
-    cluster.feed(0, Event::CanVote(false));
+    cluster.feed(0, Input::CanVote(false));
     cluster.net.heal_all();
     cluster.link(1, 0);
     assert!(
@@ -204,7 +204,7 @@ fn first_command_waits_for_the_third(founders: Founders) {
     let mut cluster = Cluster::new(1, 3, |_| true);
     cluster.hosts[0].config.founders = founders;
     let config = cluster.hosts[0].config.clone();
-    cluster.hosts[0].raft = Some(Raft::found(config, Rng::new([9; 32]), cluster.now));
+    cluster.hosts[0].raft = Some(RaftCore::found(config, Rng::new([9; 32]), cluster.now));
     cluster.island(&[0, 1]);
     cluster.run(5 * SECOND);
     assert!(!cluster.propose(0), "one is missing");
@@ -290,7 +290,7 @@ fn raft_15_what_is_there_already_is_not_touched() {
     };
     let mut lone = Lone::new(Stored::default());
     lone.hear(1, append(3, at(0, 0), vec![run(1, 1, 2), run(2, 3, 2), run(3, 5, 4)], 4));
-    lone.feed(Event::Compact(LogIndex(4)));
+    lone.feed(Input::Compact(LogIndex(4)));
     for (prev, runs) in [
         (at(1, 1), vec![run(1, 2, 1), run(2, 3, 2), run(3, 5, 2)]),
         (at(2, 4), vec![run(3, 5, 1)]),
@@ -324,7 +324,7 @@ fn raft_17_leadership_is_not_transferred_to_an_unreachable_member() {
     let mut cluster = formed(3, true);
     cluster.unlink(0, 2);
     let to = cluster.hosts[2].config.seat;
-    cluster.feed(0, Event::Transfer(Some(to)));
+    cluster.feed(0, Input::Transfer(Some(to)));
     assert!(cluster.propose(0));
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mosaik_proto::{
     limits,
-    raft::{Event, Role},
+    raft::{Input, Role},
 };
 
 use crate::{SECOND, cluster::Cluster};
@@ -97,7 +97,7 @@ fn raft_15_a_follower_on_a_slow_path_gets_each_entry_once() {
         cluster.run(SECOND / 20);
     }
     // The new leader does not know the follower's progress.
-    cluster.feed(leader, Event::Transfer(None));
+    cluster.feed(leader, Input::Transfer(None));
     let next = (leader + 2) % 3;
     cluster.until("another leads", SECOND, |c| c.hosts[next].raft().role() == Role::Leader);
     cluster.run(SECOND);
@@ -108,7 +108,7 @@ fn raft_15_a_follower_on_a_slow_path_gets_each_entry_once() {
         cluster.read(leader);
         if round % 10 == 0 {
             let seat = cluster.hosts[leader].config.seat;
-            cluster.feed(behind, Event::Receiving(seat));
+            cluster.feed(behind, Input::Receiving(seat));
         }
         cluster.run(SECOND / 100);
     }
@@ -172,7 +172,7 @@ fn pair_of_memory_members_one_restarts() {
 fn raft_17_leadership_is_handed_over() {
     let mut cluster = formed(3, true);
     let to = cluster.hosts[2].config.seat;
-    cluster.feed(0, Event::Transfer(Some(to)));
+    cluster.feed(0, Input::Transfer(Some(to)));
     cluster.run(SECOND);
     assert_eq!(cluster.leader(), Some(2));
 }
@@ -214,8 +214,8 @@ fn raft_16_a_lagging_follower_fetches_a_snapshot() {
     (0..50).for_each(|_| assert!(cluster.propose(0)));
     cluster.run(SECOND);
     let commit = cluster.hosts[0].raft().commit();
-    cluster.feed(0, Event::Compact(commit));
-    cluster.feed(1, Event::Compact(commit));
+    cluster.feed(0, Input::Compact(commit));
+    cluster.feed(1, Input::Compact(commit));
     cluster.heal();
     cluster.run(5 * SECOND);
     assert_eq!(cluster.hosts[2].commands(), cluster.hosts[0].commands());

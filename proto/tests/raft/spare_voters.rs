@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mosaik_proto::{
     limits::{APPEND_BYTES, APPEND_WINDOW, COMMIT_WORD, SPARE_AFTER, SPARE_HOLD},
-    raft::{Event, Kind, Origin, Raft, Role},
+    raft::{Input, Kind, Origin, RaftCore, Role},
     streams::item,
 };
 
@@ -27,7 +27,7 @@ fn lacks(trio: &Trio, member: usize) -> u64 {
 
 /// Returns three members under load, and the one whose entries the leader batches.
 fn busy() -> (Trio, usize) {
-    let mut trio = Trio::led_by(Raft::thrifty);
+    let mut trio = Trio::led_by(RaftCore::thrifty);
     commit(&mut trio, 3 * SPARE_AFTER, QUICK);
     let spare = (1..3).find(|member| lacks(&trio, *member) > 0).expect("one is spare");
     (trio, spare)
@@ -50,7 +50,7 @@ fn raft_22_a_spare_voter_gets_few_messages_and_lags_little() {
 #[test]
 fn raft_22_nothing_is_held_of_short_bursts_slow_commits_or_without_a_clock() {
     for (commands, pause) in [(SPARE_AFTER, QUICK), (100, COMMIT_WORD), (100, Duration::ZERO)] {
-        let mut trio = Trio::led_by(Raft::thrifty);
+        let mut trio = Trio::led_by(RaftCore::thrifty);
         commit(&mut trio, commands, pause);
         assert_eq!(trio.appends, [0, commands, commands], "{pause:?}");
     }
@@ -83,7 +83,7 @@ fn raft_22_nothing_is_held_that_a_member_waits_for() {
     let waits: [fn(&mut Trio, usize); 3] = [
         |trio, spare| trio.propose(Some(seat(spare, 0))),
         |trio, _| trio.propose_as(Kind::Control, None),
-        |trio, spare| trio.feed(spare, Event::Read { id: 1 }),
+        |trio, spare| trio.feed(spare, Input::Read { id: 1 }),
     ];
     for (number, wait) in waits.into_iter().enumerate() {
         let (mut trio, spare) = busy();
@@ -96,7 +96,7 @@ fn raft_22_nothing_is_held_that_a_member_waits_for() {
 #[test]
 fn raft_22_a_spare_voter_takes_over_at_once() {
     let (mut trio, spare) = busy();
-    trio.feed(0, Event::Transfer(Some(seat(spare, 0))));
+    trio.feed(0, Input::Transfer(Some(seat(spare, 0))));
     trio.deliver();
     assert_eq!(trio.members[spare].role(), Role::Leader);
 }
@@ -107,7 +107,7 @@ fn raft_22_a_spare_voter_is_not_limited_to_a_window_per_hold() {
     for _ in 0..3 * APPEND_WINDOW / APPEND_BYTES {
         let data = [&item::long(APPEND_BYTES)[..], &vec![7; APPEND_BYTES]].concat().into();
         let (kind, origin) = (Kind::Commands, Origin::default());
-        trio.feed(0, Event::Propose { kind, count: 1, origin, data, asker: None });
+        trio.feed(0, Input::Propose { kind, count: 1, origin, data, asker: None });
         trio.deliver();
     }
     let large = trio.members[0].commit();

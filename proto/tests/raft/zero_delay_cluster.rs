@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use mosaik_proto::{
     Core as _, Outbox,
-    raft::{Action, Config, Event, Kind, LogIndex, Message, Origin, Raft, Seat, Stored},
+    raft::{Action, Config, Input, Kind, LogIndex, Message, Origin, RaftCore, Seat, Stored},
     rng::Rng,
     streams::item,
     time::Instant,
@@ -13,7 +13,7 @@ use mosaik_proto::{
 use crate::cluster::seat;
 
 pub(crate) struct Trio {
-    pub(crate) members: Vec<Raft>,
+    pub(crate) members: Vec<RaftCore>,
     now: Instant,
     wires: VecDeque<(usize, usize, Message)>,
     /// The number of commit notifications sent to each member.
@@ -30,18 +30,18 @@ impl Trio {
         Self::led_by(|leader| leader)
     }
 
-    pub(crate) fn led_by(prepare: fn(Raft) -> Raft) -> Self {
+    pub(crate) fn led_by(prepare: fn(RaftCore) -> RaftCore) -> Self {
         let (now, rng) = (Instant::from_millis(1), Rng::new([3; 32]));
         let config = |host| Config::new(seat(host, 0));
-        let found = Raft::found(config(0), rng.fork("founder"), now);
-        let empty = |host| Raft::new(config(host), Stored::default(), rng.fork("m"), now);
+        let found = RaftCore::found(config(0), rng.fork("founder"), now);
+        let empty = |host| RaftCore::new(config(host), Stored::default(), rng.fork("m"), now);
         let members = vec![prepare(found), empty(1), empty(2)];
         let (wires, words, appends, deaf) = Default::default();
         let mut trio = Self { members, now, wires, words, appends, deaf };
-        trio.feed(0, Event::Timeout);
+        trio.feed(0, Input::Timeout);
         for at in 0..3 {
             for other in (0..3).filter(|other| *other != at) {
-                trio.feed(at, Event::Linked { seat: seat(other, 0), can_vote: true });
+                trio.feed(at, Input::Linked { seat: seat(other, 0), can_vote: true });
             }
         }
         trio.deliver();
@@ -52,7 +52,7 @@ impl Trio {
         trio
     }
 
-    pub(crate) fn feed(&mut self, at: usize, event: Event) {
+    pub(crate) fn feed(&mut self, at: usize, event: Input) {
         let mut out = Outbox::new();
         self.members[at].handle(self.now, event, &mut out);
         for action in out.drain() {
@@ -69,7 +69,7 @@ impl Trio {
 
     pub(crate) fn deliver(&mut self) {
         while let Some((from, to, message)) = self.wires.pop_front() {
-            self.feed(to, Event::Message { from: seat(from, 0), message });
+            self.feed(to, Input::Message { from: seat(from, 0), message });
         }
     }
 
@@ -77,7 +77,7 @@ impl Trio {
         let mut data = item::short(1).unwrap().to_vec();
         data.push(7);
         let (data, origin) = (data.into(), Origin::default());
-        self.feed(0, Event::Propose { kind, count: 1, origin, data, asker });
+        self.feed(0, Input::Propose { kind, count: 1, origin, data, asker });
         self.deliver();
     }
 
@@ -90,7 +90,7 @@ impl Trio {
         let end = self.now + time;
         while let Some(at) = self.members[0].deadline().filter(|at| *at <= end) {
             self.now = at;
-            self.feed(0, Event::Timeout);
+            self.feed(0, Input::Timeout);
             self.deliver();
         }
         self.now = end;

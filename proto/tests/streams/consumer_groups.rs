@@ -7,7 +7,7 @@ use mosaik_proto::{
     Core as _,
     ids::{ChannelId, ProducerId, StreamId},
     rng::Rng,
-    streams::{Action, Event},
+    streams::{Input, Output},
     wire::{self, CloseCode},
 };
 use mosaik_testkit::size;
@@ -53,13 +53,13 @@ impl Crew {
         self.step(data(channel, frame(SHARE, &share)));
     }
 
-    fn step(&mut self, event: Event) {
+    fn step(&mut self, event: Input) {
         for action in self.bench.step(event) {
             match action {
-                Action::Write { channel, head, body } if head.as_slice()[0] == JOBS => {
+                Output::Write { channel, head, body } if head.as_slice()[0] == JOBS => {
                     self.take(channel, &[&head.as_slice()[5..], &body].concat());
                 }
-                Action::Close { channel, code } => {
+                Output::Close { channel, code } => {
                     assert_eq!(code, CloseCode::GRACEFUL_SHUTDOWN);
                     let (_, hands) = self.workers.remove(&channel.0).unwrap();
                     assert!(hands.is_empty(), "nobody is sent away at work");
@@ -110,7 +110,7 @@ impl Crew {
         if let Some((channel, _)) = self.workers.pop_first() {
             self.bench.run("state");
             let reason = mosaik_proto::links::DownReason::Lost;
-            self.step(Event::ChannelDown { channel: ChannelId(channel), reason });
+            self.step(Input::ChannelDown { channel: ChannelId(channel), reason });
         }
     }
 
@@ -127,7 +127,7 @@ impl Crew {
     fn wait(&mut self) {
         while let Some(at) = self.bench.core.deadline().filter(|_| !self.workers.is_empty()) {
             self.bench.now = crate::common::clock(at.max(self.bench.now.mono));
-            self.step(Event::Timeout);
+            self.step(Input::Timeout);
             if self.rng.chance(500_000) {
                 break;
             }
@@ -154,7 +154,7 @@ fn str_29_an_item_is_with_one_worker_until_it_is_confirmed() {
         }
         crew.join();
         crew.join();
-        crew.step(Event::CloseProducer(ProducerId(1)));
+        crew.step(Input::CloseProducer(ProducerId(1)));
         for _ in 0..10_000 {
             crew.settle(true);
             crew.wait();
@@ -275,10 +275,10 @@ fn str_34_any_notices_are_survived() {
             assert_eq!(closed(&bench.step(data(channel, chunk))), None, "seed {seed}");
             bench.now =
                 crate::common::clock(bench.now.mono + core::time::Duration::from_millis(300));
-            bench.step(Event::Timeout);
+            bench.step(Input::Timeout);
         }
         let mut dead = std::collections::BTreeSet::new();
-        while let Some(report) = bench.core.report() {
+        for report in bench.reports.drain(..) {
             if let mosaik_proto::streams::Report::DeadLetter(job) = report {
                 assert!(dead.insert(job.number), "seed {seed}: {job:?}");
             }

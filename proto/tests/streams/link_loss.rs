@@ -8,7 +8,7 @@ use mosaik_proto::{
     ids::{ChannelId, ConsumerId, SubscriptionId},
     links::DownReason,
     rng::Rng,
-    streams::{Action, Change, Event, Report, item},
+    streams::{Change, Input, Output, Report, item},
     wire::CloseCode,
 };
 use mosaik_testkit::net::{Network, Queues, written};
@@ -99,31 +99,31 @@ impl Pair {
         for (host, actions) in actions {
             actions.into_iter().for_each(|action| self.execute(host, action));
         }
-        while let Some(report) = self.producer.core.report() {
+        for report in self.producer.reports.drain(..) {
             if let Report::GapRepeated { items, .. } = report {
                 self.missed[PRODUCER] -= items;
             }
         }
     }
 
-    fn execute(&mut self, host: usize, action: Action) {
+    fn execute(&mut self, host: usize, action: Output) {
         match action {
-            Action::Open { link, channel } => {
+            Output::Open { link, channel } => {
                 self.net.open(link, (host, channel));
                 self.send(host, channel, Due::Up);
             }
-            Action::Write { channel, head, body } => {
+            Output::Write { channel, head, body } => {
                 self.send(host, channel, Due::Data(written(head, &body)));
             }
-            Action::Close { channel, code } => self.send(host, channel, Due::Down(code)),
-            Action::Deliver(delivery) => {
+            Output::Close { channel, code } => self.send(host, channel, Due::Down(code)),
+            Output::Deliver(delivery) => {
                 for item in item::Items::new(delivery.data) {
                     self.waiting.push_back((delivery.subscription, item.unwrap()));
                 }
                 self.delivered.entry(delivery.subscription).or_default().0 +=
                     u64::from(delivery.items);
             }
-            Action::Publish(Change::Gap { first, last, .. }) => {
+            Output::Publish(Change::Gap { first, last, .. }) => {
                 self.missed[host] += last - first + 1;
             }
             _ => {}
@@ -141,10 +141,10 @@ impl Pair {
             Due::Data(chunk) => {
                 // The transport reports the sent bytes to the writer.
                 let bytes = chunk.len() as u32;
-                bench.step(Event::Data { channel, chunk });
+                bench.step(Input::Data { channel, chunk });
                 if to == CONSUMER {
                     let (_, (_, theirs)) = self.net.route((to, channel)).unwrap();
-                    self.producer.step(Event::Drained { channel: theirs, bytes });
+                    self.producer.step(Input::Drained { channel: theirs, bytes });
                 }
             }
             Due::Down(code) => bench.end(channel, DownReason::Closed(code)),
@@ -171,7 +171,7 @@ impl Pair {
             *taken = (taken.0 + 1, taken.1 + item.len() as u64);
             let (items, bytes) = *taken;
             let consumer = ConsumerId(1);
-            self.consumer.step(Event::Consumed { consumer, subscription, items, bytes });
+            self.consumer.step(Input::Consumed { consumer, subscription, items, bytes });
             self.carry();
         }
     }
@@ -179,8 +179,8 @@ impl Pair {
     fn tick(&mut self, millis: u64) {
         let at = self.consumer.now.mono + core::time::Duration::from_millis(millis);
         (self.consumer.now, self.producer.now) = (clock(at), clock(at));
-        self.producer.step(Event::Timeout);
-        self.consumer.step(Event::Timeout);
+        self.producer.step(Input::Timeout);
+        self.consumer.step(Input::Timeout);
         self.carry();
     }
 
@@ -339,7 +339,7 @@ fn outages_during_a_catch_up(in_flight: usize) {
                 taken += chunk.len();
                 let (_, (_, channel)) = pair.net.route((CONSUMER, channel)).unwrap();
                 if taken < in_flight {
-                    pair.producer.step(Event::Drained { channel, bytes: chunk.len() as u32 });
+                    pair.producer.step(Input::Drained { channel, bytes: chunk.len() as u32 });
                     pair.carry();
                 }
             } else if pair.deliver() {

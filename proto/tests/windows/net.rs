@@ -13,7 +13,7 @@ use mosaik_proto::{
     ids::{ChannelId, LinkId, RequestId, Side},
     limits,
     links::DownReason,
-    node::{Action, Config, Event, Node, Output},
+    node::{Action, Config, Event, NodeCore, Output},
     time::Instant,
     wire::CloseCode,
 };
@@ -62,7 +62,7 @@ struct End {
 
 pub(crate) struct Net {
     pub(crate) now: Instant,
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<NodeCore>,
     pub(crate) apps: Vec<Apps>,
     /// The most memory that each node has reserved.
     pub(crate) peak: Vec<u64>,
@@ -83,7 +83,7 @@ impl Net {
         let entries: Vec<_> = (0..nodes).map(|node| local(&name(node), network(), WALL)).collect();
         let start = |(seed, entry): (u8, &LocalEntry)| {
             let now = clock(Instant::ZERO);
-            Node::new(Config::default(), network(), entry.id(), [seed; 32], now)
+            NodeCore::new(Config::default(), network(), entry.id(), [seed; 32], now)
                 .with_memory_budget(budget)
         };
         let mut net = Self {
@@ -116,7 +116,7 @@ impl Net {
     pub(crate) fn step(&mut self, node: usize, event: Event) {
         let (mut events, mut out) = (VecDeque::from([event]), Outbox::new());
         while let Some(event) = events.pop_front() {
-            self.nodes[node].step(clock(self.now), event, &mut out);
+            self.nodes[node].handle(clock(self.now), event, &mut out);
             self.peak[node] = self.peak[node].max(self.nodes[node].memory_reserved());
             for output in out.drain() {
                 if let Output::Action(action) = &output {

@@ -9,7 +9,7 @@ use mosaik_proto::{
     Core as _, Digest, Outbox, PeerId,
     crypto::SecretKey,
     discovery::{Catalog, LocalEntry},
-    groups::{Action, Env, Event, GroupConfig, Groups, Input, InstallFault, Output},
+    groups::{CoreInput, CoreOutput, Env, GroupConfig, GroupsCore, Input, InstallFault, Output},
     ids::{ChannelId, LinkId, Side},
     limits,
     links::{DownReason, Path, Paths},
@@ -42,8 +42,8 @@ pub(crate) struct Channel {
 }
 
 pub(crate) struct GroupWorld {
-    groups: Groups,
-    out: Outbox<Action>,
+    groups: GroupsCore,
+    out: Outbox<CoreOutput>,
     pub(crate) now: Now,
     catalog: Catalog,
     paths: Paths,
@@ -90,7 +90,7 @@ impl GroupWorld {
         let [small, mine, large] = members;
         let me = mine.id();
         let mut world = Self {
-            groups: Groups::new(me, Rng::new([1; 32])),
+            groups: GroupsCore::new(me, Rng::new([1; 32])),
             out: Outbox::new(),
             now: Now { mono: Instant::ZERO, wall: UnixMillis(WALL) },
             catalog: Catalog::new(network(), me),
@@ -131,7 +131,7 @@ impl GroupWorld {
     }
 
     pub(crate) fn input(&mut self, input: Input) {
-        self.step(Event::Input { group: config(true).id, input });
+        self.step(CoreInput::Input { group: config(true).id, input });
     }
 
     /// Links a peer, and adds its entry to the catalog.
@@ -142,9 +142,9 @@ impl GroupWorld {
             let link = LinkId(self.fresh());
             let path = Path { link, rtt: Duration::ZERO, side: Side::Dialer };
             self.paths.set(id, Some(path));
-            self.step(Event::Connected { peer: id, link, binding: self.binding(peer) });
+            self.step(CoreInput::Connected { peer: id, link, binding: self.binding(peer) });
         }
-        self.step(Event::PeerChanged(id));
+        self.step(CoreInput::PeerChanged(id));
     }
 
     /// The binding of the present link, which both ends know.
@@ -162,13 +162,13 @@ impl GroupWorld {
             for channel in gone {
                 self.down(channel);
             }
-            self.step(Event::Disconnected { peer: id });
+            self.step(CoreInput::Disconnected { peer: id });
         }
     }
 
     pub(crate) fn down(&mut self, channel: ChannelId) {
         if self.channels.remove(&channel).is_some() {
-            self.step(Event::ChannelDown { channel, reason: DownReason::Finished });
+            self.step(CoreInput::ChannelDown { channel, reason: DownReason::Finished });
         }
     }
 
@@ -177,7 +177,7 @@ impl GroupWorld {
         self.paths.get(&self.peers[peer])?;
         let channel = ChannelId::driver(self.fresh());
         self.channels.insert(channel, Channel { peer, theirs: true, ..Channel::default() });
-        self.step(Event::Accepted { peer: self.peers[peer], channel });
+        self.step(CoreInput::Accepted { peer: self.peers[peer], channel });
         Some(channel)
     }
 
@@ -185,7 +185,7 @@ impl GroupWorld {
         let cut = cut.min(bytes.len());
         for chunk in [&bytes[..cut], &bytes[cut..]] {
             if self.channels.contains_key(&channel) && !chunk.is_empty() {
-                self.step(Event::Data { channel, chunk: Bytes::copy_from_slice(chunk) });
+                self.step(CoreInput::Data { channel, chunk: Bytes::copy_from_slice(chunk) });
             }
         }
     }
@@ -193,14 +193,14 @@ impl GroupWorld {
     pub(crate) fn drain(&mut self, channel: ChannelId) {
         if let Some(open) = self.channels.get_mut(&channel) {
             let bytes = core::mem::take(&mut open.debt) as u32;
-            self.step(Event::Drained { channel, bytes });
+            self.step(CoreInput::Drained { channel, bytes });
         }
     }
 
     pub(crate) fn advance(&mut self, by: Duration) {
         self.now.mono = self.now.mono + by;
         self.now.wall.0 += by.as_millis() as u64;
-        self.step(Event::Timeout);
+        self.step(CoreInput::Timeout);
     }
 
     // --- the host --------------------------------------------------------------------------
@@ -294,18 +294,18 @@ impl GroupWorld {
     // --- a step ----------------------------------------------------------------------------
 
     /// Handles one event, and checks what must hold after every step.
-    pub(crate) fn step(&mut self, event: Event) {
-        let due = matches!(event, Event::Timeout);
+    pub(crate) fn step(&mut self, event: CoreInput) {
+        let due = matches!(event, CoreInput::Timeout);
         self.handle(event);
         let mut spins = 0;
         while due && self.groups.deadline().is_some_and(|at| at <= self.now.mono) {
             spins += 1;
             assert!(spins < SPINS, "a timeout makes progress");
-            self.handle(Event::Timeout);
+            self.handle(CoreInput::Timeout);
         }
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle(&mut self, event: CoreInput) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             let env = Env { now: self.now, catalog: &self.catalog, paths: &self.paths };
@@ -316,13 +316,13 @@ impl GroupWorld {
                 self.act(action, &mut answers);
             }
             let group = config(true).id;
-            events.extend(answers.into_iter().rev().map(|input| Event::Input { group, input }));
+            events.extend(answers.into_iter().rev().map(|input| CoreInput::Input { group, input }));
         }
     }
 
-    fn act(&mut self, action: Action, answers: &mut Vec<Input>) {
+    fn act(&mut self, action: CoreOutput, answers: &mut Vec<Input>) {
         match action {
-            Action::Open { link, channel } => {
+            CoreOutput::Open { link, channel } => {
                 let up = |at: &usize| {
                     self.paths.get(&self.peers[*at]).is_some_and(|path| path.link == link)
                 };
@@ -330,7 +330,7 @@ impl GroupWorld {
                 let known = self.channels.insert(channel, Channel { peer, ..Channel::default() });
                 assert!(known.is_none(), "a channel is named once");
             }
-            Action::Write { channel, head, body } => {
+            CoreOutput::Write { channel, head, body } => {
                 let Some(open) = self.channels.get_mut(&channel) else {
                     panic!("{channel:?} is written to, but it is not open");
                 };
@@ -354,10 +354,10 @@ impl GroupWorld {
                     }
                 }
             }
-            Action::Close { channel, .. } => {
+            CoreOutput::Close { channel, .. } => {
                 assert!(self.channels.remove(&channel).is_some(), "{channel:?} ends once");
             }
-            Action::Output { output, .. } => self.output(output, answers),
+            CoreOutput::Output { output, .. } => self.output(output, answers),
             _ => {}
         }
     }

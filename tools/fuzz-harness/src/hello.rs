@@ -4,11 +4,11 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mosaik_proto::{
-    Core as _, Outbox, PeerId,
+    Core as _, CoreId, Outbox, PeerId,
     discovery::Catalog,
     ids::{ChannelId, LinkId, Side},
     limits,
-    links::{Action, DialError, DownReason, Env, Event, Interest, Links},
+    links::{DialError, DownReason, Env, Input as LinksInput, LinksCore, Output},
     rng::Rng,
     time::{Instant, Now, UnixMillis},
     wire::{CloseCode, Protocol},
@@ -21,10 +21,10 @@ use super::{
 };
 
 struct Bench {
-    core: Links,
+    core: LinksCore,
     catalog: Catalog,
     now: Now,
-    out: Outbox<Action>,
+    out: Outbox<Output>,
     /// Every connection created so far, with its peer and control channel.
     links: Vec<(LinkId, usize, Option<ChannelId>)>,
     /// The peers that were reported as connected, with their connections.
@@ -45,7 +45,7 @@ pub fn hello(data: &[u8]) {
 impl Bench {
     fn new() -> Self {
         let mut bench = Self {
-            core: Links::new(network(), peer(ME).id, Rng::new([1; 32])),
+            core: LinksCore::new(network(), peer(ME).id, Rng::new([1; 32])),
             catalog: Catalog::new(network(), peer(ME).id),
             now: Now { mono: Instant::ZERO, wall: UnixMillis(WALL) },
             out: Outbox::new(),
@@ -54,7 +54,7 @@ impl Bench {
             dialled: BTreeSet::new(),
             channels: 0,
         };
-        bench.step(Event::Local(peers::me().signed().clone()));
+        bench.step(LinksInput::Local(peers::me().signed().clone()));
         bench
     }
 
@@ -64,13 +64,13 @@ impl Bench {
             0 | 1 => self.link_up(who, Side::Listener),
             2 if self.dialled.remove(&peer(who).id) => self.link_up(who, Side::Dialer),
             2 | 3 => {
-                let interest = if input.flag() { Interest::Discovery } else { Interest::Streams };
+                let interest = if input.flag() { CoreId::Discovery } else { CoreId::Streams };
                 let (peer, addrs) = (peer(who).id, vec![([127, 0, 0, 1], 7).into()]);
-                self.step(Event::Want { interest, peer, addrs });
+                self.step(LinksInput::Want { interest, peer, addrs });
             }
             4 => {
-                let interest = if input.flag() { Interest::Discovery } else { Interest::Streams };
-                self.step(Event::Unwant { interest, peer: peer(who).id });
+                let interest = if input.flag() { CoreId::Discovery } else { CoreId::Streams };
+                self.step(LinksInput::Unwant { interest, peer: peer(who).id });
             }
             5 => {
                 let Some((link, ..)) = self.any_link(input) else { return };
@@ -79,25 +79,25 @@ impl Bench {
                     1 => DownReason::Closed(CloseCode::DUPLICATE),
                     _ => DownReason::Closed(CloseCode::DIFFERENT_NETWORK),
                 };
-                self.step(Event::LinkDown { link, reason });
+                self.step(LinksInput::LinkDown { link, reason });
             }
             6 => {
                 let reason = DialError::Timeout;
                 self.dialled.remove(&peer(who).id);
-                self.step(Event::DialFailed { peer: peer(who).id, reason });
+                self.step(LinksInput::DialFailed { peer: peer(who).id, reason });
             }
             7 => {
                 let Some((link, ..)) = self.any_link(input) else { return };
                 let channel = self.channel(link);
-                self.step(Event::Data { channel, chunk: input.bytes().to_vec().into() });
+                self.step(LinksInput::Data { channel, chunk: input.bytes().to_vec().into() });
             }
             8 => {
                 let Some((link, ..)) = self.any_link(input) else { return };
-                self.step(Event::RetireLink { link });
+                self.step(LinksInput::RetireLink { link });
             }
             9 => {
                 self.now.mono = self.now.mono + Duration::from_millis(input.short().into());
-                self.step(Event::Timeout);
+                self.step(LinksInput::Timeout);
             }
             _ => self.tell(input),
         }
@@ -112,21 +112,21 @@ impl Bench {
         let link = LinkId(self.links.len() as u64);
         self.links.push((link, who, None));
         let (peer, rtt) = (peer(who).id, Duration::from_millis(1));
-        self.step(Event::LinkUp { link, peer, side, rtt, binding: [link.0 as u8; 32] });
+        self.step(LinksInput::LinkUp { link, peer, side, rtt, binding: [link.0 as u8; 32] });
         if side == Side::Listener {
             let control = self.channel(link);
             if let Some(held) = self.links.last_mut() {
                 held.2 = Some(control);
             }
             let chunk = vec![Protocol::Control as u8].into();
-            self.step(Event::Data { channel: control, chunk });
+            self.step(LinksInput::Data { channel: control, chunk });
         }
     }
 
     fn channel(&mut self, link: LinkId) -> ChannelId {
         self.channels += 1;
         let channel = ChannelId::driver(self.channels);
-        self.step(Event::ChannelUp { link, channel });
+        self.step(LinksInput::ChannelUp { link, channel });
         channel
     }
 
@@ -137,35 +137,35 @@ impl Bench {
         let (first, second) = bytes.split_at(input.index(bytes.len() + 1));
         for chunk in [first, second] {
             let chunk = chunk.to_vec().into();
-            self.step(Event::Data { channel, chunk });
+            self.step(LinksInput::Data { channel, chunk });
         }
     }
 
-    fn step(&mut self, event: Event) {
+    fn step(&mut self, event: LinksInput) {
         let env = Env { now: self.now, catalog: &self.catalog };
         self.core.handle(env, event, &mut self.out);
         for action in self.out.drain() {
             match action {
-                Action::Dial { peer, .. } => {
+                Output::Dial { peer, .. } => {
                     self.dialled.insert(peer);
                 }
-                Action::OpenChannel { link, channel, protocol: Protocol::Control } => {
+                Output::OpenChannel { link, channel, protocol: Protocol::Control } => {
                     if let Some(held) = self.links.iter_mut().find(|held| held.0 == link) {
                         held.2 = Some(channel);
                     }
                 }
-                Action::Connected { peer, link, entry, .. } => {
+                Output::Connected { peer, link, entry, .. } => {
                     assert_eq!(entry.id(), peer, "LINK-01: the entry is the peer's own");
                     assert_eq!(entry.network_id(), &network(), "LINK-01");
                     assert_eq!(self.connected.insert(peer, link), None, "INV-LINK-1");
                 }
-                Action::Disconnected { peer, link, .. } => {
+                Output::Disconnected { peer, link, .. } => {
                     assert_eq!(self.connected.remove(&peer), Some(link), "INV-LINK-2");
                 }
-                Action::Control { peer, link, .. } => {
+                Output::Control { peer, link, .. } => {
                     assert_eq!(self.connected.get(&peer), Some(&link), "INV-LINK-3");
                 }
-                Action::Accepted { peer, .. } => {
+                Output::Accepted { peer, .. } => {
                     assert!(self.connected.contains_key(&peer), "INV-LINK-3");
                 }
                 _ => {}

@@ -10,7 +10,7 @@ use mosaik_proto::{
     discovery::{Config as Discovery, LocalEntry},
     ids::{ChannelId, ConsumerId, LinkId, ProducerId, Side, SubscriptionId},
     limits,
-    node::{Action, Config, Event, Node},
+    node::{Action, Config, Event, NodeCore, Output},
     streams::{Change, ConsumerConfig, Delivery, ProducerConfig, Replay, StreamKind, item},
     time::{Instant, Now, UnixMillis},
     wire::{Head, Protocol, decode, decode_first},
@@ -43,8 +43,8 @@ pub(crate) struct Taken {
 }
 
 pub(crate) struct World {
-    node: Node,
-    out: Outbox<Action>,
+    node: NodeCore,
+    out: Outbox<Output>,
     pub(crate) now: Now,
     local: LocalEntry,
     raises: u8,
@@ -70,7 +70,7 @@ impl World {
             discovery: Discovery { bootstrap: vec![peer(1).address()], ..Discovery::default() },
         };
         let mut world = Self {
-            node: Node::new(config, network(), peer(ME).id, [1; 32], now),
+            node: NodeCore::new(config, network(), peer(ME).id, [1; 32], now),
             out: Outbox::new(),
             now,
             local: peers::me(),
@@ -259,9 +259,10 @@ impl World {
     /// entry.
     fn act(&mut self) -> Option<mosaik_proto::discovery::PeerEntryVersion> {
         assert!(self.out.len() < ACTIONS, "a step does bounded work: {}", self.out.len());
-        let actions: Vec<_> = self.out.drain().collect();
+        let outputs: Vec<_> = self.out.drain().collect();
         let mut raise = None;
-        for action in actions {
+        for output in outputs {
+            let Output::Action(action) = output else { continue };
             match action {
                 Action::OpenChannel { link, channel, protocol } => {
                     assert!(self.links.contains_key(&link), "{channel:?} on a link that is down");

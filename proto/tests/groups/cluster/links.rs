@@ -16,7 +16,7 @@ impl Cluster {
             let side = if at < of { Side::Dialer } else { Side::Listener };
             let path = Path { link, rtt: us(1_000), side };
             self.hosts[at].paths.set(peer(of), Some(path));
-            self.feed(at, Event::Connected { peer: peer(of), link, binding });
+            self.feed(at, CoreInput::Connected { peer: peer(of), link, binding });
         }
     }
 
@@ -30,9 +30,9 @@ impl Cluster {
                 self.wires.discard(|to| to == end);
                 self.drained.remove(&end);
                 let reason = DownReason::Lost;
-                self.feed(at, Event::ChannelDown { channel: end.1, reason });
+                self.feed(at, CoreInput::ChannelDown { channel: end.1, reason });
             }
-            self.feed(at, Event::Disconnected { peer: peer(of) });
+            self.feed(at, CoreInput::Disconnected { peer: peer(of) });
         }
     }
 
@@ -95,7 +95,7 @@ impl Cluster {
             for (at, of) in [(a, b), (b, a)] {
                 let entry = self.hosts[of].entry.signed().clone();
                 self.hosts[at].catalog.set(entry);
-                self.feed(at, Event::PeerChanged(peer(of)));
+                self.feed(at, CoreInput::PeerChanged(peer(of)));
             }
         }
     }

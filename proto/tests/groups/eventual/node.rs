@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    Outbox,
+    Core as _, Outbox,
     eventual::{Config, Input, Report, Write, collection_id},
     groups::GroupKey,
     ids::GroupId,
@@ -54,7 +54,7 @@ impl World {
 
     fn feed(&mut self, at: usize, event: Event) {
         let mut out = Outbox::new();
-        self.nodes.cores[at].step(clock(self.nodes.now), event, &mut out);
+        self.nodes.cores[at].handle(clock(self.nodes.now), event, &mut out);
         for output in out.drain() {
             match output {
                 Output::Action(Action::Stopped) => self.stopped.push(at),

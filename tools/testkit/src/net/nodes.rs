@@ -7,7 +7,7 @@ use mosaik_proto::{
     discovery::{Command, Draft, EndpointAddr, LocalEntry},
     ids::{RequestId, Side},
     links::{DialError, DownReason},
-    node::{Action, Config, Event, Node},
+    node::{Action, Config, Event, NodeCore},
     time::Instant,
 };
 
@@ -23,7 +23,7 @@ pub struct Nodes {
     /// The virtual time.
     pub now: Instant,
     /// The core of each node.
-    pub cores: Vec<Node>,
+    pub cores: Vec<NodeCore>,
     /// The peer record of each node.
     pub entries: Vec<LocalEntry>,
     /// The links and channels between the nodes.
@@ -43,7 +43,13 @@ impl Nodes {
     pub fn new(names: &[&str], seed: u8, delay: Duration, rtt: Duration) -> Self {
         let entries: Vec<_> = names.iter().map(|name| local(name, network(), WALL)).collect();
         let start = |entry: &LocalEntry| {
-            Node::new(Config::default(), network(), entry.id(), [seed; 32], clock(Instant::ZERO))
+            NodeCore::new(
+                Config::default(),
+                network(),
+                entry.id(),
+                [seed; 32],
+                clock(Instant::ZERO),
+            )
         };
         Self { cores: entries.iter().map(start).collect(), entries, delay, rtt, ..Self::default() }
     }
