@@ -37,6 +37,7 @@ guide!(own_loop, "own-loop.md", "smol");
 guide!(traces, "traces.md", "otel");
 guide!(runtimes, "runtimes.md", "smol");
 guide!(write_your_own_driver, "write-your-own-driver.md");
+guide!(cores, "cores.md");
 guide!(coming_from_0_4, "coming-from-0.4.md");
 
 /// Compiles the examples of the other pages.

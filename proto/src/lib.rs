@@ -26,6 +26,7 @@
 //! 12. Optional parts: [`books`] (peer lookup in a DHT), [`gateway`] (port mapping), [`trace`]
 //!     (distributed tracing), and [`inspect`] and [`why`] (diagnostics).
 //!
+//! To run or benchmark one core, read `docs/guides/cores.md` in the repository.
 //! To run a node in a loop of your own, read `docs/guides/write-your-own-driver.md` and
 //! `examples/custom_driver.rs` in the repository.
 #![no_std]
