@@ -62,7 +62,7 @@ pub(super) fn is_damage(error: &io::Error) -> bool {
 }
 
 /// Replaces a file atomically and durably with one that only its owner can read.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_added_extension("tmp");
     let mut options = File::options();
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;

@@ -9,12 +9,9 @@ use std::{
     path::Path,
 };
 
-use mosaik_proto::{
-    PeerId,
-    address::Address,
-    host::fs::{self, File},
-    limits,
-};
+use mosaik_proto::{PeerId, address::Address, host::fs::File, limits};
+
+use crate::storage::kept_files;
 
 /// The maximum number of bytes read from the file.
 const FILE_BYTES: u64 = 2_048 * limits::SAVED_MEMBERS as u64;
@@ -33,9 +30,7 @@ pub(super) fn read(path: &Path) -> io::Result<Vec<Member>> {
 }
 
 pub(super) fn write(path: &Path, members: &[Member]) -> io::Result<()> {
-    let new = path.with_extension("new");
-    fs::write(&new, format(members))?;
-    fs::rename(new, path)
+    kept_files::replace(path, format(members).as_bytes())
 }
 
 /// Skips corrupt lines, because the file only holds hints.
