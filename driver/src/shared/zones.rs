@@ -114,16 +114,15 @@ mod tests {
         zones.enter(&other_a, ZoneResource::Consumer(ConsumerId(1)));
         assert_eq!(zones.presences().len(), 2, "one name, two definitions");
         assert!(
-            zones.has(&a, &ZoneResource::Stream(stream))
-                && !zones.has(&other_a, &ZoneResource::Stream(stream))
+            zones.has(&a.signature(), &ZoneResource::Stream(stream))
+                && !zones.has(&other_a.signature(), &ZoneResource::Stream(stream))
         );
-        assert!(zones.leave(&ZoneResource::Consumer(ConsumerId(1))));
+        assert!(zones.leave(&ZoneResource::Consumer(ConsumerId(1))).is_some());
         let [presence] = &*zones.presences() else { panic!("one zone is left") };
         assert_eq!((presence.streams.len(), presence.groups.len()), (1, 1));
-        assert!(
-            zones.leave(&ZoneResource::Stream(stream)) && zones.leave(&ZoneResource::Group(group))
-        );
-        assert!(!zones.leave(&ZoneResource::Group(group)));
+        assert!(zones.leave(&ZoneResource::Stream(stream)).is_some());
+        assert!(zones.leave(&ZoneResource::Group(group)).is_some());
+        assert!(zones.leave(&ZoneResource::Group(group)).is_none());
         assert!(zones.presences().is_empty());
     }
 }
