@@ -506,7 +506,7 @@ impl Engine {
                         _ => conn.inner.handle_event(event),
                     }
                     if elsewhere && conn.inner.remote_address() == meta.addr {
-                        conn.migrated = true;
+                        conn.on_path_changed();
                         self.migrated.insert(id, meta.addr);
                     }
                     self.touch(id);
@@ -531,7 +531,7 @@ impl Engine {
     /// Queues a connection for its next turn to send, and sets its timer.
     fn on_sent(&mut self, id: LinkId, sent: Sent) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        (conn.unsent, conn.migrated) = (false, false);
+        conn.on_turn_ended(sent);
         match sent {
             Sent::All => {}
             Sent::Some => {

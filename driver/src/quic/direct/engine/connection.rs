@@ -11,7 +11,7 @@ use mosaik_proto::{
 use quinn::VarInt;
 use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId};
 
-use super::handshake_timeout;
+use super::{endpoint::Sent, handshake_timeout};
 use crate::quic::{config::IDLE_OFFERED, relay_socket};
 
 /// The size from which a transfer counts as bulk. Encrypting and sending this many bytes takes
@@ -44,8 +44,9 @@ pub(super) struct Conn {
     losses: (Instant, u64),
     /// True if the node waits to be told of the next packet.
     pub(super) probed: bool,
-    /// True from a change of the peer's address until the connection's next turn to send.
-    pub(super) migrated: bool,
+    /// The number of packets that were sent before the path changed, until the new path has had its
+    /// turn to send.
+    sent_before_path: Option<u64>,
     /// True if the handshake has timed out and this has not been reported yet.
     timed_out: bool,
     /// True while the connection is queued to be polled for events.
@@ -79,7 +80,7 @@ impl Conn {
             watchdog: None,
             losses: (now, 0),
             probed: false,
-            migrated: false,
+            sent_before_path: None,
             timed_out,
             eventful,
             unsent,
@@ -118,14 +119,33 @@ impl Conn {
         }
         // quinn keeps the loss timer of the old path, and asserts that the new one has a packet in
         // flight when it fires. So the new path sends first, which sets the timer again.
-        if !self.migrated && self.inner.poll_timeout().is_some_and(|due| due <= std) {
-            let remote = self.inner.remote_address();
+        let is_due = self.inner.poll_timeout().is_some_and(|due| due <= std);
+        if is_due && self.sent_before_path.is_none() {
+            let path = self.path_identity();
             self.inner.handle_timeout(std);
-            if self.inner.remote_address() != remote {
+            if self.path_identity() != path {
                 // The new path was not validated, and quinn has returned to the previous one.
                 self.inner.ping();
+                self.on_path_changed();
             }
         }
+    }
+
+    /// Holds back QUIC's timers until the new path has had its turn to send.
+    pub(super) fn on_path_changed(&mut self) {
+        self.sent_before_path = Some(self.inner.stats().path.sent_packets);
+    }
+
+    /// Ends a turn to send. It does not count for a new path if the socket was full.
+    pub(super) fn on_turn_ended(&mut self, sent: Sent) {
+        self.unsent = false;
+        self.sent_before_path
+            .take_if(|before| sent == Sent::All || self.inner.stats().path.sent_packets > *before);
+    }
+
+    /// Two paths can have the same address, but each has a congestion controller of its own.
+    fn path_identity(&self) -> usize {
+        std::ptr::from_ref(self.inner.congestion_state()).addr()
     }
 
     /// Records a received packet. Returns true if it ends a silence or follows a probe.

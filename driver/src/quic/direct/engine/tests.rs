@@ -6,7 +6,7 @@ mod sim_network;
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
-use mosaik_proto::{Digest, ids::LinkId, time::Instant, wire::CloseCode};
+use mosaik_proto::{Digest, ids::LinkId, rng::Rng, time::Instant, wire::CloseCode};
 use quinn::{ConnectionError, Dir, StreamId, TransportErrorCode};
 use quinn_proto::{Event, StreamEvent};
 
@@ -205,4 +205,29 @@ fn a_peer_may_migrate_when_the_loss_timer_is_due() {
     engine.flush(now);
     assert_eq!(engine.next_migrated().map(|(id, remote)| (id, remote.port())), Some((other, 2)));
     assert!(engine.deadline().is_some_and(|deadline| deadline > now));
+}
+
+/// quinn asserts that a path has a packet in flight when its loss timer fires.
+#[test]
+fn a_peer_may_migrate_repeatedly_on_a_lossy_path() {
+    for seed in 0..40 {
+        let mut rng = Rng::new([seed; 32]);
+        let mut net = Net::new(seed);
+        let links = connect(&mut net);
+        for _ in 0..60 {
+            match rng.below(5) {
+                0 => net.mapped_port = 1 + rng.below(3) as u16,
+                1 => net.loss = [0, 300_000, 1_000_000][rng.below(3) as usize],
+                2 => net.room = [0, 1, usize::MAX][rng.below(3) as usize],
+                _ => {
+                    let at = rng.below(2) as usize;
+                    net.nodes[at].engine.probe_path(links[at], net.now);
+                }
+            }
+            let longest = [5, 50, 300][rng.below(3) as usize];
+            net.run(net.now + Duration::from_millis(rng.below(longest)));
+            let deadline = net.nodes[1].engine.deadline();
+            assert!(deadline.is_none_or(|deadline| deadline > net.now), "seed {seed}");
+        }
+    }
 }

@@ -180,6 +180,9 @@ pub(super) struct Net {
     pub(super) mtu: usize,
     /// True if packet delays vary, which reorders packets.
     pub(super) jitter: bool,
+    /// The port from which the first node's packets arrive, as behind a NAT. Packets to its other
+    /// ports are lost.
+    pub(super) mapped_port: u16,
     rng: Rng,
     in_flight: BTreeMap<(Instant, u64), (SocketAddr, Packet)>,
     packets: u64,
@@ -208,6 +211,7 @@ impl Net {
             mtu: usize::MAX,
             jitter: true,
             room: usize::MAX,
+            mapped_port: 1,
             rng: Rng::new([seed; 32]),
             in_flight: BTreeMap::new(),
             packets: 0,
@@ -298,14 +302,17 @@ impl Net {
     fn transmit(&mut self, at: usize) {
         let udp = Arc::clone(&self.nodes[at].udp);
         let sent = std::mem::take(&mut lock(&udp.state).sent);
+        let mapped = SocketAddr::new(self.nodes[0].udp.addr.ip(), self.mapped_port);
+        let from = if at == 0 { mapped } else { udp.addr };
         for (to, data) in sent {
-            let lost = self.rng.chance(self.loss) || data.len() > self.mtu;
+            let is_unmapped = at == 1 && to != mapped;
+            let lost = self.rng.chance(self.loss) || data.len() > self.mtu || is_unmapped;
             self.note(format_args!("node {at}: {} bytes, lost: {lost}", data.len()));
             if !lost {
                 let delay = Duration::from_millis(11);
                 let delay = if self.jitter { self.rng.jittered(delay, 11) } else { delay };
                 self.packets += 1;
-                self.in_flight.insert((self.now + delay, self.packets), (to, (udp.addr, data)));
+                self.in_flight.insert((self.now + delay, self.packets), (to, (from, data)));
             }
         }
     }
@@ -323,7 +330,7 @@ impl Net {
             self.in_flight.first_entry().filter(|entry| entry.key().0 <= self.now)
         {
             let (to, packet) = entry.remove();
-            let node = self.nodes.iter().find(|node| node.udp.addr == to);
+            let node = self.nodes.iter().find(|node| node.udp.addr.ip() == to.ip());
             node.expect("a node of this network").udp.deliver(packet);
         }
         true
