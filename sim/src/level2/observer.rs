@@ -28,6 +28,10 @@ impl Tap for Recorder {
             if let Event::LocalEntry(entry) = event {
                 state.trace.bytes(entry.digest().as_bytes());
             }
+            // The driver dialled an address to learn who listens there.
+            if let Event::Found(_) = event {
+                state.hosts[self.process.host.0].dials += 1;
+            }
             if let Some(oracles) = &mut state.oracles {
                 oracles.signals.event(state.now, self.process.host, event);
             }
