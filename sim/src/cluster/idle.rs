@@ -1,6 +1,6 @@
 //! What a cluster costs while nothing happens.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use mosaik_proto::limits;
 
@@ -86,10 +86,13 @@ impl IdleCost {
             }
         }
         for meter in high {
-            let what = format!(
+            let mut what = format!(
                 "{} in {WINDOW:?}: {} with {} dials, but {} in a new cluster",
                 METERS[meter].unit, cost.0[meter], cost.0[DIALS], self.0[meter]
             );
+            if !METERS[meter].is_rate {
+                what = format!("{what}: {:?}", count_tasks(deployment));
+            }
             deployment.raise(Violation::new(Rule::IdleCost, deployment.now(), what))?;
         }
         Ok(())
@@ -135,4 +138,15 @@ fn sent_bytes(world: &World, host: HostId) -> u64 {
 
 fn tasks(world: &World, host: HostId) -> u64 {
     world.tasks(host) as u64
+}
+
+/// Counts the members' tasks by name.
+fn count_tasks(deployment: &Deployment) -> BTreeMap<&'static str, usize> {
+    let mut counts = BTreeMap::new();
+    for host in deployment.members.all() {
+        for name in deployment.world.task_names(host) {
+            *counts.entry(name).or_default() += 1;
+        }
+    }
+    counts
 }

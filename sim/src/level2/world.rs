@@ -575,8 +575,14 @@ impl World {
     /// The tasks that the driver of a host's node has now.
     #[must_use]
     pub fn tasks(&self, host: HostId) -> usize {
-        let of_node = |task: &&Running| matches!(task.owner, Owner::Node(at) if at.host == host);
-        self.tasks.values().filter(of_node).count()
+        self.task_names(host).count()
+    }
+
+    /// The type names of those tasks.
+    pub(crate) fn task_names(&self, host: HostId) -> impl Iterator<Item = &'static str> {
+        let of_node =
+            move |task: &&Running| matches!(task.owner, Owner::Node(at) if at.host == host);
+        self.tasks.values().filter(of_node).map(|task| task.name)
     }
 
     /// Returns the item counts of the order checker, which needs [`Options::stamped`].
