@@ -1,6 +1,6 @@
 //! The event log, standalone and in a store.
 
-use std::array;
+use std::{array, time::Duration};
 
 use futures::{FutureExt, StreamExt};
 use mosaik::{
@@ -10,7 +10,7 @@ use mosaik::{
     groups::Blocked,
     *,
 };
-use mosaik_sim::{Fault, HostId, Role};
+use mosaik_sim::{DiskFault, Fault, HostId, Role, disk::DiskError};
 use mosaik_testkit::{TempDir, soon};
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,10 @@ use super::{
     deletion::hosts::{Hosts, start_hosts},
     leases::across_a_restart,
 };
-use crate::common::{nodes, retry_sync};
+use crate::common::{
+    nodes, retry_sync,
+    simulated_nodes::{Nodes as _, modelled},
+};
 
 /// Opens a standalone log and one in a store.
 async fn both<T: Value>(node: &driver::Network) -> anyhow::Result<[Log<T>; 2]> {
@@ -190,4 +193,20 @@ fn a_reader_ahead_of_its_replica_waits_and_sees_only_committed_appends() {
     let next = hosts.wait(async move { entries.next().await });
     assert_eq!(next, logs[near].last_offset().map(|offset| Ok((offset, 2))));
     assert_eq!(logs[near].len(), 2);
+}
+
+#[test]
+fn a_reader_of_an_empty_log_outlasts_disk_errors() {
+    let mut nodes = modelled(1);
+    let hosts = [(); 3].map(|()| nodes.add_node(Role::Server, |builder| builder.with_founders(3)));
+    let logs = hosts.map(|host| Log::<u32>::new(&nodes.start(host), "events"));
+    nodes.wait(logs[0].admin().redundant());
+    nodes.wait(retry_sync(|| logs[2].sync()));
+    let mut entries = logs[2].read_after(None);
+    nodes.world().inject(Fault::Disk(hosts[2], DiskFault::Fail(DiskError::Io)));
+    let offset = nodes.wait(logs[0].append(7)).expect("committed");
+    nodes.wait_until(|| matches!(logs[2].admin().status().blocked, Some(Blocked::StoreFailed(_))));
+    nodes.assert_pending(Duration::from_secs(1), entries.next());
+    nodes.world().inject(Fault::Disk(hosts[2], DiskFault::Mend));
+    assert_eq!(nodes.wait(entries.next()), Some(Ok((offset, 7))));
 }

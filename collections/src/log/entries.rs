@@ -136,8 +136,12 @@ impl<T: Value> Reader<T> {
             let when = self.log.group_when().clone();
             // Subscribe before reading, so that no append is missed in between.
             let changed = when.committed().changed();
-            if let Err(ReadError::Unavailable(why)) = self.log.available() {
-                return Some(Err(LogError::Unavailable(why)));
+            match self.log.available() {
+                // The log was loaded and is empty, and the store is retried.
+                Err(ReadError::Unavailable(Blocked::StoreFailed(_)))
+                    if self.generation.is_some() => {}
+                Err(ReadError::Unavailable(why)) => return Some(Err(LogError::Unavailable(why))),
+                _ => {}
             }
             // A replica that replays old commands shows entries that were trimmed long ago.
             if self.generation.is_none() && !self.wait(when.loaded()).await {
