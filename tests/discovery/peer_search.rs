@@ -1,9 +1,10 @@
-//! Tests automatic peer discovery at startup, over real sockets and files.
+//! Tests automatic peer discovery at startup.
 
 use mosaik::{collections::Map, driver::book::Books, *};
+use mosaik_sim::Role;
 use mosaik_testkit::{TempDir, eventually, soon};
 
-use crate::common::when_online;
+use crate::common::{simulated_nodes::modelled, when_online};
 
 /// DISC-55: nodes that start together with default settings form one cluster.
 #[tokio::test]
@@ -43,4 +44,20 @@ async fn a_restarted_member_finds_its_voters_without_a_seed() -> anyhow::Result<
     let map = when_online!(Map::<u8, u8>::new(&c, "scores"));
     assert_eq!(map.get(&1), Some(1));
     Ok(())
+}
+
+/// DISC-59: the `peers` file survives a power loss right after it was written.
+#[test]
+fn saved_members_survive_a_power_loss() {
+    let saved = |text: Vec<u8>| String::from_utf8_lossy(&text).lines().count();
+    for seed in 0..8 {
+        let mut nodes = modelled(seed);
+        let hosts =
+            [(); 2].map(|()| nodes.add_node(Role::Server, |builder| builder.with_founders(2)));
+        let _maps = hosts.map(|host| Map::<u8, u8>::new(&nodes.start(host), "scores"));
+        let volume = nodes.world().volume(hosts[0]);
+        nodes.wait_until(|| volume.read("/data/peers").is_ok_and(|text| saved(text) == 1));
+        nodes.crash(hosts[0]);
+        assert_eq!(volume.read("/data/peers").map(saved).ok(), Some(1), "seed {seed}");
+    }
 }
