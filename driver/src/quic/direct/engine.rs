@@ -59,8 +59,8 @@ use quinn_proto::{
 
 pub(super) use self::worker_pool::WorkerPool;
 use self::{
-    connection::{Conn, Traffic},
-    endpoint::{EndpointSocket, Sent},
+    connection::{Conn, Sent, Traffic},
+    endpoint::EndpointSocket,
     parallel::Parallelism,
     recv_buffers::RecvBuffers,
     stale_packets::StalePacketSources,

@@ -11,7 +11,7 @@ use mosaik_proto::{
 use quinn::VarInt;
 use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId};
 
-use super::{endpoint::Sent, handshake_timeout};
+use super::handshake_timeout;
 use crate::quic::{config::IDLE_OFFERED, relay_socket};
 
 /// The size from which a transfer counts as bulk. Encrypting and sending this many bytes takes
@@ -201,4 +201,15 @@ impl Conn {
         let response = self.watchdog.as_ref().and_then(|dog| dog.deadline(self.inner.rtt()));
         due.into_iter().chain(self.by).chain(keep_alive).chain(response).min()
     }
+}
+
+/// The result of a connection's turn to send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sent {
+    /// The connection has sent everything that it currently may.
+    All,
+    /// The connection may have more to send, after the others have had their turn.
+    Some,
+    /// The socket's send buffer is full.
+    Full,
 }

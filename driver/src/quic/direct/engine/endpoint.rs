@@ -17,7 +17,7 @@ use mosaik_proto::ids::LinkId;
 use quinn::{AsyncUdpSocket, ServerConfig, UdpPoller, udp};
 use quinn_proto::{ConnectionHandle, EcnCodepoint, Endpoint, EndpointConfig, Transmit};
 
-use super::connection::{BULK, Conn};
+use super::connection::{BULK, Conn, Sent};
 use crate::quic::socket::ResilientSocket;
 
 /// The maximum number of bytes and of system calls in one connection's turn to send.
@@ -48,17 +48,6 @@ pub(super) struct EndpointSocket {
     blocked: VecDeque<BlockedSend>,
     /// The link id for each of the endpoint's connection handles.
     links: Vec<Option<LinkId>>,
-}
-
-/// The result of a connection's turn to send.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sent {
-    /// The connection has sent everything that it currently may.
-    All,
-    /// The connection may have more to send, after the others have had their turn.
-    Some,
-    /// The socket's send buffer is full.
-    Full,
 }
 
 impl EndpointSocket {
