@@ -25,7 +25,8 @@ impl Message {
     /// sent them. With serde, a message is these bytes.
     ///
     /// ```
-    /// use mosaik_proto::raft::{Message, Term};
+    /// # mod mosaik { pub use mosaik_proto as proto; }
+    /// use mosaik::proto::raft::{Message, Term};
     ///
     /// let message = Message::Campaign { term: Term(3) };
     /// assert_eq!(Message::decode(&message.encode()), Ok(message));
