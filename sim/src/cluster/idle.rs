@@ -24,8 +24,9 @@ const STRICT_PERCENT: u64 = 125;
 /// and drift apart later.
 const LOOSE_PERCENT: u64 = 300;
 
-/// The position of the dials in [`METERS`].
+/// The positions of two costs in [`METERS`].
 const DIALS: usize = 0;
+const TASKS: usize = 6;
 /// The costs that are compared. An unanswered dial also asks each peer for an introduction.
 const METERS: [Meter; 7] = [
     Meter::new("dials", World::dials_of, STRICT_PERCENT).allow(40),
@@ -71,11 +72,15 @@ impl IdleCost {
         let mut cost = *self;
         for window in 0..=WINDOWS {
             if window == WINDOWS {
-                if !high.contains(&DIALS) {
+                if high.contains(&DIALS) {
+                    // The dials of each lost replica of an eventual collection add up, but they end.
+                    deployment.run_for(limits::EVENTUAL_REDIAL)?;
+                } else if high == [TASKS] && deployment.faults.enlarge_volumes(&deployment.world) {
+                    // Each store on a nearly full volume has a timer, until it finds room again.
+                    deployment.run_for(SETTLE)?;
+                } else {
                     break;
                 }
-                // The dials of each lost replica of an eventual collection add up, but they end.
-                deployment.run_for(limits::EVENTUAL_REDIAL)?;
             }
             cost = Self::measure(deployment)?;
             let dials = cost.0[DIALS];
@@ -90,7 +95,7 @@ impl IdleCost {
                 "{} in {WINDOW:?}: {} with {} dials, but {} in a new cluster",
                 METERS[meter].unit, cost.0[meter], cost.0[DIALS], self.0[meter]
             );
-            if !METERS[meter].is_rate {
+            if meter == TASKS {
                 what = format!("{what}: {:?}", count_tasks(deployment));
             }
             deployment.raise(Violation::new(Rule::IdleCost, deployment.now(), what))?;
