@@ -7,7 +7,7 @@ use std::{
 };
 
 use mosaik_collections::{Log, LogError};
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{groups::Blocked, rng::Rng};
 
 use super::{
     Draw,
@@ -119,13 +119,19 @@ async fn consume(node: Node, log: Log<u64>, seen: Seen) {
     }
     retry(&node, || log.sync()).await;
     let host = node.host().id();
-    let cursor = lock(&seen).entry(host).or_default().last().map(|(offset, _)| *offset);
-    let mut entries = log.read_after(cursor);
-    let mut is_resuming = cursor.is_some();
+    let cursor = |seen: &Seen| lock(seen).entry(host).or_default().last().map(|(at, _)| *at);
+    let mut entries = log.read_after(cursor(&seen));
+    let mut is_resuming = cursor(&seen).is_some();
     while let Some(entry) = entries.next().await {
         match entry {
             Ok(entry) => lock(&seen).entry(host).or_default().push(entry),
             Err(LogError::Reset) => lock(&seen).entry(host).or_default().clear(),
+            Err(LogError::Unavailable(Blocked::StoreFailed(_))) => {
+                // The replica could not be loaded, which ends the stream. Its store is retried.
+                log.when().online().await;
+                entries = log.read_after(cursor(&seen));
+                continue;
+            }
             Err(LogError::Unavailable(_)) => return,
             Err(error) => node.fail(Rule::NoSilentGap, format_args!("unexpected: {error}")),
         }
