@@ -179,22 +179,7 @@ impl ReachCore {
                 }
             },
         };
-        let wanted = self.attempts.contains_key(&peer);
-        self.track(
-            link,
-            PendingLink {
-                peer,
-                side,
-                route,
-                way,
-                wanted,
-                since: cx.now,
-                is_separate: false,
-                is_trial: false,
-                leaves_udp: false,
-            },
-            cx,
-        );
+        self.track(link, peer, side, route, way, cx);
     }
 
     pub(super) fn on_arriving_over_tcp(
@@ -205,23 +190,8 @@ impl ReachCore {
         remote: SocketAddr,
         cx: &mut Cx<'_>,
     ) {
-        let (route, way) = (Route::Direct { remote, local: None }, Way::Tcp);
-        let wanted = self.attempts.contains_key(&peer);
-        self.track(
-            link,
-            PendingLink {
-                peer,
-                side,
-                route,
-                way,
-                wanted,
-                since: cx.now,
-                is_separate: false,
-                is_trial: false,
-                leaves_udp: false,
-            },
-            cx,
-        );
+        let route = Route::Direct { remote, local: None };
+        self.track(link, peer, side, route, Way::Tcp, cx);
     }
 
     pub(super) fn on_arriving_in_separate_flow(
@@ -237,11 +207,28 @@ impl ReachCore {
         }
     }
 
-    fn track(&mut self, link: LinkId, mut pending: PendingLink, cx: &mut Cx<'_>) {
-        let PendingLink { peer, side, way, .. } = pending;
+    fn track(
+        &mut self,
+        link: LinkId,
+        peer: PeerId,
+        side: Side,
+        route: Route,
+        way: Way,
+        cx: &mut Cx<'_>,
+    ) {
+        let wanted = self.attempts.contains_key(&peer);
         let steer = (side == Side::Dialer).then(|| self.steer(link, peer, way)).flatten();
-        pending.is_trial = matches!(steer, Some(Steer::Upgrade { trial: true, .. }));
-        pending.leaves_udp = self.neighbours.get(&peer).is_some_and(|linked| linked.way.is_udp());
+        let pending = PendingLink {
+            peer,
+            side,
+            route,
+            way,
+            wanted,
+            since: cx.now,
+            is_separate: false,
+            is_trial: matches!(steer, Some(Steer::Upgrade { trial: true, .. })),
+            leaves_udp: self.neighbours.get(&peer).is_some_and(|linked| linked.way.is_udp()),
+        };
         // The end of a trial plans the next attempt.
         if steer.is_some() && !pending.is_trial {
             let again = self.neighbours.get(&peer).map(|_| cx.now + limits::ROUND);
