@@ -5,16 +5,13 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use super::{DiscoveryCore, PeerEntryVersion, Step, Timer, send_queue::Gossip};
+use super::{PeerEntryVersion, context::Cx, send_queue::Gossip, timer::Timer};
 use crate::{
     ids::{LinkId, PeerId},
     limits,
     time::Instant,
     token_bucket::Bucket,
 };
-
-/// The interval at which reports that wait for a check are looked at again.
-const BACKLOG_POLL: Duration = Duration::from_millis(100);
 
 /// The recent failure reports.
 #[derive(Debug, Default)]
@@ -32,8 +29,9 @@ struct Report {
     level: Level,
 }
 
+/// How far a report has got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Level {
+pub(super) enum Level {
     /// A neighbour suspects the peer.
     Suspected,
     /// An alarm was raised or received at this time.
@@ -45,7 +43,7 @@ enum Level {
 impl Reports {
     /// Returns the time of the unrefuted alarm about this version of a peer.
     pub(super) fn alarm(&self, peer: &PeerId, version: PeerEntryVersion) -> Option<Instant> {
-        match self.get(peer, version)? {
+        match self.level(peer, version)? {
             Level::Alarm(at) => Some(at),
             Level::Suspected | Level::Refuted => None,
         }
@@ -58,160 +56,63 @@ impl Reports {
         }
     }
 
-    fn get(&self, peer: &PeerId, version: PeerEntryVersion) -> Option<Level> {
+    pub(super) fn level(&self, peer: &PeerId, version: PeerEntryVersion) -> Option<Level> {
         self.by_peer.get(peer).filter(|it| it.version == version).map(|it| it.level)
     }
 
-    fn take_check(&mut self, now: Instant) -> bool {
+    /// Returns true if the rate limit allows another check, and counts it.
+    pub(super) fn take_check(&mut self, now: Instant) -> bool {
         let second = Duration::from_secs(1);
         self.checks.take(second / limits::CHECKS_PER_SECOND, second, now)
     }
-}
 
-impl DiscoveryCore {
-    /// Handles the start or the end of a connection's silence, which the transport reports.
-    pub(super) fn on_silence(&mut self, link: LinkId, silent: bool, step: &mut Step<'_>) {
-        let Some(queue) = self.queues.get_mut(&link) else { return };
-        queue.silent = silent;
-        let peer = queue.peer;
-        if silent && !self.is_small() {
-            self.report_silence(peer, step);
-        }
+    /// Returns true if any version of the peer is reported.
+    pub(super) fn contains(&self, peer: &PeerId) -> bool {
+        self.by_peer.contains_key(peer)
     }
 
-    /// Tells other nodes that a peer does not answer this node.
-    pub(super) fn report_silence(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        let Some(version) = self.visible_version(&peer) else { return };
-        match self.reports.get(&peer, version) {
-            Some(Level::Alarm(_)) => {}
-            Some(Level::Suspected) if !self.is_small() => self.on_alarm(peer, version, None, step),
-            Some(Level::Suspected | Level::Refuted) | None => {
-                let large = self.is_large();
-                for (link, queue) in self.queues.iter_mut().filter(|(_, it)| it.gossips(large)) {
-                    queue.suspect(peer, version);
-                    self.ready.insert(*link);
-                }
-            }
-        }
-    }
-
-    /// Checks a peer that a neighbour suspects.
-    pub(super) fn on_suspect(
+    pub(super) fn remember(
         &mut self,
         peer: PeerId,
         version: PeerEntryVersion,
-        step: &mut Step<'_>,
+        level: Level,
+        cx: &mut Cx<'_>,
     ) {
-        if self.visible_version(&peer) != Some(version)
-            || self.reports.get(&peer, version).is_some()
-        {
-            return;
-        }
-        let link = self.links.get(&peer).and_then(|link| self.queues.get(link));
-        let silent = link.map_or_else(|| self.liveness.is_reported(&peer), |queue| queue.silent);
-        let checking = link.is_some() || self.liveness.is_silent(&peer);
-        if checking && self.is_small() {
-            return;
-        }
-        if silent {
-            self.on_alarm(peer, version, None, step);
-        } else if checking || self.reports.take_check(step.now.mono) {
-            self.remember(peer, Report { version, level: Level::Suspected }, step);
-            self.check(peer, step);
-        } else if !self.is_small() {
-            self.remember(peer, Report { version, level: Level::Suspected }, step);
-            self.reports.backlog.insert(peer);
-            self.start_checks(step);
-        }
+        self.by_peer.insert(peer, Report { version, level });
+        cx.arm(Timer::Checked(peer), limits::CHECK_MEMORY);
     }
 
-    /// Forwards a new alarm, and checks the peer. `from` is `None` if this node raises it.
-    pub(super) fn on_alarm(
-        &mut self,
-        peer: PeerId,
-        version: PeerEntryVersion,
-        from: Option<LinkId>,
-        step: &mut Step<'_>,
-    ) {
-        // The peer's last record may not have reached this node.
-        let Some(version) = self.visible_version(&peer).filter(|ours| *ours <= version) else {
-            return;
-        };
-        if self.reports.get(&peer, version).is_some_and(|level| level != Level::Suspected) {
-            return;
-        }
-        self.remember(peer, Report { version, level: Level::Alarm(step.now.mono) }, step);
-        let large = self.is_large();
-        for (link, queue) in &mut self.queues {
-            if Some(*link) != from && queue.peer != peer && queue.gossips(large) {
-                queue.alarm(peer, version);
-                self.ready.insert(*link);
-            }
-        }
-        if self.is_linked(&peer) || self.liveness.is_silent(&peer) {
-            self.check(peer, step);
+    /// Drops a report once its check has ended, so that the peer can be checked again.
+    pub(super) fn expire(&mut self, peer: PeerId, is_suspected: bool, cx: &mut Cx<'_>) {
+        let report = self.by_peer.get(&peer);
+        let alarmed = report.is_some_and(|report| report.level != Level::Suspected);
+        if self.backlog.contains(&peer) || alarmed && is_suspected {
+            cx.arm(Timer::Checked(peer), limits::SILENCE_MAX);
         } else {
-            self.reports.backlog.insert(peer);
-            self.start_checks(step);
+            self.by_peer.remove(&peer);
         }
     }
 
     /// Sends the current alarms to a new neighbour, which may learn of these peers from this node.
-    pub(super) fn repeat_alarms(&mut self, link: LinkId) {
-        let Some(queue) = self.queues.get_mut(&link) else { return };
+    pub(super) fn repeat_alarms(&self, link: LinkId, cx: &mut Cx<'_>) {
+        let Some(queue) = cx.connections.queue_mut(link) else { return };
         debug_assert_eq!(queue.gossip, Gossip::Active);
-        for (peer, report) in &self.reports.by_peer {
-            if matches!(report.level, Level::Alarm(_)) && self.catalog.signed(peer).is_some() {
+        for (peer, report) in &self.by_peer {
+            if matches!(report.level, Level::Alarm(_)) && cx.catalog.signed(peer).is_some() {
                 queue.alarm(*peer, report.version);
             }
         }
     }
 
-    /// Checks every peer, because this node is isolated and no alarm can reach it.
-    pub(super) fn check_all(&mut self, step: &mut Step<'_>) {
-        if self.reports.backlog.is_empty() {
-            self.reports.backlog.extend(self.catalog.signed_peers().map(|entry| entry.id()));
-            self.start_checks(step);
-        }
+    pub(super) fn next_in_backlog(&self) -> Option<PeerId> {
+        self.backlog.first().copied()
     }
 
-    /// Starts the checks of waiting reports, as far as the limits allow.
-    pub(super) fn start_checks(&mut self, step: &mut Step<'_>) {
-        while let Some(peer) = self.reports.backlog.first().copied() {
-            let needed = self.links.is_empty() || self.reports.by_peer.contains_key(&peer);
-            if !needed || self.liveness.is_silent(&peer) {
-                self.reports.backlog.remove(&peer);
-                continue;
-            }
-            let room = self.liveness.suspects() < limits::CHECKS_AT_ONCE;
-            if !room || !self.reports.take_check(step.now.mono) {
-                if self.timers.at(&Timer::Backlog).is_none() {
-                    self.timers.set(Timer::Backlog, Some(step.now.mono + BACKLOG_POLL));
-                }
-                return;
-            }
-            self.reports.backlog.remove(&peer);
-            self.check(peer, step);
-        }
+    pub(super) fn add_to_backlog(&mut self, peer: PeerId) {
+        self.backlog.insert(peer);
     }
 
-    /// Drops a report once its check has ended, so that the peer can be checked again.
-    pub(super) fn expire_report(&mut self, peer: PeerId, step: &Step<'_>) {
-        let alarmed =
-            self.reports.by_peer.get(&peer).is_some_and(|it| it.level != Level::Suspected);
-        if self.reports.backlog.contains(&peer) || alarmed && self.liveness.is_silent(&peer) {
-            self.timers.set(Timer::Checked(peer), Some(step.now.mono + limits::SILENCE_MAX));
-        } else {
-            self.reports.by_peer.remove(&peer);
-        }
-    }
-
-    pub(super) fn visible_version(&self, peer: &PeerId) -> Option<PeerEntryVersion> {
-        self.catalog.signed(peer).map(|entry| entry.update_version())
-    }
-
-    fn remember(&mut self, peer: PeerId, report: Report, step: &Step<'_>) {
-        self.reports.by_peer.insert(peer, report);
-        self.timers.set(Timer::Checked(peer), Some(step.now.mono + limits::CHECK_MEMORY));
+    pub(super) fn remove_from_backlog(&mut self, peer: &PeerId) {
+        self.backlog.remove(peer);
     }
 }

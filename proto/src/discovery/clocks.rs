@@ -6,7 +6,7 @@ use alloc::{
 };
 use core::{fmt, time::Duration};
 
-use super::{Abilities, DiscoveryCore, Output, SignedPeerEntry, Step, Timer};
+use super::{Abilities, Output, SignedPeerEntry, context::Cx, timer::Timer};
 use crate::{
     ids::LinkId,
     limits,
@@ -154,109 +154,99 @@ impl Clocks {
         }
         self.common.saturating_add(self.latest) > before
     }
-}
 
-const fn distance(wall: UnixMillis, mono: Instant) -> i64 {
-    wall.ahead_of(UnixMillis(mono.as_millis()))
-}
-
-impl DiscoveryCore {
-    /// Sends peers the new time after the local wall clock jumped, and re-dates this node's record.
-    pub(super) fn clock_was_set(&mut self, step: &mut Step<'_>) {
-        for (link, queue) in &mut self.queues {
+    /// Sends peers the new time after the local wall clock jumped, and allows a correction at once.
+    pub(super) fn on_clock_set(&mut self, cx: &mut Cx<'_>) {
+        cx.connections.update_all(|_, queue| {
             queue.clock = queue.accepts_clock;
-            self.ready.insert(*link);
-        }
-        self.clocks.next = step.now.mono;
-        self.settle_clocks(step);
+            true
+        });
+        self.next = cx.now.mono;
     }
 
     /// Starts the exchange of wall clock times on a new connection (DISC-45).
-    pub(super) fn compare_clocks(
-        &mut self,
-        link: LinkId,
-        entry: &SignedPeerEntry,
-        step: &Step<'_>,
-    ) {
-        let Some(queue) = self.queues.get_mut(&link) else { return };
+    pub(super) fn on_connected(&mut self, link: LinkId, entry: &SignedPeerEntry, cx: &mut Cx<'_>) {
+        let Some(queue) = cx.connections.queue_mut(link) else { return };
         queue.accepts_clock = entry.abilities().has(Abilities::CLOCKS);
         queue.clock = queue.accepts_clock;
-        if !queue.accepts_clock && self.clocks.estimates.len() < limits::CLOCKS {
-            let clock = distance(entry.wall(), step.now.mono);
-            let estimate = Estimate { since: step.now.mono, clock, refuses_us: false };
-            self.clocks.estimates.insert(link, estimate);
-            if self.clocks.own.is_some_and(|own| clock > own) {
-                self.schedule_clock_check(ESTIMATE_DELAY, step);
+        if !queue.accepts_clock && self.estimates.len() < limits::CLOCKS {
+            let clock = distance(entry.wall(), cx.now.mono);
+            let estimate = Estimate { since: cx.now.mono, clock, refuses_us: false };
+            self.estimates.insert(link, estimate);
+            if self.own.is_some_and(|own| clock > own) {
+                self.schedule_clock_check(ESTIMATE_DELAY, cx);
             }
         }
     }
 
     /// Returns how many milliseconds the peer's clock on `link` is ahead of ours, if known.
-    pub(crate) fn clock_of(&self, link: LinkId) -> Option<i64> {
-        Some(self.clocks.reported.get(&link)?.saturating_sub(self.clocks.own?))
+    pub(super) fn clock_of(&self, link: LinkId) -> Option<i64> {
+        Some(self.reported.get(&link)?.saturating_sub(self.own?))
     }
 
     /// Records the wall clock time that a peer sent.
-    pub(super) fn on_clock(&mut self, link: LinkId, wall: UnixMillis, step: &Step<'_>) {
-        if self.clocks.record(link, distance(wall, step.now.mono)) {
-            self.schedule_clock_check(SETTLE_DELAY, step);
+    pub(super) fn on_clock(&mut self, link: LinkId, wall: UnixMillis, cx: &mut Cx<'_>) {
+        if self.record(link, distance(wall, cx.now.mono)) {
+            self.schedule_clock_check(SETTLE_DELAY, cx);
         }
     }
 
     /// Records that a peer rejected our record: it received the record in the handshake but does
     /// not list it.
-    pub(super) fn refuses_us(&mut self, link: LinkId, step: &Step<'_>) {
-        if let Some(estimate) = self.clocks.estimates.get_mut(&link)
+    pub(super) fn refuses_us(&mut self, link: LinkId, cx: &mut Cx<'_>) {
+        if let Some(estimate) = self.estimates.get_mut(&link)
             && !core::mem::replace(&mut estimate.refuses_us, true)
         {
-            self.schedule_clock_check(SETTLE_DELAY, step);
+            self.schedule_clock_check(SETTLE_DELAY, cx);
         }
     }
 
-    fn schedule_clock_check(&mut self, after: Duration, step: &Step<'_>) {
-        let at = (step.now.mono + after).max(self.clocks.next);
-        if self.timers.at(&Timer::Clocks).is_none_or(|planned| at < planned) {
-            self.timers.set(Timer::Clocks, Some(at));
+    fn schedule_clock_check(&self, after: Duration, cx: &mut Cx<'_>) {
+        let at = (cx.now.mono + after).max(self.next);
+        if cx.timers.at(&Timer::Clocks).is_none_or(|planned| at < planned) {
+            cx.timers.set(Timer::Clocks, Some(at));
         }
     }
 
-    /// Recomputes the common time, then re-signs this node's record, resyncs or warns as needed.
-    pub(super) fn settle_clocks(&mut self, step: &mut Step<'_>) {
-        let signed = self.clocks.signed;
-        self.clocks.adopt_estimates(step.now.mono);
-        if self.clocks.settle() {
-            for link in core::mem::take(&mut self.clocks.late) {
-                self.begin_round(link, step);
-            }
-        }
-        if self.clocks.signed != signed
-            && let Some(entry) = self.catalog.local()
+    /// Recomputes the common time, then re-signs this node's record or warns as needed. Returns the
+    /// connections to sync again, because the records that they delivered may now be accepted.
+    pub(super) fn review(&mut self, cx: &mut Cx<'_>) -> BTreeSet<LinkId> {
+        let signed = self.signed;
+        self.adopt_estimates(cx.now.mono);
+        let late = if self.settle() { core::mem::take(&mut self.late) } else { BTreeSet::new() };
+        if self.signed != signed
+            && let Some(entry) = cx.catalog.local()
         {
-            self.clocks.next = step.now.mono + CORRECTION_INTERVAL;
-            step.out.push(Output::Raise { above: entry.update_version() });
+            self.next = cx.now.mono + CORRECTION_INTERVAL;
+            cx.out.push(Output::Raise { above: entry.update_version() });
         }
         self.warn_of_clock();
-        if self.clocks.warned != 0 || self.clocks.signed != 0 {
-            self.schedule_clock_check(RECHECK_INTERVAL, step);
+        if self.warned != 0 || self.signed != 0 {
+            self.schedule_clock_check(RECHECK_INTERVAL, cx);
         }
+        late
     }
 
     fn warn_of_clock(&mut self) {
-        let ahead = self.clocks.ahead_of_most();
-        let (apart, warned) = (ahead.unsigned_abs() >= WARN_SKEW_MS, self.clocks.warned);
+        let ahead = self.ahead_of_most();
+        let (apart, warned) = (ahead.unsigned_abs() >= WARN_SKEW_MS, self.warned);
         if apart && ahead.abs_diff(warned) >= WARN_SKEW_MS.max(warned.unsigned_abs() / 2) {
-            self.clocks.warned = ahead;
-            let (by, peers) = (Skew(ahead), self.clocks.reported.len());
+            self.warned = ahead;
+            let (by, peers) = (Skew(ahead), self.reported.len());
             tracing::warn!(
                 peers,
                 "the local clock is {by} that of most peers; tickets expire by the local clock, \
                  so synchronize it"
             );
         } else if !apart && warned != 0 {
-            self.clocks.warned = 0;
+            self.warned = 0;
             tracing::info!("the local clock agrees with that of most peers again");
         }
     }
+}
+
+const fn distance(wall: UnixMillis, mono: Instant) -> i64 {
+    wall.ahead_of(UnixMillis(mono.as_millis()))
 }
 
 /// Formats a clock offset in milliseconds as text, such as "2 h behind".

@@ -1,10 +1,15 @@
 //! The released interface of the discovery core.
 
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
 use super::*;
 use crate::{
     compat::*,
     ids::{RequestId, Side},
     paths::DownReason,
+    wire::CloseCode,
 };
 
 released_core!(Discovery(DiscoveryCore));

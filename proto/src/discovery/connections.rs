@@ -1,120 +1,153 @@
-//! Sets up and removes discovery's state for each connection.
+//! The admitted connections, each with its send queue.
 
-use super::{
-    DiscoveryCore, SignedPeerEntry, Step, Timer,
-    connect_reasons::ConnectReason,
-    merge::Source,
-    overlay::DIAL_DELAY,
-    send_queue::{Gossip, SendQueue},
-    validate::Candidate,
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
 };
+
+use super::{Catalog, Output, send_queue::SendQueue};
 use crate::{
-    ids::{LinkId, PeerId, Side},
-    paths::DownReason,
+    core::Outbox,
+    ids::{LinkId, PeerId},
+    invariants::Check,
+    paths::LinkRole,
+    time::Now,
 };
 
-/// The reasons for which a connection is synced and carries gossip in a large network (DISC-25).
-const GOSSIP_REASONS: [ConnectReason; 5] = [
-    ConnectReason::Named,
-    ConnectReason::Seed,
-    ConnectReason::Overlay,
-    ConnectReason::Hint,
-    ConnectReason::Revive,
-];
+/// The connection of each peer, and what is waiting to be sent on it.
+#[derive(Debug, Default)]
+pub(super) struct Connections {
+    links: BTreeMap<PeerId, LinkId>,
+    queues: BTreeMap<LinkId, SendQueue>,
+    /// Connections whose send queue may have a frame to send.
+    ready: BTreeSet<LinkId>,
+    /// The changes of connection roles in this step, of which only the last is output.
+    roles: BTreeMap<LinkId, LinkRole>,
+}
 
-impl DiscoveryCore {
-    pub(super) fn connected(
-        &mut self,
-        peer: PeerId,
-        link: LinkId,
-        side: Side,
-        entry: SignedPeerEntry,
-        step: &mut Step<'_>,
-    ) {
-        debug_assert_eq!(entry.id(), peer);
-        let before = self.links.insert(peer, link).filter(|before| *before != link);
-        let old = before.and_then(|before| self.remove_queue(before, step));
-        let mut queue = old.map_or_else(|| SendQueue::new(peer, step.now.mono), SendQueue::renewed);
-        let pulls = entry.pulls() && self.catalog.local().is_some_and(|ours| ours.pulls());
-        queue.gossip = if pulls { Gossip::Idle } else { Gossip::Flood };
+impl Connections {
+    pub(super) fn link(&self, peer: &PeerId) -> Option<LinkId> {
+        self.links.get(peer).copied()
+    }
+
+    pub(super) fn is_linked(&self, peer: &PeerId) -> bool {
+        self.links.contains_key(peer)
+    }
+
+    /// Returns the connected peers.
+    pub(super) fn peers(&self) -> impl ExactSizeIterator<Item = &PeerId> {
+        self.links.keys()
+    }
+
+    /// Returns true if no peer is connected.
+    pub(super) fn is_isolated(&self) -> bool {
+        self.links.is_empty()
+    }
+
+    pub(super) fn queue(&self, link: LinkId) -> Option<&SendQueue> {
+        self.queues.get(&link)
+    }
+
+    /// Returns a send queue. A caller that queues a frame also has to [`wake`](Self::wake) it.
+    pub(super) fn queue_mut(&mut self, link: LinkId) -> Option<&mut SendQueue> {
+        self.queues.get_mut(&link)
+    }
+
+    pub(super) fn queues(&self) -> impl ExactSizeIterator<Item = (LinkId, &SendQueue)> {
+        self.queues.iter().map(|(link, queue)| (*link, queue))
+    }
+
+    /// Returns the connections that have a send queue.
+    pub(super) fn ids(&self) -> Vec<LinkId> {
+        self.queues.keys().copied().collect()
+    }
+
+    /// Makes `link` the connection of a peer. Returns the connection that it replaces.
+    pub(super) fn bind(&mut self, peer: PeerId, link: LinkId) -> Option<LinkId> {
+        self.links.insert(peer, link).filter(|before| *before != link)
+    }
+
+    /// Leaves a peer without a connection. Returns false if `link` was not its connection.
+    pub(super) fn unbind(&mut self, peer: &PeerId, link: LinkId) -> bool {
+        let is_current = self.link(peer) == Some(link);
+        if is_current {
+            self.links.remove(peer);
+        }
+        is_current
+    }
+
+    pub(super) fn insert_queue(&mut self, link: LinkId, queue: SendQueue) {
         self.queues.insert(link, queue);
-        self.ready.insert(link);
-        let needs_sync = !pulls
-            || !self.is_large()
-            || self.overlay.is_chosen(&peer)
-            || GOSSIP_REASONS.iter().any(|reason| self.wants.has(&peer, *reason));
-        self.compare_clocks(link, &entry, step);
-        let rank = (entry.update_version(), false);
-        let merged = self.merge_entry(Candidate::Signed(entry), Source::Hello(link), step);
-        let revived = self.revive(peer, step);
-        let outdated = merged.is_err() && self.catalog.rank(&peer) > Some(rank);
-        self.queues.entry(link).and_modify(|queue| {
-            queue.revived = revived;
-            if outdated {
-                // The peer has to learn of the newer version of its own record, and exceed it.
-                queue.push(peer);
-            }
-        });
-        self.peers_changed(step);
-        if !self.is_large() {
-            self.choose_neighbours(step);
-        }
-        self.want_neighbour(peer, step);
-        self.end_hint(peer, step);
-        self.check_zone_member(peer, step);
-        if needs_sync || self.requests.waits(peer) {
-            self.plan_first_round(peer, link, side, step);
-        }
-        self.review_role(link);
     }
 
-    pub(super) fn disconnected(
-        &mut self,
-        peer: PeerId,
-        link: LinkId,
-        reason: DownReason,
-        step: &mut Step<'_>,
-    ) {
-        let Some(queue) = self.remove_queue(link, step) else { return };
-        if self.links.get(&peer) == Some(&link) {
-            self.links.remove(&peer);
-            self.search.forget(&peer);
-            self.link_lost(peer, reason, step);
-        }
-        self.peers_changed(step);
-        if queue.gossips(true) {
-            self.review_seeds(step);
-        }
-    }
-
-    /// Starts the first round, or waits for the dialler to do so.
-    fn plan_first_round(&mut self, peer: PeerId, link: LinkId, side: Side, step: &mut Step<'_>) {
-        self.search.wait_for(peer);
-        let idle = self.queues.get(&link).is_some_and(|queue| queue.gossip == Gossip::Idle);
-        if self.requests.waits(peer) {
-            self.begin_round(link, step);
-        } else if side == Side::Listener {
-            self.timers.set(Timer::Activate(link), idle.then(|| step.now.mono + DIAL_DELAY));
-        } else if idle && self.join.is_some() && !self.overlay.is_chosen(&peer) {
-            // A further seed, which would have redirected this node too.
-            self.hold_redirector(link, step);
-        } else {
-            self.begin_round(link, step);
-        }
-    }
-
-    fn remove_queue(&mut self, link: LinkId, step: &mut Step<'_>) -> Option<SendQueue> {
-        let queue = self.queues.remove(&link)?;
+    pub(super) fn remove_queue(&mut self, link: LinkId) -> Option<SendQueue> {
         self.ready.remove(&link);
-        self.abandon_round(link, step);
-        for timer in [Timer::Activate(link), Timer::Pull(link), Timer::Probe(link)] {
-            self.timers.cancel(&timer);
-        }
-        self.clocks.forget(link);
-        self.zones.forget(link);
-        self.pulls.forget(link);
         self.roles.remove(&link);
-        self.join.iter_mut().for_each(|join| _ = join.waiting.remove(&link));
-        Some(queue)
+        self.queues.remove(&link)
+    }
+
+    /// Has a send queue looked at when the step ends.
+    pub(super) fn wake(&mut self, link: LinkId) {
+        self.ready.insert(link);
+    }
+
+    /// Changes a send queue, if it exists, and wakes it.
+    pub(super) fn update(&mut self, link: LinkId, change: impl FnOnce(&mut SendQueue)) {
+        if let Some(queue) = self.queues.get_mut(&link) {
+            change(queue);
+            self.ready.insert(link);
+        }
+    }
+
+    /// Changes every send queue, and wakes those for which `change` returns true.
+    pub(super) fn update_all(&mut self, mut change: impl FnMut(LinkId, &mut SendQueue) -> bool) {
+        for (link, queue) in &mut self.queues {
+            if change(*link, queue) {
+                self.ready.insert(*link);
+            }
+        }
+    }
+
+    pub(super) fn set_role(&mut self, link: LinkId, role: LinkRole) {
+        if let Some(queue) = self.queues.get_mut(&link)
+            && core::mem::replace(&mut queue.role, role) != role
+        {
+            self.roles.insert(link, role);
+        }
+    }
+
+    /// Sends the frames of the woken queues, as far as they have room, and then the changes of
+    /// roles. `dated` is `now` corrected to the common time.
+    pub(super) fn flush(
+        &mut self,
+        catalog: &Catalog,
+        now: Now,
+        dated: Now,
+        out: &mut Outbox<Output>,
+    ) {
+        while let Some(link) = self.ready.pop_first() {
+            let Some(queue) = self.queues.get_mut(&link) else { continue };
+            while let Some((kind, payload)) = queue.next(catalog, (now, dated)) {
+                out.push(Output::Send { link, kind, payload });
+            }
+        }
+        while let Some((link, role)) = self.roles.pop_first() {
+            out.push(Output::Role(link, role));
+        }
+    }
+
+    /// Asserts that the last step has flushed every send queue.
+    pub(super) fn check_flushed(&self) {
+        assert!(self.ready.is_empty(), "send queues were not flushed: {:?}", self.ready);
+    }
+
+    /// Asserts that every connected peer has one send queue, and is not marked down.
+    pub(super) fn check_peers(&self, catalog: &Catalog, check: &Check) {
+        assert_eq!(self.links.len(), self.queues.len(), "links and send queues");
+        for (peer, link) in check.each(&self.links) {
+            let actual = self.queues.get(link).map(|queue| &queue.peer);
+            assert_eq!(actual, Some(peer), "the peer of {link:?}");
+            assert_eq!(catalog.given_up(peer), None, "INV-DISC-5: {peer} is marked down");
+        }
     }
 }

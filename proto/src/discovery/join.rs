@@ -7,9 +7,15 @@ use alloc::{
 };
 
 use super::{
-    DiscoveryCore, EndpointAddr, SignedPeerEntry, Step, Timer,
+    Catalog, EndpointAddr, SignedPeerEntry,
     connect_reasons::ConnectReason,
+    context::Cx,
+    liveness::Liveness,
+    overlay::Overlay,
+    peer_search::Search,
     send_queue::{Gossip, SyncFrame},
+    timer::Timer,
+    topology::Topology,
 };
 use crate::{
     ids::{LinkId, PeerId},
@@ -18,176 +24,126 @@ use crate::{
 
 /// The random peers that are considered for each contact.
 const DRAWS_PER_CONTACT: usize = 6;
-/// The other gossip connections that a node needs before it releases its seeds.
-const RELEASE_LINKS: usize = 2;
 
 /// A redirected join that has not completed a sync round yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Join {
     /// The peers that redirected this node. They stay connected in case no contact answers.
     redirectors: BTreeSet<PeerId>,
     /// The rounds of other nodes that end with the join, so that no node takes an incomplete
     /// catalog for the whole network.
-    pub(super) waiting: BTreeMap<LinkId, u64>,
+    waiting: BTreeMap<LinkId, u64>,
 }
 
-/// A configured seed.
-#[derive(Debug)]
-pub(super) struct Seed {
-    addrs: Vec<core::net::SocketAddr>,
-    /// True once the seed has admitted this node and its catalog has arrived.
-    pub(super) reached: bool,
-}
-
-impl DiscoveryCore {
-    /// Responds to a new node's version list with contacts. Returns false if the node has to be
-    /// served here.
-    pub(super) fn redirect(&mut self, link: LinkId, nonce: u64, step: &mut Step<'_>) -> bool {
-        let idle = self.queues.get(&link).filter(|queue| queue.gossip == Gossip::Idle);
-        let Some(joiner) = idle.map(|it| it.peer).filter(|_| self.overlay.exceeds_mesh()) else {
-            return false;
-        };
-        let mut contacts: Vec<EndpointAddr> = Vec::new();
-        for _ in 0..DRAWS_PER_CONTACT * limits::RANDOM_LINKS {
-            let drawn = self.overlay.random(&mut self.rng).filter(|peer| *peer != joiner);
-            let drawn = drawn.and_then(|peer| self.contact(&peer));
-            contacts.extend(drawn.filter(|contact| !contacts.contains(contact)).cloned());
-            if contacts.len() == limits::RANDOM_LINKS {
-                break;
-            }
-        }
-        let Some(queue) = self.queues.get_mut(&link).filter(|_| !contacts.is_empty()) else {
-            return false;
-        };
-        queue.gossip = Gossip::Redirected;
-        self.mark(link, SyncFrame::Redirect { nonce, contacts }, step);
-        self.search.stop_waiting(&joiner);
-        true
+impl Join {
+    /// Dials the contacts that a seed has named.
+    pub(super) fn begin(
+        contacts: Vec<EndpointAddr>,
+        topology: &mut Topology,
+        cx: &mut Cx<'_>,
+    ) -> Self {
+        cx.arm(Timer::Join, limits::JOIN_TIMEOUT);
+        topology.follow(contacts, cx);
+        Self { redirectors: BTreeSet::new(), waiting: BTreeMap::new() }
     }
 
-    pub(super) fn on_redirect(
-        &mut self,
-        link: LinkId,
-        nonce: u64,
-        mut contacts: Vec<EndpointAddr>,
-        step: &mut Step<'_>,
-    ) {
-        if !self.is_round(link, nonce) {
-            return;
-        }
-        contacts.retain(|contact| contact.id != self.me);
-        contacts.truncate(limits::RANDOM_LINKS);
-        // A relay-only node must not reveal its address to contacts (REACH-13).
-        let hides =
-            |ours: &SignedPeerEntry| ours.address().addrs.is_empty() && ours.access().closed;
-        let hidden = self.catalog.local().is_some_and(hides);
-        let requested = self.rounds.get(&link).is_some_and(|round| !round.requests.is_empty());
-        let Some(queue) = self.queues.get_mut(&link) else { return };
-        if requested || hidden || contacts.is_empty() {
-            // The second list on a connection is always served.
-            queue.begin(SyncFrame::Have { nonce, after: None });
-            self.ready.insert(link);
-            return;
-        }
-        self.abandon_round(link, step);
-        if self.join.is_none() {
-            self.join = Some(Join::default());
-            self.timers.set(Timer::Join, Some(step.now.mono + limits::JOIN_TIMEOUT));
-            self.overlay.follow(contacts.iter().map(|contact| contact.id));
-            for EndpointAddr { id, addrs } in contacts {
-                let addrs = addrs.into_iter().take(limits::ADDRS_PER_PEER).collect();
-                self.wants.add(id, ConnectReason::Overlay, addrs, step.out);
-            }
-        }
-        self.hold_redirector(link, step);
-        self.choose_neighbours(step);
+    /// Returns true if a round with `peer` completes the join. A contact may know too little
+    /// itself, for example because it has just restarted.
+    pub(super) fn is_completed_by(&self, peer: &PeerId, cx: &Cx<'_>) -> bool {
+        self.redirectors.contains(peer) || cx.catalog.signed_count() > limits::FULL_MESH_PEERS
+    }
+
+    /// Returns the connections to the peers that redirected this node.
+    pub(super) fn redirector_links(&self, cx: &Cx<'_>) -> Vec<LinkId> {
+        self.redirectors.iter().filter_map(|peer| cx.connections.link(peer)).collect()
     }
 
     /// Keeps a connection without gossip until the join has completed.
-    pub(super) fn hold_redirector(&mut self, link: LinkId, step: &mut Step<'_>) {
-        let Some((join, queue)) = self.join.as_mut().zip(self.queues.get_mut(&link)) else {
-            return;
-        };
+    pub(super) fn hold_redirector(&mut self, link: LinkId, search: &mut Search, cx: &mut Cx<'_>) {
+        let Some(queue) = cx.connections.queue_mut(link) else { return };
         queue.gossip = Gossip::Redirected;
-        join.redirectors.insert(queue.peer);
-        self.wants.add(queue.peer, ConnectReason::Join, Vec::new(), step.out);
-        self.search.wait_for(queue.peer);
+        let peer = queue.peer;
+        self.redirectors.insert(peer);
+        cx.want(peer, ConnectReason::Join, Vec::new());
+        search.wait_for(peer);
     }
 
-    /// Asks the redirecting peers for the catalog, because no contact has served it in time.
-    pub(super) fn join_timed_out(&mut self, step: &mut Step<'_>) {
-        let redirectors = self.join.iter().flat_map(|join| &join.redirectors);
-        let links: Vec<_> = redirectors.filter_map(|peer| self.links.get(peer)).copied().collect();
-        if links.is_empty() {
-            return self.end_join(step);
-        }
-        links.into_iter().for_each(|link| self.begin_round(link, step));
-        self.timers.set(Timer::Join, Some(step.now.mono + limits::SYNC_TIMEOUT));
+    /// Delays the confirmation of a peer's round until the join has completed.
+    pub(super) fn hold_round(&mut self, link: LinkId, nonce: u64) {
+        self.waiting.insert(link, nonce);
     }
 
-    /// Ends the join after a round with `peer`, unless that contact knows too little itself, for
-    /// example because it has just restarted.
-    pub(super) fn served_by(&mut self, peer: &PeerId, step: &mut Step<'_>) {
-        let is_redirector = self.join.as_ref().is_some_and(|join| join.redirectors.contains(peer));
-        if is_redirector || self.catalog.signed_count() > limits::FULL_MESH_PEERS {
-            self.end_join(step);
-        }
+    pub(super) fn forget(&mut self, link: LinkId) {
+        self.waiting.remove(&link);
     }
 
-    fn end_join(&mut self, step: &mut Step<'_>) {
-        let Some(Join { redirectors, waiting }) = self.join.take() else { return };
-        self.timers.cancel(&Timer::Join);
-        for peer in redirectors {
-            self.wants.release(peer, ConnectReason::Join, step.out);
-            if self.is_linked(&peer) {
-                self.mark_synced(peer);
+    /// Releases the redirecting peers, and confirms the rounds that have waited.
+    pub(super) fn end(self, search: &mut Search, topology: &mut Topology, cx: &mut Cx<'_>) {
+        cx.timers.cancel(&Timer::Join);
+        for peer in self.redirectors {
+            cx.release(peer, ConnectReason::Join);
+            if cx.connections.is_linked(&peer) {
+                search.mark_synced(peer);
+                topology.mark_reached(&peer);
             }
         }
-        for (link, nonce) in waiting {
-            self.mark(link, SyncFrame::Synced(nonce), step);
+        for (link, nonce) in self.waiting {
+            cx.mark(link, SyncFrame::Synced(nonce));
         }
-        self.overlay.end_following();
-        self.arm_overlay(step);
-        self.review_seeds(step);
+        topology.end_following(cx);
     }
+}
 
-    /// Starts dialling the configured seeds. Those beyond the limit are ignored.
-    pub(super) fn add_seeds(&mut self, seeds: Vec<EndpointAddr>, step: &mut Step<'_>) {
-        for EndpointAddr { id, addrs } in seeds {
-            let room = self.seeds.len() < limits::DIALED_PEERS || self.seeds.contains_key(&id);
-            if room && id != self.me {
-                let seed =
-                    self.seeds.entry(id).or_insert(Seed { addrs: Vec::new(), reached: false });
-                seed.addrs.extend(&addrs);
-                self.wants.add(id, ConnectReason::Seed, addrs.into_iter().collect(), step.out);
-            }
-        }
+/// Responds to a new node's version list with contacts. Returns the node, or `None` if it has to be
+/// served here.
+pub(super) fn redirect(
+    link: LinkId,
+    nonce: u64,
+    overlay: &Overlay,
+    liveness: &Liveness,
+    cx: &mut Cx<'_>,
+) -> Option<PeerId> {
+    let queue = cx.connections.queue_mut(link)?;
+    if queue.gossip != Gossip::Idle || !overlay.exceeds_mesh() {
+        return None;
     }
-
-    /// Releases the connections to healthy seeds in a large network, and dials all others.
-    pub(super) fn review_seeds(&mut self, step: &mut Step<'_>) {
-        let others = self.queues.values().filter(|queue| {
-            matches!(queue.gossip, Gossip::Active | Gossip::Flood)
-                && !self.seeds.contains_key(&queue.peer)
-                && !self.catalog.is_guest(&queue.peer)
-        });
-        let settled = self.is_large()
-            && !self.is_small()
-            && others.take(RELEASE_LINKS).count() == RELEASE_LINKS;
-        for (peer, seed) in &self.seeds {
-            let healthy = self.catalog.signed(peer).is_some() && !self.liveness.is_silent(peer);
-            if settled && healthy && seed.reached {
-                self.wants.release(*peer, ConnectReason::Seed, step.out);
-            } else if !self.wants.has(peer, ConnectReason::Seed) {
-                self.wants.add(*peer, ConnectReason::Seed, seed.addrs.clone(), step.out);
-            }
+    let joiner = queue.peer;
+    let mut contacts: Vec<EndpointAddr> = Vec::new();
+    for _ in 0..DRAWS_PER_CONTACT * limits::RANDOM_LINKS {
+        let drawn = overlay.random(cx.rng).filter(|peer| *peer != joiner);
+        let drawn = drawn.and_then(|peer| contact(&peer, cx.catalog, liveness));
+        contacts.extend(drawn.filter(|contact| !contacts.contains(contact)).cloned());
+        if contacts.len() == limits::RANDOM_LINKS {
+            break;
         }
     }
-
-    /// Returns a peer's address if a new node can probably dial it and pull from it.
-    fn contact(&self, peer: &PeerId) -> Option<&EndpointAddr> {
-        let entry = self.catalog.signed(peer).filter(|_| !self.liveness.is_silent(peer))?;
-        let dialable = !entry.address().addrs.is_empty() && !entry.access().closed;
-        (dialable && entry.pulls()).then(|| entry.address())
+    if contacts.is_empty() {
+        return None;
     }
+    queue.gossip = Gossip::Redirected;
+    cx.mark(link, SyncFrame::Redirect { nonce, contacts });
+    Some(joiner)
+}
+
+/// Returns those contacts of a redirect that this node may dial.
+pub(super) fn usable_contacts(mut contacts: Vec<EndpointAddr>, cx: &Cx<'_>) -> Vec<EndpointAddr> {
+    // A relay-only node must not reveal its address to contacts (REACH-13).
+    let hides = |ours: &SignedPeerEntry| ours.address().addrs.is_empty() && ours.access().closed;
+    if cx.catalog.local().is_some_and(hides) {
+        return Vec::new();
+    }
+    contacts.retain(|contact| contact.id != cx.me);
+    contacts.truncate(limits::RANDOM_LINKS);
+    contacts
+}
+
+/// Returns a peer's address if a new node can probably dial it and pull from it.
+fn contact<'a>(
+    peer: &PeerId,
+    catalog: &'a Catalog,
+    liveness: &Liveness,
+) -> Option<&'a EndpointAddr> {
+    let entry = catalog.signed(peer).filter(|_| !liveness.is_silent(peer))?;
+    let dialable = !entry.address().addrs.is_empty() && !entry.access().closed;
+    (dialable && entry.pulls()).then(|| entry.address())
 }

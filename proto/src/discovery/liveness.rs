@@ -1,12 +1,12 @@
-//! Failure detection. A connected peer is alive, and one that this node cannot reach is marked down.
+//! Suspected peers and their deadlines. A connected peer is alive, and one that this node cannot
+//! reach is marked down.
 
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 
-use super::{DiscoveryCore, News, PeerEntryVersion, Step, Timer, connect_reasons::ConnectReason};
+use super::{
+    PeerEntryVersion, alarms::Reports, connect_reasons::ConnectReason, context::Cx, timer::Timer,
+};
 use crate::{
     ids::PeerId,
     limits,
@@ -28,7 +28,7 @@ const CHECK_ROUNDS: u8 = 4;
 /// How many times the check of an alarm waits [`SUSPECT_DELAY`] for its dial to start.
 const ALARM_ROUNDS: u8 = 16;
 
-/// This node's failure detector. Its state is local and never replicated.
+/// The peers that this node suspects, and the signs that the fault is its own.
 #[derive(Debug)]
 pub(super) struct Liveness {
     /// Suspected peers, which are marked down unless they connect in time.
@@ -58,7 +58,7 @@ struct Suspect {
 
 /// The local evidence that a suspected peer has failed, from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Evidence {
+pub(super) enum Evidence {
     /// There is no local evidence; only other nodes suspect the peer.
     Gossip,
     /// The connection was lost. The redial may be delayed by backoff, so this gets extra time.
@@ -69,13 +69,24 @@ enum Evidence {
 
 /// What the reason for a disconnect implies about the peer's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+pub(super) enum Ending {
     /// The peer is alive, or this node closed the connection.
     Harmless,
     /// The peer is shutting down, and its tombstone should follow.
     Leave,
     /// The peer may have failed.
     Loss,
+}
+
+/// What follows from a suspected peer's deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The deadline was extended, or the suspicion has ended without evidence.
+    None,
+    /// Other nodes are to be told of the suspicion.
+    Report,
+    /// The peer is to be marked down.
+    Down,
 }
 
 impl Liveness {
@@ -112,7 +123,7 @@ impl Liveness {
     }
 
     /// Records a lost connection. If many are lost at once, the cause is probably local.
-    fn lost(&mut self, now: Instant, links_left: usize) {
+    pub(super) fn lost(&mut self, now: Instant, links_left: usize) {
         while self.losses.front().is_some_and(|at| now.since(*at) > STORM_WINDOW)
             || self.losses.len() >= limits::LINKS
         {
@@ -124,73 +135,23 @@ impl Liveness {
             self.storm_until = now + STORM_LIFE;
         }
     }
-}
 
-impl DiscoveryCore {
-    /// Clears any suspicion or down state of a peer. Returns true if it was marked down.
-    pub(super) fn revive(&mut self, peer: PeerId, step: &mut Step<'_>) -> bool {
-        self.stop_watching(peer, step);
-        let revived = self.catalog.revive(&peer);
-        if revived {
-            self.overlay_changed(peer, true, step);
-            self.show(peer, Some(News::Discovered), step);
-            self.relay(peer, None);
-        }
-        revived
+    /// Returns true if many connections were lost at once a short time ago.
+    pub(super) fn is_storm(&self, now: Instant) -> bool {
+        now < self.storm_until
     }
 
-    /// Starts suspecting a peer whose connection closed, unless the reason shows that it is alive.
-    pub(super) fn link_lost(&mut self, peer: PeerId, reason: DownReason, step: &mut Step<'_>) {
-        let Some(version) = self.visible_version(&peer) else { return };
-        match Ending::of(reason) {
-            Ending::Harmless => {}
-            Ending::Leave => self.begin_suspicion(peer, Evidence::Failed, step),
-            Ending::Loss => {
-                self.liveness.lost(step.now.mono, self.links.len());
-                self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
-                // After an alarm, the unanswered pings were this node's own check.
-                let checked =
-                    reason == DownReason::Timeout && self.reports.alarm(&peer, version).is_some();
-                self.begin_suspicion(
-                    peer,
-                    if checked { Evidence::Failed } else { Evidence::Lost },
-                    step,
-                );
-            }
-        }
-    }
-
-    /// Starts suspecting a peer that could not be dialled.
-    pub(super) fn dial_failed(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        if self.catalog.signed(&peer).is_some() && !self.is_linked(&peer) {
-            self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
-            self.begin_suspicion(peer, Evidence::Failed, step);
-        }
-        self.redial_failed(peer, step);
-    }
-
-    /// Checks a peer that other nodes suspect: pings it if it is connected, and otherwise dials it.
-    pub(super) fn check(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        if self.is_linked(&peer) {
-            self.probe(&peer, step);
-        } else if self.catalog.signed(&peer).is_some() {
-            self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
-            self.begin_suspicion(peer, Evidence::Gossip, step);
-        }
-    }
-
-    /// Stops failure detection for a peer that has connected, left or was purged.
-    pub(super) fn stop_watching(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.end_suspicion(peer, step);
-        self.end_redials(peer, step);
-        self.reports.refute(&peer);
-    }
-
-    /// Handles a suspected peer's deadline: extends it, gossips the suspicion, or marks the peer
-    /// down.
-    pub(super) fn on_suspect_timeout(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        let (late, now, version) = (self.liveness.late, step.now.mono, self.visible_version(&peer));
-        let Some(silent) = self.liveness.silent.get_mut(&peer) else { return };
+    /// Handles a suspected peer's deadline: extends it, or ends the suspicion.
+    pub(super) fn on_deadline(
+        &mut self,
+        peer: PeerId,
+        reports: &Reports,
+        cx: &mut Cx<'_>,
+    ) -> Verdict {
+        let late = self.late;
+        let now = cx.now.mono;
+        let version = cx.visible_version(&peer);
+        let Some(silent) = self.silent.get_mut(&peer) else { return Verdict::None };
         let wait = if late > silent.late {
             let wait = late - silent.late;
             silent.late = late;
@@ -198,13 +159,13 @@ impl DiscoveryCore {
         } else if let Some(version) = version.filter(|version| *version != silent.version) {
             (silent.version, silent.since, silent.told) = (version, now, false);
             Some(SUSPECT_DELAY)
-        } else if let Some(alarm) = self.reports.alarm(&peer, silent.version) {
-            silent.after_alarm(alarm, step.paths.dialling_since(&peer), now)
+        } else if let Some(alarm) = reports.alarm(&peer, silent.version) {
+            silent.after_alarm(alarm, cx.paths.dialling_since(&peer), now)
         } else if !silent.told {
             silent.told = true;
             let deadline = silent.since + limits::SILENCE_MAX;
-            self.timers.set(Timer::Silence(peer), Some(deadline.max(now)));
-            return self.report_silence(peer, step);
+            cx.timers.set(Timer::Silence(peer), Some(deadline.max(now)));
+            return Verdict::Report;
         } else if silent.rounds < silent.evidence.rounds() {
             silent.rounds += 1;
             Some(limits::SILENCE_MAX)
@@ -212,35 +173,25 @@ impl DiscoveryCore {
             None
         };
         if let Some(wait) = wait {
-            self.timers.set(Timer::Silence(peer), Some(now + wait));
-            return;
+            cx.timers.set(Timer::Silence(peer), Some(now + wait));
+            return Verdict::None;
         }
         let evidence = silent.evidence;
-        self.end_suspicion(peer, step);
-        if evidence > Evidence::Gossip {
-            self.mark_down(peer, step);
-        }
+        self.end_suspicion(peer, cx);
+        if evidence > Evidence::Gossip { Verdict::Down } else { Verdict::None }
     }
 
-    fn mark_down(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        debug_assert!(!self.is_linked(&peer));
-        if !self.catalog.mark_down(step.now.mono, peer) {
-            return;
-        }
-        let storm = step.now.mono < self.liveness.storm_until;
-        let known = Duration::from_secs(self.catalog.signed_count() as u64);
-        let calm = known.clamp(limits::REVIVE_MIN, limits::REVIVE_MANY);
-        self.begin_redials(peer, if storm { calm.min(limits::REVIVE_STORM) } else { calm }, step);
-        self.overlay_changed(peer, false, step);
-        self.hide(peer, step);
-        if self.links.is_empty() && self.is_large() {
-            self.check_all(step);
-        }
-    }
-
-    fn begin_suspicion(&mut self, peer: PeerId, evidence: Evidence, step: &mut Step<'_>) {
-        let Some(version) = self.visible_version(&peer) else { return };
-        let (late, now) = (self.liveness.late, step.now.mono);
+    /// Suspects a peer, or adds evidence to its suspicion, and sets its deadline.
+    pub(super) fn begin_suspicion(
+        &mut self,
+        peer: PeerId,
+        version: PeerEntryVersion,
+        evidence: Evidence,
+        reports: &Reports,
+        cx: &mut Cx<'_>,
+    ) {
+        let late = self.late;
+        let now = cx.now.mono;
         let new = Suspect {
             version,
             since: now,
@@ -250,28 +201,25 @@ impl DiscoveryCore {
             rounds: 0,
             inconclusive: Instant::ZERO,
         };
-        let silent = self.liveness.silent.entry(peer).or_insert(new);
+        let silent = self.silent.entry(peer).or_insert(new);
         // The deadline has already passed once and the dial has now failed, so decide immediately.
         let failed = evidence == Evidence::Failed && silent.evidence < evidence;
         let verdict = failed && silent.rounds > 0;
         silent.evidence = silent.evidence.max(evidence);
         if verdict {
-            self.timers.set(Timer::Silence(peer), Some(now));
-        } else if let Some(alarm) = self.reports.alarm(&peer, version) {
+            cx.timers.set(Timer::Silence(peer), Some(now));
+        } else if let Some(alarm) = reports.alarm(&peer, version) {
             let at = (alarm + limits::CHECK_TIMEOUT).min(now + SUSPECT_DELAY).max(now);
-            self.timers.set(Timer::Silence(peer), Some(at));
-        } else if self.timers.at(&Timer::Silence(peer)).is_none() {
-            self.timers.set(Timer::Silence(peer), Some(now + SUSPECT_DELAY));
-        }
-        if self.seeds.contains_key(&peer) {
-            self.review_seeds(step);
+            cx.timers.set(Timer::Silence(peer), Some(at));
+        } else if cx.timers.at(&Timer::Silence(peer)).is_none() {
+            cx.timers.set(Timer::Silence(peer), Some(now + SUSPECT_DELAY));
         }
     }
 
-    fn end_suspicion(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.liveness.silent.remove(&peer);
-        self.timers.cancel(&Timer::Silence(peer));
-        self.wants.release(peer, ConnectReason::Check, step.out);
+    pub(super) fn end_suspicion(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        self.silent.remove(&peer);
+        cx.timers.cancel(&Timer::Silence(peer));
+        cx.release(peer, ConnectReason::Check);
     }
 }
 
@@ -312,7 +260,7 @@ impl Evidence {
 }
 
 impl Ending {
-    fn of(reason: DownReason) -> Self {
+    pub(super) fn of(reason: DownReason) -> Self {
         match reason {
             DownReason::Timeout
             | DownReason::Lost

@@ -5,18 +5,13 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use core::{ops::Bound, time::Duration};
+use core::ops::Bound;
 
-use super::{DiscoveryCore, Step, Timer, connect_reasons::ConnectReason};
 use crate::{ids::PeerId, limits, rng::Rng};
 
-/// How long catalog changes are batched before the overlay neighbours are recomputed.
-const DEBOUNCE: Duration = Duration::from_millis(300);
 /// The size above which a full mesh is given up. The hysteresis keeps a node near the threshold
 /// from switching back and forth.
 const MESH_MAX: usize = limits::FULL_MESH_PEERS + limits::FULL_MESH_PEERS / 4;
-/// How long one end waits for the other to dial, or to start the first sync round.
-pub(super) const DIAL_DELAY: Duration = Duration::from_secs(1);
 
 /// A position on the ring. It is the hash of the peer id, which makes choosing one's neighbours
 /// harder.
@@ -42,9 +37,9 @@ pub(super) struct Overlay {
 
 /// The neighbours that a recomputation added and removed.
 #[derive(Debug, Default)]
-struct Choice {
-    added: Vec<PeerId>,
-    removed: Vec<PeerId>,
+pub(super) struct Choice {
+    pub(super) added: Vec<PeerId>,
+    pub(super) removed: Vec<PeerId>,
 }
 
 impl Overlay {
@@ -67,6 +62,28 @@ impl Overlay {
         } else {
             self.ring.remove(&position(&peer));
         }
+    }
+
+    /// Drops a neighbour at once. Returns false if the peer is none.
+    pub(super) fn remove_neighbour(&mut self, peer: &PeerId) -> bool {
+        let was_chosen = self.chosen.remove(peer);
+        if was_chosen {
+            self.drawn.remove(peer);
+        }
+        was_chosen
+    }
+
+    pub(super) const fn is_mesh(&self) -> bool {
+        self.mesh
+    }
+
+    /// Returns the number of peers on the ring.
+    pub(super) fn peer_count(&self) -> usize {
+        self.ring.len()
+    }
+
+    pub(super) fn is_drawn(&self, peer: &PeerId) -> bool {
+        self.drawn.contains(peer)
     }
 
     pub(super) fn is_chosen(&self, peer: &PeerId) -> bool {
@@ -99,7 +116,7 @@ impl Overlay {
     }
 
     /// Recomputes the neighbours.
-    fn choose(&mut self, rng: &mut Rng) -> Choice {
+    pub(super) fn choose(&mut self, rng: &mut Rng) -> Choice {
         let border = if self.mesh { MESH_MAX } else { limits::FULL_MESH_PEERS };
         self.mesh = !self.following && self.ring.len() <= border;
         let here = position(&self.me);
@@ -150,81 +167,6 @@ impl Overlay {
 
 fn position(peer: &PeerId) -> RingPosition {
     *blake3::hash(peer.as_bytes()).as_bytes()
-}
-
-impl DiscoveryCore {
-    /// Returns true if the network is too large for a full mesh, as far as this node knows.
-    pub(super) fn is_large(&self) -> bool {
-        !self.overlay.mesh || self.overlay.exceeds_mesh()
-    }
-
-    /// Returns true if this node monitors all its connections alike, and raises no alarms.
-    pub(super) fn is_small(&self) -> bool {
-        !self.is_large() && self.overlay.ring.len() <= limits::SMALL_NETWORK_PEERS
-            || !self.catalog.local().is_some_and(|entry| entry.pulls())
-    }
-
-    pub(super) fn arm_overlay(&mut self, step: &Step<'_>) {
-        if self.timers.at(&Timer::Overlay).is_none() {
-            self.timers.set(Timer::Overlay, Some(step.now.mono + DEBOUNCE));
-        }
-    }
-
-    /// Records that a peer became visible or invisible, and schedules a recomputation of the
-    /// overlay.
-    pub(super) fn overlay_changed(&mut self, peer: PeerId, visible: bool, step: &mut Step<'_>) {
-        self.overlay.update(peer, visible && !self.catalog.is_guest(&peer));
-        self.arm_overlay(step);
-        if self.seeds.contains_key(&peer) {
-            self.review_seeds(step);
-        }
-        if !visible && self.overlay.chosen.remove(&peer) {
-            self.overlay.drawn.remove(&peer);
-            self.drop_neighbour(peer, step);
-        }
-    }
-
-    /// Recomputes the overlay neighbours and requests connections to them.
-    pub(super) fn choose_neighbours(&mut self, step: &mut Step<'_>) {
-        self.timers.cancel(&Timer::Overlay);
-        let Choice { added, removed } = self.overlay.choose(&mut self.rng);
-        removed.into_iter().for_each(|peer| self.drop_neighbour(peer, step));
-        for peer in added {
-            // Except for random neighbours the choice is mutual, so only the smaller id dials
-            // immediately.
-            let waits = self.me > peer && !self.overlay.drawn.contains(&peer);
-            if waits && !self.is_linked(&peer) {
-                self.timers.set(Timer::DelayedDial(peer), Some(step.now.mono + DIAL_DELAY));
-            } else {
-                self.wants.add(peer, ConnectReason::Overlay, Vec::new(), step.out);
-            }
-            let large = self.is_large();
-            let link = self.links.get(&peer).copied();
-            if let Some(link) =
-                link.filter(|it| self.queues.get(it).is_some_and(|it| !it.gossips(large)))
-            {
-                self.activate(link, step);
-            }
-        }
-        for link in self.queues.keys().copied().collect::<Vec<_>>() {
-            self.review_role(link);
-        }
-        self.review_seeds(step);
-        self.arm_repair(step);
-    }
-
-    /// Requests a connection to a neighbour that is already connected or did not dial in time.
-    pub(super) fn want_neighbour(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.timers.cancel(&Timer::DelayedDial(peer));
-        if self.overlay.is_chosen(&peer) && !self.wants.has(&peer, ConnectReason::Overlay) {
-            self.wants.add(peer, ConnectReason::Overlay, Vec::new(), step.out);
-        }
-    }
-
-    fn drop_neighbour(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.timers.cancel(&Timer::DelayedDial(peer));
-        self.wants.release(peer, ConnectReason::Overlay, step.out);
-    }
 }
 
 #[cfg(test)]

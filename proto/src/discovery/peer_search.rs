@@ -1,12 +1,16 @@
 //! The search that precedes the bootstrap of a group: has this node heard from every peer that
-//! might already have it? (DISC-55 to DISC-57)
+//! might already have it? (DISC-55 to DISC-57) A node that stays alone has its driver search the
+//! address sources (DISC-51).
 
-use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet};
 use core::net::SocketAddr;
 
 use super::{
-    DiscoveryCore, EndpointAddr, Output, Step, Timer,
+    Catalog, Config, Output,
+    context::Cx,
+    liveness::Liveness,
     seeds::{Contact, MissingSeeds, NamedSeed, Seeds},
+    timer::Timer,
 };
 use crate::{core::Outbox, ids::PeerId, limits, time::Instant};
 
@@ -34,7 +38,9 @@ pub enum SearchEvent {
 /// The state of the search.
 #[derive(Debug)]
 pub(super) struct Search {
-    pub(super) seeds: Seeds,
+    seeds: Seeds,
+    /// True once the driver was asked to search its address sources, or if it must not be.
+    sought: bool,
     sources: Sources,
     /// Peers that were found or have connected, and have neither synced nor failed.
     pending: BTreeSet<PeerId>,
@@ -45,7 +51,7 @@ pub(super) struct Search {
     solo: bool,
     fixed_port: bool,
     /// True if `status` may be out of date.
-    pub(super) stale: bool,
+    stale: bool,
     /// True from [`Output::SearchDue`] until the review.
     review_requested: bool,
     status: SearchStatus,
@@ -75,9 +81,10 @@ pub struct SearchStatus {
 }
 
 impl Search {
-    pub(super) fn new(seeds: Vec<EndpointAddr>, now: Instant) -> Self {
+    pub(super) fn new(config: &Config, now: Instant) -> Self {
         Self {
-            seeds: Seeds::new(seeds),
+            seeds: Seeds::new(config.bootstrap.clone()),
+            sought: config.no_automatic_bootstrap,
             sources: Sources::Unreported,
             pending: BTreeSet::new(),
             synced: BTreeSet::new(),
@@ -89,6 +96,10 @@ impl Search {
             review_requested: false,
             status: SearchStatus::default(),
         }
+    }
+
+    pub(super) fn is_seed(&self, peer: &PeerId) -> bool {
+        self.seeds.contains(peer)
     }
 
     /// Asks for a review, once, if the status may be out of date.
@@ -114,38 +125,63 @@ impl Search {
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.stale |= self.pending.remove(peer) | self.synced.remove(peer);
     }
-}
 
-impl DiscoveryCore {
-    pub(super) fn on_search(&mut self, event: SearchEvent, step: &mut Step<'_>) {
-        let search = &mut self.search;
-        search.stale = true;
+    /// Starts or cancels the timer that triggers a search for peers after a period alone (DISC-51).
+    pub(super) fn on_peers_changed(&mut self, cx: &mut Cx<'_>) {
+        self.stale = true;
+        let alone = !self.sought
+            && cx.connections.peers().all(|peer| cx.catalog.is_guest(peer))
+            && (cx.catalog.signed_count() == 0
+                || cx.catalog.signed_peers().all(|entry| entry.is_guest()));
+        if !alone {
+            cx.timers.cancel(&Timer::Seek);
+        } else if !cx.is_armed(Timer::Seek) {
+            cx.arm(Timer::Seek, limits::LONELY_AFTER);
+        }
+    }
+
+    /// Asks the driver to search for peers. This happens at most once, because the driver then
+    /// keeps searching.
+    pub(super) fn seek(&mut self, cx: &mut Cx<'_>) {
+        cx.timers.cancel(&Timer::Seek);
+        if !core::mem::replace(&mut self.sought, true) {
+            cx.out.push(Output::Seek);
+        }
+    }
+
+    /// Notes that the time for which the search waits for peers has passed.
+    pub(super) const fn on_timeout(&mut self) {
+        self.stale = true;
+    }
+
+    pub(super) fn on_event(&mut self, event: SearchEvent, cx: &mut Cx<'_>) {
+        self.stale = true;
         match event {
-            SearchEvent::Start => self.seek(step),
-            SearchEvent::Reading(true) => search.sources = Sources::Reading,
-            SearchEvent::Reading(false) => search.sources = Sources::Read(step.now.mono),
-            SearchEvent::Solo => search.solo = true,
-            SearchEvent::FixedPort => search.fixed_port = true,
-            SearchEvent::Seed(seed) => search.seeds.update(seed),
+            SearchEvent::Start => self.seek(cx),
+            SearchEvent::Reading(true) => self.sources = Sources::Reading,
+            SearchEvent::Reading(false) => self.sources = Sources::Read(cx.now.mono),
+            SearchEvent::Solo => self.solo = true,
+            SearchEvent::FixedPort => self.fixed_port = true,
+            SearchEvent::Seed(seed) => self.seeds.update(seed),
             SearchEvent::Stray(addr) => {
-                search.strays.extend((search.strays.len() < limits::STRAYS).then_some(addr));
+                self.strays.extend((self.strays.len() < limits::STRAYS).then_some(addr));
             }
         }
     }
 
     /// Updates the status of the search. Outputs it if it has changed.
-    pub(super) fn review_search(&mut self, step: &mut Step<'_>) {
-        self.search.review_requested = false;
-        if !core::mem::take(&mut self.search.stale) {
+    pub(super) fn review(&mut self, liveness: &Liveness, cx: &mut Cx<'_>) {
+        self.review_requested = false;
+        if !core::mem::take(&mut self.stale) {
             return;
         }
-        let now = step.now.mono;
-        let Self { search, catalog, liveness, .. } = self;
-        let connected = search.synced.iter().any(|peer| !catalog.is_guest(peer));
+        let now = cx.now.mono;
+        let catalog = &*cx.catalog;
+        let connected = self.synced.iter().any(|peer| !catalog.is_guest(peer));
         let contact = |peer: &PeerId| {
             if catalog.tombstone(peer).is_some() {
                 Contact::Departed
-            } else if search.synced.contains(peer) {
+            } else if self.synced.contains(peer) {
                 Contact::Synced
             } else if catalog.signed(peer).is_some() && !liveness.is_silent(peer) {
                 Contact::Alive
@@ -158,44 +194,43 @@ impl DiscoveryCore {
             matches!(contact(peer), Contact::None)
                 || catalog.get(peer).is_none() && catalog.tombstone(peer).is_none()
         };
-        let dialling = search.seeds.lacks_any(self.me, is_unknown) && !search.solo;
-        let seeds_until = dialling.then(|| search.started + limits::EVENTUAL_ABSENT);
-        let seeds = search.seeds.review(self.me, connected, contact).filter(|_| !search.solo);
-        let looking = match search.sources {
+        let dialling = self.seeds.lacks_any(cx.me, is_unknown) && !self.solo;
+        let seeds_until = dialling.then(|| self.started + limits::EVENTUAL_ABSENT);
+        let seeds = self.seeds.review(cx.me, connected, contact).filter(|_| !self.solo);
+        let looking = match self.sources {
             Sources::Unreported => None,
             Sources::Reading => Some(true),
             Sources::Read(at) => {
-                let syncing = (!search.pending.is_empty()).then(|| at + limits::SEARCH_TIMEOUT);
-                let until = syncing.max(self.listen_until(now, connected)).filter(|at| *at > now);
-                self.timers.set(Timer::Search, until);
-                Some(until.is_some() || self.search.seeds.is_sampling() && !self.search.solo)
+                let syncing = (!self.pending.is_empty()).then(|| at + limits::SEARCH_TIMEOUT);
+                let until = syncing.max(self.listen_until(connected, cx)).filter(|at| *at > now);
+                cx.timers.set(Timer::Search, until);
+                Some(until.is_some() || self.seeds.is_sampling() && !self.solo)
             }
         };
-        let awaited = seeds.as_ref().map(|_| self.search.seeds.ids().collect());
+        let awaited = seeds.as_ref().map(|_| self.seeds.ids().collect());
         let status = SearchStatus { looking, seeds, awaited, seeds_until };
-        if self.search.status != status {
-            self.search.status.clone_from(&status);
-            step.out.push(Output::Search(Box::new(status)));
+        if self.status != status {
+            self.status.clone_from(&status);
+            cx.out.push(Output::Search(Box::new(status)));
         }
     }
 
     /// Records that the catalog of a connected peer has been merged into ours.
     pub(super) fn mark_synced(&mut self, peer: PeerId) {
-        self.search.stop_waiting(&peer);
-        self.search.stale |= self.search.synced.insert(peer);
-        self.seeds.entry(peer).and_modify(|seed| seed.reached = true);
+        self.stop_waiting(&peer);
+        self.stale |= self.synced.insert(peer);
     }
 
     /// DISC-57: a seed that restarts empty knows no peers, so it waits for them to dial it.
-    fn listen_until(&self, now: Instant, connected: bool) -> Option<Instant> {
-        let Search { seeds, strays, started, solo, fixed_port, .. } = &self.search;
-        let well_known = *fixed_port || seeds.is_only(&self.me);
-        if *solo || !well_known || now.since(*started) >= limits::SEARCH_TIMEOUT {
+    fn listen_until(&self, connected: bool, cx: &Cx<'_>) -> Option<Instant> {
+        let Self { seeds, strays, started, solo, fixed_port, .. } = self;
+        let well_known = *fixed_port || seeds.is_only(&cx.me);
+        if *solo || !well_known || cx.now.mono.since(*started) >= limits::SEARCH_TIMEOUT {
             return None;
         }
-        let wait = if !strays.iter().all(|addr| self.is_synced_with(addr)) {
+        let wait = if !strays.iter().all(|addr| self.is_synced_with(addr, cx.catalog)) {
             limits::SEARCH_TIMEOUT
-        } else if seeds.is_only(&self.me) && !connected {
+        } else if seeds.is_only(&cx.me) && !connected {
             limits::LISTEN_AS_SEED
         } else {
             limits::LISTEN
@@ -204,17 +239,17 @@ impl DiscoveryCore {
     }
 
     /// True if this address belongs to a synced peer or to this node.
-    fn is_synced_with(&self, source: &SocketAddr) -> bool {
+    fn is_synced_with(&self, source: &SocketAddr, catalog: &Catalog) -> bool {
         let ip = source.ip().to_canonical();
-        let mut peers = self.search.synced.iter().filter_map(|peer| self.catalog.signed(peer));
+        let mut peers = self.synced.iter().filter_map(|peer| catalog.signed(peer));
         if source.port() == 0 {
             // Over TCP only the host is known, and a proxy on this host hides even that.
             let has_ip =
                 |entry: &super::SignedPeerEntry| entry.addresses().any(|at| at.socket().ip() == ip);
-            let is_hidden = ip.is_loopback() || self.catalog.local().is_some_and(has_ip);
+            let is_hidden = ip.is_loopback() || catalog.local().is_some_and(has_ip);
             return peers.any(|entry| is_hidden || has_ip(entry));
         }
-        let mut addrs = peers.chain(self.catalog.local()).flat_map(|entry| &entry.address().addrs);
+        let mut addrs = peers.chain(catalog.local()).flat_map(|entry| &entry.address().addrs);
         addrs.any(|addr| addr.port() == source.port() && (addr.ip() == ip || ip.is_loopback()))
     }
 }

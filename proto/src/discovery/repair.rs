@@ -3,93 +3,90 @@
 use alloc::vec::Vec;
 
 use super::{
-    DiscoveryCore, Step, Timer,
     catalog::bucket,
+    context::Cx,
     send_queue::{Gossip, SyncFrame},
+    timer::Timer,
+    topology::Topology,
 };
-use crate::{ids::LinkId, limits, wire::CloseCode};
+use crate::{ids::LinkId, limits, time::Now, wire::CloseCode};
 
-impl DiscoveryCore {
-    /// Returns the frame that opens a round with a digest.
-    pub(super) fn digest(&self, nonce: u64, step: &Step<'_>) -> SyncFrame {
-        // The square root balances the digest's size against the hashes sent for one difference.
-        let buckets = self.catalog.held_count().isqrt().clamp(1, limits::DIGEST_BUCKETS);
-        let sums = self.catalog.digest(self.clocks.dated(step.now), nonce, buckets);
-        SyncFrame::Digest { nonce, sums }
+/// Returns the frame that opens a round with a digest. `dated` is the common time.
+pub(super) fn digest(nonce: u64, dated: Now, cx: &Cx<'_>) -> SyncFrame {
+    // The square root balances the digest's size against the hashes sent for one difference.
+    let buckets = cx.catalog.held_count().isqrt().clamp(1, limits::DIGEST_BUCKETS);
+    let sums = cx.catalog.digest(dated, nonce, buckets);
+    SyncFrame::Digest { nonce, sums }
+}
+
+/// Answers a digest with the items in the buckets that differ. Returns false if none does.
+pub(super) fn answer_digest(
+    link: LinkId,
+    nonce: u64,
+    sums: &[u64],
+    dated: Now,
+    cx: &mut Cx<'_>,
+) -> bool {
+    if let Some(queue) = cx.connections.queue_mut(link) {
+        queue.comparing = true;
     }
-
-    pub(super) fn on_digest(
-        &mut self,
-        link: LinkId,
-        nonce: u64,
-        sums: &[u64],
-        step: &mut Step<'_>,
-    ) {
-        if !self.charge_scan(link, step) {
-            return;
-        }
-        self.start_gossip(link);
-        self.queues.entry(link).and_modify(|queue| queue.comparing = true);
-        let ours = self.catalog.digest(self.clocks.dated(step.now), nonce, sums.len());
-        let differs: Vec<_> = ours.iter().zip(sums).map(|(ours, theirs)| ours != theirs).collect();
-        if differs.contains(&true) {
-            self.announce_buckets(link, &differs, step);
-            self.mark(link, SyncFrame::Diff { nonce, differs }, step);
-        } else {
-            self.on_done(link, nonce, step);
-        }
+    let ours = cx.catalog.digest(dated, nonce, sums.len());
+    let differs: Vec<_> = ours.iter().zip(sums).map(|(ours, theirs)| ours != theirs).collect();
+    if !differs.contains(&true) {
+        return false;
     }
+    announce_buckets(link, &differs, dated, cx);
+    cx.mark(link, SyncFrame::Diff { nonce, differs });
+    true
+}
 
-    pub(super) fn on_diff(
-        &mut self,
-        link: LinkId,
-        nonce: u64,
-        differs: &[bool],
-        step: &mut Step<'_>,
-    ) {
-        if self.is_round(link, nonce) && self.charge_scan(link, step) {
-            self.announce_buckets(link, differs, step);
-            self.mark(link, SyncFrame::Done(nonce), step);
-        }
+/// Answers the peer's list of the buckets that differ with our items in them.
+pub(super) fn answer_diff(link: LinkId, nonce: u64, differs: &[bool], dated: Now, cx: &mut Cx<'_>) {
+    if charge_scan(link, cx) {
+        announce_buckets(link, differs, dated, cx);
+        cx.mark(link, SyncFrame::Done(nonce));
     }
+}
 
-    /// Schedules the next periodic repair, if the network is large enough to need one.
-    pub(super) fn arm_repair(&mut self, step: &Step<'_>) {
-        if !self.is_small() && self.timers.at(&Timer::PeriodicRepair).is_none() {
-            let wait = self.rng.jittered(limits::REPAIR_INTERVAL, 2);
-            self.timers.set(Timer::PeriodicRepair, Some(step.now.mono + wait));
-        }
+/// Schedules the next periodic repair, if the network is large enough to need one.
+pub(super) fn schedule_periodic(topology: &Topology, cx: &mut Cx<'_>) {
+    if !topology.is_small(cx) && !cx.is_armed(Timer::PeriodicRepair) {
+        let wait = cx.rng.jittered(limits::REPAIR_INTERVAL, 2);
+        cx.arm(Timer::PeriodicRepair, wait);
     }
+}
 
-    /// Starts a round with a random neighbour.
-    pub(super) fn repair(&mut self, step: &mut Step<'_>) {
-        let active = self.queues.iter().filter(|(_, it)| it.gossip == Gossip::Active);
-        let links: Vec<_> = active.map(|(link, _)| *link).collect();
-        if !links.is_empty() {
-            let link = links[self.rng.below(links.len() as u64) as usize];
-            self.begin_round(link, step);
-        }
-        self.arm_repair(step);
+/// Schedules a sync to recover the updates that were dropped by the gossip rate limit.
+pub(super) fn schedule_on(link: LinkId, cx: &mut Cx<'_>) {
+    if !cx.is_armed(Timer::Repair(link)) {
+        cx.arm(Timer::Repair(link), limits::SYNC_TIMEOUT);
     }
+}
 
-    /// Announces all items in the buckets that differ.
-    fn announce_buckets(&mut self, link: LinkId, differs: &[bool], step: &Step<'_>) {
-        let Some(queue) = self.queues.get_mut(&link) else { return };
-        for (peer, _) in self.catalog.shared(self.clocks.dated(step.now)) {
-            if differs[bucket(&peer, differs.len())] {
-                queue.announce(peer);
-            }
-        }
+/// Draws the neighbour for a periodic repair.
+pub(super) fn draw_neighbour(cx: &mut Cx<'_>) -> Option<LinkId> {
+    let active = cx.connections.queues().filter(|(_, queue)| queue.gossip == Gossip::Active);
+    let links: Vec<_> = active.map(|(link, _)| link).collect();
+    (!links.is_empty()).then(|| links[cx.rng.below(links.len() as u64) as usize])
+}
+
+/// Charges a scan of the catalog to a connection, and closes it if that exceeds its budget.
+pub(super) fn charge_scan(link: LinkId, cx: &mut Cx<'_>) -> bool {
+    let records = cx.catalog.held_count() as u64;
+    let queue = cx.connections.queue_mut(link);
+    let allowed = queue.is_some_and(|queue| queue.charge(cx.now.mono, records));
+    if !allowed {
+        cx.close(link, CloseCode::BUSY);
     }
+    allowed
+}
 
-    /// Charges a scan of the catalog to a connection, and closes it if that exceeds its budget.
-    fn charge_scan(&mut self, link: LinkId, step: &mut Step<'_>) -> bool {
-        let records = self.catalog.held_count() as u64;
-        let allowed =
-            self.queues.get_mut(&link).is_some_and(|it| it.charge(step.now.mono, records));
-        if !allowed {
-            self.close(link, CloseCode::BUSY, step);
+/// Announces all items in the buckets that differ.
+fn announce_buckets(link: LinkId, differs: &[bool], dated: Now, cx: &mut Cx<'_>) {
+    let Some(queue) = cx.connections.queue_mut(link) else { return };
+    for (peer, _) in cx.catalog.shared(dated) {
+        if differs[bucket(&peer, differs.len())] {
+            queue.announce(peer);
         }
-        allowed
     }
 }

@@ -1,10 +1,6 @@
 //! The timers of discovery, which share one queue.
 
-use super::{DiscoveryCore, Step};
-use crate::{
-    ids::{LinkId, PeerId, RequestId},
-    limits,
-};
+use crate::ids::{LinkId, PeerId, RequestId};
 
 /// Identifies a discovery timer by what happens when it fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,44 +65,4 @@ pub(super) enum Timer {
     Tombstone(PeerId),
     /// Recheck a peer's zone tickets, which may have become valid.
     Member(PeerId),
-}
-
-impl DiscoveryCore {
-    /// Fires the timers that are due, up to a limit. The rest fire in the next step.
-    pub(super) fn expire(&mut self, step: &mut Step<'_>) {
-        for _ in 0..limits::TIMERS_PER_STEP {
-            let Some(timer) = self.timers.pop_due(step.now.mono) else { return };
-            match timer {
-                Timer::Start | Timer::Batch => {}
-                Timer::Announce => self.announce(step),
-                Timer::Raise => self.raise_pending(step),
-                Timer::Clocks => self.settle_clocks(step),
-                Timer::Seek => self.seek(step),
-                Timer::Search => self.search.stale = true,
-                Timer::Overlay => self.choose_neighbours(step),
-                Timer::Leave => self.departed(step),
-                Timer::Request(request) => self.request_timed_out(request, step),
-                Timer::Round(link) => self.round_timed_out(link, step),
-                Timer::Repair(link) => self.begin_round(link, step),
-                Timer::DelayedDial(peer) => self.want_neighbour(peer, step),
-                Timer::Silence(peer) => self.on_suspect_timeout(peer, step),
-                Timer::Checked(peer) => self.expire_report(peer, step),
-                Timer::PeriodicRepair => self.repair(step),
-                Timer::Activate(link) => self.activate(link, step),
-                Timer::Pull(link) => self.pulls.release(link),
-                Timer::Relay(peer) => self.relay(peer, None),
-                Timer::Join => self.join_timed_out(step),
-                Timer::Probe(link) => self.review_role(link),
-                Timer::Backlog => self.start_checks(step),
-                Timer::Budget => self.refill_budget(step),
-                Timer::Forget(peer) => self.forget(peer, step),
-                Timer::Redial(peer) => self.redial(peer, step),
-                Timer::Redialled(peer) => self.redialled(peer, step),
-                Timer::Hint(peer) => self.end_hint(peer, step),
-                Timer::Purge(peer) => self.purge(peer, step),
-                Timer::Tombstone(peer) => self.catalog.forget_tombstone(&peer),
-                Timer::Member(peer) => self.check_zone_member(peer, step),
-            }
-        }
-    }
 }

@@ -6,12 +6,12 @@ use alloc::{
 };
 
 use super::{
-    Abilities, DiscoveryCore, Output, Step, Timer, connect_reasons::ConnectReason,
-    zone_only::Hidden,
+    Abilities, Output, connect_reasons::ConnectReason, context::Cx, timer::Timer, zone_only::Hidden,
 };
 use crate::{
     ids::{FunctionId, GroupId, LinkId, PeerId, StreamId},
     limits,
+    resources::Resources,
     tickets::Zone,
 };
 
@@ -29,7 +29,7 @@ pub struct Presence {
 }
 
 /// This node's zones, and the zone-only advertisement last sent on each connection.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Zones {
     ours: Vec<Presence>,
     told: BTreeMap<LinkId, Hidden>,
@@ -38,42 +38,55 @@ pub(super) struct Zones {
     knowing: BTreeSet<PeerId>,
     /// Zone members to stay connected to, because zone-only advertisements are never forwarded.
     members: BTreeSet<PeerId>,
+    resources: Resources,
 }
 
 impl Zones {
+    pub(super) fn new() -> Self {
+        Self {
+            ours: Vec::new(),
+            told: BTreeMap::new(),
+            knowing: BTreeSet::new(),
+            members: BTreeSet::new(),
+            resources: Resources::unshared(0),
+        }
+    }
+
+    /// Validates tickets with the resources of the node from now on.
+    pub(super) fn share_resources(&mut self, resources: &Resources) {
+        self.resources = resources.clone();
+    }
+
     /// Forgets what was sent on a closed connection.
     pub(super) fn forget(&mut self, link: LinkId) {
         self.told.remove(&link);
     }
-}
 
-impl DiscoveryCore {
     /// Replaces the set of zones that this node has joined.
-    pub(super) fn enter_zones(&mut self, ours: Vec<Presence>, step: &mut Step<'_>) {
+    pub(super) fn enter(&mut self, ours: Vec<Presence>, cx: &mut Cx<'_>) {
         let all = ours.iter().fold(Hidden::default(), join);
-        self.zones.ours = ours;
-        if self.catalog.hide_local(all) {
-            step.out.push(Output::Changed(self.me));
+        self.ours = ours;
+        if cx.catalog.hide_local(all) {
+            cx.out.push(Output::Changed(cx.me));
         }
-        let peers = self.catalog.signed_peers().map(|entry| entry.id());
+        let peers = cx.catalog.signed_peers().map(|entry| entry.id());
         for peer in peers.collect::<Vec<_>>() {
-            self.check_zone_member(peer, step);
+            self.check_member(peer, cx);
         }
     }
 
     /// Checks a peer's tickets for this node's zones. A member gets a connection and the zone-only
     /// advertisements.
-    pub(super) fn check_zone_member(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        let Zones { ours, told, knowing, .. } = &self.zones;
-        if ours.is_empty() && told.is_empty() && knowing.is_empty() {
+    pub(super) fn check_member(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        if self.ours.is_empty() && self.told.is_empty() && self.knowing.is_empty() {
             return;
         }
         let mut hidden = Hidden::default();
         let (mut member, mut again) = (false, None);
-        if let Some(entry) = self.catalog.signed(&peer) {
-            for ours in &self.zones.ours {
+        if let Some(entry) = cx.catalog.signed(&peer) {
+            for ours in &self.ours {
                 let validators = ours.zone.validators();
-                match self.resources.with_deadlines(|it| it.validate(validators, entry, step.now)) {
+                match self.resources.with_deadlines(|it| it.validate(validators, entry, cx.now)) {
                     Ok(_) => {
                         member = true;
                         hidden = join(hidden, ours);
@@ -86,37 +99,28 @@ impl DiscoveryCore {
                 hidden = Hidden::default();
             }
         }
-        self.timers.set(Timer::Member(peer), again.map(|wait| step.now.mono + wait));
-        let room = self.zones.members.len() < limits::ZONE_MEMBERS;
-        if member && room && self.zones.members.insert(peer) {
-            self.wants.add(peer, ConnectReason::Zone, Vec::new(), step.out);
-        } else if !member && self.zones.members.remove(&peer) {
-            self.wants.release(peer, ConnectReason::Zone, step.out);
+        cx.timers.set(Timer::Member(peer), again.map(|wait| cx.now.mono + wait));
+        let room = self.members.len() < limits::ZONE_MEMBERS;
+        if member && room && self.members.insert(peer) {
+            cx.want(peer, ConnectReason::Zone, Vec::new());
+        } else if !member && self.members.remove(&peer) {
+            cx.release(peer, ConnectReason::Zone);
         }
-        let Some(link) = self.links.get(&peer) else { return };
-        let told = self.zones.told.get(link);
-        let nothing = hidden.is_empty() && !self.zones.knowing.contains(&peer);
+        let Some(link) = cx.connections.link(&peer) else { return };
+        let told = self.told.get(&link);
+        let nothing = hidden.is_empty() && !self.knowing.contains(&peer);
         if told.map_or(nothing, |told| *told == hidden) {
             return;
         }
-        if let Some(queue) = self.queues.get_mut(link) {
+        if let Some(queue) = cx.connections.queue_mut(link) {
             if hidden.is_empty() {
-                self.zones.knowing.remove(&peer);
+                self.knowing.remove(&peer);
             } else {
-                self.zones.knowing.insert(peer);
+                self.knowing.insert(peer);
             }
             queue.hidden = Some(hidden.encode());
-            self.zones.told.insert(*link, hidden);
-            self.ready.insert(*link);
-        }
-    }
-
-    /// Stores the zone-only advertisement received from a connected peer.
-    pub(super) fn on_hidden(&mut self, link: LinkId, hidden: Hidden, step: &mut Step<'_>) {
-        let Some(queue) = self.queues.get(&link) else { return };
-        let peer = queue.peer;
-        if self.catalog.set_hidden(&peer, hidden) {
-            self.show(peer, None, step);
+            self.told.insert(link, hidden);
+            cx.connections.wake(link);
         }
     }
 }

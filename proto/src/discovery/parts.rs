@@ -1,0 +1,767 @@
+//! Routes each input of discovery to its parts, and runs them in order.
+//!
+//! Each part owns one concern and keeps its state private. All work on the catalog, the connections
+//! and the timers through [`Cx`]. A part is handed the parts that it needs, which are all above it
+//! in this table:
+//!
+//! | part | state |
+//! |---|---|
+//! | [`Clocks`] | the peers' wall clocks, and the common time |
+//! | [`Intake`] | rejected records, and conflicts over this node's own |
+//! | [`Zones`] | this node's zones, and what their members were told |
+//! | [`Redials`] | the peers that are marked down |
+//! | [`Topology`] | the overlay neighbours and the seeds |
+//! | [`Detector`] | suspicions, which the parts above may read, and the reports of other nodes |
+//! | [`Search`] | what groups wait for before they bootstrap |
+//! | [`Dials`] | the peers that the application or an address source has named |
+//! | [`Pulls`], [`Forwarder`] | the items that were announced to this node, and by it |
+//! | [`Requests`], [`Rounds`] | the `sync_with` calls, and the sync rounds that this node started |
+//! | [`Join`] | a redirected join |
+//!
+//! A part never calls one below it: it returns what has happened, and this file does what follows.
+//! [`Parts::handle`] gives the order of a step, and the sections after it give the order in which
+//! the parts learn of a connection, of a sync round, and of a change to a peer.
+
+use alloc::vec::Vec;
+
+use super::{
+    Change, Command, Config, EndpointAddr, Input, News, Output, SignedPeerEntry, Tombstone,
+    announce,
+    catalog::Merged,
+    clocks::Clocks,
+    context::Cx,
+    departure::Departure,
+    detector::Detector,
+    dials::Dials,
+    forward::{Delivery, Forwarder},
+    frames::{self, Item, ListedVersion, Message, Range},
+    join::{self, Join},
+    merge::{self, Intake, Source},
+    peer_search::Search,
+    publish,
+    pull::{self, Pulls},
+    redials::Redials,
+    rejection::Refused,
+    repair,
+    requests::Requests,
+    send_queue::{Gossip, SendQueue, SyncFrame},
+    sync::{self, Rounds},
+    timer::Timer,
+    topology::{DIAL_DELAY, Topology},
+    validate::Candidate,
+    zones::Zones,
+};
+use crate::{
+    ids::{LinkId, PeerId, RequestId, Side},
+    limits,
+    paths::DownReason,
+    time::Instant,
+    wire::CloseCode,
+};
+
+/// The parts of discovery. See the module documentation.
+#[derive(Debug)]
+pub(super) struct Parts {
+    phase: Phase,
+    pub(super) clocks: Clocks,
+    pub(super) intake: Intake,
+    pub(super) zones: Zones,
+    redials: Redials,
+    topology: Topology,
+    detector: Detector,
+    search: Search,
+    dials: Dials,
+    pulls: Pulls,
+    forwarder: Forwarder,
+    requests: Requests,
+    pub(super) rounds: Rounds,
+    join: Option<Join>,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// No step has run yet.
+    New,
+    Running,
+    Departing(Departure),
+}
+
+impl Parts {
+    pub(super) fn new(config: &Config, me: PeerId, now: Instant) -> Self {
+        Self {
+            phase: Phase::New,
+            clocks: Clocks::default(),
+            intake: Intake::new(),
+            zones: Zones::new(),
+            redials: Redials::default(),
+            topology: Topology::new(me),
+            detector: Detector::new(now),
+            search: Search::new(config, now),
+            dials: Dials::default(),
+            pulls: Pulls::default(),
+            forwarder: Forwarder::default(),
+            requests: Requests::default(),
+            rounds: Rounds::default(),
+            join: None,
+        }
+    }
+
+    /// Runs one step.
+    pub(super) fn handle(&mut self, event: Input, cx: &mut Cx<'_>) {
+        // First, because a stall is measured against the timers as the last step left them.
+        self.detector.observe(cx.now, cx.timers.next());
+        let clock_was_set = self.clocks.observe(cx.now);
+        if matches!(self.phase, Phase::New) {
+            self.start(cx);
+        }
+        if let Phase::Departing(departure) = &mut self.phase {
+            departure.handle(event, cx);
+        } else {
+            // Before the event, whose records are validated by the common time.
+            if clock_was_set {
+                self.clocks.on_clock_set(cx);
+                self.settle_clocks(cx);
+            }
+            self.on_input(event, cx);
+        }
+        if !self.is_departing() {
+            // After the event, so that no item is requested that has arrived in this step.
+            for link in self.pulls.request_missing(cx) {
+                self.on_synced(link, cx);
+            }
+            // The end of a round can revive peers, whose records then join this batch.
+            self.forwarder.announce_batch(cx);
+        }
+        // The parts have only queued their frames, so the updates of one step coalesce.
+        cx.connections.flush(cx.catalog, cx.now, self.clocks.dated(cx.now), cx.out);
+        // Last, so that the other cores know the peers that were found before the search ends.
+        self.search.request_review(cx.out);
+    }
+
+    pub(super) const fn is_departing(&self) -> bool {
+        matches!(self.phase, Phase::Departing(_))
+    }
+
+    fn start(&mut self, cx: &mut Cx<'_>) {
+        self.phase = Phase::Running;
+        self.topology.dial_seeds(cx);
+        if cx.config.local_discovery {
+            self.search.seek(cx);
+        }
+    }
+
+    // --- routing ----------------------------------------------------------------------------
+
+    fn on_input(&mut self, event: Input, cx: &mut Cx<'_>) {
+        match event {
+            Input::Timeout => {
+                // The timers beyond the limit fire in the next step.
+                for _ in 0..limits::TIMERS_PER_STEP {
+                    let Some(timer) = cx.timers.pop_due(cx.now.mono) else { break };
+                    self.on_timer(timer, cx);
+                }
+            }
+            Input::Local(entry) => {
+                debug_assert_eq!(entry.id(), cx.me);
+                if cx.catalog.set_local(entry) {
+                    self.relay(cx.me, None, cx);
+                }
+            }
+            Input::Connected { peer, link, side, entry } => {
+                self.on_connected(peer, link, side, entry, cx);
+            }
+            Input::Disconnected { peer, link, reason } => {
+                self.on_disconnected(peer, link, reason, cx);
+            }
+            Input::Unreachable { peer, foreign } => self.on_unreachable(peer, foreign, cx),
+            Input::Frame { peer: _, link, kind, payload } => {
+                let Some(queue) = cx.connections.queue(link).filter(|queue| !queue.closed) else {
+                    return;
+                };
+                let agreed = kind < frames::ANNOUNCE || queue.gossip != Gossip::Flood;
+                match Message::decode(kind, &payload) {
+                    Ok(message) if agreed => self.on_message(link, message, cx),
+                    _ => cx.close(link, CloseCode::PROTOCOL_VIOLATION),
+                }
+            }
+            Input::Drained { link, bytes } => {
+                cx.connections.update(link, |queue| queue.drained(bytes));
+            }
+            Input::Found(peers) => self.dials.on_found(peers, &mut self.search, cx),
+            Input::Command { request, command } => self.on_command(request, command, cx),
+            Input::Cancel(request) => self.requests.cancel(request, cx),
+            Input::Depart(tombstone) => {
+                self.requests.refuse_all(cx);
+                self.rounds = Rounds::default();
+                self.phase = Phase::Departing(Departure::begin(tombstone, cx));
+            }
+            Input::Silent(link, silent) => {
+                self.detector.on_silence(link, silent, &self.topology, cx);
+            }
+            Input::Retry => self.redials.retry(cx),
+            Input::Zones(ours) => self.zones.enter(ours, cx),
+            Input::Search(event) => self.search.on_event(event, cx),
+            Input::ReviewSearch => self.search.review(self.detector.liveness(), cx),
+        }
+    }
+
+    fn on_timer(&mut self, timer: Timer, cx: &mut Cx<'_>) {
+        match timer {
+            Timer::Start | Timer::Batch | Timer::Leave => {}
+            Timer::Announce => announce::on_timeout(cx),
+            Timer::Raise => self.intake.raise_pending(cx),
+            Timer::Clocks => self.settle_clocks(cx),
+            Timer::Seek => self.search.seek(cx),
+            Timer::Search => self.search.on_timeout(),
+            Timer::Overlay => self.choose_neighbours(cx),
+            Timer::Request(request) => self.requests.on_timeout(request, cx),
+            Timer::Round(link) => {
+                if self.rounds.on_timeout(link) {
+                    self.begin_round(link, cx);
+                }
+            }
+            Timer::Repair(link) => self.begin_round(link, cx),
+            Timer::DelayedDial(peer) => self.topology.want_neighbour(peer, cx),
+            Timer::Silence(peer) => {
+                if self.detector.on_deadline(peer, &self.topology, cx) {
+                    self.mark_down(peer, cx);
+                }
+            }
+            Timer::Checked(peer) => self.detector.expire_report(peer, cx),
+            Timer::PeriodicRepair => {
+                if let Some(link) = repair::draw_neighbour(cx) {
+                    self.begin_round(link, cx);
+                }
+                repair::schedule_periodic(&self.topology, cx);
+            }
+            Timer::Activate(link) => self.activate(link, cx),
+            Timer::Pull(link) => self.pulls.release(link),
+            Timer::Relay(peer) => self.relay(peer, None, cx),
+            Timer::Join => self.on_join_timeout(cx),
+            Timer::Probe(link) => self.topology.review_role(link, cx),
+            Timer::Backlog => self.detector.start_checks(&self.topology, cx),
+            Timer::Budget => self.redials.refill_budget(cx),
+            Timer::Forget(peer) => {
+                self.redials.forget(peer, self.topology.is_configured(&peer, cx), cx);
+            }
+            Timer::Redial(peer) => self.redials.redial(peer, cx),
+            Timer::Redialled(peer) => self.redials.redialled(peer, cx),
+            Timer::Hint(peer) => self.dials.end_hint(peer, &mut self.search, cx),
+            Timer::Purge(peer) => {
+                let was_visible = cx.catalog.purge(cx.now.mono, peer);
+                self.on_record_removed(peer, was_visible, cx);
+            }
+            Timer::Tombstone(peer) => cx.catalog.forget_tombstone(&peer),
+            Timer::Member(peer) => self.zones.check_member(peer, cx),
+        }
+    }
+
+    fn on_message(&mut self, link: LinkId, message: Message, cx: &mut Cx<'_>) {
+        match message {
+            Message::Have { range, versions } => self.on_have(link, range, &versions, cx),
+            Message::Need { nonce, last, peers } if self.rounds.is_running(link, nonce) => {
+                sync::answer_need(link, nonce, last, peers, &mut self.clocks, cx);
+            }
+            Message::Diff { nonce, differs } if self.rounds.is_running(link, nonce) => {
+                repair::answer_diff(link, nonce, &differs, self.clocks.dated(cx.now), cx);
+            }
+            Message::Redirect { nonce, contacts } if self.rounds.is_running(link, nonce) => {
+                self.on_redirect(link, nonce, contacts, cx);
+            }
+            Message::Synced(nonce) if self.rounds.is_running(link, nonce) => {
+                self.end_round(link, cx);
+            }
+            // These answer a round that has ended.
+            Message::Need { .. }
+            | Message::Diff { .. }
+            | Message::Redirect { .. }
+            | Message::Synced(_) => {}
+            Message::Items(items) => {
+                for item in items {
+                    self.merge_item(item, link, cx);
+                }
+            }
+            Message::Probe { nonce, fingerprint } if fingerprint == cx.catalog.fingerprint() => {
+                self.on_done(link, nonce, cx);
+            }
+            Message::Probe { nonce, .. } => cx.mark(link, SyncFrame::List(nonce)),
+            Message::List(nonce) => self.rounds.on_list(link, nonce, cx),
+            Message::Done(nonce) => self.on_done(link, nonce, cx),
+            Message::Digest { nonce, sums } => self.on_digest(link, nonce, &sums, cx),
+            Message::Suspect { peer, version } => {
+                self.detector.on_suspect(peer, version, &self.topology, cx);
+            }
+            Message::Alarm { peer, version } => {
+                self.detector.on_alarm(peer, version, Some(link), &self.topology, cx);
+            }
+            Message::Clock(wall) => self.clocks.on_clock(link, wall, cx),
+            Message::Hidden(hidden) => {
+                if let Some(peer) = cx.connections.queue(link).map(|queue| queue.peer)
+                    && cx.catalog.set_hidden(&peer, hidden)
+                {
+                    self.show(peer, None, cx);
+                }
+            }
+            Message::Announce(hashes) => {
+                self.pulls.on_announce(link, hashes, &mut self.redials, cx);
+            }
+            Message::Pull(hashes) => pull::answer(link, &hashes, cx),
+            Message::Pulled => self.pulls.on_pulled(link, cx),
+        }
+    }
+
+    fn on_command(&mut self, request: RequestId, command: Command, cx: &mut Cx<'_>) {
+        let result = match command {
+            Command::Dial(peers) => self.dials.dial(peers, &mut self.search, &self.topology, cx),
+            Command::SyncWith(peer) => {
+                if let Some(link) = self.requests.sync_with(request, peer, cx) {
+                    self.begin_round(link, cx);
+                }
+                return;
+            }
+            Command::Feed(entry) => {
+                // The driver publishes a fed record before it is validated, so a rejection has to
+                // correct that. A known record is not an error.
+                let peer = entry.id();
+                if self.merge_entry(Candidate::Signed(entry), Source::Feed, cx).is_err() {
+                    publish::again(peer, cx);
+                }
+                Ok(())
+            }
+            Command::Insert(entry) => publish::insert_unsigned(entry, cx),
+            Command::Remove(peer) => {
+                publish::remove_unsigned(peer, cx);
+                Ok(())
+            }
+            Command::ClearUnsigned => {
+                publish::clear_unsigned(cx);
+                Ok(())
+            }
+        };
+        cx.out.push(Output::Reply { request, result });
+    }
+
+    // --- connections ------------------------------------------------------------------------
+
+    fn on_connected(
+        &mut self,
+        peer: PeerId,
+        link: LinkId,
+        side: Side,
+        entry: SignedPeerEntry,
+        cx: &mut Cx<'_>,
+    ) {
+        debug_assert_eq!(entry.id(), peer);
+        let old = cx.connections.bind(peer, link).and_then(|old| self.remove_queue(old, cx));
+        let mut queue = old.map_or_else(|| SendQueue::new(peer, cx.now.mono), SendQueue::renewed);
+        let pulls = entry.pulls() && cx.catalog.local().is_some_and(|ours| ours.pulls());
+        queue.gossip = if pulls { Gossip::Idle } else { Gossip::Flood };
+        cx.connections.insert_queue(link, queue);
+        cx.connections.wake(link);
+        // Before the record is merged, which releases the reasons for which the peer was dialled.
+        let needs_sync = !pulls || self.topology.needs_gossip(&peer, cx);
+        self.clocks.on_connected(link, &entry, cx);
+        let rank = (entry.update_version(), false);
+        let merged = self.merge_entry(Candidate::Signed(entry), Source::Hello(link), cx);
+        let revived = self.revive(peer, cx);
+        if let Some(queue) = cx.connections.queue_mut(link) {
+            queue.revived = revived;
+            if merged.is_err() && cx.catalog.rank(&peer) > Some(rank) {
+                // The peer has to learn of the newer version of its own record, and exceed it.
+                queue.push(peer);
+            }
+        }
+        self.search.on_peers_changed(cx);
+        // The overlay claims the connection before the hint is released, so it stays wanted.
+        if !self.topology.is_large() {
+            self.choose_neighbours(cx);
+        }
+        self.topology.want_neighbour(peer, cx);
+        self.dials.end_hint(peer, &mut self.search, cx);
+        self.zones.check_member(peer, cx);
+        if needs_sync || self.requests.waits(peer) {
+            self.plan_first_round(peer, link, side, cx);
+        }
+        // Last, because the role depends on whether the connection carries gossip.
+        self.topology.review_role(link, cx);
+    }
+
+    fn on_disconnected(&mut self, peer: PeerId, link: LinkId, reason: DownReason, cx: &mut Cx<'_>) {
+        let Some(queue) = self.remove_queue(link, cx) else { return };
+        if cx.connections.unbind(&peer, link) {
+            self.search.forget(&peer);
+            self.detector.on_link_lost(peer, reason, &self.topology, cx);
+        }
+        self.search.on_peers_changed(cx);
+        if queue.gossips(true) {
+            self.topology.review_seeds(self.detector.liveness(), cx);
+        }
+    }
+
+    fn on_unreachable(&mut self, peer: PeerId, foreign: bool, cx: &mut Cx<'_>) {
+        if foreign {
+            self.requests.on_foreign_peer(peer, cx);
+            self.dials.end_hint(peer, &mut self.search, cx);
+        }
+        if !cx.connections.is_linked(&peer) {
+            self.search.forget(&peer);
+        }
+        self.detector.on_dial_failed(peer, &self.topology, cx);
+        self.redials.on_dial_failed(peer, cx);
+    }
+
+    /// Makes every part forget a connection that was closed or replaced.
+    fn remove_queue(&mut self, link: LinkId, cx: &mut Cx<'_>) -> Option<SendQueue> {
+        let queue = cx.connections.remove_queue(link)?;
+        self.rounds.abandon(link, &mut self.requests, cx);
+        for timer in [Timer::Activate(link), Timer::Pull(link), Timer::Probe(link)] {
+            cx.timers.cancel(&timer);
+        }
+        self.clocks.forget(link);
+        self.zones.forget(link);
+        self.pulls.forget(link);
+        if let Some(join) = &mut self.join {
+            join.forget(link);
+        }
+        Some(queue)
+    }
+
+    /// Recomputes the overlay neighbours, and then everything that depends on them.
+    fn choose_neighbours(&mut self, cx: &mut Cx<'_>) {
+        for peer in self.topology.choose(cx) {
+            self.topology.dial_neighbour(peer, cx);
+            if let Some(link) = cx.connections.link(&peer)
+                && let Some(queue) = cx.connections.queue(link)
+                && !queue.gossips(self.topology.is_large())
+            {
+                self.activate(link, cx);
+            }
+        }
+        for link in cx.connections.ids() {
+            self.topology.review_role(link, cx);
+        }
+        self.topology.review_seeds(self.detector.liveness(), cx);
+        repair::schedule_periodic(&self.topology, cx);
+    }
+
+    // --- sync rounds ------------------------------------------------------------------------
+
+    /// Starts the first round, or waits for the dialler to do so.
+    fn plan_first_round(&mut self, peer: PeerId, link: LinkId, side: Side, cx: &mut Cx<'_>) {
+        self.search.wait_for(peer);
+        let idle = cx.connections.queue(link).is_some_and(|queue| queue.gossip == Gossip::Idle);
+        if self.requests.waits(peer) {
+            self.begin_round(link, cx);
+        } else if side == Side::Listener {
+            cx.timers.set(Timer::Activate(link), idle.then(|| cx.now.mono + DIAL_DELAY));
+        } else if let Some(join) = &mut self.join
+            && idle
+            && !self.topology.overlay().is_chosen(&peer)
+        {
+            // A further seed, which would have redirected this node too.
+            join.hold_redirector(link, &mut self.search, cx);
+        } else {
+            self.begin_round(link, cx);
+        }
+    }
+
+    /// Starts the first round on a connection, if it does not carry gossip yet.
+    fn activate(&mut self, link: LinkId, cx: &mut Cx<'_>) {
+        if cx.connections.queue(link).is_some_and(|queue| !queue.gossips(true)) {
+            self.begin_round(link, cx);
+        }
+    }
+
+    fn begin_round(&mut self, link: LinkId, cx: &mut Cx<'_>) {
+        // The opening frame depends on whether the connection has carried gossip so far.
+        if self.rounds.begin(link, &mut self.requests, &self.topology, &self.clocks, cx) {
+            self.start_gossip(link, cx);
+        }
+    }
+
+    /// Makes a connection carry gossip, because one end has started a round (DISC-25).
+    fn start_gossip(&mut self, link: LinkId, cx: &mut Cx<'_>) {
+        let Some(&SendQueue { peer, gossip, .. }) = cx.connections.queue(link) else { return };
+        if matches!(gossip, Gossip::Flood | Gossip::Active) {
+            return cx.connections.wake(link);
+        }
+        cx.connections.update(link, |queue| queue.gossip = Gossip::Active);
+        cx.timers.cancel(&Timer::Activate(link));
+        if cx.is_armed(Timer::Relay(peer)) {
+            cx.timers.cancel(&Timer::Relay(peer));
+            self.relay(peer, Some(link), cx);
+        }
+        self.detector.reports().repeat_alarms(link, cx);
+        self.topology.review_role(link, cx);
+    }
+
+    /// Recomputes the common time, and fetches the records again that it now admits.
+    fn settle_clocks(&mut self, cx: &mut Cx<'_>) {
+        for link in self.clocks.review(cx) {
+            self.begin_round(link, cx);
+        }
+    }
+
+    fn on_have(&mut self, link: LinkId, range: Range, versions: &[ListedVersion], cx: &mut Cx<'_>) {
+        let is_new = range.after.is_none() && range.last && versions.len() <= limits::SYNC_PROBE;
+        let overlay = self.topology.overlay();
+        let liveness = self.detector.liveness();
+        if is_new && let Some(joiner) = join::redirect(link, range.nonce, overlay, liveness, cx) {
+            return self.search.stop_waiting(&joiner);
+        }
+        self.start_gossip(link, cx);
+        sync::answer_have(link, range, versions, &mut self.clocks, &mut self.redials, cx);
+    }
+
+    fn on_digest(&mut self, link: LinkId, nonce: u64, sums: &[u64], cx: &mut Cx<'_>) {
+        if repair::charge_scan(link, cx) {
+            self.start_gossip(link, cx);
+            if !repair::answer_digest(link, nonce, sums, self.clocks.dated(cx.now), cx) {
+                self.on_done(link, nonce, cx);
+            }
+        }
+    }
+
+    /// Ends a round that the peer started.
+    fn on_done(&mut self, link: LinkId, nonce: u64, cx: &mut Cx<'_>) {
+        // First, because it may complete the join.
+        self.on_synced(link, cx);
+        match &mut self.join {
+            Some(join) => join.hold_round(link, nonce),
+            None => cx.mark(link, SyncFrame::Synced(nonce)),
+        }
+    }
+
+    /// Ends a round that this node started. Requests that came too late for it start another.
+    fn end_round(&mut self, link: LinkId, cx: &mut Cx<'_>) {
+        let requests = self.rounds.end(link, cx);
+        // The callers get their replies after all changes of the catalog.
+        self.on_synced(link, cx);
+        for request in requests {
+            self.requests.finish(request, Ok(()), cx);
+        }
+        if cx.connections.queue(link).is_some_and(|queue| self.requests.waits(queue.peer)) {
+            self.begin_round(link, cx);
+        }
+    }
+
+    /// Handles the end of a round, once the items that the peer has announced have arrived.
+    fn on_synced(&mut self, link: LinkId, cx: &mut Cx<'_>) {
+        let Some(queue) = cx.connections.queue_mut(link) else { return };
+        queue.comparing = false;
+        if self.pulls.delays_round(link) {
+            return;
+        }
+        let SendQueue { peer, served, .. } = *queue;
+        let revived = core::mem::take(&mut queue.revived);
+        self.search.mark_synced(peer);
+        self.topology.mark_reached(&peer);
+        if revived {
+            for peer in self.redials.cut_off_by_partition(cx) {
+                self.revive(peer, cx);
+            }
+        }
+        // After the revivals, which count towards the catalog that the join waits for.
+        if served && self.join.as_ref().is_some_and(|join| join.is_completed_by(&peer, cx)) {
+            self.end_join(cx);
+        }
+        self.topology.review_seeds(self.detector.liveness(), cx);
+    }
+
+    fn on_redirect(
+        &mut self,
+        link: LinkId,
+        nonce: u64,
+        contacts: Vec<EndpointAddr>,
+        cx: &mut Cx<'_>,
+    ) {
+        let contacts = join::usable_contacts(contacts, cx);
+        if self.rounds.has_requests(link) || contacts.is_empty() {
+            // The second list on a connection is always served.
+            return sync::send_list(link, nonce, cx);
+        }
+        self.rounds.abandon(link, &mut self.requests, cx);
+        let join = self.join.get_or_insert_with(|| Join::begin(contacts, &mut self.topology, cx));
+        join.hold_redirector(link, &mut self.search, cx);
+        self.choose_neighbours(cx);
+    }
+
+    /// Asks the redirecting peers for the catalog, because no contact has served it in time.
+    fn on_join_timeout(&mut self, cx: &mut Cx<'_>) {
+        let Some(join) = &self.join else { return };
+        let links = join.redirector_links(cx);
+        if links.is_empty() {
+            return self.end_join(cx);
+        }
+        for link in links {
+            self.begin_round(link, cx);
+        }
+        cx.arm(Timer::Join, limits::SYNC_TIMEOUT);
+    }
+
+    fn end_join(&mut self, cx: &mut Cx<'_>) {
+        if let Some(join) = self.join.take() {
+            join.end(&mut self.search, &mut self.topology, cx);
+            self.topology.review_seeds(self.detector.liveness(), cx);
+        }
+    }
+
+    // --- changes to a peer ------------------------------------------------------------------
+    //
+    // Each takes the same order: the catalog, failure detection and redials, the topology, the
+    // application and the other cores, and then gossip, which depends on the size of the overlay.
+
+    /// Merges one peer record or tombstone from a frame.
+    fn merge_item(&mut self, item: Item, link: LinkId, cx: &mut Cx<'_>) {
+        if !merge::take_gossip_token(&item, link, cx) {
+            return;
+        }
+        let peer = item.peer();
+        let rank = item.rank();
+        let result = match item {
+            Item::Entry(entry) => {
+                let result = self.merge_entry(Candidate::Claimed(entry), Source::Frame(link), cx);
+                if result == Err(Refused::Known) {
+                    self.redials.reported_alive(peer, cx);
+                }
+                result
+            }
+            Item::Tombstone(tombstone) => {
+                let result = self.merge_tombstone(tombstone, link, cx);
+                let own = cx.connections.link(&peer) == Some(link);
+                if own && matches!(result, Ok(()) | Err(Refused::Known)) {
+                    cx.out.push(Output::Retire(link));
+                }
+                result
+            }
+        };
+        merge::answer_sender(link, peer, rank, result, cx);
+    }
+
+    /// Validates and merges a peer record. Records from every source pass through here (DISC-02).
+    fn merge_entry(
+        &mut self,
+        candidate: Candidate,
+        source: Source,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), Refused> {
+        let peer = candidate.id();
+        let kept = cx.connections.is_linked(&peer) || self.topology.is_configured(&peer, cx);
+        let link = source.link();
+        let entry = self.intake.admit_entry(candidate, link, kept, &mut self.clocks, cx)?;
+        let incarnation = entry.update_version().incarnation;
+        let restarted =
+            cx.catalog.rank(&peer).is_some_and(|(old, _)| old.incarnation < incarnation);
+        let oldest = cx.catalog.next_to_evict();
+        let merged = cx.catalog.merge_entry(cx.now.mono, entry, kept)?;
+        if let Some(evicted) = oldest.filter(|oldest| cx.catalog.rank(oldest).is_none()) {
+            cx.timers.cancel(&Timer::Tombstone(evicted));
+            self.on_record_removed(evicted, false, cx);
+        }
+        merge::supersede(peer, cx);
+        self.redials.end(peer, cx);
+        let news = |news| (source != Source::Feed).then_some(news);
+        match merged {
+            Merged::Discovered => {
+                self.topology.set_visible(peer, true, self.detector.liveness(), cx);
+                self.show(peer, news(News::Discovered), cx);
+            }
+            Merged::Updated => self.show(peer, news(News::Updated), cx),
+            Merged::Resigned => publish::entry(peer, None, cx),
+        }
+        self.spread(peer, source, cx);
+        if restarted && merge::remind(peer, link, cx) {
+            self.topology.probe(&peer, cx);
+        }
+        Ok(())
+    }
+
+    fn merge_tombstone(
+        &mut self,
+        tombstone: Tombstone,
+        link: LinkId,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), Refused> {
+        self.intake.admit_tombstone(&tombstone, link, &mut self.clocks, cx)?;
+        let peer = tombstone.peer();
+        let was_visible = cx.catalog.merge_tombstone(cx.now.mono, tombstone)?;
+        self.on_record_removed(peer, was_visible, cx);
+        cx.arm(Timer::Tombstone(peer), limits::TOMBSTONE_LIFE);
+        self.relay(peer, Some(link), cx);
+        Ok(())
+    }
+
+    /// Handles a record that has left the catalog: by a tombstone, a purge (DISC-37) or eviction.
+    fn on_record_removed(&mut self, peer: PeerId, was_visible: bool, cx: &mut Cx<'_>) {
+        cx.timers.cancel(&Timer::Purge(peer));
+        self.detector.stop_watching(peer, cx);
+        self.redials.end(peer, cx);
+        if was_visible {
+            self.hide(peer, cx);
+        }
+    }
+
+    /// Clears any suspicion or down state of a peer. Returns true if it was marked down.
+    fn revive(&mut self, peer: PeerId, cx: &mut Cx<'_>) -> bool {
+        let revived = cx.catalog.revive(&peer);
+        self.detector.stop_watching(peer, cx);
+        self.redials.end(peer, cx);
+        if revived {
+            self.topology.set_visible(peer, true, self.detector.liveness(), cx);
+            self.show(peer, Some(News::Discovered), cx);
+            self.relay(peer, None, cx);
+        }
+        revived
+    }
+
+    fn mark_down(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        debug_assert!(!cx.connections.is_linked(&peer));
+        if !cx.catalog.mark_down(cx.now.mono, peer) {
+            return;
+        }
+        self.redials.begin(peer, self.detector.liveness().is_storm(cx.now.mono), cx);
+        self.hide(peer, cx);
+        if cx.connections.is_isolated() && self.topology.is_large() {
+            self.detector.check_all(&self.topology, cx);
+        }
+    }
+
+    /// Notifies the application and the other cores that a peer's record is visible.
+    fn show(&mut self, peer: PeerId, news: Option<News>, cx: &mut Cx<'_>) {
+        publish::entry(peer, news, cx);
+        self.on_peer_changed(peer, cx);
+    }
+
+    /// Removes a peer from the overlay, and notifies the application and the other cores.
+    fn hide(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        self.topology.set_visible(peer, false, self.detector.liveness(), cx);
+        cx.out.push(Output::Publish(Change::Gone { peer, departed: true }));
+        self.on_peer_changed(peer, cx);
+    }
+
+    fn on_peer_changed(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        cx.out.push(Output::Changed(peer));
+        self.zones.check_member(peer, cx);
+        self.search.on_peers_changed(cx);
+    }
+
+    /// Gossips a new record in the way that suits its source.
+    fn spread(&mut self, peer: PeerId, source: Source, cx: &mut Cx<'_>) {
+        let large = self.topology.is_large();
+        let idle = |link| cx.connections.queue(link).is_some_and(|q| q.gossip == Gossip::Idle);
+        if large && matches!(source, Source::Hello(link) if idle(link)) {
+            // The peer may be redirected. Its contacts then spread its record (DISC-61).
+            cx.arm(Timer::Relay(peer), limits::JOIN_TIMEOUT);
+        } else if large || matches!(source, Source::Frame(_)) {
+            self.relay(peer, source.link(), cx);
+        } else {
+            // In a full mesh, one push on each connection reaches everybody.
+            let from = source.link();
+            self.forwarder.forward(peer, from, Delivery::Push, &mut self.pulls, &self.topology, cx);
+        }
+    }
+
+    fn relay(&mut self, peer: PeerId, from: Option<LinkId>, cx: &mut Cx<'_>) {
+        self.forwarder.forward(peer, from, Delivery::BySize, &mut self.pulls, &self.topology, cx);
+    }
+}
