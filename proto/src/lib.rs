@@ -38,7 +38,6 @@ extern crate alloc;
 pub mod address;
 mod authorization;
 pub mod books;
-mod budget;
 mod by_peer;
 mod channels;
 #[doc(hidden)]
@@ -79,6 +78,7 @@ pub mod refusals;
 mod resources;
 pub mod rng;
 pub mod streams;
+mod support;
 #[doc(hidden)]
 pub mod tcp;
 pub mod tickets;

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 
 use spin::mutex::SpinMutex;
 
-use crate::{budget::Budget, ids::ChannelId, tickets::TicketDeadlines, wire::Protocol};
+use crate::{ids::ChannelId, support::budget::Budget, tickets::TicketDeadlines, wire::Protocol};
 
 /// The memory budget, ticket deadlines and channel ids of one node.
 ///

@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use super::{frames::Violation, outgoing_message::Outgoing};
 use crate::{
-    budget::{Budget, Reservation},
     invariants::{Check, Invariants},
     limits,
     meter::Meter,
+    support::budget::{Budget, Reservation},
     time::Instant,
 };
 

@@ -19,10 +19,10 @@ use super::{
     send_queue::{SendQueue, UNDRAINED_MAX},
 };
 use crate::{
-    budget::Budget,
     ids::{FunctionId, PeerId},
     invariants::{Check, Invariants},
     limits,
+    support::budget::Budget,
     time::Instant,
     trace::SpanContext,
     wire::{self, CloseCode, FrameReader, Head, header},

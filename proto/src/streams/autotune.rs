@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use super::frames::{Credit, Resize, Violation};
-use crate::{budget::Reservation, limits, meter::Meter, time::Instant};
+use crate::{limits, meter::Meter, support::budget::Reservation, time::Instant};
 
 /// The default window of a consumer.
 pub(super) const DEFAULT: Credit =

@@ -2,7 +2,6 @@
 
 use super::{Outgoing, Producer};
 use crate::{
-    budget::Reservation,
     ids::SubscriptionId,
     limits,
     streams::{
@@ -12,6 +11,7 @@ use crate::{
         frames::{self, Credit},
         log::Cursor,
     },
+    support::budget::Reservation,
 };
 
 /// The size of a replay buffer.

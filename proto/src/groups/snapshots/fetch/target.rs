@@ -10,13 +10,13 @@ use bytes::Bytes;
 
 use super::{Effect, Fetched, source::Source};
 use crate::{
-    budget::{Budget, Reservation},
     core::Outbox,
     groups::{Output, bonds::frames::Manifest, snapshots::header},
     ids::PeerId,
     limits,
     meter::Meter,
     raft::LogIndex,
+    support::budget::{Budget, Reservation},
     time::Instant,
 };
 

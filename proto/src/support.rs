@@ -1,0 +1,5 @@
+//! Small building blocks that several cores use. None of them is a core.
+//!
+//! The crate's root re-exports those that are public.
+
+pub(crate) mod budget;
