@@ -3,3 +3,4 @@
 //! The crate's root re-exports those that are public.
 
 pub(crate) mod budget;
+pub(crate) mod by_peer;

@@ -5,7 +5,6 @@ use alloc::collections::BTreeMap;
 use super::events::{Action, Config, Env, Report};
 use crate::{
     authorization::{Requirements, Stage, Subject},
-    by_peer::ByPeer,
     channels::ChannelTable,
     core::Outbox,
     discovery::Abilities,
@@ -13,6 +12,7 @@ use crate::{
     limits,
     resources::Resources,
     rng::Rng,
+    support::by_peer::ByPeer,
     time::Instant,
     wire::{CloseCode, Protocol},
 };

@@ -30,11 +30,11 @@ use super::{
     rtt_probes::RttProbes,
 };
 use crate::{
-    by_peer::ByPeer,
     discovery::{Abilities, PeerEntry},
     ids::{CallId, CallerId, ChannelId, FunctionId, LinkId, PeerId},
     limits,
     refusals::Refusal,
+    support::by_peer::ByPeer,
     time::{Backoff, Instant},
     trace::wants_spans,
     wire::CloseCode,

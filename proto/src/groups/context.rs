@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     Short,
-    by_peer::ByPeer,
     channels::ChannelTable,
     core::Outbox,
     discovery::Abilities,
@@ -21,6 +20,7 @@ use crate::{
     refusals::{By, Refusals},
     resources::Resources,
     rng::Rng,
+    support::by_peer::ByPeer,
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };

@@ -8,10 +8,10 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 use super::{DownReason, Env, LinksCore, Output, Timer};
 use crate::{
-    by_peer::ByPeer,
     core::Outbox,
     ids::{LinkId, PeerId},
     limits,
+    support::by_peer::ByPeer,
     wire::CloseCode,
 };
 

@@ -13,7 +13,6 @@ use super::{
 };
 use crate::{
     authorization::{Decision, Requirements, Stage, Subject},
-    by_peer::ByPeer,
     channels::ChannelTable,
     core::Outbox,
     discovery::PeerEntry,
@@ -23,6 +22,7 @@ use crate::{
     refusals::{By, Refusals},
     resources::Resources,
     rng::Rng,
+    support::by_peer::ByPeer,
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };
