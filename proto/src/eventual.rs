@@ -61,11 +61,11 @@ pub use self::{
     vector::{Dot, ReplicaId, Vector},
 };
 use crate::{
-    channels::Opened,
     core::{Core, Outbox},
     ids::{ChannelId, GroupId, PeerId},
     resources::Resources,
     rng::Rng,
+    support::channels::Opened,
     time::{Instant, TimerQueue, earliest},
     wire::CloseCode,
 };

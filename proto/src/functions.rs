@@ -70,12 +70,12 @@ use self::{
 };
 pub use crate::preference::Ranking;
 use crate::{
-    channels::{ChannelEvent, ChannelTable, Opened},
     core::{Core, Outbox},
     ids::ChannelId,
     limits,
     refusals::Refusal,
     resources::Resources,
+    support::channels::{ChannelEvent, ChannelTable, Opened},
     time::{Instant, earliest},
     wire::CloseCode,
 };

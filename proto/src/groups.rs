@@ -142,13 +142,13 @@ use self::{
     leader_probes::ProbeAction,
 };
 use crate::{
-    channels::Opened,
     core::{Core, Outbox},
     ids::{ChannelId, GroupId, PeerId},
     limits, raft,
     refusals::By,
     resources::Resources,
     rng::Rng,
+    support::channels::Opened,
     time::{Instant, earliest},
     wire::CloseCode,
 };

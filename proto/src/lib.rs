@@ -38,7 +38,6 @@ extern crate alloc;
 pub mod address;
 mod authorization;
 pub mod books;
-mod channels;
 #[doc(hidden)]
 pub mod collections;
 #[doc(hidden)]

@@ -84,12 +84,12 @@ pub use self::{
     status::{ParseRelayModeError, Reachability, RelayMode, Way},
 };
 use crate::{
-    channels::ChannelEvent,
     core::{Core, Outbox},
     ids::{ChannelId, LinkId, PeerId},
     paths::DownReason,
     resources::Resources,
     rng::Rng,
+    support::channels::ChannelEvent,
     time::{Instant, TimerQueue},
     wire::{self, CloseCode, Frame},
 };

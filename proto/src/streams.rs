@@ -117,7 +117,6 @@ use self::{
 };
 pub use crate::authorization::Predicate;
 use crate::{
-    channels::Opened,
     core::{Core, Outbox},
     discovery::SignedPeerEntry,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId},
@@ -126,6 +125,7 @@ use crate::{
     refusals::By,
     resources::Resources,
     rng::Rng,
+    support::channels::Opened,
     time::{Instant, earliest},
     wire::CloseCode,
 };

@@ -4,3 +4,4 @@
 
 pub(crate) mod budget;
 pub(crate) mod by_peer;
+pub(crate) mod channels;

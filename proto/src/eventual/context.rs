@@ -5,14 +5,13 @@ use alloc::collections::BTreeMap;
 use super::events::{Action, Config, Env, Report};
 use crate::{
     authorization::{Requirements, Stage, Subject},
-    channels::ChannelTable,
     core::Outbox,
     discovery::Abilities,
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     resources::Resources,
     rng::Rng,
-    support::by_peer::ByPeer,
+    support::{by_peer::ByPeer, channels::ChannelTable},
     time::Instant,
     wire::{CloseCode, Protocol},
 };

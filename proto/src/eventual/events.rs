@@ -12,12 +12,12 @@ use super::{
 };
 pub use crate::streams::Env;
 use crate::{
-    channels::ChannelEvent,
     groups::{GroupKey, Schema},
     ids::{ChannelId, Digest, GroupId, LinkId, PeerId, UniqueId},
     limits,
     paths::DownReason,
     streams::Predicate,
+    support::channels::ChannelEvent,
     tickets::TicketValidator,
     time::Instant,
     wire::{CloseCode, Head},

@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     authorization::{Predicate, Requirements},
-    channels::ChannelEvent,
     discovery::PeerEntry,
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
     paths::DownReason,
     preference::Ranking,
     refusals::Refusal,
+    support::channels::ChannelEvent,
     tickets::TicketValidator,
     trace::SpanContext,
     wire::{CloseCode, Head},

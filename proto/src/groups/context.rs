@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     Short,
-    channels::ChannelTable,
     core::Outbox,
     discovery::Abilities,
     ids::{ChannelId, GroupId, LinkId, PeerId},
@@ -20,7 +19,7 @@ use crate::{
     refusals::{By, Refusals},
     resources::Resources,
     rng::Rng,
-    support::by_peer::ByPeer,
+    support::{by_peer::ByPeer, channels::ChannelTable},
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };

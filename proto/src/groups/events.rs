@@ -10,10 +10,10 @@ use super::{
 pub use crate::streams::Env;
 use crate::{
     Digest,
-    channels::ChannelEvent,
     ids::{ChannelId, GroupId, LinkId, PeerId, RequestId},
     links::DownReason,
     raft::{Lineage, LogIndex, Position, Seat, Snapshot, Term, Ticket, Write},
+    support::channels::ChannelEvent,
     wire::{CloseCode, Head},
 };
 

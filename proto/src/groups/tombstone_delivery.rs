@@ -13,12 +13,12 @@ use super::{
     tombstones::{Delivery, names},
 };
 use crate::{
-    channels::Opened,
     core::Outbox,
     discovery::Abilities,
     ids::{ChannelId, GroupId, PeerId},
     limits,
     links::DownReason,
+    support::channels::Opened,
     wire::CloseCode,
 };
 

@@ -6,11 +6,11 @@
 use bytes::Bytes;
 
 use crate::{
-    channels::{ChannelEvent, ChannelTable, Opened},
     core::CoreId,
     eventual, functions,
     ids::{ChannelId, PeerId},
     limits, streams,
+    support::channels::{ChannelEvent, ChannelTable, Opened},
     time::Instant,
     wire::{CloseCode, Protocol, header},
 };

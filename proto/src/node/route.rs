@@ -24,12 +24,12 @@ use bytes::Bytes;
 use self::Routed::{Discovery, Eventual, Functions, Groups, Links, Reach, Streams};
 use super::{Action, Event, Output, channels::Channels};
 use crate::{
-    channels::ChannelEvent,
     core::{CoreId, Outbox},
     discovery::{self, SearchEvent, SearchStatus, Tombstone},
     eventual, functions, groups,
     ids::{ChannelId, LinkId, PeerId},
     links, reach, streams,
+    support::channels::ChannelEvent,
     time::Instant,
     wire::{CloseCode, Frame},
 };

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use super::status::{Reachability, RelayMode};
 use crate::{
     address::Address,
-    channels::ChannelEvent,
     discovery::{Access, Catalog, PeerEntry},
     ids::{ChannelId, LinkId, PeerId, Side},
     limits,
     links::{Policy, Steer},
     paths::{DialError, DownReason, Paths},
+    support::channels::ChannelEvent,
     time::Now,
     wire::{CloseCode, Frame, Head},
 };

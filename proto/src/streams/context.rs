@@ -13,7 +13,6 @@ use super::{
 };
 use crate::{
     authorization::{Decision, Requirements, Stage, Subject},
-    channels::ChannelTable,
     core::Outbox,
     discovery::PeerEntry,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
@@ -22,7 +21,7 @@ use crate::{
     refusals::{By, Refusals},
     resources::Resources,
     rng::Rng,
-    support::by_peer::ByPeer,
+    support::{by_peer::ByPeer, channels::ChannelTable},
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };

@@ -10,11 +10,11 @@ use super::{Condition, EndReason, Replay, Report, Request, StreamKind, Terms};
 pub use crate::time::Backoff;
 use crate::{
     authorization::Predicate,
-    channels::ChannelEvent,
     discovery::{Catalog, PeerEntry},
     ids::{ChannelId, ConsumerId, LinkId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
     paths::{DownReason, Paths},
+    support::channels::ChannelEvent,
     tickets::TicketValidator,
     time::Now,
     wire::{CloseCode, Head},

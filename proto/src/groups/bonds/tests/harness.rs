@@ -9,7 +9,6 @@ use alloc::{
 use super::super::*;
 use crate::{
     Digest,
-    channels::Opened,
     core::Outbox,
     crypto::SecretKey,
     discovery::{Catalog, LocalEntry, PeerEntry},
@@ -18,6 +17,7 @@ use crate::{
     links::{Path, Paths},
     raft::{Lineage, LogIndex, Position, SeatId},
     rng::Rng,
+    support::channels::Opened,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     time::{Instant, Now, UnixMillis},
 };
