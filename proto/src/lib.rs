@@ -42,7 +42,6 @@ pub mod books;
 pub mod collections;
 #[doc(hidden)]
 pub mod compaction;
-mod compat;
 #[doc(hidden)]
 pub mod congestion;
 pub mod core;

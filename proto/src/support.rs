@@ -5,3 +5,4 @@
 pub(crate) mod budget;
 pub(crate) mod by_peer;
 pub(crate) mod channels;
+pub(crate) mod compat;

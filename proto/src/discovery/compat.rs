@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::*;
 use crate::{
-    compat::*,
     ids::{RequestId, Side},
     paths::DownReason,
+    support::compat::*,
     wire::CloseCode,
 };
 

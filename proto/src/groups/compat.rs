@@ -1,7 +1,7 @@
 //! The released interface of the groups core.
 
 use super::*;
-use crate::{compat::*, ids::LinkId, paths::DownReason, wire::Head};
+use crate::{ids::LinkId, paths::DownReason, support::compat::*, wire::Head};
 
 released_core!(Groups(GroupsCore));
 

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::*;
 use crate::{
-    compat::*,
     core::CoreId,
+    support::compat::*,
     wire::{Head, Protocol},
 };
 

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::{
-    compat::forward_views,
     ids::ProducerId,
     inspect::{JobQueue, Report, Topic},
+    support::compat::forward_views,
 };
 
 /// The released interface of [`NodeCore`]. Its [`handle`](Core::handle) discards every output that

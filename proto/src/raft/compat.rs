@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::*;
 use crate::{
-    compat::*,
     invariants::{Check, Invariants},
+    support::compat::*,
 };
 
 /// The released interface of [`RaftCore`]. Both have the same actions.

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::{
-    compat::*,
     ids::{LinkId, SubscriptionId},
+    support::compat::*,
     wire::Head,
 };
 

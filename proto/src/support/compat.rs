@@ -59,7 +59,7 @@ macro_rules! frozen_enum {
         pub enum $name {
             $($variant $({ $($field: $type),* })? $(($only_type))?,)*
         }
-        $crate::compat::frozen_enum!(@$direction $name $current {
+        $crate::support::compat::frozen_enum!(@$direction $name $current {
             $($variant $({ $($field),* })? $(($only))?,)*
         });
     };
