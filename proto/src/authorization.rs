@@ -129,7 +129,7 @@ pub(crate) enum Denial {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::local_entry, time::UnixMillis};
+    use crate::{support::fixtures::local_entry, time::UnixMillis};
 
     fn check(predicate: &Predicate, rtt_ms: u64, min_rtt_ms: Option<u64>) -> Decision {
         let local = local_entry(1);

@@ -48,8 +48,6 @@ pub mod core;
 pub mod crypto;
 pub mod discovery;
 pub mod eventual;
-#[cfg(test)]
-mod fixtures;
 mod fmt;
 pub mod functions;
 pub mod gateway;

@@ -6,3 +6,5 @@ pub(crate) mod budget;
 pub(crate) mod by_peer;
 pub(crate) mod channels;
 pub(crate) mod compat;
+#[cfg(test)]
+pub(crate) mod fixtures;

@@ -39,9 +39,9 @@ mod tests {
     use super::*;
     use crate::{
         discovery::Config,
-        fixtures::peer,
         ids::{LinkId, NetworkId},
         rng::Rng,
+        support::fixtures::peer,
         time::{Instant, Now, UnixMillis},
     };
 

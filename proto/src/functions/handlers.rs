@@ -245,7 +245,7 @@ impl Caller {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::local_entry;
+    use crate::support::fixtures::local_entry;
 
     /// FUN-05: the near handler gets the calls, until it slows down; then the other one does, and later the near one
     /// is tried again.

@@ -55,9 +55,9 @@ impl Invariants for GroupsCore {
 mod tests {
     use super::*;
     use crate::{
-        fixtures::peer,
         ids::{ChannelId, GroupId},
         rng::Rng,
+        support::fixtures::peer,
     };
 
     #[test]

@@ -128,7 +128,7 @@ pub(super) fn next_index(last: u64, now: UnixMillis) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::seat, raft::LogIndex};
+    use crate::{raft::LogIndex, support::fixtures::seat};
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
 

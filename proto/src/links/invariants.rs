@@ -81,7 +81,7 @@ impl LinksCore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::peer, ids::NetworkId, rng::Rng, time::Instant};
+    use crate::{ids::NetworkId, rng::Rng, support::fixtures::peer, time::Instant};
 
     fn core() -> LinksCore {
         LinksCore::new(NetworkId::zero(), peer(1), Rng::new([0; 32]))

@@ -290,9 +290,9 @@ mod tests {
     use super::*;
     use crate::{
         core::{Core as _, Outbox},
-        fixtures::seat,
         raft::{Config, Input, Lineage, Membership, Role, Stored, Ticket, Voters},
         rng::Rng,
+        support::fixtures::seat,
     };
 
     /// Returns one of three voters, which follows replica 2.

@@ -92,8 +92,8 @@ mod tests {
     use super::*;
     use crate::{
         core::{Core as _, Outbox},
-        fixtures::seat,
         raft::{Action, Input, Lineage, LogIndex, Role, Ticket},
+        support::fixtures::seat,
     };
 
     fn config(lineage: u8) -> Config {

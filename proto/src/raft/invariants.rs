@@ -58,9 +58,9 @@ mod tests {
     use super::*;
     use crate::{
         core::{Core, Outbox},
-        fixtures::seat,
         raft::{Config, Input, LogIndex},
         rng::Rng,
+        support::fixtures::seat,
         time::Instant,
     };
 

@@ -314,7 +314,7 @@ impl Invariants for MembershipLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::seat;
+    use crate::support::fixtures::seat;
 
     fn set(seats: &[u8]) -> Voters {
         Voters::new(seats.iter().map(|n| seat(*n)))

@@ -23,7 +23,7 @@ impl Invariants for ReachCore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::peer, rng::Rng, time::Instant};
+    use crate::{rng::Rng, support::fixtures::peer, time::Instant};
 
     #[test]
     #[should_panic(expected = "has no owner")]

@@ -386,7 +386,7 @@ impl Invariants for Incoming {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::local_entry, streams::StreamKind};
+    use crate::{streams::StreamKind, support::fixtures::local_entry};
 
     fn accept(incarnation: u64, next: u64) -> Accept {
         Accept { start: Position { incarnation, next }, kind: StreamKind::Lossless }

@@ -92,9 +92,9 @@ impl StreamsCore {
 mod tests {
     use super::*;
     use crate::{
-        fixtures::peer,
         ids::{ChannelId, ConsumerId},
         rng::Rng,
+        support::fixtures::peer,
     };
 
     #[test]

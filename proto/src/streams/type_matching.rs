@@ -143,7 +143,7 @@ impl Types {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::local_entry, time::UnixMillis};
+    use crate::{support::fixtures::local_entry, time::UnixMillis};
 
     fn entry(paths: &[(&str, u64)]) -> PeerEntry {
         let mut local = local_entry(1);

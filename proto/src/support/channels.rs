@@ -178,7 +178,7 @@ impl<O> Invariants for ChannelTable<O> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::peer, wire::header};
+    use crate::{support::fixtures::peer, wire::header};
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 

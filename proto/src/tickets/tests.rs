@@ -6,7 +6,7 @@ use core::time::Duration;
 use super::*;
 use crate::{
     discovery::PeerEntry,
-    fixtures::local_entry,
+    support::fixtures::local_entry,
     time::{Instant, Now, UnixMillis},
 };
 

@@ -43,7 +43,7 @@ impl Invariants for Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::local_entry;
+    use crate::support::fixtures::local_entry;
 
     #[test]
     #[should_panic(expected = "is not indexed")]

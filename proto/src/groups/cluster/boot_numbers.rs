@@ -81,7 +81,7 @@ impl BootNumbers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::seat, raft::SeatId};
+    use crate::{raft::SeatId, support::fixtures::seat};
 
     #[test]
     fn grp_18_a_reused_boot_number_reveals_a_rollback() {

@@ -201,7 +201,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::fixtures::peer;
+    use crate::support::fixtures::peer;
 
     fn run(sessions: &mut Sessions, id: u64, number: u64, count: u32, at: u64) -> bool {
         let origin = Origin { session: id, number };

@@ -122,8 +122,8 @@ fn keep(all: &mut BTreeMap<LogIndex, Digest>, at: LogIndex, digest: Digest) {
 mod tests {
     use super::*;
     use crate::{
-        fixtures::peer,
         raft::{Seat, SeatId, Voters},
+        support::fixtures::peer,
     };
 
     fn voters(names: &[u8]) -> Membership {

@@ -204,8 +204,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        fixtures::seat,
         raft::{Kind, Run, Term},
+        support::fixtures::seat,
     };
 
     const ENTRY: u64 = 1_000;

@@ -163,8 +163,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        fixtures::peer,
         raft::{Lineage, Position, Snapshot},
+        support::fixtures::peer,
     };
 
     fn held(last: u64, chunks: u64) -> Manifest {

@@ -4,12 +4,12 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    fixtures::seat,
     ids::PeerId,
     raft::{
         Ack, Append, Kind, Origin, Outcome, Run, Voters,
         codec::{AppendHead, NUMBER_MAX, RunHead},
     },
+    support::fixtures::seat,
     wire::{Frame as Cut, FrameReader},
 };
 

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use self::harness::{CHUNK, Harness, LINEAGE, TestSnapshot, base};
 use super::*;
-use crate::{fixtures::peer, raft::Term};
+use crate::{raft::Term, support::fixtures::peer};
 
 /// GRP-43: a new member of a group with a compacted log fetches the snapshot from all members that
 /// have it.

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use crate::{
     Digest,
     core::Outbox,
-    fixtures::{peer, seat},
     groups::{
         FrozenHead, GroupConfig, InstallFault, Output, SnapshotDigest,
         bonds::frames::Frame,
@@ -27,6 +26,7 @@ use crate::{
     limits,
     raft::{Lineage, LogIndex, Position, Snapshot, Term, sole},
     rng::Rng,
+    support::fixtures::{peer, seat},
     time::Instant,
 };
 
