@@ -48,7 +48,6 @@ pub mod core;
 pub mod crypto;
 pub mod discovery;
 pub mod eventual;
-mod fmt;
 pub mod functions;
 pub mod gateway;
 pub mod groups;
@@ -85,12 +84,12 @@ pub mod wire;
 
 pub use self::{
     core::{Core, CoreId, Outbox},
-    fmt::{
+    ids::{Digest, NetworkId, PeerId, UniqueId},
+    resources::Resources,
+    support::fmt::{
         Abbreviated, FmtItem, FmtIter, PlainFmt, Pretty, PrettyFmtExt, Redacted, RedactedFmtExt,
         Short, ShortFmt, ShortFmtExt,
     },
-    ids::{Digest, NetworkId, PeerId, UniqueId},
-    resources::Resources,
 };
 
 /// Syncs files for the other mosaik crates. The feature `host` adds its functions.

@@ -8,3 +8,4 @@ pub(crate) mod channels;
 pub(crate) mod compat;
 #[cfg(test)]
 pub(crate) mod fixtures;
+pub(crate) mod fmt;

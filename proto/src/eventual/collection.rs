@@ -25,9 +25,9 @@ use super::{
     vector::Vector,
 };
 use crate::{
-    fmt::Short,
     ids::PeerId,
     limits,
+    support::fmt::Short,
     time::{Instant, earliest},
     wire::CloseCode,
 };

@@ -14,7 +14,7 @@ use super::{
     transfer::Transfer,
     vector::{Dot, ReplicaId, Vector},
 };
-use crate::{fmt::Short, ids::PeerId, limits, time::Instant};
+use crate::{ids::PeerId, limits, support::fmt::Short, time::Instant};
 
 /// Applies local writes and remote deltas, and hands their effects to the tail, the storage and
 /// the watchers.

@@ -12,11 +12,11 @@ use crate::{
         join::Join,
         members::{Contact, Demand},
     },
-    fmt::Short,
     ids::{ChannelId, GroupId, PeerId},
     limits,
     paths::DownReason,
     refusals::{By, Refusal},
+    support::fmt::Short,
     time::earliest,
     wire::CloseCode,
 };

@@ -3,7 +3,7 @@
 use super::Collection;
 use crate::{
     eventual::{channel::Channel, context::Cx, events::Report, frames::Flags, vector::Vector},
-    fmt::Short,
+    support::fmt::Short,
 };
 
 impl Collection {
