@@ -60,7 +60,6 @@ pub mod inspect;
 pub mod invariants;
 pub mod limits;
 pub mod links;
-mod meter;
 #[doc(hidden)]
 pub mod mutant;
 pub mod node;

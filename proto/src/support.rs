@@ -9,3 +9,4 @@ pub(crate) mod compat;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub(crate) mod fmt;
+pub(crate) mod meter;

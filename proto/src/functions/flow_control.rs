@@ -13,8 +13,10 @@ use super::{frames::Violation, outgoing_message::Outgoing};
 use crate::{
     invariants::{Check, Invariants},
     limits,
-    meter::Meter,
-    support::budget::{Budget, Reservation},
+    support::{
+        budget::{Budget, Reservation},
+        meter::Meter,
+    },
     time::Instant,
 };
 

@@ -6,7 +6,7 @@ use super::{
     frames::SPAN,
     outgoing_message::{Outgoing, Sending},
 };
-use crate::{limits, meter::Meter, time::Instant};
+use crate::{limits, support::meter::Meter, time::Instant};
 
 /// The maximum bytes that an RPC channel writes ahead of what the transport has accepted.
 pub(super) const UNDRAINED_MAX: u64 = limits::CHANNEL_DEBT / 2;

@@ -7,7 +7,7 @@ use super::{Lag, LogIndex, Seat};
 use crate::{
     invariants::{Check, Invariants},
     limits,
-    meter::Meter,
+    support::meter::Meter,
     time::Instant,
 };
 

@@ -4,7 +4,11 @@
 use core::time::Duration;
 
 use super::frames::{Credit, Resize, Violation};
-use crate::{limits, meter::Meter, support::budget::Reservation, time::Instant};
+use crate::{
+    limits,
+    support::{budget::Reservation, meter::Meter},
+    time::Instant,
+};
 
 /// The default window of a consumer.
 pub(super) const DEFAULT: Credit =

@@ -9,7 +9,7 @@ use super::frames::{self, Credit, Notice, Resize, Settle, Violation};
 use crate::{
     invariants::{Check, Invariants},
     limits,
-    meter::Meter,
+    support::meter::Meter,
     time::Instant,
     wire::Head,
 };

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     groups::context::Cx,
     ids::ChannelId,
-    meter::Meter,
+    support::meter::Meter,
     time::Instant,
     wire::{CloseCode, FrameReader, Head},
 };

@@ -25,8 +25,8 @@ use crate::{
     groups::{Index, Outcome, Output, Rejection, bonds::frames::RefusalReason},
     ids::PeerId,
     limits,
-    meter::Meter,
     raft::Term,
+    support::meter::Meter,
     time::{Instant, earliest},
 };
 

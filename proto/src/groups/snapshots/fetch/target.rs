@@ -14,9 +14,11 @@ use crate::{
     groups::{Output, bonds::frames::Manifest, snapshots::header},
     ids::PeerId,
     limits,
-    meter::Meter,
     raft::LogIndex,
-    support::budget::{Budget, Reservation},
+    support::{
+        budget::{Budget, Reservation},
+        meter::Meter,
+    },
     time::Instant,
 };
 
