@@ -13,8 +13,8 @@ pub use self::predicate::Predicate;
 use crate::{
     discovery::{PeerEntry, PeerInfo},
     limits,
-    paths::Paths,
     resources::Resources,
+    support::paths::Paths,
     tickets::{Refusal, TicketDeadlines, TicketValidator},
     time::{Instant, Now, earliest},
     wire::CloseCode,

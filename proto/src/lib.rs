@@ -63,7 +63,6 @@ pub mod links;
 #[doc(hidden)]
 pub mod mutant;
 pub mod node;
-mod paths;
 mod preference;
 pub mod raft;
 pub mod reach;

@@ -100,6 +100,10 @@ use self::{
     channels::Channels, diagnostics::MismatchLog, dialing::Dialing, draining::Draining,
     nat_traversal::Steering, priority_peers::Urgent,
 };
+pub use crate::support::{
+    channels::ChannelEvent,
+    paths::{DialError, DownReason, LinkRole, Path, Paths},
+};
 use crate::{
     core::{Core, Outbox},
     discovery::{self, SignedPeerEntry},
@@ -110,10 +114,6 @@ use crate::{
     rng::Rng,
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader},
-};
-pub use crate::{
-    paths::{DialError, DownReason, LinkRole, Path, Paths},
-    support::channels::ChannelEvent,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -38,7 +38,7 @@ use crate::{
     discovery::{Catalog, Location, PeerEntry},
     ids::PeerId,
     limits,
-    paths::Paths,
+    support::paths::Paths,
     time::Instant,
 };
 

@@ -86,10 +86,9 @@ pub use self::{
 use crate::{
     core::{Core, Outbox},
     ids::{ChannelId, LinkId, PeerId},
-    paths::DownReason,
     resources::Resources,
     rng::Rng,
-    support::channels::ChannelEvent,
+    support::{channels::ChannelEvent, paths::DownReason},
     time::{Instant, TimerQueue},
     wire::{self, CloseCode, Frame},
 };

@@ -6,7 +6,7 @@ use core::{fmt, ops::RangeInclusive, time::Duration};
 use crate::{
     ids::PeerId,
     limits,
-    paths::{DownReason, Paths},
+    support::paths::{DownReason, Paths},
     tickets,
     time::Instant,
     token_bucket::Bucket,

@@ -121,11 +121,10 @@ use crate::{
     discovery::SignedPeerEntry,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId},
     limits,
-    paths::DownReason,
     refusals::By,
     resources::Resources,
     rng::Rng,
-    support::channels::Opened,
+    support::{channels::Opened, paths::DownReason},
     time::{Instant, earliest},
     wire::CloseCode,
 };

@@ -10,3 +10,4 @@ pub(crate) mod compat;
 pub(crate) mod fixtures;
 pub(crate) mod fmt;
 pub(crate) mod meter;
+pub(crate) mod paths;

@@ -10,9 +10,9 @@ use crate::{
     discovery::rejection::Refused,
     ids::{FunctionId, GroupId, PeerId, StreamId},
     limits,
-    paths::DialError,
     refusals::Refusal,
     streams::type_mismatch::Difference,
+    support::paths::DialError,
 };
 
 /// A diagnostic query about the streams, functions and groups with a given name.

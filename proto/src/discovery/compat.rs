@@ -7,8 +7,7 @@ use bytes::Bytes;
 use super::*;
 use crate::{
     ids::{RequestId, Side},
-    paths::DownReason,
-    support::compat::*,
+    support::{compat::*, paths::DownReason},
     wire::CloseCode,
 };
 

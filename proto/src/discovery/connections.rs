@@ -10,7 +10,7 @@ use crate::{
     core::Outbox,
     ids::{LinkId, PeerId},
     invariants::Check,
-    paths::LinkRole,
+    support::paths::LinkRole,
     time::Now,
 };
 

@@ -13,8 +13,8 @@ use super::{
 use crate::{
     core::Outbox,
     ids::{LinkId, PeerId},
-    paths::Paths,
     rng::Rng,
+    support::paths::Paths,
     time::{Now, TimerQueue},
     wire::CloseCode,
 };

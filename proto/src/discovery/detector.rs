@@ -16,7 +16,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId},
     limits,
-    paths::DownReason,
+    support::paths::DownReason,
     time::{Instant, Now},
 };
 

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     ids::{LinkId, PeerId, RequestId, Side},
-    paths::{DownReason, LinkRole, Paths},
+    support::paths::{DownReason, LinkRole, Paths},
     time::{Instant, Now},
     wire::CloseCode,
 };

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     ids::PeerId,
     limits,
-    paths::DownReason,
+    support::paths::DownReason,
     time::{Instant, Now},
     wire::CloseCode,
 };

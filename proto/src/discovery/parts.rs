@@ -54,7 +54,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId, RequestId, Side},
     limits,
-    paths::DownReason,
+    support::paths::DownReason,
     time::Instant,
     wire::CloseCode,
 };

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     ids::PeerId,
     limits,
-    paths::LinkRole,
+    support::paths::LinkRole,
     time::{Instant, Now},
     wire::{self, HEADER_LEN},
 };

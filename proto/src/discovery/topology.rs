@@ -16,7 +16,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId},
     limits,
-    paths::LinkRole,
+    support::paths::LinkRole,
 };
 
 /// How long catalog changes are batched before the overlay neighbours are recomputed.

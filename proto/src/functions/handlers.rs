@@ -16,8 +16,8 @@ use crate::{
     ids::{CallId, FunctionId, PeerId},
     inspect::{Partner, Topic},
     limits,
-    paths::Paths,
     preference::{Ranking, Selection},
+    support::paths::Paths,
     time::Instant,
 };
 

@@ -9,7 +9,7 @@ use crate::{
     ids::PeerId,
     invariants::{Check, Invariants},
     limits,
-    paths::Paths,
+    support::paths::Paths,
 };
 
 /// Identifies one run of a peer's process by its start time. The incarnation is not enough, because

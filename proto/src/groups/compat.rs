@@ -1,7 +1,11 @@
 //! The released interface of the groups core.
 
 use super::*;
-use crate::{ids::LinkId, paths::DownReason, support::compat::*, wire::Head};
+use crate::{
+    ids::LinkId,
+    support::{compat::*, paths::DownReason},
+    wire::Head,
+};
 
 released_core!(Groups(GroupsCore));
 

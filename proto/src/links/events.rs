@@ -10,7 +10,7 @@ use crate::{
     core::CoreId,
     discovery::{Catalog, SignedPeerEntry},
     ids::{ChannelId, LinkId, PeerId, Side},
-    paths::{DialError, DownReason, LinkRole},
+    support::paths::{DialError, DownReason, LinkRole},
     time::Now,
     wire::{CloseCode, Head, Protocol},
 };

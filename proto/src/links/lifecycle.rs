@@ -5,7 +5,7 @@ use crate::{
     core::{CoreId, Outbox},
     ids::{LinkId, PeerId},
     limits,
-    paths::LinkRole,
+    support::paths::LinkRole,
     wire::CloseCode,
 };
 

@@ -4,7 +4,7 @@ use super::{Env, KeepAlive, LinksCore, Output, Timer};
 use crate::{
     core::{CoreId, Outbox},
     ids::{LinkId, PeerId},
-    paths::LinkRole,
+    support::paths::LinkRole,
 };
 
 impl LinksCore {

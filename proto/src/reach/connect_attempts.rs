@@ -14,7 +14,7 @@ use crate::{
     ids::PeerId,
     limits,
     links::Steer,
-    paths::DialError,
+    support::paths::DialError,
     time::Instant,
     wire::CloseCode,
 };

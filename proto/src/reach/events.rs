@@ -12,8 +12,10 @@ use crate::{
     ids::{ChannelId, LinkId, PeerId, Side},
     limits,
     links::{Policy, Steer},
-    paths::{DialError, DownReason, Paths},
-    support::channels::ChannelEvent,
+    support::{
+        channels::ChannelEvent,
+        paths::{DialError, DownReason, Paths},
+    },
     time::Now,
     wire::{CloseCode, Frame, Head},
 };

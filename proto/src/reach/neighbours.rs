@@ -18,7 +18,7 @@ use crate::{
     invariants::{Check, Invariants},
     limits,
     links::Steer,
-    paths::DownReason,
+    support::paths::DownReason,
     time::Instant,
     token_bucket::Bucket,
 };

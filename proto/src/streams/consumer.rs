@@ -32,9 +32,9 @@ use crate::{
     discovery::PeerEntry,
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
-    paths::DownReason,
     preference::Selection,
     refusals::By,
+    support::paths::DownReason,
     wire::{CloseCode, FrameReader},
 };
 

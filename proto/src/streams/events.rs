@@ -13,8 +13,10 @@ use crate::{
     discovery::{Catalog, PeerEntry},
     ids::{ChannelId, ConsumerId, LinkId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
-    paths::{DownReason, Paths},
-    support::channels::ChannelEvent,
+    support::{
+        channels::ChannelEvent,
+        paths::{DownReason, Paths},
+    },
     tickets::TicketValidator,
     time::Now,
     wire::{CloseCode, Head},

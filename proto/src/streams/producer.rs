@@ -32,8 +32,8 @@ use crate::{
     authorization::{Requirements, Stage},
     discovery::PeerEntry,
     ids::{ChannelId, ProducerId, SubscriptionId},
-    paths::DownReason,
     refusals::By,
+    support::paths::DownReason,
     trace::SpanTable,
     wire::{CloseCode, FrameReader},
 };

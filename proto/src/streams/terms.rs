@@ -4,7 +4,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{paths::DownReason, tickets, wire::CloseCode};
+use crate::{support::paths::DownReason, tickets, wire::CloseCode};
 
 /// The treatment of consumers that cannot keep up.
 #[derive(

@@ -4,7 +4,7 @@ use super::{
     EndReason, Env, Output, StreamsCore, consumer::Consumer, context::Timer, producer::Producer,
     terms::End,
 };
-use crate::{core::Outbox, paths::DownReason, wire::CloseCode};
+use crate::{core::Outbox, support::paths::DownReason, wire::CloseCode};
 
 impl StreamsCore {
     pub(super) fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {

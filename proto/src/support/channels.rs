@@ -21,7 +21,7 @@ use bytes::Bytes;
 use crate::{
     ids::{ChannelId, PeerId},
     invariants::{Check, Invariants},
-    paths::DownReason,
+    support::paths::DownReason,
     time::{Instant, TimerQueue},
     wire::{Frame, FrameError, FrameReader},
 };

@@ -36,7 +36,7 @@ impl Meter {
     }
 
     /// Records an amount that was consumed or acknowledged, and returns the window that the path
-    /// needs. `rtt` comes from [`Paths::long_rtt`](crate::paths::Paths::long_rtt); without it the
+    /// needs. `rtt` comes from [`Paths::long_rtt`](crate::support::paths::Paths::long_rtt); without it the
     /// result is zero.
     pub(crate) fn window(&mut self, amount: u64, rtt: Option<Duration>, now: Instant) -> u64 {
         let period = rtt.map(|rtt| rtt.saturating_mul(limits::WINDOW_ROUND_TRIPS));

@@ -14,9 +14,8 @@ use crate::{
     },
     ids::{ChannelId, GroupId, PeerId},
     limits,
-    paths::DownReason,
     refusals::{By, Refusal},
-    support::fmt::Short,
+    support::{fmt::Short, paths::DownReason},
     time::earliest,
     wire::CloseCode,
 };

@@ -13,7 +13,7 @@ use crate::{
     },
     ids::{CallerId, FunctionId, PeerId},
     limits,
-    paths::DownReason,
+    support::paths::DownReason,
     wire::CloseCode,
 };
 

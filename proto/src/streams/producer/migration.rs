@@ -5,12 +5,12 @@ use super::{Outgoing, Producer};
 use crate::{
     ids::{PeerId, SubscriptionId},
     limits,
-    paths::DownReason,
     streams::{
         context::{Cx, Timer},
         frames::{Credit, Subscribe},
         terms::End,
     },
+    support::paths::DownReason,
     wire::CloseCode,
 };
 
