@@ -13,8 +13,7 @@ pub use self::predicate::Predicate;
 use crate::{
     discovery::{PeerEntry, PeerInfo},
     limits,
-    resources::Resources,
-    support::paths::Paths,
+    support::{paths::Paths, resources::Resources},
     tickets::{Refusal, TicketDeadlines, TicketValidator},
     time::{Instant, Now, earliest},
     wire::CloseCode,

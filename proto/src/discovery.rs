@@ -152,8 +152,8 @@ use crate::{
     core::{Core, Outbox},
     ids::{LinkId, NetworkId, PeerId},
     limits,
-    resources::Resources,
     rng::Rng,
+    support::resources::Resources,
     time::{Instant, Now, TimerQueue},
     why::Findings,
 };

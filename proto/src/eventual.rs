@@ -63,9 +63,8 @@ pub use self::{
 use crate::{
     core::{Core, Outbox},
     ids::{ChannelId, GroupId, PeerId},
-    resources::Resources,
     rng::Rng,
-    support::channels::Opened,
+    support::{channels::Opened, resources::Resources},
     time::{Instant, TimerQueue, earliest},
     wire::CloseCode,
 };

@@ -74,8 +74,10 @@ use crate::{
     ids::ChannelId,
     limits,
     refusals::Refusal,
-    resources::Resources,
-    support::channels::{ChannelEvent, ChannelTable, Opened},
+    support::{
+        channels::{ChannelEvent, ChannelTable, Opened},
+        resources::Resources,
+    },
     time::{Instant, earliest},
     wire::CloseCode,
 };

@@ -146,9 +146,8 @@ use crate::{
     ids::{ChannelId, GroupId, PeerId},
     limits, raft,
     refusals::By,
-    resources::Resources,
     rng::Rng,
-    support::channels::Opened,
+    support::{channels::Opened, resources::Resources},
     time::{Instant, earliest},
     wire::CloseCode,
 };

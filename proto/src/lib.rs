@@ -67,7 +67,6 @@ mod preference;
 pub mod raft;
 pub mod reach;
 pub mod refusals;
-mod resources;
 pub mod rng;
 pub mod streams;
 mod support;
@@ -83,10 +82,12 @@ pub mod wire;
 pub use self::{
     core::{Core, CoreId, Outbox},
     ids::{Digest, NetworkId, PeerId, UniqueId},
-    resources::Resources,
-    support::fmt::{
-        Abbreviated, FmtItem, FmtIter, PlainFmt, Pretty, PrettyFmtExt, Redacted, RedactedFmtExt,
-        Short, ShortFmt, ShortFmtExt,
+    support::{
+        fmt::{
+            Abbreviated, FmtItem, FmtIter, PlainFmt, Pretty, PrettyFmtExt, Redacted,
+            RedactedFmtExt, Short, ShortFmt, ShortFmtExt,
+        },
+        resources::Resources,
     },
 };
 

@@ -110,8 +110,8 @@ use crate::{
     ids::{ChannelId, LinkId, NetworkId, PeerId, Side},
     limits,
     refusals::{By, Refusals},
-    resources::Resources,
     rng::Rng,
+    support::resources::Resources,
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader},
 };

@@ -86,9 +86,8 @@ pub use self::{
 use crate::{
     core::{Core, Outbox},
     ids::{ChannelId, LinkId, PeerId},
-    resources::Resources,
     rng::Rng,
-    support::{channels::ChannelEvent, paths::DownReason},
+    support::{channels::ChannelEvent, paths::DownReason, resources::Resources},
     time::{Instant, TimerQueue},
     wire::{self, CloseCode, Frame},
 };

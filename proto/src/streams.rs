@@ -122,9 +122,8 @@ use crate::{
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId},
     limits,
     refusals::By,
-    resources::Resources,
     rng::Rng,
-    support::{channels::Opened, paths::DownReason},
+    support::{channels::Opened, paths::DownReason, resources::Resources},
     time::{Instant, earliest},
     wire::CloseCode,
 };

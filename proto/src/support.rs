@@ -11,3 +11,4 @@ pub(crate) mod fixtures;
 pub(crate) mod fmt;
 pub(crate) mod meter;
 pub(crate) mod paths;
+pub(crate) mod resources;

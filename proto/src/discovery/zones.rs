@@ -11,7 +11,7 @@ use super::{
 use crate::{
     ids::{FunctionId, GroupId, LinkId, PeerId, StreamId},
     limits,
-    resources::Resources,
+    support::resources::Resources,
     tickets::Zone,
 };
 

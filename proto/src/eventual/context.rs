@@ -9,9 +9,8 @@ use crate::{
     discovery::Abilities,
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
-    resources::Resources,
     rng::Rng,
-    support::{by_peer::ByPeer, channels::ChannelTable},
+    support::{by_peer::ByPeer, channels::ChannelTable, resources::Resources},
     time::Instant,
     wire::{CloseCode, Protocol},
 };

@@ -12,7 +12,7 @@ use crate::{
     discovery::{Abilities, PeerEntry},
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
     refusals::{By, Refusals},
-    resources::Resources,
+    support::resources::Resources,
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader, Head, Protocol, header},
 };

@@ -17,9 +17,8 @@ use crate::{
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     refusals::{By, Refusals},
-    resources::Resources,
     rng::Rng,
-    support::{by_peer::ByPeer, channels::ChannelTable},
+    support::{by_peer::ByPeer, channels::ChannelTable, resources::Resources},
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };

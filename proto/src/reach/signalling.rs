@@ -11,7 +11,7 @@ use crate::{
     ids::{ChannelId, LinkId, PeerId},
     invariants::{Check, Invariants},
     limits,
-    resources::Resources,
+    support::resources::Resources,
     wire::{self, CloseCode, Frame, FrameReader, Head, Protocol, header},
 };
 

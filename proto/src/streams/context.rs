@@ -19,9 +19,8 @@ use crate::{
     limits,
     preference::Selection,
     refusals::{By, Refusals},
-    resources::Resources,
     rng::Rng,
-    support::{by_peer::ByPeer, channels::ChannelTable},
+    support::{by_peer::ByPeer, channels::ChannelTable, resources::Resources},
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };
