@@ -74,7 +74,6 @@ mod support;
 pub mod tcp;
 pub mod tickets;
 pub mod time;
-mod token_bucket;
 pub mod trace;
 pub mod why;
 pub mod wire;

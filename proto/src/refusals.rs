@@ -6,10 +6,12 @@ use core::{fmt, ops::RangeInclusive, time::Duration};
 use crate::{
     ids::PeerId,
     limits,
-    support::paths::{DownReason, Paths},
+    support::{
+        paths::{DownReason, Paths},
+        token_bucket::Bucket,
+    },
     tickets,
     time::Instant,
-    token_bucket::Bucket,
     wire::CloseCode,
 };
 

@@ -12,3 +12,4 @@ pub(crate) mod fmt;
 pub(crate) mod meter;
 pub(crate) mod paths;
 pub(crate) mod resources;
+pub(crate) mod token_bucket;

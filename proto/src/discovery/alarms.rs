@@ -9,8 +9,8 @@ use super::{PeerEntryVersion, context::Cx, send_queue::Gossip, timer::Timer};
 use crate::{
     ids::{LinkId, PeerId},
     limits,
+    support::token_bucket::Bucket,
     time::Instant,
-    token_bucket::Bucket,
 };
 
 /// The recent failure reports.

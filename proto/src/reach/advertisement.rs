@@ -16,8 +16,8 @@ use crate::{
     ids::PeerId,
     limits,
     links::Steer,
+    support::token_bucket::Bucket,
     time::Instant,
-    token_bucket::Bucket,
 };
 
 /// The minimum time between two recomputations of the node's addresses and relays, per connected

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     ids::{PeerId, Side},
     limits,
-    token_bucket::Bucket,
+    support::token_bucket::Bucket,
 };
 
 impl ReachCore {

@@ -18,9 +18,8 @@ use crate::{
     invariants::{Check, Invariants},
     limits,
     links::Steer,
-    support::paths::DownReason,
+    support::{paths::DownReason, token_bucket::Bucket},
     time::Instant,
-    token_bucket::Bucket,
 };
 
 /// A peer with an admitted link.

@@ -15,8 +15,8 @@ use crate::{
     ids::{ChannelId, PeerId, Side},
     invariants::Check,
     limits,
+    support::token_bucket::Bucket,
     time::Instant,
-    token_bucket::Bucket,
     wire::{CloseCode, Frame},
 };
 
