@@ -34,8 +34,6 @@
 
 extern crate alloc;
 
-#[doc(hidden)]
-pub mod address;
 mod authorization;
 pub mod books;
 #[doc(hidden)]
@@ -78,6 +76,8 @@ pub mod trace;
 pub mod why;
 pub mod wire;
 
+#[doc(hidden)]
+pub use self::support::address;
 pub use self::{
     core::{Core, CoreId, Outbox},
     ids::{Digest, NetworkId, PeerId, UniqueId},

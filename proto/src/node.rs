@@ -45,7 +45,6 @@ pub use self::compat::Node;
 pub use self::events::{Action, Event, Output};
 use self::route::{Routed, Router};
 use crate::{
-    address::Address,
     core::{Core, Outbox},
     discovery::{self, Catalog, DiscoveryCore, EndpointAddr},
     eventual::{self, Collection, Replicas},
@@ -58,7 +57,7 @@ use crate::{
     reach::{self, ReachCore},
     rng::Rng,
     streams::{self, StreamsCore},
-    support::resources::Resources,
+    support::{address::Address, resources::Resources},
     time::{Instant, Now, earliest},
     why::{Findings, Question, Reason, What, Why},
     wire::CloseCode,

@@ -2,6 +2,8 @@
 //!
 //! The crate's root re-exports those that are public.
 
+#[doc(hidden)]
+pub mod address;
 pub(crate) mod budget;
 pub(crate) mod by_peer;
 pub(crate) mod channels;

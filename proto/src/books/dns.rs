@@ -17,12 +17,12 @@ use core::{net::SocketAddr, time::Duration};
 
 use self::sampler::{Doubt, HAIRPIN_WAIT, Sampler};
 use crate::{
-    address::{Address, TCP_PREFIX},
     core::{Core, Outbox},
     discovery::{EndpointAddr, NamedSeed, SeedAnswer},
     ids::PeerId,
     limits,
     links::DialError,
+    support::address::{Address, TCP_PREFIX},
     time::Instant,
 };
 

@@ -18,9 +18,9 @@ use super::{
     zone_only::Hidden,
 };
 use crate::{
-    address::Address,
     ids::{NetworkId, PeerId},
     limits,
+    support::address::Address,
     time::{Instant, Now},
 };
 

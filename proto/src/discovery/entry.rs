@@ -12,12 +12,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use super::{Abilities, EndpointAddr, Location, extensions::Functions, zone_only::Hidden};
 use crate::{
-    address::Address,
     crypto::{SecretKey, Signature},
     ids::{
         Digest, FunctionId, GroupId, NetworkId, PeerId, StreamId, Tag, TicketClass, TypeMark,
         UniqueId,
     },
+    support::address::Address,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator, validate_all},
     time::UnixMillis,
     wire::{self, DecodeError},

@@ -8,9 +8,9 @@ use core::time::Duration;
 
 use super::{connect_reasons::ConnectReason, context::Cx, timer::Timer};
 use crate::{
-    address::Address,
     ids::PeerId,
     limits,
+    support::address::Address,
     time::{Backoff, Instant},
 };
 

@@ -5,10 +5,10 @@ use core::fmt::Write as _;
 
 use super::{Cursor, Index, InvalidTiming, MissingSeeds, SetAside, StoreFault};
 use crate::{
-    address::TCP_PREFIX,
     ids::PeerId,
     raft::{Lag, Lineage, Role, Seat, Term},
     refusals::Refusal,
+    support::address::TCP_PREFIX,
 };
 
 /// One member in a group's [`Status`].

@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::{Env, LinksCore};
-use crate::{address::Address, ids::PeerId, limits};
+use crate::{ids::PeerId, limits, support::address::Address};
 
 /// The group members and seeds, which are redialled without backoff because a group may depend on
 /// them.

@@ -9,7 +9,7 @@ use super::{
     neighbours::{Neighbour, Neighbours},
     status::Way,
 };
-use crate::{address::Address, limits};
+use crate::{limits, support::address::Address};
 
 /// The addresses at which this node may be reached.
 #[derive(Debug, Default)]

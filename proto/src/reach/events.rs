@@ -7,12 +7,12 @@ use bytes::Bytes;
 
 use super::status::{Reachability, RelayMode};
 use crate::{
-    address::Address,
     discovery::{Access, Catalog, PeerEntry},
     ids::{ChannelId, LinkId, PeerId, Side},
     limits,
     links::{Policy, Steer},
     support::{
+        address::Address,
         channels::ChannelEvent,
         paths::{DialError, DownReason, Paths},
     },

@@ -13,10 +13,10 @@ use super::{
     status::{RelayMode, Way},
 };
 use crate::{
-    address::Address,
     discovery::Abilities,
     ids::{LinkId, PeerId, Side},
     limits,
+    support::address::Address,
     time::Instant,
 };
 

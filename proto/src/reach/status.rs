@@ -9,8 +9,8 @@ use core::{fmt, net::SocketAddr, str::FromStr};
 
 use crate::{
     Short,
-    address::Address,
     ids::{PeerId, trim},
+    support::address::Address,
 };
 
 /// How a node takes part in hole punching and relaying (REACH-13).
