@@ -54,8 +54,6 @@ pub mod groups;
 pub mod host;
 pub mod ids;
 pub mod inspect;
-#[doc(hidden)]
-pub mod invariants;
 pub mod limits;
 pub mod links;
 #[doc(hidden)]
@@ -77,7 +75,7 @@ pub mod why;
 pub mod wire;
 
 #[doc(hidden)]
-pub use self::support::address;
+pub use self::support::{address, invariants};
 pub use self::{
     core::{Core, CoreId, Outbox},
     ids::{Digest, NetworkId, PeerId, UniqueId},

@@ -11,6 +11,8 @@ pub(crate) mod compat;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub(crate) mod fmt;
+#[doc(hidden)]
+pub mod invariants;
 pub(crate) mod meter;
 pub(crate) mod paths;
 pub(crate) mod resources;

@@ -16,7 +16,7 @@ use core::{
 use serde::{Deserialize, Serialize};
 
 pub use self::backoff::Backoff;
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 /// A monotonic timestamp in nanoseconds since the node started. Unlike `std::time::Instant`, it can
 /// be constructed, stored and replayed.

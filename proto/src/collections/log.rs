@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     groups::Index,
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
     wire,
 };
 

@@ -10,7 +10,7 @@ use super::{
     btree::{Tree, drain::Drain},
     checksum::Checksum,
 };
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 /// An element of a priority queue: a key with its priority and value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

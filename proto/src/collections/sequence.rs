@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use self::chunk::Chunk;
 use super::{Blob, Change, Decoder, Encoder, RestoreError, checksum::size};
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 /// The maximum number of values in a chunk. Clones share chunks, and an insertion shifts values
 /// within only one.

@@ -9,8 +9,7 @@ use super::{Catalog, Output, send_queue::SendQueue};
 use crate::{
     core::Outbox,
     ids::{LinkId, PeerId},
-    invariants::Check,
-    support::paths::LinkRole,
+    support::{invariants::Check, paths::LinkRole},
     time::Now,
 };
 

@@ -1,7 +1,7 @@
 //! The invariants of [`DiscoveryCore`].
 
 use super::{DiscoveryCore, context::Shared, timer::Timer};
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for DiscoveryCore {
     fn check_invariants(&self, check: &Check) {

@@ -6,8 +6,8 @@ use core::{fmt, ops, ops::Bound, slice};
 use super::vector::{Dot, Vector};
 use crate::{
     collections::{Blob, btree::Tree, checksum::hash},
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     time::UnixMillis,
 };
 

@@ -1,7 +1,7 @@
 //! The invariants of [`Replicas`].
 
 use super::Replicas;
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for Replicas {
     fn check_invariants(&self, check: &Check) {

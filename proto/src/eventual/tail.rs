@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::vector::{Dot, Vector};
 use crate::{
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
 };
 
 /// The latest batches of effects, numbered in local order (EVT-12).

@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use super::{frames::Violation, outgoing_message::Outgoing};
 use crate::{
-    invariants::{Check, Invariants},
     limits,
     support::{
         budget::{Budget, Reservation},
+        invariants::{Check, Invariants},
         meter::Meter,
     },
     time::Instant,

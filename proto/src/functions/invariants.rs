@@ -1,7 +1,7 @@
 //! The invariants of [`FunctionsCore`].
 
 use super::{FunctionsCore, context::Timer};
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for FunctionsCore {
     fn check_invariants(&self, check: &Check) {

@@ -7,9 +7,11 @@ use super::idempotency_key::Key;
 use crate::{
     discovery::PeerEntry,
     ids::PeerId,
-    invariants::{Check, Invariants},
     limits,
-    support::paths::Paths,
+    support::{
+        invariants::{Check, Invariants},
+        paths::Paths,
+    },
 };
 
 /// Identifies one run of a peer's process by its start time. The incarnation is not enough, because

@@ -8,8 +8,8 @@ use alloc::{
 use super::{Returned, idempotency_key::Key};
 use crate::{
     ids::InvocationId,
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     wire::CloseCode,
 };
 

@@ -20,9 +20,11 @@ use super::{
 };
 use crate::{
     ids::{FunctionId, PeerId},
-    invariants::{Check, Invariants},
     limits,
-    support::budget::Budget,
+    support::{
+        budget::Budget,
+        invariants::{Check, Invariants},
+    },
     time::Instant,
     trace::SpanContext,
     wire::{self, CloseCode, FrameReader, Head, header},

@@ -42,9 +42,9 @@ use super::{
 };
 use crate::{
     ids::PeerId,
-    invariants::{Check, Invariants},
     limits,
     raft::{Kind, Lineage, LogIndex, Origin, RaftCore, Role, Run, Seat, Snapshot},
+    support::invariants::{Check, Invariants},
     time::Instant,
     wire::CloseCode,
 };

@@ -1,7 +1,7 @@
 //! The invariants of [`GroupsCore`].
 
 use super::{GroupsCore, context::Timer, tombstone_delivery::NO_GROUP};
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for GroupsCore {
     fn check_invariants(&self, check: &Check) {

@@ -11,7 +11,7 @@ use super::{Counter, LinkLimits, Output};
 use crate::{
     core::Outbox,
     ids::{ChannelId, LinkId},
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
     wire::{CloseCode, Protocol},
 };
 

@@ -8,9 +8,9 @@ use core::net::SocketAddr;
 
 use crate::{
     ids::{LinkId, PeerId},
-    invariants::{Check, Invariants},
     limits,
     rng::Rng,
+    support::invariants::{Check, Invariants},
     time::{Backoff, Instant},
 };
 

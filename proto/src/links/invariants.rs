@@ -3,7 +3,7 @@
 use super::{Link, LinksCore, Phase, Timer};
 use crate::{
     ids::{LinkId, Side},
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
 };
 
 impl Invariants for LinksCore {

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::{
+use crate::support::{
+    compat::*,
     invariants::{Check, Invariants},
-    support::compat::*,
 };
 
 /// The released interface of [`RaftCore`]. Both have the same actions.

@@ -1,7 +1,7 @@
 //! The invariants of [`RaftCore`] that one member can check alone.
 
 use super::{RaftCore, State, replication::Leader};
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for RaftCore {
     fn check_invariants(&self, check: &Check) {

@@ -8,9 +8,9 @@ use bytes::Bytes;
 
 use super::{Kind, LogIndex, Origin, Position, Run, Term};
 use crate::{
-    invariants::{Check, Invariants},
     limits,
     streams::item,
+    support::invariants::{Check, Invariants},
 };
 
 /// The number of most recent runs to scan linearly before searching the whole log.

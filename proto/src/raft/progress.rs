@@ -5,9 +5,11 @@ use core::time::Duration;
 
 use super::{Lag, LogIndex, Seat};
 use crate::{
-    invariants::{Check, Invariants},
     limits,
-    support::meter::Meter,
+    support::{
+        invariants::{Check, Invariants},
+        meter::Meter,
+    },
     time::Instant,
 };
 

@@ -6,8 +6,8 @@ use core::mem::take;
 use super::{Action, HardState, LogIndex, Message, RaftCore, Seat, State, Term, Ticket, Write};
 use crate::{
     core::Outbox,
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     time::Instant,
 };
 

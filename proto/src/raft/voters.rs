@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::PeerId,
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     time::UnixMillis,
 };
 

@@ -1,7 +1,7 @@
 //! The invariants of [`ReachCore`].
 
 use super::{ReachCore, context::Timer};
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for ReachCore {
     fn check_invariants(&self, check: &Check) {

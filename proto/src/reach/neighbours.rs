@@ -15,10 +15,13 @@ use super::{
 use crate::{
     discovery::{Abilities, Access, PeerEntry},
     ids::{ChannelId, LinkId, PeerId, Side},
-    invariants::{Check, Invariants},
     limits,
     links::Steer,
-    support::{paths::DownReason, token_bucket::Bucket},
+    support::{
+        invariants::{Check, Invariants},
+        paths::DownReason,
+        token_bucket::Bucket,
+    },
     time::Instant,
 };
 

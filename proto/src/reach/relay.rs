@@ -13,9 +13,8 @@ use super::{
 };
 use crate::{
     ids::{ChannelId, PeerId, Side},
-    invariants::Check,
     limits,
-    support::token_bucket::Bucket,
+    support::{invariants::Check, token_bucket::Bucket},
     time::Instant,
     wire::{CloseCode, Frame},
 };

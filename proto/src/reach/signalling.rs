@@ -9,9 +9,11 @@ use serde::Serialize;
 use super::{context::Cx, events::Output, frames};
 use crate::{
     ids::{ChannelId, LinkId, PeerId},
-    invariants::{Check, Invariants},
     limits,
-    support::resources::Resources,
+    support::{
+        invariants::{Check, Invariants},
+        resources::Resources,
+    },
     wire::{self, CloseCode, Frame, FrameReader, Head, Protocol, header},
 };
 

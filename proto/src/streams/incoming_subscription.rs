@@ -14,8 +14,8 @@ use super::{
 use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, StreamId, SubscriptionId},
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     wire::{FrameReader, Head},
 };
 

@@ -5,7 +5,7 @@ use super::{
     consumer::Consumer,
     context::{Route, Timer},
 };
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for StreamsCore {
     fn check_invariants(&self, check: &Check) {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::item;
 use crate::{
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
     time::Instant,
 };
 

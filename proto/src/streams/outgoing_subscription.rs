@@ -15,8 +15,8 @@ use super::{
 use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, PeerId},
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     time::Instant,
     wire::{FrameReader, Head},
 };

@@ -7,9 +7,11 @@ use bytes::Bytes;
 
 use super::frames::{self, Credit, Notice, Resize, Settle, Violation};
 use crate::{
-    invariants::{Check, Invariants},
     limits,
-    support::meter::Meter,
+    support::{
+        invariants::{Check, Invariants},
+        meter::Meter,
+    },
     time::Instant,
     wire::Head,
 };

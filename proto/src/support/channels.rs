@@ -20,8 +20,10 @@ use bytes::Bytes;
 
 use crate::{
     ids::{ChannelId, PeerId},
-    invariants::{Check, Invariants},
-    support::paths::DownReason,
+    support::{
+        invariants::{Check, Invariants},
+        paths::DownReason,
+    },
     time::{Instant, TimerQueue},
     wire::{Frame, FrameError, FrameReader},
 };

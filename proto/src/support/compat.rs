@@ -115,8 +115,8 @@ macro_rules! released_core {
             }
         }
 
-        impl $crate::invariants::Invariants for $name {
-            fn check_invariants(&self, check: &$crate::invariants::Check) {
+        impl $crate::support::invariants::Invariants for $name {
+            fn check_invariants(&self, check: &$crate::support::invariants::Check) {
                 self.core().check_invariants(check);
             }
         }

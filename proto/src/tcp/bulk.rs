@@ -39,7 +39,7 @@ pub use self::{
 use self::{frames::Message, receiver::Receiver, sender::Sender};
 use crate::{
     core::{Core, Outbox},
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
     time::{Instant, earliest},
     wire::FrameReader,
 };

@@ -3,7 +3,7 @@
 use super::Expiry;
 use crate::{
     collections::{Lease, Table},
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
 };
 
 impl Expiry {

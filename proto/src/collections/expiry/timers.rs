@@ -15,8 +15,8 @@ use super::{
 use crate::{
     collections::{Blob, Lease, Leased, Table},
     groups::Index,
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     time::{Instant, earliest},
 };
 

@@ -1,7 +1,7 @@
 //! The invariants of a [`Queue`]: jobs, workers and leases agree with each other.
 
 use super::{Queue, jobs::State};
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for Queue {
     fn check_invariants(&self, check: &Check) {

@@ -17,7 +17,7 @@ use crate::{
         btree::{BulkLoader, Tree, drain::Drain},
         checksum::{Checksum, hash},
     },
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
     time::UnixMillis,
 };
 

@@ -239,7 +239,7 @@ fn random_gated_command(rng: &mut Rng, receipts: &[Receipt]) -> Command {
 /// QUE-23, QUE-24: the gated state survives snapshots, and no job dies before its `Start`.
 #[test]
 fn random_gated_commands_kill_only_started_jobs() {
-    use crate::invariants::{Check, Invariants as _};
+    use crate::support::invariants::{Check, Invariants as _};
 
     let mut dead_letters = 0;
     for seed in 0..size::pick(8, 60) {

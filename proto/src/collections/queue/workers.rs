@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{WorkerId, jobs::words};
 use crate::{
     collections::{Session, checksum::Checksum},
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
 };
 
 /// The workers of a queue.

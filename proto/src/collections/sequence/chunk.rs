@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use core::ops::Range;
 
 use super::super::{Blob, checksum::hash};
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 /// The base of the polynomial checksum: the hash of the value at index `i` is multiplied by
 /// `BASE^i`.

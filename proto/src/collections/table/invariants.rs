@@ -3,7 +3,7 @@
 use super::Table;
 use crate::{
     collections::{Lease, checksum::Checksum},
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
     wire,
 };
 

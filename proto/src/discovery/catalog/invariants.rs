@@ -2,8 +2,8 @@
 
 use super::{Catalog, Stored, digest::weigh_local};
 use crate::{
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
 };
 
 /// The cost of hashing a record, in visits.

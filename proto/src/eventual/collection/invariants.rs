@@ -4,7 +4,7 @@ use super::{Collection, Phase};
 use crate::{
     eventual::context::Shared,
     ids::{ChannelId, GroupId, PeerId},
-    invariants::{Check, Invariants},
+    support::invariants::{Check, Invariants},
 };
 
 impl Collection {

@@ -1,7 +1,7 @@
 //! The invariants of the CRDT: its index of live dots agrees with its entries.
 
 use super::State;
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for State {
     fn check_invariants(&self, check: &Check) {

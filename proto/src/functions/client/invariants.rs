@@ -6,8 +6,8 @@ use super::Client;
 use crate::{
     functions::context::{Shared, Timer},
     ids::{CallId, CallerId},
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
 };
 
 impl Client {

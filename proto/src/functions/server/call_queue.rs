@@ -5,8 +5,8 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use super::Incoming;
 use crate::{
     ids::{ChannelId, FunctionId},
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     time::Instant,
 };
 

@@ -6,8 +6,8 @@ use super::Server;
 use crate::{
     functions::context::{Shared, Timer},
     ids::{ChannelId, InvocationId},
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
 };
 
 impl Server {

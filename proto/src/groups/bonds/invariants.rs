@@ -4,8 +4,8 @@ use super::Bonds;
 use crate::{
     groups::context::{Shared, Timer},
     ids::{ChannelId, PeerId},
-    invariants::Check,
     limits,
+    support::invariants::Check,
 };
 
 impl Bonds {

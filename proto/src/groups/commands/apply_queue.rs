@@ -4,9 +4,9 @@ use alloc::collections::VecDeque;
 
 use crate::{
     groups::{Index, events::cost},
-    invariants::{Check, Invariants},
     limits,
     raft::{LogIndex, Run, Snapshot},
+    support::invariants::{Check, Invariants},
 };
 
 /// Tracks how much of the log has been dispatched to the state machine. Later committed entries

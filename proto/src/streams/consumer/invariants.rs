@@ -3,11 +3,11 @@
 use super::Consumer;
 use crate::{
     ids::{ChannelId, PeerId},
-    invariants::{Check, Invariants},
     streams::{
         context::{Route, Shared, Timer},
         incoming_subscription::Phase,
     },
+    support::invariants::{Check, Invariants},
 };
 
 impl Consumer {

@@ -1,7 +1,7 @@
 //! The invariants of a consumer group.
 
 use super::ConsumerGroup;
-use crate::invariants::{Check, Invariants};
+use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for ConsumerGroup {
     fn check_invariants(&self, check: &Check) {

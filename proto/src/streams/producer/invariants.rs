@@ -3,8 +3,8 @@
 use super::Producer;
 use crate::{
     ids::{ChannelId, PeerId, SubscriptionId},
-    invariants::{Check, Invariants},
     streams::context::{Route, Shared, Timer},
+    support::invariants::{Check, Invariants},
 };
 
 impl Producer {

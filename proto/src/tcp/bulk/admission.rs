@@ -9,9 +9,9 @@ use core::net::IpAddr;
 use crate::{
     core::{Core, Outbox},
     ids::LinkId,
-    invariants::{Check, Invariants},
     limits,
     reach::Route,
+    support::invariants::{Check, Invariants},
     time::Instant,
 };
 

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     core::Outbox,
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     time::Instant,
 };
 

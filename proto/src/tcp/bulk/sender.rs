@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::{Operation, Position, Reason, Record, Violation, frames::Message};
 use crate::{
     core::Outbox,
-    invariants::{Check, Invariants},
     limits,
+    support::invariants::{Check, Invariants},
     time::{Instant, earliest},
 };
 
