@@ -73,9 +73,9 @@ use crate::{
     core::{Core, Outbox},
     ids::ChannelId,
     limits,
-    refusals::Refusal,
     support::{
         channels::{ChannelEvent, ChannelTable, Opened},
+        refusals::Refusal,
         resources::Resources,
     },
     time::{Instant, earliest},

@@ -145,9 +145,8 @@ use crate::{
     core::{Core, Outbox},
     ids::{ChannelId, GroupId, PeerId},
     limits, raft,
-    refusals::By,
     rng::Rng,
-    support::{channels::Opened, resources::Resources},
+    support::{channels::Opened, refusals::By, resources::Resources},
     time::{Instant, earliest},
     wire::CloseCode,
 };

@@ -62,7 +62,6 @@ pub mod node;
 mod preference;
 pub mod raft;
 pub mod reach;
-pub mod refusals;
 pub mod rng;
 pub mod streams;
 mod support;
@@ -84,6 +83,7 @@ pub use self::{
             Abbreviated, FmtItem, FmtIter, PlainFmt, Pretty, PrettyFmtExt, Redacted,
             RedactedFmtExt, Short, ShortFmt, ShortFmtExt,
         },
+        refusals,
         resources::Resources,
     },
 };

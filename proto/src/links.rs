@@ -109,9 +109,11 @@ use crate::{
     discovery::{self, SignedPeerEntry},
     ids::{ChannelId, LinkId, NetworkId, PeerId, Side},
     limits,
-    refusals::{By, Refusals},
     rng::Rng,
-    support::resources::Resources,
+    support::{
+        refusals::{By, Refusals},
+        resources::Resources,
+    },
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader},
 };

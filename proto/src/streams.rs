@@ -121,9 +121,8 @@ use crate::{
     discovery::SignedPeerEntry,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId},
     limits,
-    refusals::By,
     rng::Rng,
-    support::{channels::Opened, paths::DownReason, resources::Resources},
+    support::{channels::Opened, paths::DownReason, refusals::By, resources::Resources},
     time::{Instant, earliest},
     wire::CloseCode,
 };

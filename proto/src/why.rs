@@ -10,9 +10,8 @@ use crate::{
     discovery::rejection::Refused,
     ids::{FunctionId, GroupId, PeerId, StreamId},
     limits,
-    refusals::Refusal,
     streams::type_mismatch::Difference,
-    support::paths::DialError,
+    support::{paths::DialError, refusals::Refusal},
 };
 
 /// A diagnostic query about the streams, functions and groups with a given name.

@@ -144,7 +144,7 @@ impl Intake {
         if !told {
             tracing::info!(%peer, "ignoring this peer: {refused}");
         }
-        crate::refusals::remember(&mut self.refused, peer, refused, now);
+        crate::support::refusals::remember(&mut self.refused, peer, refused, now);
     }
 
     fn on_refused(

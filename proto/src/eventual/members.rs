@@ -11,7 +11,7 @@ use crate::{
     discovery::Abilities,
     ids::PeerId,
     limits,
-    refusals::Refusal,
+    support::refusals::Refusal,
     time::{Backoff, Instant, earliest},
     wire::CloseCode,
 };

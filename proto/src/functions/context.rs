@@ -11,8 +11,10 @@ use crate::{
     core::Outbox,
     discovery::{Abilities, PeerEntry},
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
-    refusals::{By, Refusals},
-    support::resources::Resources,
+    support::{
+        refusals::{By, Refusals},
+        resources::Resources,
+    },
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader, Head, Protocol, header},
 };

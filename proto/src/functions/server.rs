@@ -22,7 +22,7 @@ use crate::{
     discovery::{Abilities, PeerEntry},
     ids::{ChannelId, FunctionId, InvocationId, PeerId},
     limits,
-    refusals::By,
+    support::refusals::By,
     time::Instant,
     wire::CloseCode,
 };

@@ -48,7 +48,7 @@ use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, GroupId, PeerId},
     limits,
-    refusals::By,
+    support::refusals::By,
     time::Instant,
     wire::{self, CloseCode, FrameReader},
 };

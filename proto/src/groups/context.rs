@@ -16,9 +16,13 @@ use crate::{
     discovery::Abilities,
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
-    refusals::{By, Refusals},
     rng::Rng,
-    support::{by_peer::ByPeer, channels::ChannelTable, resources::Resources},
+    support::{
+        by_peer::ByPeer,
+        channels::ChannelTable,
+        refusals::{By, Refusals},
+        resources::Resources,
+    },
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };

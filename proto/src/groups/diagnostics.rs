@@ -7,7 +7,7 @@ use crate::{
     ids::{ChannelId, GroupId, PeerId},
     inspect,
     links::DownReason,
-    refusals::By,
+    support::refusals::By,
     time::Instant,
     why::{Findings, Question, Reason, Topic, What},
 };

@@ -7,8 +7,7 @@ use super::{Cursor, Index, InvalidTiming, MissingSeeds, SetAside, StoreFault};
 use crate::{
     ids::PeerId,
     raft::{Lag, Lineage, Role, Seat, Term},
-    refusals::Refusal,
-    support::address::TCP_PREFIX,
+    support::{address::TCP_PREFIX, refusals::Refusal},
 };
 
 /// One member in a group's [`Status`].

@@ -1,6 +1,6 @@
 //! The reasons for which commands are rejected.
 
-use crate::refusals::Refusal;
+use crate::support::refusals::Refusal;
 
 /// The reason why a command was rejected. Nothing changed, and it will not be applied later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]

@@ -2,7 +2,7 @@
 //! `recover` while those peers are running.
 
 use super::{Blocked, bonds::Bonds, cluster::ClusterState, config::GroupConfig, context::Cx};
-use crate::{ids::PeerId, refusals::Refusal};
+use crate::{ids::PeerId, support::refusals::Refusal};
 
 /// The state in which the cause is looked for.
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     ids::PeerId,
     raft::{Founders, Lag, LogIndex, Membership, RaftCore, Role, Seat, Term, Voters},
-    refusals::{By, Refusal},
+    support::refusals::{By, Refusal},
     time::Instant,
 };
 

@@ -11,7 +11,7 @@ use crate::{
     discovery::rejection::Refused,
     groups::Blocked,
     ids::PeerId,
-    refusals::By,
+    support::refusals::By,
     tickets,
     why::{Finding, Reason},
     wire::CloseCode,

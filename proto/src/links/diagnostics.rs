@@ -9,7 +9,7 @@ use crate::{
     ids::PeerId,
     inspect::Obstacle,
     limits,
-    refusals::{By, Refusal, remember},
+    support::refusals::{By, Refusal, remember},
     time::Instant,
     why::{Finding, Findings, Reason},
     wire::CloseCode,

@@ -33,8 +33,7 @@ use crate::{
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
     preference::Selection,
-    refusals::By,
-    support::paths::DownReason,
+    support::{paths::DownReason, refusals::By},
     wire::{CloseCode, FrameReader},
 };
 

@@ -18,9 +18,13 @@ use crate::{
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
     preference::Selection,
-    refusals::{By, Refusals},
     rng::Rng,
-    support::{by_peer::ByPeer, channels::ChannelTable, resources::Resources},
+    support::{
+        by_peer::ByPeer,
+        channels::ChannelTable,
+        refusals::{By, Refusals},
+        resources::Resources,
+    },
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };

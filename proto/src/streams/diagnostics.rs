@@ -11,7 +11,7 @@ use crate::{
     discovery::PeerEntry,
     ids::{PeerId, ProducerId, StreamId},
     inspect::{self, JobQueue, Role},
-    refusals::By,
+    support::refusals::By,
     time::Instant,
     why::{Finding, Findings, Question, Reason, Topic, What},
 };

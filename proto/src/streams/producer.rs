@@ -32,8 +32,7 @@ use crate::{
     authorization::{Requirements, Stage},
     discovery::PeerEntry,
     ids::{ChannelId, ProducerId, SubscriptionId},
-    refusals::By,
-    support::paths::DownReason,
+    support::{paths::DownReason, refusals::By},
     trace::SpanTable,
     wire::{CloseCode, FrameReader},
 };

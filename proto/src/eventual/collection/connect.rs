@@ -14,8 +14,11 @@ use crate::{
     },
     ids::{ChannelId, GroupId, PeerId},
     limits,
-    refusals::{By, Refusal},
-    support::{fmt::Short, paths::DownReason},
+    support::{
+        fmt::Short,
+        paths::DownReason,
+        refusals::{By, Refusal},
+    },
     time::earliest,
     wire::CloseCode,
 };

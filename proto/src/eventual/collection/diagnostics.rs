@@ -12,7 +12,7 @@ use crate::{
     ids::{GroupId, PeerId},
     inspect::{self, Cause, Obstacle, Partner},
     limits,
-    refusals::{By, Refusal},
+    support::refusals::{By, Refusal},
     why::{Findings, Reason, Topic, What},
     wire::CloseCode,
 };

@@ -9,7 +9,7 @@ use crate::{
         health::Outcome,
     },
     ids::{CallerId, PeerId},
-    refusals::{By, Refusal},
+    support::refusals::{By, Refusal},
     wire::CloseCode,
 };
 

@@ -14,7 +14,7 @@ use crate::{
         rpc_channel::RpcChannel,
     },
     ids::{CallId, ChannelId, PeerId},
-    refusals::{By, Refusal},
+    support::refusals::{By, Refusal},
     wire::CloseCode,
 };
 

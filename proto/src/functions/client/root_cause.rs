@@ -3,7 +3,7 @@
 use crate::{
     authorization::Stage,
     functions::{context::Cx, handlers::Caller},
-    refusals::{By, Refusal},
+    support::refusals::{By, Refusal},
 };
 
 /// Returns the refusal that keeps a caller from its handlers, if there is one.

@@ -14,7 +14,7 @@ use crate::{
         context::{Cx, Direction, LOOPBACK},
     },
     ids::{ChannelId, FunctionId, PeerId},
-    refusals::By,
+    support::refusals::By,
     wire::CloseCode,
 };
 

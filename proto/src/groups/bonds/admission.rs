@@ -11,7 +11,7 @@ use crate::{
         context::{Cx, Timer},
     },
     ids::{GroupId, PeerId},
-    refusals::{self, By},
+    support::refusals::{self, By},
     tickets::{Refusal, TicketValidator, judge_all},
     wire::CloseCode,
 };

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use super::Consumer;
 use crate::{
     ids::{PeerId, SubscriptionId},
-    refusals::By,
     streams::{
         Change, Claim, ConsumerConfig, EndReason, JobStatus, JobUpdate, Jobs, Report,
         context::{Cx, Direction, Timer},
@@ -15,6 +14,7 @@ use crate::{
         incoming_subscription::{Incoming, Phase},
         item,
     },
+    support::refusals::By,
     wire::{CloseCode, Head},
 };
 
