@@ -26,6 +26,8 @@
 //! 12. Optional parts: [`books`] (peer lookup in a DHT), [`gateway`] (port mapping), [`trace`]
 //!     (distributed tracing), and [`inspect`] and [`why`] (diagnostics).
 //!
+//! The folder `support` has the small building blocks that several cores use.
+//!
 //! To run or benchmark one core, read `docs/guides/cores.md` in the repository.
 //! To run a node in a loop of your own, read `docs/guides/write-your-own-driver.md` and
 //! `examples/custom_driver.rs` in the repository.
