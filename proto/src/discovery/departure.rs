@@ -37,7 +37,8 @@ impl Departure {
     pub(super) fn handle(&mut self, event: Input, cx: &mut Cx<'_>) {
         match event {
             Input::Timeout => {
-                if cx.timers.pop_due(cx.now.mono) == Some(Timer::Leave) {
+                let due = cx.timers.pop_due(cx.now.mono);
+                if due == Some(Timer::Leave) {
                     self.end(cx);
                 }
             }
