@@ -115,6 +115,12 @@ fn streams_deliver_flush_and_return_items() {
         find!(pair.take(at), Output::CarriesJobs(_));
     }
     pair.send(1, Input::CloseConsumer(worker));
+
+    let (consumer, ranking) = (ConsumerId(3), Ranking::by_rtt());
+    pair.send(1, Input::Request(Request::Prefer { consumer, ranking, producers: 1 }));
+    pair.send(1, Input::OpenConsumer { consumer, config: ConsumerConfig::new(stream) }).wait(2);
+    find!(pair.take(1), Output::Measure(peer) if *peer == id("a"));
+    pair.send(1, Input::CloseConsumer(consumer));
     pair.send(0, Input::Disconnected { peer: id("b"), link: LINK });
     find!(pair.send(0, Input::CloseProducer(producer)).wait(60).take(0), Output::Finished(_));
 
@@ -147,6 +153,7 @@ fn functions_answer_a_call_and_drain() {
     let pong = Returned::Ok("pong".into());
     pair.send(0, Input::Request(Request::Answer { invocation, outcome: Ok(pong.clone()) }));
     find!(pair.take(1), Output::Report(Report::Answered { result: Ok(it), .. }) if *it == pong);
+    find!(pair.send(1, Input::Measure(id("a"))).take(1), Output::Measured(LINK, _));
 
     find!(pair.send(0, Input::Request(Request::Drain)).take(0), Output::Report(Report::Drained));
     pair.send(1, Input::Disconnected(id("a"), DownReason::Lost)).wait(1);
