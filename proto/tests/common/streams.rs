@@ -449,6 +449,9 @@ impl Bench {
             Output::Undelivered { items, data, .. } => {
                 assert_eq!(item::Items::new(data.clone()).count() as u32, *items);
             }
+            Output::CarriesJobs(channel) => {
+                assert!(self.channels.contains_key(channel), "INV-STR-3: {channel:?} is open");
+            }
             Output::Finished(_) | Output::Count(_) => {}
             other => panic!("unexpected {other:?}"),
         }
