@@ -159,8 +159,8 @@ fn grp_64_a_restart_without_quorum_applies_what_was_committed() {
     cluster.execute(leader);
     cluster.run(SECOND);
     let reports = cluster.hosts[leader].reports.drain(..);
-    let commits = reports.filter(|report| matches!(report, Report::Committed { .. }));
-    let Some(Report::Committed { group, point }) = commits.last() else {
+    let last = reports.rev().find(|report| matches!(report, Report::Committed { .. }));
+    let Some(Report::Committed { group, point }) = last else {
         panic!("no commit point was reported");
     };
     cluster.restart_all([leader]);
