@@ -200,13 +200,20 @@ fn a_reader_of_an_empty_log_outlasts_disk_errors() {
     let mut nodes = modelled(1);
     let hosts = [(); 3].map(|()| nodes.add_node(Role::Server, |builder| builder.with_founders(3)));
     let logs = hosts.map(|host| Log::<u32>::new(&nodes.start(host), "events"));
-    nodes.wait(logs[0].admin().redundant());
-    nodes.wait(retry_sync(|| logs[2].sync()));
-    let mut entries = logs[2].read_after(None);
-    nodes.world().inject(Fault::Disk(hosts[2], DiskFault::Fail(DiskError::Io)));
-    let offset = nodes.wait(logs[0].append(7)).expect("committed");
-    nodes.wait_until(|| matches!(logs[2].admin().status().blocked, Some(Blocked::StoreFailed(_))));
-    nodes.assert_pending(Duration::from_secs(1), entries.next());
-    nodes.world().inject(Fault::Disk(hosts[2], DiskFault::Mend));
+    for log in &logs {
+        nodes.wait(retry_sync(|| log.sync()));
+    }
+    let leader = logs[0].admin().status().leader;
+    let follower = hosts.iter().position(|host| Some(nodes.start(*host).local().id()) != leader);
+    let follower = follower.expect("a follower");
+    let (host, log) = (hosts[follower], &logs[follower]);
+    let mut entries = log.read_after(None);
+    nodes.world().inject(Fault::Disk(host, DiskFault::Fail(DiskError::Io)));
+    let append = nodes.spawn(logs[(follower + 1) % 3].append(7));
+    nodes.wait_until(|| matches!(log.admin().status().blocked, Some(Blocked::StoreFailed(_))));
+    assert!(log.is_empty());
+    nodes.assert_pending(Duration::from_millis(100), entries.next());
+    nodes.world().inject(Fault::Disk(host, DiskFault::Mend));
+    let offset = nodes.wait(append).expect("committed");
     assert_eq!(nodes.wait(entries.next()), Some(Ok((offset, 7))));
 }
