@@ -348,7 +348,9 @@ impl Bench {
 
     /// Formats a step's actions, followed by the core's pending reports.
     fn all_shown(&mut self, actions: &[Output]) -> Vec<String> {
-        let mut lines: Vec<_> = actions.iter().map(|action| self.show(action)).collect();
+        // That output only concerns the choice of a link, which transcripts of streams leave out.
+        let actions = actions.iter().filter(|action| !matches!(action, Output::CarriesJobs(_)));
+        let mut lines: Vec<_> = actions.map(|action| self.show(action)).collect();
         lines.extend(self.reports.drain(..).map(show_report));
         lines
     }
