@@ -8,7 +8,7 @@ use mosaik_proto::{discovery::Abilities, groups::Rejection};
 
 use crate::{
     Admin, Error, OperatorError, SyncError, When, content::Content, handle::Handle,
-    write::WriteFuture,
+    store_machine::StoreMachine, write::WriteFuture,
 };
 
 /// The time between two attempts to create a collection while the other members start.
@@ -60,11 +60,12 @@ impl<C: Content> Handle<C> {
     /// QUE-20: commits the command that `open` returns, unless the store has the collection. The
     /// command must be idempotent, and leave the digest permanently nonzero.
     pub(crate) async fn create(&self, open: impl Fn(&str) -> C::Command) -> Result<(), OpenError> {
-        let Some((_, binding)) = self.store() else { return Ok(()) };
+        let Some((store, binding)) = self.store() else { return Ok(()) };
         let creation = Creation {
             admin: self.admin(),
             when: self.when(),
-            abilities: Abilities::QUEUES,
+            // A store with the job rules admits no older member, so none has to be reachable.
+            abilities: (!store.read(StoreMachine::has_sessions)).then_some(Abilities::QUEUES),
             exists: || binding.has_data(),
             write: || self.write((), Ok(open(&binding.reported_name()))),
         };
@@ -76,7 +77,8 @@ impl<C: Content> Handle<C> {
 pub(crate) struct Creation<'a, E, W> {
     pub(crate) admin: Admin,
     pub(crate) when: &'a When,
-    pub(crate) abilities: Abilities,
+    /// What the members have to be checked for.
+    pub(crate) abilities: Option<Abilities>,
     /// Returns true if the local replica has the effect of the write.
     pub(crate) exists: E,
     pub(crate) write: W,
@@ -114,7 +116,9 @@ impl<E: Fn() -> bool, W: Fn() -> WriteFuture<()>> Creation<'_, E, W> {
             return Ok(());
         }
         synced.map_err(OpenError::Unavailable)?;
-        self.admin.check_abilities(self.abilities).await.map_err(OpenError::Members)?;
+        if let Some(abilities) = self.abilities {
+            self.admin.check_abilities(abilities).await.map_err(OpenError::Members)?;
+        }
         (self.write)().await.map(drop).map_err(OpenError::Write)
     }
 

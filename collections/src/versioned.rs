@@ -10,7 +10,7 @@ use crate::{
     content::map::Entries,
     handle::Handle,
     key::{EncodeError, encode_key, encode_value},
-    store_machine,
+    store_machine::{self, StoreMachine},
 };
 
 /// A value of a map with the version of its entry.
@@ -69,7 +69,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// cannot join the map, or the store that contains it.
     ///
     /// # Errors
-    /// [`VersionError::Members`] while such a node is a member, or a voter is unreachable.
+    /// [`VersionError::Members`] while such a node is a member, or a voter is unreachable. That
+    /// cannot happen in a store after [`enable_sessions`](crate::Store::enable_sessions).
     ///
     /// ```no_run
     /// # async fn add(cents: &mosaik_collections::Map<u32, u64>) -> Result<(), Box<dyn std::error::Error>> {
@@ -91,7 +92,10 @@ impl<K: Key, V: Value> Map<K, V, true> {
         if self.0.has_versions() {
             return Ok(());
         }
-        self.admin().check_upgraded().await.map_err(VersionError::Members)?;
+        // A store with the job rules admits no older member, so none has to be reachable.
+        if !self.0.store().is_some_and(|(store, _)| store.read(StoreMachine::has_sessions)) {
+            self.admin().check_upgraded().await.map_err(VersionError::Members)?;
+        }
         self.0.enable_versions().await.map_err(VersionError::Write)
     }
 

@@ -62,7 +62,7 @@ impl<T: Value> Queue<T, true> {
             let creation = Creation {
                 admin: queue.admin(),
                 when: queue.when(),
-                abilities: Abilities::SESSIONS,
+                abilities: Some(Abilities::SESSIONS),
                 exists: || queue.has_sessions(),
                 write: || queue.write((), Ok(Command::EnableSessions)),
             };
@@ -76,22 +76,24 @@ async fn enable_in_store(store: Group<StoreMachine>) -> Result<(), OpenError> {
     let creation = Creation {
         admin: store.admin(),
         when: &When::new(store.when()),
-        abilities: Abilities::SESSIONS,
-        exists: || has_sessions(&store),
+        abilities: Some(Abilities::SESSIONS),
+        exists: || store.read(StoreMachine::has_sessions),
         write: || execute(&store, (), command(), WriteOptions::default()),
     };
     creation.run().await
 }
 
-fn has_sessions(store: &Group<StoreMachine>) -> bool {
-    store.read(|machine| machine.has_data(&Part::SESSIONS))
+impl StoreMachine {
+    pub(crate) fn has_sessions(&self) -> bool {
+        self.has_data(&Part::SESSIONS)
+    }
 }
 
 impl<T: Value> Handle<Jobs<T>> {
     /// Returns true if the local replica has passed the gate, so that gated commands may be sent.
     pub(super) fn has_sessions(&self) -> bool {
         match self.store() {
-            Some((store, _)) => has_sessions(store),
+            Some((store, _)) => store.read(StoreMachine::has_sessions),
             None => self.read(|jobs| jobs.queue.is_gated()),
         }
     }
