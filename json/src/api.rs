@@ -1,38 +1,34 @@
 //! [`Api`], the list of the handles that a service exposes.
 
+mod keeper;
+mod publisher;
+
 use std::{
-    any::Any,
     collections::BTreeSet,
     fmt,
-    future::ready,
     sync::{Arc, Mutex},
 };
 
 use futures::{
     FutureExt, StreamExt,
     channel::{mpsc, oneshot},
+    future::{OptionFuture, join},
 };
+use mosaik_collections::Store;
 use mosaik_driver::{
-    Datum, Network,
-    functions::{
-        CallContext,
-        handler::{Builder, BuilderError},
-    },
-    streams::consumer::Consumer,
+    Datum, Network, functions::handler::BuilderError, streams::consumer::Consumer,
 };
 use mosaik_proto::tickets::Zone;
 use serde::{Serialize, de::DeserializeOwned};
 
+use self::{keeper::Keeper, publisher::Publisher};
 use crate::{
     audience::Audience,
     clock::{Clock, before},
-    resource::{Context, Resource},
-    server::{OPEN_STREAMS, Server},
-    wire::{self, Description, Function, LISTINGS},
+    resource::{Context, Resource, names::Names},
+    server::OPEN_STREAMS,
+    wire::{self, MAX_NAMES, NAMES},
 };
-
-/// The names of one `Api`. Each needs up to three of the 1,024 functions that a node can advertise.
-const NAMES: usize = 256;
 
 /// Serves collections, streams and functions as JSON. See the [crate's example](crate).
 ///
@@ -47,8 +43,10 @@ pub struct Api {
     network: Network,
     readers: Audience,
     writers: Audience,
+    creators: Audience,
     zone: Option<Zone>,
     resources: Vec<(String, Resource)>,
+    store: Option<Store>,
 }
 
 /// Why an [`Api`] cannot be served. None of its names is served then.
@@ -56,10 +54,7 @@ pub struct Api {
 #[non_exhaustive]
 pub enum ServeError {
     /// A name is not [valid](crate::is_valid_name).
-    #[error(
-        "{0:?} is not a valid name: use 1 to 128 ASCII letters, digits, `_`, `-`, `.` or `:`, and \
-         start with a letter, a digit or `_`"
-    )]
+    #[error("{0:?} is not a valid name: {rule}", rule = wire::NAME_RULE)]
     InvalidName(String),
     /// This node serves the name already, in this `Api` or in another.
     #[error("this node serves the name `{0}` twice; give each handle its own name")]
@@ -69,9 +64,6 @@ pub enum ServeError {
     TooMany(String),
 }
 
-/// A function that is served until this is dropped.
-type Served = Box<dyn Any + Send>;
-
 impl Api {
     /// Creates an `Api` without names and without audiences.
     pub fn new(network: &Network) -> Self {
@@ -79,8 +71,10 @@ impl Api {
             network: network.clone(),
             readers: Audience::nobody(),
             writers: Audience::nobody(),
+            creators: Audience::nobody(),
             zone: None,
             resources: Vec::new(),
+            store: None,
         }
     }
 
@@ -94,6 +88,13 @@ impl Api {
     /// conditions, `pop`, `take` and `add` reveal data too.
     pub fn writers(mut self, audience: Audience) -> Self {
         self.writers = audience;
+        self
+    }
+
+    /// Sets who may create names in the [store](Self::with_store), and drop them with their data.
+    /// It includes neither reads nor writes.
+    pub fn creators(mut self, audience: Audience) -> Self {
+        self.creators = audience;
         self
     }
 
@@ -127,6 +128,32 @@ impl Api {
         self.with(name, Resource::tail(consumer))
     }
 
+    /// Also serves the names that the [creators](Self::creators) [create](crate::Client::create) in
+    /// this store at run time. `mosaik serve` is such an `Api`, on the store `data`.
+    ///
+    /// A name is the store's `Map<String, Document>`, `Queue<Document>`, `Log<Document>` or `Lock` of
+    /// that name, or the stream of [`Document`](crate::Document)s with the id `mosaik.json/topic/NAME`.
+    /// A network, or each of its zones, can have one such store.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// use mosaik::{collections::Store, json::{Api, Audience}};
+    ///
+    /// # fn example(network: &mosaik::Network, operator: mosaik::PeerId) -> Result<(), Box<dyn std::error::Error>> {
+    /// let api = Api::new(network)
+    ///     .readers(Audience::anybody())
+    ///     .writers(Audience::anybody())
+    ///     .creators(Audience::only(operator))
+    ///     .with_store(&Store::new(network, "data"));
+    /// tokio::spawn(api.serve()?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn with_store(mut self, store: &Store) -> Self {
+        self.store = Some(store.clone());
+        self
+    }
+
     /// Starts serving, and returns a future that any runtime can run. It resolves when the node has
     /// stopped. The collections need not be online yet.
     ///
@@ -137,42 +164,49 @@ impl Api {
     ///
     /// # Errors
     /// [`ServeError`] if a name is invalid or used twice, or there are too many.
-    pub fn serve(mut self) -> Result<impl Future<Output = ()> + Send + 'static, ServeError> {
+    pub fn serve(self) -> Result<impl Future<Output = ()> + Send + 'static, ServeError> {
         self.check_names()?;
+        let Self { network, readers, writers, creators, zone, resources, store } = self;
+        let is_open = (writers.is_anybody() || creators.is_anybody()) && zone.is_none();
         let (stop, stopping) = oneshot::channel();
         let (tasks, spawned) = mpsc::channel(OPEN_STREAMS);
         let tasks = Arc::new(Mutex::new(tasks));
-        let clock = Clock::new(self.network.local());
-        let context = Context { clock, stopping: stopping.shared(), tasks };
-        let streams = Arc::default();
-        let mut servers = Vec::new();
+        let clock = Clock::new(network.local());
+        let publisher = Publisher {
+            node: network.local().id(),
+            functions: network.functions().clone(),
+            readers,
+            writers,
+            creators,
+            zone: zone.clone(),
+            context: Context { clock, stopping: stopping.shared(), tasks },
+            streams: Arc::default(),
+            table: Arc::default(),
+        };
+        let fixed = resources.iter().map(|(name, _)| name.clone()).collect();
         let mut served = Vec::new();
-        for (name, resource) in std::mem::take(&mut self.resources) {
-            let node = self.network.local().id();
-            let streams = Arc::clone(&streams);
-            let server =
-                Arc::new(Server { node, name, resource, context: context.clone(), streams });
-            self.serve_name(&server, &mut served).map_err(|error| match error {
-                BuilderError::AlreadyExists => ServeError::DuplicateName(server.name.clone()),
-                error => ServeError::TooMany(error.to_string()),
-            })?;
-            servers.push(server);
+        for (name, resource) in resources {
+            served.push(publisher.publish(&name, resource).map_err(|why| not_served(&name, &why))?);
         }
-        served.push(self.serve_listing(&servers)?);
-        let Self { network, writers, zone, .. } = self;
+        let listing = publisher.serve_listing().map_err(ServeError::TooMany)?;
+        let keeper =
+            store.map(|store| Keeper::new(Names::new(&network, store, zone, fixed), publisher));
+        let mut keeper = keeper.transpose().map_err(|why| not_served(NAMES, &why))?;
+        let tasks = spawned.for_each_concurrent(None, |task| task).boxed();
         Ok(async move {
             let mut catalog = network.discovery().catalog_watch();
             let closed = network.closed();
-            if writers.is_anybody() && zone.is_none() {
+            if is_open {
                 warn_if_open(&network).await;
             }
             // Like other handles, this one does not keep the node running.
             drop(network);
             let running = async { while catalog.changed().await.is_ok() {} };
-            before(running, spawned.for_each_concurrent(None, |task| task)).await;
+            before(running, join(tasks, OptionFuture::from(keeper.as_mut().map(Keeper::run))))
+                .await;
             drop(stop);
             closed.await;
-            drop(served);
+            drop((served, listing, keeper));
         })
     }
 
@@ -186,62 +220,10 @@ impl Api {
                 return Err(ServeError::DuplicateName(name.clone()));
             }
         }
-        if self.resources.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len() > NAMES {
-            return Err(ServeError::TooMany(format!("an `Api` has at most {NAMES}")));
+        if self.resources.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len() > MAX_NAMES {
+            return Err(ServeError::TooMany(format!("an `Api` has at most {MAX_NAMES}")));
         }
         Ok(())
-    }
-
-    fn serve_name(
-        &self,
-        server: &Arc<Server>,
-        served: &mut Vec<Served>,
-    ) -> Result<(), BuilderError> {
-        let streams = [
-            (Function::Read, &self.readers, server.resource.read.is_some()),
-            (Function::Wait, &self.writers, server.resource.wait.is_some()),
-        ];
-        for (function, audience, _) in streams.into_iter().filter(|(.., is_served)| *is_served) {
-            let handler = audience.restrict(self.handler(function.of(&server.name)));
-            let server = Arc::clone(server);
-            let read = move |request, _| Arc::clone(&server).read(function, request);
-            served.push(Box::new(handler.serve_stream(read)?));
-        }
-        if server.resource.write.is_some() {
-            let handler = self.writers.restrict(self.handler(Function::Write.of(&server.name)));
-            let server = Arc::clone(server);
-            let write = move |upload, call: CallContext| {
-                Arc::clone(&server).write(upload, call.caller().id())
-            };
-            served.push(Box::new(handler.serve_upload(write)?));
-        }
-        Ok(())
-    }
-
-    /// Serves the first listing function that no other `Api` of this node has.
-    fn serve_listing(&self, servers: &[Arc<Server>]) -> Result<Served, ServeError> {
-        let servers: Arc<[_]> = servers.into();
-        for slot in 0..LISTINGS {
-            let servers = Arc::clone(&servers);
-            let audiences = [self.readers.clone(), self.writers.clone()];
-            let list = move |(): (), call: CallContext| {
-                let [reads, writes] = audiences.each_ref().map(|it| it.includes(call.caller()));
-                let names: Vec<_> =
-                    servers.iter().filter_map(|it| describe(it, reads, writes)).collect();
-                ready(serde_json::to_string(&names).map_err(drop))
-            };
-            match self.handler(wire::listing_name(slot)).serve(list) {
-                Ok(handler) => return Ok(Box::new(handler)),
-                Err(BuilderError::AlreadyExists) => {}
-                Err(error) => return Err(ServeError::TooMany(error.to_string())),
-            }
-        }
-        Err(ServeError::TooMany(format!("a node serves at most {LISTINGS} `Api`s")))
-    }
-
-    fn handler<Req: Datum, Res: Datum, E: Datum>(&self, name: String) -> Builder<'_, Req, Res, E> {
-        let handler = self.network.functions().handler().with_function_id(name);
-        self.zone.iter().fold(handler, Builder::in_zone)
     }
 }
 
@@ -250,25 +232,17 @@ impl fmt::Debug for Api {
         f.debug_struct("Api")
             .field("readers", &self.readers)
             .field("writers", &self.writers)
+            .field("creators", &self.creators)
             .field("resources", &self.resources)
             .finish_non_exhaustive()
     }
 }
 
-/// Describes a name for a caller that is in these audiences, unless it may do nothing (JSON-01).
-fn describe(server: &Server, reads: bool, writes: bool) -> Option<Description> {
-    let resource = &server.resource;
-    let reads = reads && resource.read.is_some();
-    let writes = writes && resource.write.is_some();
-    let permitted =
-        resource.kind.operations().iter().filter(|it| if it.writes { writes } else { reads });
-    (reads || writes).then(|| Description {
-        name: server.name.clone(),
-        kind: resource.kind,
-        rust_type: resource.rust_type.clone(),
-        operations: permitted.map(|operation| operation.name.into()).collect(),
-        nodes: vec![server.node],
-    })
+fn not_served(name: &str, error: &BuilderError) -> ServeError {
+    match error {
+        BuilderError::AlreadyExists => ServeError::DuplicateName(name.into()),
+        error => ServeError::TooMany(error.to_string()),
+    }
 }
 
 async fn warn_if_open(network: &Network) {

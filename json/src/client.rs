@@ -2,6 +2,7 @@
 
 mod lines;
 mod listing;
+mod names;
 mod router;
 
 use std::{

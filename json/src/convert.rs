@@ -9,6 +9,7 @@ use serde::{
 use serde_ignored::Path;
 
 use crate::{
+    document::Document,
     error::{Error, ErrorKind, Result, escape, is_unsafe},
     finite::Finite,
 };
@@ -18,6 +19,9 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     text: &str,
     at: impl Fn() -> String,
 ) -> Result<T> {
+    if Document::is::<T>() {
+        return serde_json::from_str(text).map_err(|why| Error::invalid(&at(), why));
+    }
     let invalid = |error| invalid(at(), &error);
     if text.contains('{') {
         let mut json = serde_json::Deserializer::from_str(text);

@@ -32,6 +32,7 @@ mod audience;
 mod client;
 mod clock;
 mod convert;
+mod document;
 mod error;
 mod finite;
 mod operations;
@@ -44,8 +45,9 @@ pub use self::{
     api::{Api, ServeError},
     audience::Audience,
     client::{Client, Lines},
+    document::Document,
     error::{Error, ErrorKind},
     operations::{Argument, ArgumentType, Kind, Operation},
     resource::Resource,
-    wire::{Description, MAX_REQUEST_BYTES, is_valid_name},
+    wire::{Description, MAX_NAMES, MAX_REQUEST_BYTES, is_valid_name},
 };

@@ -43,6 +43,8 @@ pub enum Kind {
     Stream,
     /// A function.
     Function,
+    /// The list of the names that are [created at run time](crate::Api::with_store).
+    Names,
     /// A kind of a later version of mosaik.
     #[serde(other)]
     Other,
@@ -116,6 +118,7 @@ impl Kind {
         Self::EventualCounter,
         Self::Stream,
         Self::Function,
+        Self::Names,
     ];
 
     /// Returns the operations of a writer handle of this kind.
@@ -138,6 +141,7 @@ impl Kind {
             Self::EventualCounter => &[VALUE_GET, EVENTUAL_WATCH, ADD],
             Self::Stream => &[TAIL, PUB],
             Self::Function => &[CALL],
+            Self::Names => &[CREATE, DROP],
             Self::Other => &[],
         }
     }
@@ -265,4 +269,8 @@ operations! {
     TAIL = Stream tail() "Follows the items of the stream.";
     PUB = Write pub(value: Json, values: Values, dry_run: Bool) "Sends items, and waits until the consumers have them.";
     CALL = Write call(value: Json, once: String) "Calls the function.";
+
+    CREATE = Write create(name: String = required, kind: String = required)
+        "Creates a map, queue, log, lock or topic, unless it exists.";
+    DROP = Write drop(name: String = required) "Removes a name that was created, with all its data.";
 }

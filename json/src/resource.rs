@@ -3,6 +3,7 @@
 mod eventual;
 mod log;
 mod maps;
+pub(crate) mod names;
 mod queue;
 mod sequences;
 mod streams;

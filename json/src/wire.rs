@@ -12,6 +12,17 @@ use crate::{
 
 /// The maximum size of the arguments of one request, in bytes.
 pub const MAX_REQUEST_BYTES: usize = 8_000_000;
+/// The maximum number of names that a program lists in one [`Api`](crate::Api), and of those that
+/// are [created](crate::Client::create) in its store.
+// Each needs up to three of the 1,024 functions that a node can advertise.
+pub const MAX_NAMES: usize = 256;
+/// The name whose operations create and drop the others, and the cell that lists them.
+pub(crate) const NAMES: &str = "_names";
+/// The function that returns whether a name was created.
+pub(crate) const EXISTS: &str = "mosaik.json/exists";
+/// What [`is_valid_name`] accepts.
+pub(crate) const NAME_RULE: &str = "use 1 to 128 ASCII letters, digits, `_`, `-`, `.` or `:`, and \
+                                    start with a letter, a digit or `_`";
 /// The number of `Api`s that one node can serve. Each needs a function of its own for listings.
 pub(crate) const LISTINGS: usize = 16;
 /// The longest `wait_ms` of a `take`.

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{StreamExt, stream::FuturesUnordered};
 use mosaik_driver::{
     Datum, Network,
     functions::{CallError, Caller, caller::Builder},
@@ -54,6 +55,8 @@ pub(super) struct Route {
     target: Target,
     /// True once a node was known to serve the name, so that its absence is an outage.
     was_served: AtomicBool,
+    /// True if the name may have been created at run time, and so may be dropped.
+    is_created: AtomicBool,
     /// How often a node has fallen silent since the last line of a response.
     pub(super) silences: AtomicU32,
     state: Mutex<State>,
@@ -110,8 +113,10 @@ impl Router {
             }
             let route = self.route((id, home.flatten().or(self.node)));
             let result = attempt(Arc::clone(&route)).await;
-            if !matches!(result, Err(Setback::NoNode)) {
-                route.was_served.store(true, Ordering::Relaxed);
+            if !matches!(result, Err(Setback::NoNode))
+                && !route.was_served.swap(true, Ordering::Relaxed)
+            {
+                route.is_created.store(self.has_created(&route.target.0), Ordering::Relaxed);
             }
             match result {
                 Ok(value) => return Ok(value),
@@ -123,17 +128,63 @@ impl Router {
                         continue;
                     }
                 }
-                Err(Setback::NoNode) => {
-                    let error = self.timed_out(name, function, last.clone());
-                    if error.kind() != ErrorKind::Unavailable {
-                        return Err(error);
-                    }
-                }
+                Err(Setback::NoNode) => self.check_name(name, function, &route, last).await?,
             }
             if !self.clock.tick().await {
                 return Err(Error::unavailable("this node has shut down; nothing changed"));
             }
         }
+    }
+
+    /// Fails if waiting for a node that serves the name would not help.
+    async fn check_name(
+        &self,
+        name: &str,
+        function: Function,
+        route: &Route,
+        last: &mut Option<Error>,
+    ) -> Result<()> {
+        let error = self.timed_out(name, function, last.clone());
+        // JSON-32: a created name can be dropped, and a member that is behind does not serve it yet.
+        if (error.kind() == ErrorKind::UnknownName || route.is_created.load(Ordering::Relaxed))
+            && let Some(exists) = self.exists(name).await
+        {
+            *last = Some(match exists {
+                Ok(false) => return Err(self.unknown_name(name)),
+                Ok(true) => self.unreachable(name),
+                Err(error) => error,
+            });
+            route.is_created.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+        if error.kind() == ErrorKind::Unavailable { Ok(()) } else { Err(error) }
+    }
+
+    /// Returns true if a node with created names serves this function.
+    fn has_created(&self, function: &str) -> bool {
+        let members = self.nodes(wire::EXISTS);
+        self.nodes(function).iter().any(|node| members.contains(node))
+    }
+
+    /// Asks the nodes with created names whether one exists. Returns `None` if there are no such nodes.
+    async fn exists(&self, name: &str) -> Option<Result<bool>> {
+        let ask = |node| {
+            let target = (wire::EXISTS.to_owned(), Some(node));
+            let caller = builder::<_, bool, String>(&self.network, self.zone.as_ref(), &target);
+            let caller = caller.build();
+            async move { caller.call(name.to_owned()).await }
+        };
+        let mut answers: FuturesUnordered<_> =
+            self.nodes(wire::EXISTS).into_iter().map(ask).collect();
+        let mut failure = (!answers.is_empty()).then(|| Err(self.unreachable(name)));
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(exists) => return Some(Ok(exists)),
+                Err(CallError::Application(json)) => failure = Some(Err(Error::from_json(&json))),
+                Err(_) => {}
+            }
+        }
+        failure
     }
 
     /// Explains why no node has served a request.
@@ -145,23 +196,37 @@ impl Router {
         };
         let route = lock(&self.routes).get(&target).cloned();
         let is_served = |function: String| !self.nodes(&function).is_empty();
-        let place = self.node.map_or_else(String::new, |node| format!(" on the node {node}"));
+        let place = self.place();
         if let Some(error) = last {
             error
         } else if route.is_some_and(|it| it.was_served.load(Ordering::Relaxed))
             || is_served(target.0)
         {
-            Error::unavailable(format_args!("`{name}` cannot be reached{place}; nothing changed"))
+            self.unreachable(name)
         } else if is_served(other.of(name)) {
             let why = format_args!("`{name}` is served only for {access}{place}; nothing changed");
             Error::new(ErrorKind::NotPermitted, why)
         } else if (0..LISTINGS).map(wire::listing_name).any(is_served) {
-            let why =
-                format_args!("`{name}` is not served{place}; `mosaik ls` lists the names that are");
-            Error::new(ErrorKind::UnknownName, why)
+            self.unknown_name(name)
         } else {
             self.no_api()
         }
+    }
+
+    fn unreachable(&self, name: &str) -> Error {
+        let place = self.place();
+        Error::unavailable(format_args!("`{name}` cannot be reached{place}; nothing changed"))
+    }
+
+    fn unknown_name(&self, name: &str) -> Error {
+        let place = self.place();
+        let why =
+            format_args!("`{name}` is not served{place}; `mosaik ls` lists the names that are");
+        Error::new(ErrorKind::UnknownName, why)
+    }
+
+    fn place(&self) -> String {
+        self.node.map_or_else(String::new, |node| format!(" on the node {node}"))
     }
 
     pub(super) fn no_api(&self) -> Error {
@@ -194,6 +259,7 @@ impl Router {
             zone: self.zone.clone(),
             target: target.clone(),
             was_served: AtomicBool::new(false),
+            is_created: AtomicBool::new(false),
             silences: AtomicU32::new(0),
             state: Mutex::new(State { caller, failed: Vec::new(), requests: 0 }),
         });

@@ -6,6 +6,7 @@ mod access;
 mod collections;
 mod failover;
 mod input;
+mod names;
 mod queues;
 mod runtimes;
 mod streams;

@@ -1,0 +1,61 @@
+//! Creates and drops names.
+
+use serde::Deserialize;
+
+use super::{Client, parse};
+use crate::{
+    convert::Object,
+    error::{Error, ErrorKind, Result},
+    operations::Kind,
+    wire::NAMES,
+};
+
+impl Client {
+    /// Creates a name on `mosaik serve`, or on another `Api` [with a store](crate::Api::with_store).
+    /// Returns false if it exists already with this kind.
+    ///
+    /// The kind is `Map`, `Queue`, `Log`, `Lock`, or `Stream` for a topic. Keys are strings, and
+    /// values are any JSON. Once this resolves, the name works through every member.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the name may still be created.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Conflict`] if the name has another kind, [`ErrorKind::Full`] beyond
+    /// [`MAX_NAMES`](crate::MAX_NAMES), and those of [`request`](Self::request). It is always safe to repeat.
+    pub async fn create(&self, kind: Kind, name: &str) -> Result<bool> {
+        #[derive(Deserialize)]
+        struct Response {
+            created: bool,
+        }
+        let line =
+            self.change_names("create", Object::of("name", name).with("kind", &kind)).await?;
+        Ok(parse::<Response>(&line)?.created)
+    }
+
+    /// Removes a name that was [created](Self::create), **with all its data**.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the name may still be removed.
+    ///
+    /// # Errors
+    /// [`ErrorKind::NotFound`] if no such name was created, and those of [`request`](Self::request).
+    pub async fn drop_name(&self, name: &str) -> Result<()> {
+        self.change_names("drop", Object::of("name", name)).await.map(drop)
+    }
+
+    async fn change_names(&self, operation: &str, arguments: Object) -> Result<String> {
+        let result = self.request_one(NAMES, operation, &arguments.finish()?).await;
+        result.map_err(|error| match error.kind() {
+            ErrorKind::UnknownName => Error::new(
+                ErrorKind::UnknownName,
+                "no node can create or drop names, as `mosaik serve` does; nothing changed",
+            ),
+            ErrorKind::NotPermitted => Error::new(
+                ErrorKind::NotPermitted,
+                format_args!("{error}. Only its `creators` may create and drop names"),
+            ),
+            _ => error,
+        })
+    }
+}

@@ -1,0 +1,105 @@
+//! The collection or stream behind each kind of created name.
+
+use futures::{FutureExt, future::BoxFuture};
+use mosaik_collections::{DeleteError, When};
+use mosaik_driver::streams::{
+    consumer,
+    producer::{self, BuilderError},
+};
+
+use super::{Entry, Names};
+use crate::{
+    document::Document,
+    error::{Error, Result},
+    operations::Kind,
+    resource::Resource,
+};
+
+/// The handles of a name.
+pub(crate) struct Opened {
+    pub(crate) resources: Vec<Resource>,
+    /// A topic has no collection.
+    pub(crate) collection: Option<When>,
+}
+
+/// Returns the kind with this name, if it can be created.
+pub(super) fn parse(kind: &str) -> Option<Kind> {
+    Some(match kind {
+        "map" => Kind::Map,
+        "queue" => Kind::Queue,
+        "log" => Kind::Log,
+        "lock" => Kind::Lock,
+        "topic" | "stream" => Kind::Stream,
+        _ => return None,
+    })
+}
+
+impl Names {
+    /// Opens a name. That needs a quorum only if the local replica lacks its collection.
+    pub(crate) async fn open(&self, name: &str, entry: &Entry) -> Result<Opened> {
+        let store = &self.store;
+        let (when, resource) = match kind_of(entry)? {
+            Kind::Map => {
+                let map = store.map::<String, Document>(name);
+                map.enable_versions().await.map_err(Error::unavailable)?;
+                (map.when().clone(), map.into())
+            }
+            Kind::Queue => {
+                let queue = store.queue::<Document>(name).await.map_err(Error::unavailable)?;
+                (queue.when().clone(), queue.into())
+            }
+            Kind::Log => {
+                let log = store.log::<Document>(name).await.map_err(Error::unavailable)?;
+                (log.when().clone(), log.into())
+            }
+            Kind::Lock => {
+                let lock = store.lock(name);
+                (lock.when().clone(), lock.into())
+            }
+            _ => return Ok(self.open_topic(name)),
+        };
+        Ok(Opened { resources: vec![resource], collection: Some(when) })
+    }
+
+    /// Opens the collection of a name, and returns a future that deletes it when it is polled.
+    pub(super) async fn deletion(
+        &self,
+        name: &str,
+        entry: &Entry,
+    ) -> Result<BoxFuture<'static, Result<(), DeleteError>>> {
+        let store = &self.store;
+        Ok(match kind_of(entry)? {
+            Kind::Map => store.map::<String, Document>(name).delete(),
+            Kind::Queue => {
+                store.queue::<Document>(name).await.map_err(Error::unavailable)?.delete()
+            }
+            Kind::Log => store.log::<Document>(name).await.map_err(Error::unavailable)?.delete(),
+            Kind::Lock => store.lock(name).delete(),
+            _ => async { Ok(()) }.boxed(),
+        })
+    }
+
+    fn open_topic(&self, name: &str) -> Opened {
+        // With the name alone, a creator could read any stream that this node may.
+        let id = format!("mosaik.json/topic/{name}");
+        let builder = self.streams.producer::<Document>().with_stream_id(id.as_str());
+        // As in a broker, publishing does not depend on a subscriber.
+        let builder = builder.online_when(|consumers| consumers.minimum_of(0));
+        let (Ok(producer) | Err(BuilderError::AlreadyExists(producer))) =
+            self.zone.iter().fold(builder, producer::Builder::in_zone).build();
+        let streams = self.streams.clone();
+        let zone = self.zone.clone();
+        let tail = Resource::tail(move || {
+            let builder = streams.consumer::<Document>().with_stream_id(id.as_str());
+            zone.iter().fold(builder.with_own(true), consumer::Builder::in_zone).build()
+        });
+        Opened { resources: vec![producer.into(), tail], collection: None }
+    }
+}
+
+fn kind_of(entry: &Entry) -> Result<Kind> {
+    let kind = &entry.kind;
+    parse(kind).ok_or_else(|| {
+        Error::unavailable(format_args!("this version of mosaik does not know the kind {kind}"))
+    })
+}
