@@ -7,5 +7,5 @@ mod options;
 pub(crate) use self::{
     guest::Guest,
     key_pool::Stay,
-    options::{Identity, Options},
+    options::{DEFAULT_NETWORK, DEFAULT_TIMEOUT, Identity, Options},
 };

@@ -6,6 +6,7 @@
 mod arguments;
 mod import;
 mod jobs;
+mod names;
 mod print;
 mod read;
 mod session;
@@ -22,6 +23,10 @@ use crate::process::Outcome;
 pub(crate) enum Command {
     /// Lists the collections, streams and functions that services expose
     Ls(read::Ls),
+    /// Adds a map, queue, log, lock or topic to the members that `mosaik serve` runs
+    Create(names::Create),
+    /// Removes a name that `create` has added, with all its data
+    Drop(names::DropName),
     /// Prints the value of a key, or exports a collection with one entry per line
     Get(read::Get),
     /// Writes a value, or imports the output of `get` from standard input
@@ -53,6 +58,8 @@ pub(crate) enum Command {
 pub(crate) fn run(command: &Command) -> Outcome {
     match command {
         Command::Ls(ls) => ls.run(),
+        Command::Create(create) => create.run(),
+        Command::Drop(drop) => drop.run(),
         Command::Get(get) => get.run(),
         Command::Put(put) => put.run(),
         Command::Del(del) => del.run(),

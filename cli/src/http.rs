@@ -19,13 +19,14 @@ use std::{
 };
 
 use clap::Args;
-use mosaik::json::Client;
+use mosaik::{Network, json::Client};
+use tokio::net::TcpListener;
 
 use self::{routes::Routes, server::Server, token::Token};
 use crate::{
     connect::{self, Guest, Stay},
     input::{self, DurationArg},
-    process::{self, Failure, Outcome},
+    process::{self, Failure, Fallible, Outcome},
 };
 
 /// The port of `--listen` if only an IP address is given.
@@ -39,6 +40,16 @@ pub(crate) struct Arguments {
     #[arg(short, long, value_name = "ADDRESS", default_value = "127.0.0.1:4480")]
     #[arg(value_parser = listen_addr)]
     listen: SocketAddr,
+    #[command(flatten)]
+    options: Options,
+    #[command(flatten)]
+    connection: connect::Options,
+}
+
+/// The options that `mosaik serve --http` has too.
+#[derive(Args)]
+#[group(id = "http_options")]
+pub(crate) struct Options {
     /// The file with the bearer token that every request needs; created if missing [default:
     /// ~/.local/state/mosaik/http.token]
     #[arg(long, value_name = "FILE")]
@@ -49,41 +60,67 @@ pub(crate) struct Arguments {
     /// How long a client may take to send a request's head or body, or to resume reading
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = client_timeout)]
     client_timeout: Duration,
-    #[command(flatten)]
-    connection: connect::Options,
+}
+
+/// A server that listens, but does not accept connections yet.
+pub(crate) struct Gateway<'a> {
+    listener: TcpListener,
+    token: Token,
+    token_file: PathBuf,
+    options: &'a Options,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
-    let token_file = arguments.token_file.clone().map_or_else(token::default_file, Ok)?;
-    let token = Token::read_or_create(&token_file)?;
-    let addr = arguments.listen;
-    if !addr.ip().to_canonical().is_loopback() {
-        errln!(
-            "warning: {addr} is not a loopback address, and the token and all data are sent \
-             unencrypted; for remote clients, put a proxy with TLS in front"
-        );
-    }
     let runtime = process::runtime(1)?;
     // Clients that connect while the guest starts wait in the backlog.
-    let listener = runtime.block_on(async { server::listen(addr) }).map_err(|error| {
-        format!("cannot listen on {addr}: {error}; choose a different address with --listen")
-    })?;
+    let gateway = runtime
+        .block_on(async { Gateway::bind(arguments.listen, &arguments.options, "--listen") })?;
     let guest = Guest::join(runtime.handle(), &arguments.connection, Stay::Long)?;
-    let client = Client::new(&guest.network).with_timeout(arguments.connection.timeout());
-    let routes = Routes {
-        caller: client.clone().with_timeout(arguments.connection.timeout_or(CALL_TIMEOUT)),
-        client,
-        token,
-        client_timeout: arguments.client_timeout,
-    };
     runtime.block_on(async {
-        let signal = process::stop_signal()?;
+        gateway.run(&guest.network, arguments.connection.timeout, process::stop_signal()?).await
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+impl<'a> Gateway<'a> {
+    /// Reads the token, and binds the address that `option` has given. Must be called inside a runtime.
+    pub(crate) fn bind(addr: SocketAddr, options: &'a Options, option: &str) -> Fallible<Self> {
+        let token_file = options.token_file.clone().map_or_else(token::default_file, Ok)?;
+        let token = Token::read_or_create(&token_file)?;
+        if !addr.ip().to_canonical().is_loopback() {
+            errln!(
+                "warning: {addr} is not a loopback address, and the token and all data are sent \
+                 unencrypted; for remote clients, put a proxy with TLS in front"
+            );
+        }
+        let listener = server::listen(addr).map_err(|error| {
+            format!("cannot listen on {addr}: {error}; choose a different address with {option}")
+        })?;
+        Ok(Self { listener, token, token_file, options })
+    }
+
+    /// Serves until `stop` resolves, and then lets the requests in flight finish.
+    pub(crate) async fn run(
+        self,
+        network: &Network,
+        timeout: Option<DurationArg>,
+        stop: impl Future<Output = ()>,
+    ) -> Fallible<()> {
+        let Self { listener, token, token_file, options } = self;
+        let timeout_or = |default| timeout.map_or(default, |timeout| timeout.0);
+        let client = Client::new(network).with_timeout(timeout_or(connect::DEFAULT_TIMEOUT));
+        let routes = Routes {
+            caller: client.clone().with_timeout(timeout_or(CALL_TIMEOUT)),
+            client,
+            token,
+            client_timeout: options.client_timeout,
+        };
         outln!("Listening on http://{}", listener.local_addr()?);
         errln!("The bearer token is in {}", token_file.display());
-        let server = Server::new(routes, arguments.max_connections);
+        let server = Server::new(routes, options.max_connections);
         let has_failed = tokio::select! {
-            () = signal => false,
-            _ = guest.network.closed() => true,
+            () = stop => false,
+            _ = network.closed() => true,
             never = server.accept(listener) => match never {},
         };
         server.stop().await;
@@ -91,12 +128,12 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
             let text = "the connection to the network has stopped unexpectedly; start it again";
             return Err(Failure::new(process::PROBLEM, text).into());
         }
-        Ok(ExitCode::SUCCESS)
-    })
+        Ok(())
+    }
 }
 
 /// Parses `--listen`. Unlike for a node, a port alone does not stand for all interfaces.
-fn listen_addr(text: &str) -> Result<SocketAddr, &'static str> {
+pub(crate) fn listen_addr(text: &str) -> Result<SocketAddr, &'static str> {
     let text = input::name(text)?.to_ascii_lowercase().replace("localhost", "127.0.0.1");
     let port = text.strip_prefix(':').unwrap_or(&text).parse();
     port.map(|port| (Ipv4Addr::LOCALHOST, port).into())

@@ -3,8 +3,8 @@
 //! `monitor` joins networks as a monitoring client and collects the reports of their nodes.
 //! `overview` merges the reports and diagnoses problems, and `top` and `why` display the result.
 //! `operate` has the commands that work on a data directory, and `data` those that use a service's
-//! data. `connect` joins a network as a guest. The other commands are independent of each other.
-//! `process` defines the exit codes.
+//! data. `connect` joins a network as a guest. `serve` builds on `node` and `http`. The other commands
+//! are independent of each other. `process` defines the exit codes.
 
 // `println!` and its relatives panic on a closed pipe. Use the macros of `output` instead.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -25,6 +25,7 @@ mod node;
 mod operate;
 mod overview;
 mod process;
+mod serve;
 #[cfg(feature = "sim")]
 mod sim;
 mod suggestions;
@@ -57,6 +58,8 @@ enum Command {
     Top(top::Arguments),
     /// Explains why a stream, function, group or collection is or is not working
     Why(why::Arguments),
+    /// Runs a durable member, in which `mosaik create` adds maps, queues, logs, locks and topics
+    Serve(Box<serve::Serve>),
     #[command(flatten)]
     Data(Box<data::Command>),
     /// Offers the data of a service over HTTP, with a bearer token
@@ -99,6 +102,7 @@ fn main() -> ExitCode {
     let done = match arguments.unwrap_or_else(|error| error.exit()).command {
         Command::Top(arguments) => top::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
+        Command::Serve(arguments) => serve::run(*arguments),
         Command::Data(command) => data::run(&command),
         Command::Http(arguments) => http::run(&arguments),
         Command::Operate(command) => operate::run(&command),

@@ -17,14 +17,14 @@ use mosaik::{
     inspect::Inspection,
     network::{Error as StartError, RelayMode},
     proto::address::Address,
-    tickets::{Jwt, KeySet, WatchedFile},
+    tickets::{Jwt, KeySet, Ticket, WatchedFile},
 };
 use serde_json::json;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::{
     format, input,
-    process::{self, Fallible, Outcome},
+    process::{self, Failure, Fallible, Outcome},
     ticket,
 };
 
@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
     network: String,
     /// The directory that stores the node's private key, which determines its id
     #[arg(long, env = "MOSAIK_DATA_DIR", value_name = "PATH", default_value = "mosaik-node")]
-    data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// A private key file (hex or Ed25519 PEM) to use instead of --data-dir; created if missing
     #[arg(long, env = "MOSAIK_KEY", value_name = "FILE")]
     key: Option<PathBuf>,
@@ -59,25 +59,25 @@ pub(crate) struct Arguments {
     /// Serve Prometheus metrics, /health and /ready over HTTP at this TCP port or address, without
     /// authentication
     #[arg(long, env = "MOSAIK_METRICS", value_name = "ADDRESS", value_parser = metrics_addr)]
-    metrics: Option<SocketAddr>,
+    pub(crate) metrics: Option<SocketAddr>,
     #[command(flatten)]
-    reach: ConnectivityOptions,
+    pub(crate) reach: ConnectivityOptions,
     #[command(flatten)]
-    access: AccessOptions,
+    pub(crate) access: AccessOptions,
 }
 
 /// The options for discovery, listening and NAT traversal.
 #[derive(Args)]
 #[command(next_help_heading = "Connectivity")]
-struct ConnectivityOptions {
+pub(crate) struct ConnectivityOptions {
     /// The UDP port or address to listen on; may be repeated
     #[arg(short, long, env = "MOSAIK_LISTEN", value_name = "ADDRESS", default_value = "4400")]
     #[arg(value_delimiter = ',', value_parser = listen)]
-    listen: Vec<Listen>,
+    pub(crate) listen: Vec<Listen>,
     /// A TCP port or address to listen on too, for peers whose UDP is blocked; may be repeated
     #[arg(long, env = "MOSAIK_LISTEN_TCP", value_name = "ADDRESS")]
     #[arg(value_delimiter = ',', value_parser = listen)]
-    listen_tcp: Vec<Listen>,
+    pub(crate) listen_tcp: Vec<Listen>,
     /// Use only TCP for connections to peers, and dial all seeds over TCP; see --listen-tcp
     #[arg(long, env = "MOSAIK_TCP_ONLY", value_name = "on|off", default_value = "off")]
     #[arg(num_args = 0..=1, default_missing_value = "on")]
@@ -86,23 +86,23 @@ struct ConnectivityOptions {
     /// Another seed node: HOST, HOST:PORT, tcp://HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE", value_delimiter = ',')]
     #[arg(value_parser = input::seed)]
-    bootstrap: Vec<String>,
+    pub(crate) bootstrap: Vec<String>,
     /// Whether to discover nodes on the local network with mDNS
     #[arg(long, env = "MOSAIK_MDNS", value_name = "on|off", default_value = "on")]
     #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     mdns: bool,
     /// Discover peers through a Mainline DHT: `public`, or HOST:PORT of your own DHT nodes
     #[arg(long, env = "MOSAIK_DHT", value_name = "NODES", value_parser = input::dht)]
-    dht: Option<Dht>,
+    pub(crate) dht: Option<Dht>,
     /// Whether to ask the router to forward the port [default: with a secret or --require-ticket,
     /// if peers cannot reach it]
     #[arg(long, env = "MOSAIK_PORT_MAPPING", value_name = "on|off")]
     #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
-    port_mapping: Option<bool>,
+    pub(crate) port_mapping: Option<bool>,
     /// A public address that is forwarded to this node: IP:PORT or tcp://IP:PORT; may be repeated
     #[arg(long, env = "MOSAIK_EXTERNAL_ADDR", value_name = "ADDRESS", value_delimiter = ',')]
     #[arg(value_parser = external_addr)]
-    external_addr: Vec<Address>,
+    pub(crate) external_addr: Vec<Address>,
     /// Relay mode: auto, client, only or off
     #[arg(long, env = "MOSAIK_RELAY", value_name = "MODE", default_value = "auto")]
     relay: RelayMode,
@@ -114,9 +114,9 @@ struct ConnectivityOptions {
 /// The options that control which peers may connect to the node and inspect it.
 #[derive(Args)]
 #[command(next_help_heading = "Access")]
-struct AccessOptions {
+pub(crate) struct AccessOptions {
     #[command(flatten)]
-    secret: input::SecretOption,
+    pub(crate) secret: input::SecretOption,
     /// Who may inspect the node: anybody, nobody, or a comma-separated list of peer ids
     #[arg(long, env = "MOSAIK_INSPECTION", value_name = "WHO", default_value = "nobody")]
     inspection: Inspection,
@@ -126,7 +126,7 @@ struct AccessOptions {
     /// Admit only peers with a JWT ticket that the key or JWKS in this file verifies; the file
     /// is reloaded on change
     #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
-    require_ticket: Option<PathBuf>,
+    pub(crate) require_ticket: Option<PathBuf>,
     /// An accepted ticket issuer (`iss`); may be repeated
     #[arg(long, env = "MOSAIK_ISSUER", value_name = "NAME", requires = "require_ticket")]
     issuer: Vec<String>,
@@ -140,29 +140,31 @@ struct AccessOptions {
     ticket: Vec<String>,
 }
 
+/// The tickets that a node presents, and those that it requires.
+pub(crate) struct Credentials {
+    inline: Vec<Ticket>,
+    files: Vec<String>,
+    pub(crate) validator: Option<Jwt>,
+    key_file: Option<WatchedFile>,
+}
+
+impl Credentials {
+    pub(crate) fn read(arguments: &Arguments) -> Fallible<Self> {
+        let (files, inline): (Vec<_>, Vec<_>) =
+            arguments.access.ticket.iter().cloned().partition(|given| Path::new(given).is_file());
+        let inline = input::tickets(&inline)?;
+        let (validator, key_file) = validator(&arguments.access)?;
+        Ok(Self { inline, files, validator, key_file })
+    }
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
-    let filter = parse_log(&arguments.log).map_err(|error| format!("--log: {error}"))?;
-    // Reporting a failed write to standard error would panic.
-    let logger = tracing_subscriber::fmt().log_internal_errors(false);
-    logger.with_env_filter(filter).with_writer(io::stderr).init();
-    let (files, inline): (Vec<_>, Vec<_>) =
-        arguments.access.ticket.iter().cloned().partition(|given| Path::new(given).is_file());
-    let inline = input::tickets(&inline)?;
-    let (validator, key_file) = validator(&arguments.access)?;
+    start_log(arguments)?;
+    let credentials = Credentials::read(arguments)?;
     process::runtime(1)?.block_on(async {
         let mut stop = pin!(process::stop_signal()?);
-        let builder =
-            validator.into_iter().fold(builder(arguments)?, NetworkBuilder::require_ticket);
-        let network = match builder.build().await {
-            Ok(network) => network,
-            Err(error) => return failed_start(error, arguments),
-        };
+        let network = start(arguments, credentials, |builder| builder).await?;
         let mut events = network.discovery().events();
-        inline.into_iter().try_for_each(|ticket| network.discovery().add_ticket(ticket))?;
-        let tickets = files.iter().map(|file| WatchedFile::ticket(file, &network));
-        for file in tickets.chain(key_file.map(Ok)) {
-            tokio::spawn(file.map_err(|error| format!("--ticket: {error}"))?.watch(&network));
-        }
         announce(&network, arguments);
         loop {
             let (what, peer) = tokio::select! {
@@ -186,8 +188,34 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     })
 }
 
-/// Reports why the node did not start. A failure that may pass has its own exit code.
-fn failed_start(error: StartError, arguments: &Arguments) -> Outcome {
+pub(crate) fn start_log(arguments: &Arguments) -> Fallible<()> {
+    let filter = parse_log(&arguments.log).map_err(|error| format!("--log: {error}"))?;
+    // Reporting a failed write to standard error would panic.
+    let logger = tracing_subscriber::fmt().log_internal_errors(false);
+    logger.with_env_filter(filter).with_writer(io::stderr).init();
+    Ok(())
+}
+
+/// Starts the node, with the settings that `configure` adds to those of the options.
+pub(crate) async fn start(
+    arguments: &Arguments,
+    credentials: Credentials,
+    configure: impl FnOnce(NetworkBuilder) -> NetworkBuilder,
+) -> Fallible<Network> {
+    let Credentials { inline, files, validator, key_file } = credentials;
+    let builder = validator.into_iter().fold(builder(arguments)?, NetworkBuilder::require_ticket);
+    let network = configure(builder).build().await;
+    let network = network.map_err(|error| failed_start(error, arguments))?;
+    inline.into_iter().try_for_each(|ticket| network.discovery().add_ticket(ticket))?;
+    let tickets = files.iter().map(|file| WatchedFile::ticket(file, &network));
+    for file in tickets.chain(key_file.map(Ok)) {
+        tokio::spawn(file.map_err(|error| format!("--ticket: {error}"))?.watch(&network));
+    }
+    Ok(network)
+}
+
+/// Explains why the node did not start. A failure that may pass has its own exit code.
+fn failed_start(error: StartError, arguments: &Arguments) -> Failure {
     use io::ErrorKind::{
         AlreadyExists, InvalidData, InvalidInput, NotADirectory, PermissionDenied,
     };
@@ -211,11 +239,7 @@ fn failed_start(error: StartError, arguments: &Arguments) -> Outcome {
         StartError::Prometheus(_) => true,
         _ => false,
     };
-    if !may_pass {
-        return Err(text.into());
-    }
-    errln!("mosaik: {}", format::printable(&text));
-    Ok(ExitCode::from(process::TRY_AGAIN))
+    Failure::new(if may_pass { process::TRY_AGAIN } else { process::FAILED }, text)
 }
 
 /// Parses `--log`. `EnvFilter` alone takes an unknown word such as `verbose` for a module name,
@@ -288,13 +312,13 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
 
 /// A value of `--listen` or `--listen-tcp`.
 #[derive(Clone)]
-struct Listen {
-    addr: SocketAddr,
+pub(crate) struct Listen {
+    pub(crate) addr: SocketAddr,
     /// True if only a port was given, which stands for both address families.
     port_only: bool,
 }
 
-fn listen(text: &str) -> Result<Listen, &'static str> {
+pub(crate) fn listen(text: &str) -> Result<Listen, &'static str> {
     let text = &input::name(text)?;
     let port_only = text.strip_prefix(':').unwrap_or(text).parse::<u16>().is_ok();
     Ok(Listen { addr: input::listen_addr(text)?, port_only })
@@ -332,7 +356,7 @@ fn external_addr(text: &str) -> Result<Address, &'static str> {
 }
 
 /// Prints the node's id and the addresses that other nodes can bootstrap from.
-fn announce(network: &Network, arguments: &Arguments) {
+pub(crate) fn announce(network: &Network, arguments: &Arguments) {
     let EndpointAddr { id, addrs } = network.local().addr();
     let mut seeds: Vec<_> = addrs.iter().map(|addr| format!("{id}@{addr}")).collect();
     seeds.extend(network.reachability().tcp.iter().map(|addr| format!("{id}@tcp://{addr}")));

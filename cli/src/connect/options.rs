@@ -2,7 +2,7 @@
 
 use std::{fs::File, path::PathBuf, time::Duration};
 
-use clap::Args;
+use clap::{Args, builder::ArgPredicate};
 use mosaik::{
     Network, NetworkBuilder, NetworkId, SecretKey,
     discovery::Config,
@@ -17,19 +17,22 @@ use crate::{
     process::Fallible,
 };
 
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The network of `mosaik serve`, unless `--network` is given.
+pub(crate) const DEFAULT_NETWORK: &str = "mosaik";
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The options that select the networks to join and the identity to connect with.
 #[derive(Args, Clone)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Options {
     /// The name or id of the network; `top` and `why` take several [default: those with nodes on
-    /// this host]
+    /// this host; with --bootstrap, that of `mosaik serve`]
     #[arg(short, long, env = "MOSAIK_NETWORK", value_name = "NAME", value_parser = input::name)]
+    #[arg(default_value_if("bootstrap", ArgPredicate::IsPresent, DEFAULT_NETWORK))]
     pub(crate) network: Vec<String>,
     /// A seed node: HOST, HOST:PORT, tcp://HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE")]
-    #[arg(value_delimiter = ',', requires = "network", value_parser = input::seed)]
+    #[arg(value_delimiter = ',', value_parser = input::seed)]
     pub(crate) bootstrap: Vec<String>,
     #[command(flatten)]
     secret: input::SecretOption,
@@ -42,7 +45,7 @@ pub(crate) struct Options {
     /// Timeout for finding a node, and for each request [default: 5s; 30s for a call, for a batch
     /// from standard input and for resuming a watch]
     #[arg(long, env = "MOSAIK_TIMEOUT", value_name = "DURATION")]
-    timeout: Option<DurationArg>,
+    pub(crate) timeout: Option<DurationArg>,
 }
 
 /// The key of a guest. Keep it until the guest's node has stopped.

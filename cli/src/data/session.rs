@@ -106,7 +106,7 @@ impl Session {
     }
 
     /// Like [`explain`](Self::explain), for the first request, which also has to connect.
-    fn explain_first(&self, error: &json::Error) -> Failure {
+    pub(super) fn explain_first(&self, error: &json::Error) -> Failure {
         let is_alone = self.guest.network.discovery().catalog().peers().next().is_none();
         match error.kind() {
             // A refused connection names its own cause.

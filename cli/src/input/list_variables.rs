@@ -12,7 +12,7 @@ use serde_json::Value;
 /// variable that is in effect has several.
 pub(crate) fn with_lists_split(matches: &ArgMatches) -> Option<Vec<OsString>> {
     let (depth, matches) = match matches.subcommand()? {
-        ("node", node) => (1, node),
+        ("node" | "serve", node) => (1, node),
         ("ticket", ticket) => (2, ticket.subcommand_matches("verify")?),
         _ => return None,
     };

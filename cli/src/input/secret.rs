@@ -28,7 +28,12 @@ impl SecretOption {
 
     /// Returns true if `--strict` is given without a secret.
     pub(crate) fn is_strict_without_secret(&self) -> bool {
-        self.strict && self.secret_file.is_none() && env::var_os("MOSAIK_SECRET").is_none()
+        self.strict && !self.is_given()
+    }
+
+    /// Returns true if the node will have a secret, or else fail to start.
+    pub(crate) fn is_given(&self) -> bool {
+        self.secret_file.is_some() || env::var_os("MOSAIK_SECRET").is_some()
     }
 
     /// Prints the node's warnings about secrets to standard error, for commands that have no log.

@@ -1,0 +1,66 @@
+//! `mosaik create` and `mosaik drop`.
+
+use clap::{Args, ValueEnum};
+use mosaik::json::Kind;
+use serde_json::json;
+
+use super::{print, session::Nodes};
+use crate::{connect::Stay, process::Fallible};
+
+#[derive(Args)]
+pub(crate) struct Create {
+    /// What the name stands for
+    kind: Creatable,
+    /// The name: up to 128 ASCII letters, digits, `_`, `-`, `.` or `:`
+    name: String,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct DropName {
+    /// A name that `mosaik create` has created
+    name: String,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Creatable {
+    /// JSON values by string keys, with TTLs and versions
+    Map,
+    /// Jobs, which are kept until a worker confirms them
+    Queue,
+    /// Events, which readers follow by offset
+    Log,
+    /// A lock with fencing tokens
+    Lock,
+    /// Messages for the subscribers of the moment, which are not stored
+    #[value(alias = "stream")]
+    Topic,
+}
+
+impl Create {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let kind = match self.kind {
+            Creatable::Map => Kind::Map,
+            Creatable::Queue => Kind::Queue,
+            Creatable::Log => Kind::Log,
+            Creatable::Lock => Kind::Lock,
+            Creatable::Topic => Kind::Stream,
+        };
+        let session = self.nodes.connect(Stay::Brief)?;
+        let created = session.runtime.block_on(session.client.create(kind, &self.name));
+        let created = created.map_err(|error| session.explain_first(&error))?;
+        print::result(&json!({ "created": created }).to_string());
+        Ok(())
+    }
+}
+
+impl DropName {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let session = self.nodes.connect(Stay::Brief)?;
+        let dropped = session.runtime.block_on(session.client.drop_name(&self.name));
+        Ok(dropped.map_err(|error| session.explain_first(&error))?)
+    }
+}

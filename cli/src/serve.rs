@@ -1,0 +1,168 @@
+//! `mosaik serve`: a durable member, whose names clients create at run time.
+//!
+//! It is a node as `mosaik node` starts it, with one `Store` and an `Api` on it. `audiences` has the
+//! options that say who may do what, and `exposure` keeps an open network on loopback.
+
+mod audiences;
+mod exposure;
+
+use std::{
+    future::pending, net::SocketAddr, num::NonZeroUsize, pin::pin, process::ExitCode, thread,
+};
+
+use clap::{Arg, Args, builder::Resettable};
+use mosaik::{Network, NetworkBuilder, collections::Store, json::Api, network::RelayMode};
+
+use self::audiences::Audiences;
+use crate::{
+    connect::DEFAULT_NETWORK,
+    http::{self, Gateway},
+    input::{self, DurationArg},
+    node::{self, Credentials},
+    process::{self, Failure, Fallible, Outcome},
+};
+
+/// The name of the store. Rust services open the data by it.
+const STORE: &str = "data";
+/// The maximum number of threads that run requests.
+const WORKERS: usize = 4;
+
+#[derive(Args)]
+#[command(
+    mut_arg("data_dir", data_dir),
+    mut_arg("network", |arg| arg.required(false).default_value(DEFAULT_NETWORK)),
+    mut_arg("name", |arg| arg.default_value("member")),
+    mut_arg("key", |arg| arg.help("A private key file (hex or Ed25519 PEM) to use instead of the one in DIR")),
+    mut_arg("listen", |arg| arg.default_value(Resettable::Reset).help(
+        "The UDP port or address to listen on; may be repeated [default: 4400 with --bootstrap, \
+         and otherwise a free port on loopback]"
+    )),
+    mut_arg("bootstrap", |arg| arg.help(
+        "The members, the same list on each: HOST, HOST:PORT, tcp://HOST:PORT or PEER@HOST:PORT \
+         (default port 4400); may be repeated"
+    ))
+)]
+pub(crate) struct Serve {
+    /// How many members must have joined before the first write: a majority of all [default: a
+    /// majority of --bootstrap and at least 2, or 1 without it]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
+    founders: Option<u8>,
+    #[command(flatten)]
+    node: node::Arguments,
+    #[command(flatten)]
+    audiences: Audiences,
+    #[command(flatten)]
+    gateway: GatewayOptions,
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "HTTP")]
+struct GatewayOptions {
+    /// Also offer the data over HTTP, as `mosaik http` does; a port alone is on loopback [default
+    /// address: 127.0.0.1:4480]
+    #[arg(long, value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "4480")]
+    #[arg(value_parser = http::listen_addr)]
+    http: Option<SocketAddr>,
+    #[command(flatten)]
+    options: http::Options,
+    /// Timeout for each HTTP request to the members [default: 5s; 30s for a call]
+    #[arg(long, env = "MOSAIK_TIMEOUT", value_name = "DURATION")]
+    timeout: Option<DurationArg>,
+}
+
+fn data_dir(option: Arg) -> Arg {
+    let positional = option.long(Resettable::Reset).default_value(Resettable::Reset);
+    let help = "The directory with this member's key and data; created if missing";
+    positional.required(true).value_name("DIR").help(help)
+}
+
+pub(crate) fn run(mut serve: Serve) -> Outcome {
+    if serve.node.reach.listen.is_empty() {
+        let address = if serve.node.reach.bootstrap.is_empty() { "127.0.0.1:0" } else { "4400" };
+        serve.node.reach.listen.push(node::listen(address)?);
+    }
+    let configure = serve.node_settings()?;
+    node::start_log(&serve.node)?;
+    let credentials = Credentials::read(&serve.node)?;
+    let audiences = serve.audiences.resolve(credentials.validator.as_ref())?;
+    let workers = thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    process::runtime(workers.min(WORKERS))?.block_on(async {
+        let stop = process::stop_signal()?;
+        let GatewayOptions { http, options, timeout } = &serve.gateway;
+        let gateway = http.map(|addr| Gateway::bind(addr, options, "--http")).transpose()?;
+        let network = node::start(&serve.node, credentials, configure).await?;
+        let mut serving = pin!(serve_store(&network, || audiences.apply(Api::new(&network))));
+        let until_stopped = async {
+            node::announce(&network, &serve.node);
+            match gateway {
+                Some(gateway) => gateway.run(&network, *timeout, stop).await,
+                None => {
+                    stop.await;
+                    Ok(())
+                }
+            }
+        };
+        tokio::select! {
+            // The store is open before anything is announced, so that `/ready` answers for it.
+            biased;
+            result = &mut serving => return Err(result.err().unwrap_or_else(stopped)),
+            result = until_stopped => result?,
+        }
+        // The `Api` keeps running, so that the requests in flight get their responses.
+        let serving = async {
+            _ = serving.await;
+            pending().await
+        };
+        tokio::select! {
+            _ = network.shutdown() => Ok(ExitCode::SUCCESS),
+            never = serving => never,
+        }
+    })
+}
+
+impl Serve {
+    /// Returns what this command adds to the settings of a node.
+    fn node_settings(&self) -> Fallible<impl FnOnce(NetworkBuilder) -> NetworkBuilder + use<'_>> {
+        let is_exposed = exposure::check(&self.node, self.gateway.http)?;
+        let seeds = input::seeds(&self.node.reach.bootstrap).len();
+        let founders = self.founders.map_or_else(|| default_founders(seeds), usize::from);
+        Ok(move |builder: NetworkBuilder| {
+            let builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
+            if is_exposed {
+                return builder.with_strict_access();
+            }
+            builder.with_mdns(false).with_port_mapping(false).with_relay_mode(RelayMode::Off)
+        })
+    }
+}
+
+/// One seed may be a name for all members, which at first lists only this one.
+fn default_founders(seeds: usize) -> usize {
+    if seeds == 0 { 1 } else { (seeds / 2 + 1).max(2) }
+}
+
+/// Serves the store until the node has stopped. After `mosaik delete`, it serves an empty one.
+async fn serve_store(network: &Network, api: impl Fn() -> Api) -> Fallible<()> {
+    loop {
+        let store = Store::new(network, STORE);
+        let serving = api().with_store(&store).serve()?;
+        tokio::select! {
+            () = serving => return Ok(()),
+            () = store.when().deleted() => tracing::warn!("the store was deleted with all its names"),
+        }
+    }
+}
+
+fn stopped() -> Box<dyn std::error::Error> {
+    Failure::new(process::PROBLEM, "the node stopped unexpectedly; see its log").into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_founders_are_a_majority_whether_or_not_a_member_lists_itself() {
+        assert_eq!([0, 1, 2, 3, 4, 5].map(default_founders), [1, 2, 2, 2, 3, 3]);
+    }
+}
