@@ -9,6 +9,7 @@ mod json;
 mod lock;
 mod log;
 mod map;
+mod names;
 mod orders;
 mod processes;
 mod streams;
@@ -31,6 +32,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<calls::Calls>(),
     Kind::of::<eventual::EventualUsers>(),
     Kind::of::<json::JsonUsers>(),
+    Kind::of::<names::NameUsers>(),
 ];
 
 /// One seed of the whole product.
@@ -51,6 +53,8 @@ pub struct Product {
 trait Draw: Workload + fmt::Debug {
     /// The result of [`Workload::kind`].
     const KIND: &str;
+    /// True if a cluster can have only one such workload.
+    const IS_SINGLE: bool = false;
 
     /// `name` is unique in the cluster, and `pause` is the longest time between two operations.
     fn draw(name: String, pause: Duration, rng: &mut Rng) -> Self;
@@ -59,6 +63,7 @@ trait Draw: Workload + fmt::Debug {
 /// A type of workload.
 struct Kind {
     name: &'static str,
+    is_single: bool,
     describe: fn(&Drawn) -> String,
     add: fn(ClusterBuilder, &Drawn) -> ClusterBuilder,
 }
@@ -118,6 +123,7 @@ impl Kind {
     const fn of<W: Draw>() -> Self {
         Self {
             name: W::KIND,
+            is_single: W::IS_SINGLE,
             describe: |drawn| format!("{:?}", drawn.create::<W>()),
             add: |builder, drawn| {
                 let workload = drawn.create::<W>();
@@ -146,8 +152,10 @@ fn draw_workloads(rng: &mut Rng) -> Vec<Drawn> {
     // Many workloads share the rate of a few.
     let pause = Duration::from_millis(500 * count.max(4));
     let mut workloads = Vec::new();
+    let mut kinds = Vec::from_iter(KINDS);
     for number in 0..count {
-        let kind = &KINDS[rng.below(KINDS.len() as u64) as usize];
+        let at = rng.below(kinds.len() as u64) as usize;
+        let kind = if kinds[at].is_single { kinds.remove(at) } else { kinds[at] };
         let name = format!("{}-{number}", kind.name);
         let is_open = number == 0 || rng.chance(850_000);
         let drawn = Drawn { kind, name, pause, settings: rng.bytes(), is_open };

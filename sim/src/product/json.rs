@@ -221,12 +221,12 @@ impl JsonUsers {
 }
 
 /// Returns a client that makes its own choice of a node, as another process would.
-fn client(node: &Node) -> Client {
+pub(super) fn client(node: &Node) -> Client {
     node.zone().iter().fold(Client::new(node.network()).with_timeout(TIMEOUT), Client::in_zone)
 }
 
 /// Notes the error of a write, and returns its outcome.
-fn outcome<T>(node: &Node, result: &Result<T, Error>) -> Outcome {
+pub(super) fn outcome<T>(node: &Node, result: &Result<T, Error>) -> Outcome {
     let Err(error) = result else { return Outcome::Acknowledged };
     node.note_error(error);
     match error.kind() {
