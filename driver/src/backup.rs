@@ -61,7 +61,6 @@ mod single_group;
 
 #[cfg(feature = "conformance")]
 pub use self::rebuild::restore_disk;
-pub(crate) use self::saving::describe;
 pub use self::{
     error::Error,
     manifest::{GroupInfo, Manifest, Phase, Progress},
@@ -69,4 +68,8 @@ pub use self::{
     prefix::{Prefix, prefixes},
     restoring::{RestoreOptions, Restored, check_restore, force_new_cluster, holder, restore},
     saving::{list, save, verify},
+};
+pub(crate) use self::{
+    file::{Parser, Writer},
+    saving::{Saving, describe},
 };

@@ -1,6 +1,10 @@
 //! Reads the groups of a data directory without changing it.
 
-use std::path::{Path, PathBuf};
+use std::{
+    iter,
+    path::{Path, PathBuf},
+    vec,
+};
 
 use mosaik_proto::{host::fs, ids::GroupId};
 
@@ -21,7 +25,11 @@ use crate::{
     },
 };
 
+/// The items of one group. Its files are open until this is dropped.
+type GroupItems = Box<dyn Iterator<Item = Result<Item, Error>> + Send>;
+
 /// The directory of one group.
+#[derive(Clone)]
 pub(super) struct Source {
     pub(super) id: GroupId,
     pub(super) path: PathBuf,
@@ -59,10 +67,58 @@ impl Source {
         Ok(Some((GroupHeader { id: *id, label, about, base, term, committed }, scan)))
     }
 
+    fn items(&self) -> Result<GroupItems, Error> {
+        let Some((header, scan)) = self.open()? else { return Ok(Box::new(iter::empty())) };
+        let types = Record::read(&self.path).filter(|_| header.is_eventual());
+        let first = iter::once(Item::Group(Box::new(header))).chain(types.map(Item::Types));
+        let path = self.path.clone();
+        let rest = contents(scan).map(move |item| item.map_err(Error::store(&path)));
+        Ok(Box::new(first.map(Ok).chain(rest)))
+    }
+
     /// Estimates the size of the store, for progress reports.
     fn bytes(&self) -> u64 {
         let files = fs::read_dir(&self.path).into_iter().flatten().flatten();
         files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+    }
+}
+
+/// Reads the items of several groups, one group after the other.
+pub(super) struct Items {
+    /// The groups that have not been opened yet, each with its estimated size.
+    sources: vec::IntoIter<(Source, u64)>,
+    current: GroupItems,
+    /// The progress at the end of the current group.
+    end: u64,
+    pub(super) progress: Progress,
+    pub(super) summary: Summary,
+}
+
+impl Items {
+    pub(super) fn new(sources: &[Source], phase: Phase) -> Self {
+        let sized: Vec<_> = sources.iter().map(|source| (source.clone(), source.bytes())).collect();
+        let total = sized.iter().map(|(_, size)| size).sum();
+        Self {
+            sources: sized.into_iter(),
+            current: Box::new(iter::empty()),
+            end: 0,
+            progress: Progress { phase, done: 0, total },
+            summary: Summary::default(),
+        }
+    }
+
+    pub(super) fn next_item(&mut self) -> Result<Option<Item>, Error> {
+        loop {
+            if let Some(item) = self.current.next().transpose()? {
+                self.progress.done = self.end.min(self.progress.done + item.bytes());
+                self.summary.add(&item);
+                return Ok(Some(item));
+            }
+            self.progress.done = self.end;
+            let Some((source, size)) = self.sources.next() else { return Ok(None) };
+            self.end += size;
+            self.current = source.items()?;
+        }
     }
 }
 
@@ -73,33 +129,19 @@ pub(super) fn read(
     progress: &mut dyn FnMut(Progress),
     sink: &mut dyn FnMut(Item) -> Result<(), Error>,
 ) -> Result<Vec<GroupInfo>, Error> {
-    let sizes: Vec<u64> = sources.iter().map(Source::bytes).collect();
-    let (total, mut done, mut summary) = (sizes.iter().sum(), 0, Summary::default());
-    for (source, size) in sources.iter().zip(sizes) {
-        let end = done + size;
-        let mut pass_on = |item: Item| {
-            done = end.min(done + item.bytes());
-            progress(Progress { phase, done, total });
-            summary.add(&item);
-            sink(item)
-        };
-        if let Some((header, scan)) = source.open()? {
-            let types = Record::read(&source.path).filter(|_| header.is_eventual());
-            pass_on(Item::Group(Box::new(header)))?;
-            types.map(Item::Types).map_or(Ok(()), &mut pass_on)?;
-            contents(scan)
-                .try_for_each(|item| pass_on(item.map_err(Error::store(&source.path))?))?;
-        }
-        done = end;
+    let mut items = Items::new(sources, phase);
+    while let Some(item) = items.next_item()? {
+        progress(items.progress);
+        sink(item)?;
     }
-    progress(Progress { phase, done, total });
-    Ok(summary.groups)
+    progress(items.progress);
+    Ok(items.summary.groups)
 }
 
 /// Iterates over the chunks of a store's snapshot, then its log entries.
 pub(super) fn contents(mut scan: Scan) -> impl Iterator<Item = Result<Item, StoreError>> {
     let snapshot = scan.snapshot.take();
     let chunks = (0..).map_while(move |number| snapshot.as_ref()?.chunk(number).transpose());
-    let runs = std::iter::from_fn(move || scan.next_run().transpose());
+    let runs = iter::from_fn(move || scan.next_run().transpose());
     chunks.map(|chunk| chunk.map(Item::Chunk)).chain(runs.map(|run| run.map(Item::Run)))
 }

@@ -1,7 +1,8 @@
 //! The backup file: a preamble, then frames whose checksums cover everything before them (STORE-25).
 
 use std::{
-    io::{self, BufReader, BufWriter, Read, Write},
+    io::{self, BufWriter, Read, Write},
+    mem,
     path::{Path, PathBuf},
 };
 
@@ -13,7 +14,7 @@ use mosaik_proto::{
     time::UnixMillis,
     wire,
 };
-use serde::{Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 
 use super::{
     error::Error,
@@ -24,24 +25,56 @@ use super::{
 const MAGIC: [u8; 8] = *b"mosaik-B";
 const VERSION: u32 = 1;
 const CHECK: usize = 16;
+/// The size of one read of a backup file.
+const READ_BYTES: usize = 64 * 1024;
 /// The upper bound for log indexes in a backup. No real log reaches it, and sums below it cannot
 /// overflow.
 const INDEX_END: u64 = 1 << 62;
 
-/// A backup under a temporary name. Dropping it unfinished removes the file.
-pub(super) struct Writer<'a> {
-    path: &'a Path,
-    temporary: PathBuf,
-    file: BufWriter<File>,
+/// Turns items into the bytes of a backup.
+pub(super) struct Encoder {
+    /// The bytes that have not been returned yet.
+    pending: Vec<u8>,
     chain: [u8; 32],
 }
 
+impl Encoder {
+    pub(super) fn new(created: UnixMillis, peer: Option<PeerId>) -> Self {
+        let mut encoder = Self { pending: MAGIC.to_vec(), chain: [0; 32] };
+        encoder.frame(&wire::encode(&VERSION));
+        encoder.frame(&wire::encode(&(created, peer)));
+        encoder
+    }
+
+    /// Returns the bytes up to the end of this item. `None` ends the backup.
+    pub(super) fn encode(&mut self, item: Option<&Item>) -> io::Result<Vec<u8>> {
+        let payload = wire::encode(&item);
+        if payload.len() > limits::BACKUP_FRAME {
+            return Err(io::Error::other("a log entry is too large for a backup"));
+        }
+        self.frame(&payload);
+        Ok(mem::take(&mut self.pending))
+    }
+
+    fn frame(&mut self, payload: &[u8]) {
+        self.chain = blake3::keyed_hash(&self.chain, payload).into();
+        let length = (payload.len() as u32).to_le_bytes();
+        self.pending.reserve(length.len() + payload.len() + CHECK);
+        self.pending.extend_from_slice(&length);
+        self.pending.extend_from_slice(payload);
+        self.pending.extend_from_slice(&self.chain[..CHECK]);
+    }
+}
+
+/// A backup under a temporary name. Dropping it unfinished removes the file.
+pub(crate) struct Writer<'a> {
+    path: &'a Path,
+    temporary: PathBuf,
+    file: BufWriter<File>,
+}
+
 impl<'a> Writer<'a> {
-    pub(super) fn create(
-        path: &'a Path,
-        created: UnixMillis,
-        peer: Option<PeerId>,
-    ) -> Result<Self, Error> {
+    pub(crate) fn create(path: &'a Path) -> Result<Self, Error> {
         if !is_replaceable(path).map_err(Error::io(path))? {
             return Err(Error::NotABackup { file: path.to_owned() });
         }
@@ -53,37 +86,20 @@ impl<'a> Writer<'a> {
             .mode(0o600)
             .open(&temporary)
             .map_err(Error::io(path))?;
-        let mut writer = Self { path, temporary, file: BufWriter::new(file), chain: [0; 32] };
-        writer.file.write_all(&MAGIC).map_err(Error::io(path))?;
-        writer.frame(&VERSION)?;
-        writer.frame(&(created, peer))?;
-        Ok(writer)
+        Ok(Self { path, temporary, file: BufWriter::new(file) })
     }
 
-    pub(super) fn item(&mut self, item: &Item) -> Result<(), Error> {
-        self.frame(&Some(item))
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.file.write_all(bytes).map_err(Error::io(self.path))
     }
 
-    /// Makes the backup durable under its name, and returns its size.
-    pub(super) fn finish(mut self) -> Result<u64, Error> {
+    /// Makes the backup durable under its name.
+    pub(crate) fn finish(mut self) -> Result<(), Error> {
         let failed = Error::io(self.path);
-        self.frame(&None::<Item>)?;
         self.file.flush().map_err(failed)?;
         self.file.get_ref().sync_all().map_err(failed)?;
-        let bytes = self.file.get_ref().metadata().map_err(failed)?.len();
         fs::rename(&self.temporary, self.path).map_err(failed)?;
-        sync_name(self.path, Fsync::directory)?;
-        Ok(bytes)
-    }
-
-    fn frame(&mut self, value: &impl Serialize) -> Result<(), Error> {
-        let (payload, failed) = (wire::encode(value), Error::io(self.path));
-        if payload.len() > limits::BACKUP_FRAME {
-            return Err(failed(io::Error::other("a log entry is too large for a backup")));
-        }
-        self.chain = blake3::keyed_hash(&self.chain, &payload).into();
-        let parts = [&(payload.len() as u32).to_le_bytes()[..], &payload, &self.chain[..CHECK]];
-        parts.iter().try_for_each(|part| self.file.write_all(part)).map_err(failed)
+        sync_name(self.path, Fsync::directory)
     }
 }
 
@@ -114,7 +130,7 @@ fn is_replaceable(path: &Path) -> io::Result<bool> {
 }
 
 fn read_up_to(from: impl Read, count: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(count);
     from.take(count as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
@@ -126,77 +142,156 @@ pub(super) fn read(
     progress: &mut dyn FnMut(Progress),
     sink: &mut dyn FnMut(Item) -> Result<(), Error>,
 ) -> Result<Manifest, Error> {
-    let mut reader = Reader::open(path)?;
-    let (created, peer) = reader.frame()?;
-    let (mut summary, mut order, total) = (Summary::default(), Order::default(), reader.length);
+    let metadata = fs::metadata(path).map_err(Error::io(path))?;
+    if !metadata.is_file() {
+        return Err(Error::NotABackup { file: path.to_owned() });
+    }
+    let total = metadata.len();
+    let mut file = File::open(path).map_err(Error::io(path))?;
+    let mut parser = Parser::new(path);
     loop {
-        let offset = reader.offset;
-        let Some(item) = reader.frame()? else { break };
-        if !order.admits(&item) {
-            return Err(Error::Corrupt { file: path.to_owned(), offset });
+        let bytes = read_up_to(&mut file, READ_BYTES).map_err(Error::io(path))?;
+        if bytes.is_empty() {
+            break;
         }
-        summary.add(&item);
-        sink(item)?;
-        progress(Progress { phase, done: reader.offset, total });
+        parser.parse(&bytes, &mut |item, done| {
+            sink(item)?;
+            progress(Progress { phase, done, total });
+            Ok(())
+        })?;
     }
-    if reader.offset != total {
-        return Err(reader.corrupt());
-    }
+    let manifest = parser.finish()?;
     progress(Progress { phase, done: total, total });
-    Ok(Manifest { created, peer, groups: summary.groups, bytes: total })
+    Ok(manifest)
 }
 
-struct Reader<'a> {
+/// Takes an item, and the offset of its end.
+type Sink<'a> = dyn FnMut(Item, u64) -> Result<(), Error> + 'a;
+
+/// Checks a backup that arrives in pieces of any size. It holds at most one frame and one piece.
+pub(crate) struct Parser<'a> {
+    /// The name of the backup in errors.
     path: &'a Path,
-    file: BufReader<File>,
-    length: u64,
-    /// The start of the next frame.
+    /// The start of an incomplete frame.
+    pending: Vec<u8>,
+    /// The offset of the next frame.
     offset: u64,
     chain: [u8; 32],
+    stage: Stage,
+    summary: Summary,
+    order: Order,
 }
 
-impl<'a> Reader<'a> {
-    fn open(path: &'a Path) -> Result<Self, Error> {
-        let metadata = fs::metadata(path).map_err(Error::io(path))?;
-        if !metadata.is_file() {
-            return Err(Error::NotABackup { file: path.to_owned() });
-        }
-        let mut file = BufReader::new(File::open(path).map_err(Error::io(path))?);
-        if !MAGIC.starts_with(&read_up_to(&mut file, MAGIC.len()).map_err(Error::io(path))?) {
-            return Err(Error::NotABackup { file: path.to_owned() });
-        }
-        let (length, offset) = (metadata.len(), MAGIC.len() as u64);
-        let mut reader = Self { path, file, length, offset, chain: [0; 32] };
-        match reader.frame()? {
-            VERSION => Ok(reader),
-            version => Err(Error::NewerFormat { file: path.to_owned(), version }),
+/// What a parser expects next.
+#[derive(Clone, Copy)]
+enum Stage {
+    Magic,
+    Version,
+    Origin,
+    Item { created: UnixMillis, peer: Option<PeerId> },
+    Nothing { created: UnixMillis, peer: Option<PeerId> },
+}
+
+impl<'a> Parser<'a> {
+    pub(crate) fn new(path: &'a Path) -> Self {
+        Self {
+            path,
+            pending: Vec::new(),
+            offset: 0,
+            chain: [0; 32],
+            stage: Stage::Magic,
+            summary: Summary::default(),
+            order: Order::default(),
         }
     }
 
-    fn frame<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
-        let mut prefix = [0; 4];
-        self.fill(&mut prefix)?;
-        let length = u32::from_le_bytes(prefix) as usize;
+    /// Checks the next bytes.
+    pub(crate) fn check(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.parse(bytes, &mut |_, _| Ok(()))
+    }
+
+    /// Fails unless the backup is complete.
+    pub(crate) fn finish(self) -> Result<Manifest, Error> {
+        let Stage::Nothing { created, peer } = self.stage else {
+            return Err(Error::Truncated { file: self.path.to_owned() });
+        };
+        Ok(Manifest { created, peer, groups: self.summary.groups, bytes: self.offset })
+    }
+
+    fn parse(&mut self, bytes: &[u8], sink: &mut Sink<'_>) -> Result<(), Error> {
+        let mut pending = mem::take(&mut self.pending);
+        pending.extend_from_slice(bytes);
+        let mut start = 0;
+        while let Some(used) = self.step(&pending[start..], sink)? {
+            start += used;
+            self.offset += used as u64;
+        }
+        pending.drain(..start);
+        self.pending = pending;
+        Ok(())
+    }
+
+    /// Consumes the magic or one frame, and returns its size. Returns `None` if it is incomplete.
+    fn step(&mut self, bytes: &[u8], sink: &mut Sink<'_>) -> Result<Option<usize>, Error> {
+        let used = match self.stage {
+            Stage::Magic => {
+                if !MAGIC.starts_with(&bytes[..bytes.len().min(MAGIC.len())]) {
+                    return Err(Error::NotABackup { file: self.path.to_owned() });
+                }
+                if bytes.len() < MAGIC.len() {
+                    return Ok(None);
+                }
+                self.stage = Stage::Version;
+                MAGIC.len()
+            }
+            Stage::Version => {
+                let Some((version, used)) = self.frame(bytes)? else { return Ok(None) };
+                if version != VERSION {
+                    return Err(Error::NewerFormat { file: self.path.to_owned(), version });
+                }
+                self.stage = Stage::Origin;
+                used
+            }
+            Stage::Origin => {
+                let Some(((created, peer), used)) = self.frame(bytes)? else { return Ok(None) };
+                self.stage = Stage::Item { created, peer };
+                used
+            }
+            Stage::Item { created, peer } => {
+                let Some((item, used)) = self.frame::<Option<Item>>(bytes)? else {
+                    return Ok(None);
+                };
+                match item {
+                    Some(item) if !self.order.admits(&item) => return Err(self.corrupt()),
+                    Some(item) => {
+                        self.summary.add(&item);
+                        sink(item, self.offset + used as u64)?;
+                    }
+                    None => self.stage = Stage::Nothing { created, peer },
+                }
+                used
+            }
+            Stage::Nothing { .. } if bytes.is_empty() => return Ok(None),
+            Stage::Nothing { .. } => return Err(self.corrupt()),
+        };
+        Ok(Some(used))
+    }
+
+    /// Returns the value and the size of the frame at the start of `bytes`, if it is complete.
+    fn frame<T: DeserializeOwned>(&mut self, bytes: &[u8]) -> Result<Option<(T, usize)>, Error> {
+        let Some((prefix, rest)) = bytes.split_first_chunk() else { return Ok(None) };
+        let length = u32::from_le_bytes(*prefix) as usize;
         if length > limits::BACKUP_FRAME {
             return Err(self.corrupt());
         }
-        let mut bytes = vec![0; length + CHECK];
-        self.fill(&mut bytes)?;
-        let (payload, check) = bytes.split_at(length);
+        let Some(frame) = rest.get(..length + CHECK) else { return Ok(None) };
+        let (payload, check) = frame.split_at(length);
         self.chain = blake3::keyed_hash(&self.chain, payload).into();
         if *check != self.chain[..CHECK] {
             return Err(self.corrupt());
         }
         let value = wire::decode(payload).map_err(|_| self.corrupt())?;
-        self.offset += (prefix.len() + bytes.len()) as u64;
-        Ok(value)
-    }
-
-    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
-        self.file.read_exact(bytes).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => Error::Truncated { file: self.path.to_owned() },
-            _ => Error::io(self.path)(error),
-        })
+        Ok(Some((value, prefix.len() + frame.len())))
     }
 
     fn corrupt(&self) -> Error {

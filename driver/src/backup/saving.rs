@@ -1,13 +1,16 @@
 //! Saves, verifies and lists backups without changing the data directory.
 
-use std::{path::Path, time::UNIX_EPOCH};
+use std::{
+    path::{Path, PathBuf},
+    time::UNIX_EPOCH,
+};
 
-use mosaik_proto::{host::fs, ids::GroupId, time::UnixMillis};
+use mosaik_proto::{PeerId, host::fs, ids::GroupId, time::UnixMillis};
 
 use super::{
-    dir_reader::{self, Source},
+    dir_reader::{Items, Source},
     error::Error,
-    file::{self, Writer},
+    file::{self, Encoder, Writer},
     manifest::{GroupInfo, Manifest, Phase, Progress},
 };
 use crate::shared::data_dir;
@@ -38,15 +41,61 @@ pub fn save(
     file: impl AsRef<Path>,
     mut progress: impl FnMut(Progress),
 ) -> Result<Manifest, Error> {
-    let dir = dir.as_ref();
-    let (created, peer, sources) = (now(), data_dir::peer(dir), Source::all(dir)?);
-    let mut writer = Writer::create(file.as_ref(), created, peer)?;
-    let groups =
-        dir_reader::read(&sources, Phase::Saving, &mut progress, &mut |item| writer.item(&item))?;
-    if groups.iter().all(|group| group.lineage.is_none() && !group.eventual) {
-        return Err(Error::NoGroups { dir: dir.to_owned() });
+    let mut saving = Saving::begin(dir.as_ref())?;
+    let mut writer = Writer::create(file.as_ref())?;
+    while let Some(part) = saving.next_part()? {
+        progress(saving.progress());
+        writer.write(&part)?;
     }
-    Ok(Manifest { created, peer, groups, bytes: writer.finish()? })
+    writer.finish()?;
+    Ok(saving.into_manifest())
+}
+
+/// Produces the bytes of a backup on demand, so that no thread waits for a slow receiver. Its
+/// methods block.
+pub(crate) struct Saving {
+    dir: PathBuf,
+    created: UnixMillis,
+    peer: Option<PeerId>,
+    items: Items,
+    /// `None` once the backup is complete.
+    encoder: Option<Encoder>,
+    bytes: u64,
+}
+
+impl Saving {
+    pub(crate) fn begin(dir: &Path) -> Result<Self, Error> {
+        let created = now();
+        let peer = data_dir::peer(dir);
+        let items = Items::new(&Source::all(dir)?, Phase::Saving);
+        let encoder = Some(Encoder::new(created, peer));
+        Ok(Self { dir: dir.to_owned(), created, peer, items, encoder, bytes: 0 })
+    }
+
+    /// Returns the next bytes, or `None` after the last. A backup that fails lacks its last frame.
+    pub(crate) fn next_part(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        let Some(encoder) = &mut self.encoder else { return Ok(None) };
+        let item = self.items.next_item()?;
+        let part = encoder.encode(item.as_ref()).map_err(Error::io(&self.dir))?;
+        if item.is_none() {
+            let groups = &self.items.summary.groups;
+            if groups.iter().all(|group| group.lineage.is_none() && !group.eventual) {
+                return Err(Error::NoGroups { dir: self.dir.clone() });
+            }
+            self.encoder = None;
+        }
+        self.bytes += part.len() as u64;
+        Ok(Some(part))
+    }
+
+    pub(crate) const fn progress(&self) -> Progress {
+        self.items.progress
+    }
+
+    pub(crate) fn into_manifest(self) -> Manifest {
+        let Self { created, peer, items, bytes, .. } = self;
+        Manifest { created, peer, groups: items.summary.groups, bytes }
+    }
 }
 
 /// Checks every byte of a backup and describes its contents.
