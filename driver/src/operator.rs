@@ -3,7 +3,7 @@
 //!
 //! A command reaches a running node through `connection`, and otherwise works on the files. It
 //! takes time, entropy and confirmations from a [`Console`], and prints to it. File access blocks
-//! the task that runs the command.
+//! the task that runs the command, unless it runs in the node for a [`remote`] administrator.
 
 mod backups;
 mod compaction;
@@ -15,20 +15,22 @@ mod forgetting;
 pub mod format;
 mod listing;
 mod membership;
+mod output;
 mod recovery;
 mod redundancy;
+pub mod remote;
 mod select;
 mod session;
 mod target;
 
 pub use self::{
-    backups::{backup, check_backup, restore},
+    backups::{backup, backup_to_pipe, check_backup, restore},
     compaction::compact,
     console::Console,
     deletion::delete,
     failure::Failure,
     forgetting::forget,
-    listing::{Goal, groups},
+    listing::{Goal, Listing, groups, members},
     membership::{remove_member, retire, transfer},
     recovery::{recover, yield_to},
     target::Target,

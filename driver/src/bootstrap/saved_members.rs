@@ -5,7 +5,7 @@ mod file;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::pin,
     sync::{Arc, Weak},
     time::Duration,
@@ -78,6 +78,14 @@ impl SavedMembers {
         self.requests
             .change(|it| it.locate.extend((it.locate.len() < limits::DIALS).then_some(peer)));
     }
+}
+
+/// Returns the addresses that the node of a data directory has saved. Blocks.
+pub(crate) fn addresses(dir: &Path) -> BTreeMap<PeerId, Vec<String>> {
+    let members = file::read(&dir.join(FILE)).unwrap_or_default().into_iter();
+    members
+        .map(|member| (member.id, member.addrs.iter().map(Address::to_string).collect()))
+        .collect()
 }
 
 async fn serve(

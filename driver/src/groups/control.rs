@@ -17,12 +17,18 @@ mod client;
 mod clock;
 mod mailbox;
 mod message;
+mod responder;
 mod server;
 mod transfer;
 
 pub(super) use self::server::spawn;
 pub use self::{
     client::Client,
-    message::{Condition, Findings, GroupState, MemberState, Operation, Response},
+    message::{Addresses, Condition, Findings, GroupState, MemberState, Operation, Response},
+    responder::Responder,
 };
-pub(crate) use self::{clock::Clock, message::Scope};
+pub(crate) use self::{
+    client::GRACE,
+    clock::Clock,
+    message::{Request, Scope},
+};

@@ -1,6 +1,6 @@
 //! `mosaik backup` and `mosaik restore`.
 
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::{collections::BTreeSet, future::ready, io::Write, path::Path, time::Duration};
 
 use chrono::{DateTime, Utc};
 use mosaik_proto::{PeerId, Short};
@@ -9,13 +9,14 @@ use super::{
     console::{Console, ask},
     failure::{Failure, Fallible},
     format::{self, title},
+    output::{self, Pipe},
     redundancy::warn_of_missing_stores,
     select,
     session::{Session, plan},
     target::{self, Target},
 };
 use crate::{
-    backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
+    backup::{self, GroupInfo, Manifest, RestoreOptions, Restored, Saving},
     groups::control::{GroupState, Operation, Response, Scope},
     repair,
 };
@@ -30,11 +31,55 @@ pub async fn backup(
     timeout: Duration,
 ) -> Result<Manifest, Failure> {
     let target = &Target { dir: dir.to_owned(), group: None, timeout };
-    let session = Session { console, target };
-    let barrier = if allow_stale { None } else { barrier(&session).await? };
+    let save = || ready(backup::save(dir, file, console.progress()));
+    let manifest = take(&Session { console, target }, allow_stale, save).await?;
+    output::announce(console, &manifest, Some(file));
+    Ok(manifest)
+}
+
+/// Like [`backup()`], to standard output. After a failure, `pipe` may have an incomplete backup.
+pub async fn backup_to_pipe(
+    console: &dyn Console,
+    dir: &Path,
+    pipe: &mut (dyn Write + Send),
+    allow_stale: bool,
+    timeout: Duration,
+) -> Result<Manifest, Failure> {
+    let target = &Target { dir: dir.to_owned(), group: None, timeout };
+    let mut pipe = Pipe::new(pipe);
+    let save = || ready(save_to_pipe(console, dir, &mut pipe));
+    let manifest = take(&Session { console, target }, allow_stale, save).await?;
+    output::announce(console, &manifest, None);
+    Ok(manifest)
+}
+
+fn save_to_pipe(
+    console: &dyn Console,
+    dir: &Path,
+    pipe: &mut Pipe<'_>,
+) -> Result<Manifest, backup::Error> {
+    pipe.begin()?;
+    let mut progress = console.progress();
+    let mut saving = Saving::begin(dir)?;
+    while let Some(part) = saving.next_part()? {
+        progress(saving.progress());
+        pipe.write(&part)?;
+    }
+    pipe.finish()?;
+    Ok(saving.into_manifest())
+}
+
+/// Takes a backup, and prints its groups. `save` makes one pass over the directory.
+pub(super) async fn take<F: Future<Output = Result<Manifest, backup::Error>>>(
+    session: &Session<'_>,
+    allow_stale: bool,
+    save: impl FnMut() -> F,
+) -> Fallible<Manifest> {
+    let console = session.console;
+    let barrier = if allow_stale { None } else { barrier(session).await? };
     let has_barrier = barrier.is_some();
     let (synced, elsewhere) = barrier.unwrap_or_default();
-    let manifest = save_repairing(&session, file).await?;
+    let manifest = save_repairing(session, save).await?;
     for group in &manifest.groups {
         let confirmed = synced.iter().any(|synced| synced.id == group.id);
         let caveat = if confirmed { "" } else { " (other members may have later writes)" };
@@ -53,19 +98,18 @@ pub async fn backup(
         }
     }
     warn_of_missing_stores(console, &elsewhere);
-    console.out(&format!("Saved {} to {file:?}.", format::bytes(manifest.bytes as f64)));
     Ok(manifest)
 }
 
 /// STORE-84: saves the directory, and starts over after a running node has repaired a corrupt store.
-pub(super) async fn save_repairing(
+pub(super) async fn save_repairing<F: Future<Output = Result<Manifest, backup::Error>>>(
     session: &Session<'_>,
-    file: &Path,
+    mut save: impl FnMut() -> F,
 ) -> Result<Manifest, backup::Error> {
-    let Session { console, target } = *session;
+    let console = session.console;
     let mut repaired = BTreeSet::new();
     loop {
-        let error = match backup::save(&target.dir, file, console.progress()) {
+        let error = match save().await {
             Ok(manifest) => return Ok(manifest),
             Err(error) => error,
         };

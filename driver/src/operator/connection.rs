@@ -1,23 +1,39 @@
-//! The only way in which commands reach a running node: its control channel.
+//! The only way in which commands reach a running node.
 
-use std::{io, time::Duration};
+use std::{io, pin::pin, time::Duration};
 
-use futures_util::future::BoxFuture;
-use mosaik_proto::{host::fs, ids::GroupId};
+use futures_util::future::{BoxFuture, Either, select};
+use mosaik_proto::{host::fs, ids::GroupId, limits};
 
 use super::{console::Console, failure::Fallible, target::Target};
-use crate::groups::control::{Client, Clock, GroupState, Operation, Response, Scope};
+use crate::groups::control::{
+    Client, Clock, GRACE, GroupState, Operation, Request, Responder, Response, Scope,
+};
 
 /// A connection to the node of a [`Target`].
 pub(super) struct Connection<'a> {
-    client: Client,
+    channel: Channel<'a>,
     console: &'a dyn Console,
     timeout: Duration,
+    retires_node: bool,
+    audit: Option<Scope>,
+}
+
+enum Channel<'a> {
+    /// The control channel in the data directory.
+    Files(Client),
+    /// The command runs in the node.
+    Direct(&'a Responder),
 }
 
 impl<'a> Connection<'a> {
     /// Connects to the node. Returns `None` if nothing serves the control channel.
     pub(super) fn open(console: &'a dyn Console, target: &Target) -> Fallible<Option<Self>> {
+        let timeout = target.timeout;
+        let over = |channel| Self { channel, console, timeout, retires_node: false, audit: None };
+        if let Some(node) = console.node() {
+            return Ok(Some(over(Channel::Direct(node))));
+        }
         let client = fs::read_dir(&target.dir).and_then(|_| Client::connect(&target.dir));
         let client = client.map_err(|error| {
             let denied = error.kind() == io::ErrorKind::PermissionDenied;
@@ -25,17 +41,17 @@ impl<'a> Connection<'a> {
                 if denied { "; run this command as the owner of the directory" } else { "" };
             format!("cannot use the data directory {:?}: {error}{advice}", target.dir)
         })?;
-        Ok(client.map(|client| Self { client, console, timeout: target.timeout }))
+        Ok(client.map(Channel::Files).map(over))
     }
 
     /// See [`Client::retiring_node`].
     pub(super) fn retiring_node(self) -> Self {
-        Self { client: self.client.retiring_node(), ..self }
+        Self { retires_node: true, ..self }
     }
 
-    /// See [`Client::auditing`].
+    /// Makes the node check its closed stores with each of the following calls.
     pub(super) fn auditing(self, scope: Scope) -> Self {
-        Self { client: self.client.auditing(scope), ..self }
+        Self { audit: Some(scope), ..self }
     }
 
     /// Returns all groups that the node has open.
@@ -45,12 +61,31 @@ impl<'a> Connection<'a> {
 
     /// See [`Client::call`].
     pub(super) async fn call(&self, operations: Vec<(GroupId, Operation)>) -> Fallible<Response> {
-        Ok(self.client.send(self, operations, Vec::new(), self.timeout).await?)
+        self.send(operations, Vec::new()).await
     }
 
     /// See [`Client::check_redundancy`].
     pub(super) async fn check_redundancy(&self, groups: Vec<GroupId>) -> Fallible<Response> {
-        Ok(self.client.send(self, Vec::new(), groups, self.timeout).await?)
+        self.send(Vec::new(), groups).await
+    }
+
+    async fn send(
+        &self,
+        operations: Vec<(GroupId, Operation)>,
+        checks: Vec<GroupId>,
+    ) -> Fallible<Response> {
+        let Self { retires_node, audit, .. } = *self;
+        let timeout = self.timeout.min(limits::CONTROL_TIMEOUT);
+        let request = Request { operations, timeout, checks, retires_node, audit };
+        let node = match &self.channel {
+            Channel::Files(client) => return Ok(client.send(self, request).await?),
+            Channel::Direct(node) => node,
+        };
+        let effect = request.possible_effect();
+        match select(pin!(node.respond(request)), pin!(node.sleep(timeout + GRACE))).await {
+            Either::Left((response, _)) => Ok(response),
+            Either::Right(_) => Err(format!("the node does not respond; {effect}").into()),
+        }
     }
 }
 

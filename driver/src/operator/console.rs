@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use crate::backup::Progress;
+use crate::{backup::Progress, groups::control::Responder};
 
-/// The clock and the user of a command: a terminal, or a simulated operator.
+/// The clock and the user of a command: a terminal, a remote administrator, or a simulated operator.
 pub trait Console: Sync {
     /// Returns the monotonic time since some fixed moment.
     fn now(&self) -> Duration;
@@ -33,14 +33,25 @@ pub trait Console: Sync {
     fn waiting(&self, what: &str) -> Box<dyn Send + '_>;
 
     /// Returns the callback for the progress of one pass over a backup or a data directory.
-    fn progress(&self) -> Box<dyn FnMut(Progress) + '_>;
+    fn progress(&self) -> Box<dyn FnMut(Progress) + Send + '_>;
+
+    /// Shows the lines of a plan, and fails unless the user confirms it.
+    fn approve(&self, plan: Vec<String>) -> BoxFuture<'_, Result<(), String>> {
+        for line in plan {
+            self.err(&line);
+        }
+        self.confirm()
+    }
+
+    /// Returns the node, if the command runs in it. The command then must not block.
+    fn node(&self) -> Option<&Responder> {
+        None
+    }
 }
 
-/// Shows a plan, and fails unless the user confirms it.
+/// Shows a plan with its steps, and fails unless the user confirms it.
 pub(super) async fn ask(console: &dyn Console, plan: &str, steps: &[String]) -> Result<(), String> {
-    console.err(plan);
-    for step in steps {
-        console.err(&format!("  {step}"));
-    }
-    console.confirm().await
+    let mut lines = vec![plan.to_owned()];
+    lines.extend(steps.iter().map(|step| format!("  {step}")));
+    console.approve(lines).await
 }

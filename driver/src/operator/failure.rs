@@ -2,13 +2,15 @@
 
 use std::io;
 
+use serde::{Deserialize, Serialize};
+
 use super::console::Console;
 use crate::{backup, groups::control::GroupState};
 
 pub(super) type Fallible<T> = Result<T, Failure>;
 
 /// The reason why a command did not succeed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum Failure {
     /// The command ran, and failed for some groups (exit code 1). It may have changed the others.
     /// It has already printed these lines.

@@ -1,5 +1,7 @@
 //! `mosaik groups` and `mosaik members`.
 
+use serde::{Deserialize, Serialize};
+
 use super::{
     console::Console,
     failure::Failure,
@@ -8,15 +10,37 @@ use super::{
     session::Session,
     target::Target,
 };
-use crate::groups::control::GroupState;
+use crate::{
+    bootstrap::saved_members,
+    groups::control::{Addresses, GroupState},
+};
 
 /// A state of the open groups that [`groups`] can wait for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Goal {
     /// Up to date and accepting writes.
     Online,
     /// Online, and able to lose any one voter: each that counts has just stored a write.
     Redundant,
+}
+
+/// Groups with their members.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Listing {
+    /// The selected groups.
+    pub groups: Vec<GroupState>,
+    /// The last known addresses of their members.
+    pub addresses: Addresses,
+}
+
+/// Returns the selected groups, and where their members are.
+pub async fn members(console: &dyn Console, target: &Target) -> Result<Listing, Failure> {
+    let session = Session { console, target };
+    let (groups, advertised) = session.all_with_addresses().await?;
+    // Only the file still has a member that is lost.
+    let mut addresses = session.on_disk(|target| Ok(saved_members::addresses(&target.dir))).await?;
+    addresses.extend(advertised.into_iter().filter(|(_, addresses)| !addresses.is_empty()));
+    Ok(Listing { groups, addresses })
 }
 
 /// Returns the selected groups with their members, whether they are open or only on disk.

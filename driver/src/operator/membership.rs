@@ -24,9 +24,9 @@ pub async fn remove_member(
 ) -> Result<(), Failure> {
     let session = Session { console, target };
     let node = session.running()?;
-    let groups = selected(&node, target).await?;
+    let groups = selected(&session, &node).await?;
     let peer = select::voter(&groups, peer)?;
-    if Some(peer) == target.peer() {
+    if Some(peer) == session.peer() {
         return Err(format!("{peer} is this node; use `mosaik retire`").into());
     }
     let (stored, open): (Vec<_>, Vec<_>) = groups.into_iter().partition(is_stored);
@@ -42,7 +42,7 @@ pub async fn remove_member(
     for group in &stored {
         let why = match &group.blocked {
             Some(error) => unreadable(error),
-            None if votes(group, peer) && needs_this_node(group, target) => {
+            None if votes(group, peer) && needs_this_node(group, &session) => {
                 "its storage lists that voter".into()
             }
             None => continue,
@@ -91,7 +91,7 @@ pub async fn retire(console: &dyn Console, target: &Target) -> Result<(), Failur
     let session = Session { console, target };
     let node = session.running()?;
     let (stored, open): (Vec<_>, Vec<_>) =
-        selected(&node, target).await?.into_iter().partition(is_stored);
+        selected(&session, &node).await?.into_iter().partition(is_stored);
     let mut node = node.auditing(Scope::Retirement);
     if open.is_empty() {
         console.out("No open group to retire from.");
@@ -113,7 +113,7 @@ pub async fn retire(console: &dyn Console, target: &Target) -> Result<(), Failur
     let risks = match findings {
         Some(findings) => findings.risks,
         None => {
-            let needed = stored.iter().filter(|group| needs_this_node(group, target));
+            let needed = stored.iter().filter(|group| needs_this_node(group, &session));
             needed.map(|group| DataAtRisk::of_voter(group.id, group.name.clone())).collect()
         }
     };
@@ -157,10 +157,10 @@ pub async fn transfer(
 }
 
 /// Returns the selected groups. A corrupt closed store does not keep the others from changing.
-async fn selected(node: &Connection<'_>, target: &Target) -> Fallible<Vec<GroupState>> {
+async fn selected(session: &Session<'_>, node: &Connection<'_>) -> Fallible<Vec<GroupState>> {
     let open = node.groups().await?;
-    let stored = target.readable_except(&open)?;
-    target.select_among(open, stored)
+    let stored = session.readable_except(&open).await?;
+    session.target.select_among(open, stored)
 }
 
 fn votes(group: &GroupState, peer: PeerId) -> bool {
@@ -173,8 +173,8 @@ fn is_needed(group: &GroupState, peer: PeerId) -> bool {
     votes(group, peer) && (group.last > 0 || group.voters().count() > 1)
 }
 
-fn needs_this_node(group: &GroupState, target: &Target) -> bool {
-    target.peer().is_some_and(|me| is_needed(group, me))
+fn needs_this_node(group: &GroupState, session: &Session<'_>) -> bool {
+    session.peer().is_some_and(|me| is_needed(group, me))
 }
 
 fn remaining(group: &GroupState, leaving: Option<PeerId>) -> String {

@@ -1,6 +1,6 @@
 //! `mosaik recover` and `mosaik yield`, the two commands that can discard acknowledged writes.
 
-use std::time::UNIX_EPOCH;
+use std::{future::ready, time::UNIX_EPOCH};
 
 use mosaik_proto::{host::fs, raft::Lineage};
 
@@ -279,7 +279,8 @@ async fn save_and_recheck(
     let Session { console, target } = *session;
     let millis = fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let file = target.dir.join(format!("before-{command}-{millis}.backup"));
-    let saved = match save_repairing(session, &file).await {
+    let save = || ready(backup::save(&target.dir, &file, console.progress()));
+    let saved = match save_repairing(session, save).await {
         Ok(manifest) => {
             console.out(&format!("The old state is in {file:?}."));
             manifest.groups

@@ -30,14 +30,15 @@ struct Checked {
 
 /// Returns the last state of the groups, and the titles of those that are not redundant.
 pub(super) async fn wait(session: &Session<'_>) -> Fallible<(Vec<GroupState>, Vec<String>)> {
-    let Session { console, target } = *session;
+    let console = session.console;
     let passed = |report: &Report| report.groups.iter().all(|checked| checked.reasons.is_empty());
-    let report = session.poll("redundancy", |node| check(target, node), passed).await?;
+    let report = session.poll("redundancy", |node| check(session, node), passed).await?;
     let mut groups = Vec::new();
     let mut late = Vec::new();
     for Checked { mut group, mut reasons } in report.groups {
         if is_stored(&group) {
-            match target.read(&group) {
+            let named = group.clone();
+            match session.on_disk(move |target| target.read(&named)).await {
                 Ok(stored) => group = stored.unwrap_or(group),
                 Err(error) if reasons.is_empty() => {
                     reasons.push(closed_reason(&group.id, &unreadable(&error.to_string())));
@@ -74,25 +75,26 @@ pub(super) fn warn_of_missing_stores(console: &dyn Console, voters: &[PeerId]) {
     }
 }
 
-async fn check(target: &Target, node: Connection<'_>) -> Fallible<Report> {
+async fn check(session: &Session<'_>, node: Connection<'_>) -> Fallible<Report> {
+    let target = session.target;
     let open = node.groups().await?;
-    let stored = target.named_except(&open)?;
+    let stored = session.named_except(&open).await?;
     let is_unused =
         open.is_empty() && stored.iter().all(|group| group.condition == Condition::Eventual);
-    if is_unused && !target.has_tombstones() {
-        return Err(format!("found no groups in {:?}", target.dir).into());
+    if is_unused && !session.on_disk(|target| Ok(target.has_tombstones())).await? {
+        return Err(target.no_groups());
     }
     let selected = select(target, open, stored)?;
     let ids: Vec<_> =
         selected.iter().filter(|group| !is_stored(group)).map(|group| group.id).collect();
-    let Response { results, groups, findings } =
+    let Response { results, groups, findings, .. } =
         node.auditing(Scope::Redundancy).check_redundancy(ids.clone()).await?;
     let can_audit = findings.is_some();
     let Findings { risks, elsewhere, is_starting } = findings.unwrap_or_default();
     // A group that was opened or closed meanwhile has not been checked.
     let was_stored =
         |group: &GroupState| selected.iter().any(|old| old.id == group.id && is_stored(old));
-    let stored = target.named_except(&groups)?;
+    let stored = session.named_except(&groups).await?;
     let mut report = Report { groups: Vec::new(), elsewhere };
     for group in select(target, groups, stored)? {
         let result = match ids.iter().position(|id| *id == group.id) {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use mosaik_proto::PeerId;
+
 use super::{
     connection::Connection,
     console::Console,
@@ -9,7 +11,7 @@ use super::{
     format::{self, title},
     target::Target,
 };
-use crate::groups::control::{GroupState, Operation, Response};
+use crate::groups::control::{Addresses, GroupState, Operation, Response};
 
 /// The time between two checks of a state that a command waits for.
 const POLL: Duration = Duration::from_millis(100);
@@ -50,18 +52,55 @@ impl<'a> Session<'a> {
 
     /// The selected groups, whether they are open or only on disk.
     pub(super) async fn all(&self) -> Fallible<Vec<GroupState>> {
+        Ok(self.all_with_addresses().await?.0)
+    }
+
+    /// Like [`all`](Self::all), with the addresses that a running node reports.
+    pub(super) async fn all_with_addresses(&self) -> Fallible<(Vec<GroupState>, Addresses)> {
         let Some(node) = self.connect()? else {
             if let Err(why) = self.target.stopped() {
                 self.console.err(&format!("Showing the state on disk: {why}."));
             }
-            return self.target.select(self.target.stored()?);
+            return Ok((self.target.select(self.target.stored()?)?, Addresses::new()));
         };
-        let mut groups = {
+        let Response { mut groups, addresses, .. } = {
             let _waiting = self.console.waiting("the node");
-            node.groups().await?
+            node.call(Vec::new()).await?
         };
-        groups.extend(self.target.readable_except(&groups)?);
-        self.target.select(groups)
+        let stored = self.readable_except(&groups).await?;
+        groups.extend(stored);
+        Ok((self.target.select(groups)?, addresses))
+    }
+
+    /// The id of the node.
+    pub(super) fn peer(&self) -> Option<PeerId> {
+        self.console.node().map_or_else(|| self.target.peer(), |node| Some(node.shared().me))
+    }
+
+    /// Reads the data directory. A command that can run in the node has to do that through this
+    /// function, which finds nothing on a node without a directory.
+    pub(super) async fn on_disk<T: Default + Send + 'static>(
+        &self,
+        read: impl FnOnce(&Target) -> Fallible<T> + Send + 'static,
+    ) -> Fallible<T> {
+        let Some(node) = self.console.node() else { return read(self.target) };
+        if node.shared().data_dir.is_none() {
+            return Ok(T::default());
+        }
+        let target = self.target.clone();
+        node.shared().background.run_and_wait(move || read(&target)).await
+    }
+
+    /// See [`Target::named_except`].
+    pub(super) async fn named_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
+        let open = open.to_vec();
+        self.on_disk(move |target| target.named_except(&open)).await
+    }
+
+    /// See [`Target::readable_except`].
+    pub(super) async fn readable_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
+        let open = open.to_vec();
+        self.on_disk(move |target| target.readable_except(&open)).await
     }
 
     /// Polls the open groups until all are `ready` or the timeout expires, and returns their last state.

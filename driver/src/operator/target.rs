@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use mosaik_proto::{PeerId, host::fs, ids::GroupId};
 
-use super::{failure::Fallible, format, select};
+use super::{
+    failure::{Failure, Fallible},
+    format, select,
+};
 use crate::{
     backup::{self, GroupInfo},
     groups::{
@@ -17,7 +20,7 @@ use crate::{
 /// The node and the groups that a command applies to.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// The node's data directory.
+    /// The node's data directory. It is empty for a command that runs in a node without one.
     pub dir: PathBuf,
     /// The name of one group, or a prefix of its id. `None` selects all groups.
     pub group: Option<String>,
@@ -101,11 +104,18 @@ impl Target {
         self.select(open)
     }
 
+    pub(super) fn no_groups(&self) -> Failure {
+        if self.dir.as_os_str().is_empty() {
+            return "found no groups on the node".into();
+        }
+        format!("found no groups in {:?}", self.dir).into()
+    }
+
     /// Sorts the groups, and keeps the selected ones. Fails if no group is left.
     pub(super) fn select(&self, mut groups: Vec<GroupState>) -> Fallible<Vec<GroupState>> {
         groups.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         match &self.group {
-            _ if groups.is_empty() => Err(format!("found no groups in {:?}", self.dir).into()),
+            _ if groups.is_empty() => Err(self.no_groups()),
             Some(text) => Ok(vec![select::group(&groups, text)?]),
             None => Ok(groups),
         }

@@ -198,7 +198,7 @@ impl Console for Terminal {
         Box::new(())
     }
 
-    fn progress(&self) -> Box<dyn FnMut(Progress) + '_> {
+    fn progress(&self) -> Box<dyn FnMut(Progress) + Send + '_> {
         Box::new(drop)
     }
 }

@@ -11,12 +11,12 @@ use mosaik_proto::{ids::GroupId, limits, time::Backoff};
 use super::{
     clock::{Clock, block_on},
     mailbox::{Mailbox, REQUEST, RESPONSE},
-    message::{Operation, Request, Response, Scope},
+    message::{Operation, Request, Response},
     transfer::{PIECE_POLL, Transfer},
 };
 
 /// Time for the node to pick up a request and to respond, on top of the timeout of the operations.
-const GRACE: Duration = Duration::from_secs(10);
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
 
 /// A connection to the node that runs in a data directory. All public methods block.
 #[derive(Debug)]
@@ -24,7 +24,6 @@ pub struct Client {
     requests: PathBuf,
     responses: Mailbox,
     retires_node: bool,
-    audit: Option<Scope>,
 }
 
 impl Client {
@@ -41,7 +40,6 @@ impl Client {
             requests: dir.join(REQUEST),
             responses,
             retires_node: false,
-            audit: None,
         }))
     }
 
@@ -50,11 +48,6 @@ impl Client {
     #[must_use]
     pub fn retiring_node(self) -> Self {
         Self { retires_node: true, ..self }
-    }
-
-    /// Makes the node check its closed stores with each of the following calls.
-    pub(crate) fn auditing(self, scope: Scope) -> Self {
-        Self { audit: Some(scope), ..self }
     }
 
     /// Runs the operations concurrently, and returns their results and the state of all groups.
@@ -66,7 +59,9 @@ impl Client {
         operations: Vec<(GroupId, Operation)>,
         timeout: Duration,
     ) -> io::Result<Response> {
-        block_on(async |clock| self.send(clock, operations, Vec::new(), timeout).await)
+        let request =
+            Request { operations, timeout, retires_node: self.retires_node, ..Request::default() };
+        block_on(async |clock| self.send(clock, request).await)
     }
 
     /// Checks whether each group can lose any one voter, with a new response from each that it
@@ -79,32 +74,20 @@ impl Client {
         groups: Vec<GroupId>,
         timeout: Duration,
     ) -> io::Result<Response> {
-        block_on(async |clock| self.send(clock, Vec::new(), groups, timeout).await)
+        let retires_node = self.retires_node;
+        let request = Request { checks: groups, timeout, retires_node, ..Request::default() };
+        block_on(async |clock| self.send(clock, request).await)
     }
 
-    /// Sends one request with operations and redundancy checks, and waits for the response.
-    pub(crate) async fn send(
-        &self,
-        clock: &dyn Clock,
-        operations: Vec<(GroupId, Operation)>,
-        checks: Vec<GroupId>,
-        timeout: Duration,
-    ) -> io::Result<Response> {
-        let timeout = timeout.min(limits::CONTROL_TIMEOUT);
+    /// Sends one request, and waits for the response.
+    pub(crate) async fn send(&self, clock: &dyn Clock, request: Request) -> io::Result<Response> {
+        let timeout = request.timeout.min(limits::CONTROL_TIMEOUT);
         let requests = Mailbox::open(&self.requests, true)?;
         let busy = "another command is using this data directory";
         let unchanged = "nothing was changed";
         let lock = || Ok(requests.try_lock()?.then_some(()));
         self.wait(clock, timeout, limits::CONTROL_POLL_MIN, busy, unchanged, lock).await?;
-        let reads = operations.iter().all(|(_, operation)| *operation == Operation::Sync);
-        let effect = if reads { unchanged } else { "the operation may have taken effect" };
-        let request = Request {
-            operations,
-            timeout,
-            checks,
-            retires_node: self.retires_node,
-            audit: self.audit,
-        };
+        let effect = request.possible_effect();
         let mut transfer = Transfer::default();
         let mut id = clock.entropy();
         transfer.send(&requests, &id, &request)?;

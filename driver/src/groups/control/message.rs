@@ -1,6 +1,6 @@
 //! Requests and responses. CBOR keeps the field names, so later versions can add fields that have a default.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::FutureExt;
 use mosaik_proto::{
@@ -13,19 +13,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups::{admin::Admin, audit::DataAtRisk, member::view::View};
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Request {
-    pub(super) operations: Vec<(GroupId, Operation)>,
-    pub(super) timeout: Duration,
+/// The addresses of nodes, each as `IP:PORT` or `tcp://IP:PORT`.
+pub type Addresses = BTreeMap<PeerId, Vec<String>>;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Request {
+    pub(crate) operations: Vec<(GroupId, Operation)>,
+    pub(crate) timeout: Duration,
     /// The groups whose redundancy is to be checked. The results follow those of the operations.
     #[serde(default)]
-    pub(super) checks: Vec<GroupId>,
+    pub(crate) checks: Vec<GroupId>,
     /// True if the operations retire the whole node, which then stops serving its functions.
     #[serde(default)]
-    pub(super) retires_node: bool,
+    pub(crate) retires_node: bool,
     /// The check of the node's closed stores, which runs last.
     #[serde(default)]
-    pub(super) audit: Option<Scope>,
+    pub(crate) audit: Option<Scope>,
 }
 
 /// The command for which a node checks its closed stores.
@@ -85,6 +88,9 @@ pub struct Response {
     /// Set if the closed stores were checked, which an older node does not do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<Findings>,
+    /// The addresses of the members that the node sees. An older node reports none.
+    #[serde(default)]
+    pub addresses: Addresses,
 }
 
 /// A member's view of its group.
@@ -147,6 +153,17 @@ pub enum Condition {
     /// Offline for another reason, such as an election.
     #[serde(other)]
     Offline,
+}
+
+impl Request {
+    /// Says what may have happened if no response arrives.
+    pub(crate) fn possible_effect(&self) -> &'static str {
+        if self.operations.iter().all(|(_, operation)| *operation == Operation::Sync) {
+            "nothing was changed"
+        } else {
+            "the operation may have taken effect"
+        }
+    }
 }
 
 impl GroupState {

@@ -9,32 +9,20 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{Either, join_all, select};
-use mosaik_proto::{
-    ids::GroupId,
-    inspect::{Membership, Role, Topic},
-    limits,
-    time::Backoff,
-};
+use futures_util::future::{Either, select};
+use mosaik_proto::{limits, time::Backoff};
 
 use super::{
     mailbox::{Mailbox, MessageId, REQUEST, RESPONSE},
-    message::{Findings, GroupState, Operation, Request, Response, Scope},
+    message::{Request, Response},
+    responder::Responder,
     transfer::{PIECE_POLL, Transfer},
 };
 use crate::{
-    functions::suspension::Suspension,
-    groups::{
-        admin::Admin,
-        audit::{Audit, Eventual},
-        registry::Registry,
-    },
+    groups::{audit::Eventual, registry::Registry},
     runtime::{Runtime, Timer},
-    shared::Lifecycle,
     sync::watch::lock,
 };
-
-const NOT_OPEN: &str = "the group is not open on this node";
 
 /// Serves the control channel until the node shuts down. Does nothing without a data directory, or on
 /// systems other than Unix, where file locks block reads.
@@ -44,21 +32,21 @@ pub(in crate::groups) fn spawn<R: Runtime>(
     eventual: Arc<dyn Eventual>,
 ) {
     let Some(data_dir) = registry.shared.data_dir.as_ref().filter(|_| cfg!(unix)) else { return };
-    let (dir, registry) = (data_dir.dir().into(), Arc::clone(registry));
-    runtime.spawn(Server { runtime: Arc::clone(runtime), registry, dir, eventual }.run());
+    let responder = Responder::new(Arc::clone(registry), eventual);
+    let server = Server { runtime: Arc::clone(runtime), dir: data_dir.dir().into(), responder };
+    runtime.spawn(server.run());
 }
 
 struct Server<R> {
     runtime: Arc<R>,
-    registry: Arc<Registry>,
     dir: Arc<Path>,
-    eventual: Arc<dyn Eventual>,
+    responder: Responder,
 }
 
 impl<R: Runtime> Server<R> {
     async fn run(self) {
         let Some(files) = self.open().await else { return };
-        let background = &self.registry.shared.background;
+        let background = &self.responder.shared().background;
         let (mut last, mut interval) = (MessageId::default(), limits::CONTROL_POLL_MIN);
         while self.pause(interval).await {
             interval = Backoff::double(interval, limits::CONTROL_POLL_MAX);
@@ -70,7 +58,7 @@ impl<R: Runtime> Server<R> {
             last = id;
             interval = limits::CONTROL_POLL_MIN;
             let response = match received {
-                Received::Request(request) => Some(Ok(self.respond(request).await)),
+                Received::Request(request) => Some(Ok(self.responder.respond(request).await)),
                 Received::Rejected(why) => Some(Err(why)),
                 Received::Piece => {
                     interval = PIECE_POLL;
@@ -88,7 +76,8 @@ impl<R: Runtime> Server<R> {
         let (mut warned, mut interval) = (false, Duration::ZERO);
         while self.pause(interval).await {
             let dir = Arc::clone(&self.dir);
-            match self.registry.shared.background.run_and_wait(move || Files::create(&dir)).await {
+            match self.responder.shared().background.run_and_wait(move || Files::create(&dir)).await
+            {
                 Ok(Some(files)) => return Some(Arc::new(files)),
                 Err(error) if !warned => {
                     warned = true;
@@ -101,126 +90,9 @@ impl<R: Runtime> Server<R> {
         None
     }
 
-    async fn respond(&self, request: Request) -> Response {
-        let Request { operations, timeout, checks, retires_node, audit } = request;
-        let functions = self.registry.functions.get().filter(|_| retires_node);
-        let suspension = match functions.and_then(std::sync::Weak::upgrade) {
-            Some(functions) => Some(Suspension::begin(functions, |time| self.pause(time)).await),
-            None => None,
-        };
-        let results = operations.into_iter().map(|(group, operation)| async move {
-            let late = match operation {
-                Operation::Sync => "no quorum responded in time",
-                _ => "timed out; the operation may still take effect",
-            };
-            let timeout = pin!(self.sleep(timeout.min(limits::CONTROL_TIMEOUT)));
-            match select(pin!(self.execute(group, operation)), timeout).await {
-                Either::Left((result, _)) => result,
-                Either::Right(_) => Err(late.to_owned()),
-            }
-        });
-        let mut results = join_all(results).await;
-        let is_done = results.iter().all(Result::is_ok);
-        results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);
-        let findings = match audit {
-            Some(scope) => Some(self.audit(scope).await),
-            None => None,
-        };
-        let is_safe = findings.as_ref().is_none_or(|findings| findings.risks.is_empty());
-        if let Some(suspension) = suspension.filter(|_| is_done && is_safe) {
-            suspension.keep();
-        }
-        let groups = self.registry.members().into_iter().map(|member| self.state(Admin { member }));
-        Response { results, groups: join_all(groups).await, findings }
-    }
-
-    async fn audit(&self, scope: Scope) -> Findings {
-        let is_starting = self.registry.is_starting();
-        let audit = Audit::begin(&self.registry, &*self.eventual).await;
-        let risks = match scope {
-            Scope::Retirement => audit.of_retirement().await,
-            Scope::Redundancy => audit.of_redundancy().await,
-            Scope::Backup => Vec::new(),
-        };
-        Findings { risks, elsewhere: audit.elsewhere(), is_starting }
-    }
-
-    async fn state(&self, admin: Admin) -> GroupState {
-        let mut state = GroupState::of(&admin);
-        // The members of another cluster are connected, and are not among the voters.
-        if state.members.iter().any(|it| !it.voter && it.id != admin.member.me) {
-            let mut topic = Topic::new(Role::Member, state.id, "");
-            topic.membership = Some(Membership::new(&admin.status(), Default::default(), false));
-            let warning = self.registry.shared.query(move |node, now| {
-                node.inspect_topic(now, &mut topic);
-                topic.membership?.warning
-            });
-            state.warning = warning.await.flatten();
-        }
-        state
-    }
-
-    async fn check(&self, group: GroupId) -> Result<(), String> {
-        let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
-        member.callers.check_redundancy().await.map_err(|error| error.to_string())
-    }
-
-    async fn execute(&self, group: GroupId, operation: Operation) -> Result<(), String> {
-        if operation == Operation::Repair {
-            return self.registry.shared.repairs.repair(group).await;
-        }
-        if operation == Operation::Compact
-            && let Some(done) = self.eventual.compact(&group)
-        {
-            return done.await.map_err(|error| error.to_string());
-        }
-        if let Operation::Forget(time_ms) = operation
-            && self.registry.find(&group).is_none()
-        {
-            return self.registry.forget(group, time_ms).await.map_err(|error| error.to_string());
-        }
-        let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
-        let admin = Admin { member };
-        if operation != Operation::Sync {
-            tracing::info!(group = %admin, ?operation, "received an operator request from the CLI");
-        }
-        let done = match operation {
-            Operation::Sync => {
-                let synced = !admin.member.settings.durable || admin.member.flush().await;
-                return synced.then_some(()).ok_or_else(|| {
-                    "cannot sync the log: no quorum, a lost split brain, or a failed disk".into()
-                });
-            }
-            Operation::Retire => return admin.retire().await.map_err(|error| error.to_string()),
-            Operation::Delete(_) if admin.member.settings.retires_on_leave => {
-                return Err("a singleton has no data to delete; nothing was changed".into());
-            }
-            Operation::Delete(lineage) if lineage != admin.status().lineage => {
-                return Err("the group is in a different cluster now; nothing was changed".into());
-            }
-            Operation::Delete(_) => admin.delete_group(),
-            Operation::DeleteCollection(name) => {
-                let deleted = admin.member.delete_collection.get().and_then(|delete| delete(&name));
-                return deleted.ok_or("the group is not a store; nothing was changed")?.await;
-            }
-            Operation::Forget(_) => return Err("the group is open; nothing was changed".into()),
-            Operation::RemoveMember(peer) => admin.remove_member(peer),
-            Operation::Recover(gone) => admin.recover(gone),
-            Operation::Yield(lineage) => admin.yield_to(lineage),
-            Operation::Transfer(to) => admin.transfer(to),
-            Operation::Compact => admin.compact(),
-            Operation::Repair => unreachable!("a repair needs no member"),
-        };
-        done.await.map_err(|error| error.to_string())
-    }
-
     /// Sleeps, or returns false as soon as the node shuts down.
     async fn pause(&self, time: Duration) -> bool {
-        let ended = self
-            .registry
-            .shared
-            .lifecycle
-            .until(|lifecycle| (*lifecycle != Lifecycle::Running).then_some(()));
+        let ended = self.responder.stopping();
         matches!(select(pin!(ended), pin!(self.sleep(time))).await, Either::Right(_))
     }
 

@@ -1,0 +1,203 @@
+//! Executes the requests of commands, which come through the control channel or run in the node.
+
+use std::{collections::BTreeSet, fmt, pin::pin, sync::Arc, time::Duration};
+
+use futures_util::future::{Either, join_all, select};
+use mosaik_proto::{
+    ids::GroupId,
+    inspect::{Membership, Role, Topic},
+    limits,
+};
+
+use super::message::{Addresses, Findings, GroupState, Operation, Request, Response, Scope};
+use crate::{
+    functions::suspension::Suspension,
+    groups::{
+        admin::Admin,
+        audit::{Audit, Eventual},
+        registry::Registry,
+    },
+    shared::{Lifecycle, Shared},
+    sync::watch::Watched,
+};
+
+const NOT_OPEN: &str = "the group is not open on this node";
+
+/// A node's access to its own groups on behalf of an operator. It does not keep the node running.
+pub struct Responder {
+    registry: Arc<Registry>,
+    eventual: Arc<dyn Eventual>,
+}
+
+/// Holds true once the timer has fired or was dropped.
+struct Timer(Arc<Watched<bool>>);
+
+impl Responder {
+    pub(crate) fn new(registry: Arc<Registry>, eventual: Arc<dyn Eventual>) -> Self {
+        Self { registry, eventual }
+    }
+
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.registry.shared
+    }
+
+    pub(crate) async fn respond(&self, request: Request) -> Response {
+        let Request { operations, timeout, checks, retires_node, audit } = request;
+        let functions = self.registry.functions.get().filter(|_| retires_node);
+        let suspension = match functions.and_then(std::sync::Weak::upgrade) {
+            Some(functions) => Some(Suspension::begin(functions, |time| self.pause(time)).await),
+            None => None,
+        };
+        let results = operations.into_iter().map(|(group, operation)| async move {
+            let late = match operation {
+                Operation::Sync => "no quorum responded in time",
+                _ => "timed out; the operation may still take effect",
+            };
+            let timeout = pin!(self.sleep(timeout.min(limits::CONTROL_TIMEOUT)));
+            match select(pin!(self.execute(group, operation)), timeout).await {
+                Either::Left((result, _)) => result,
+                Either::Right(_) => Err(late.to_owned()),
+            }
+        });
+        let mut results = join_all(results).await;
+        let is_done = results.iter().all(Result::is_ok);
+        results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);
+        let findings = match audit {
+            Some(scope) => Some(self.audit(scope).await),
+            None => None,
+        };
+        let is_safe = findings.as_ref().is_none_or(|findings| findings.risks.is_empty());
+        if let Some(suspension) = suspension.filter(|_| is_done && is_safe) {
+            suspension.keep();
+        }
+        let groups = self.registry.members().into_iter().map(|member| self.state(Admin { member }));
+        let groups = join_all(groups).await;
+        Response { results, addresses: self.addresses(&groups), groups, findings }
+    }
+
+    /// Resolves when the node begins to shut down.
+    pub(crate) async fn stopping(&self) {
+        let lifecycle = &self.registry.shared.lifecycle;
+        lifecycle.until(|lifecycle| (*lifecycle != Lifecycle::Running).then_some(())).await;
+    }
+
+    /// Resolves after `time`. Dropping the future stops the timer.
+    pub(crate) async fn sleep(&self, time: Duration) {
+        let background = &self.registry.shared.background;
+        let timer = Timer(Arc::new(Watched::new(false)));
+        let watched = Arc::clone(&timer.0);
+        let alarm = Arc::clone(&timer.0);
+        let cancel = async move { watched.until(|is_over| is_over.then_some(())).await };
+        let fire = move || alarm.change(|is_over| *is_over = true);
+        background.call_at(background.now() + time, cancel, fire);
+        timer.0.until(|is_over| is_over.then_some(())).await;
+    }
+
+    /// Returns the addresses that the members of these groups advertise.
+    fn addresses(&self, groups: &[GroupState]) -> Addresses {
+        let catalog = self.registry.shared.catalog();
+        let members = groups.iter().flat_map(|group| &group.members);
+        let members: BTreeSet<_> = members.map(|member| member.id).collect();
+        let entries = catalog.iter().filter(|entry| members.contains(&entry.id()));
+        entries
+            .map(|entry| (entry.id(), entry.addresses().map(|at| at.to_string()).collect()))
+            .collect()
+    }
+
+    async fn audit(&self, scope: Scope) -> Findings {
+        let is_starting = self.registry.is_starting();
+        let audit = Audit::begin(&self.registry, &*self.eventual).await;
+        let risks = match scope {
+            Scope::Retirement => audit.of_retirement().await,
+            Scope::Redundancy => audit.of_redundancy().await,
+            Scope::Backup => Vec::new(),
+        };
+        Findings { risks, elsewhere: audit.elsewhere(), is_starting }
+    }
+
+    async fn state(&self, admin: Admin) -> GroupState {
+        let mut state = GroupState::of(&admin);
+        // The members of another cluster are connected, and are not among the voters.
+        if state.members.iter().any(|it| !it.voter && it.id != admin.member.me) {
+            let mut topic = Topic::new(Role::Member, state.id, "");
+            topic.membership = Some(Membership::new(&admin.status(), Default::default(), false));
+            let warning = self.registry.shared.query(move |node, now| {
+                node.inspect_topic(now, &mut topic);
+                topic.membership?.warning
+            });
+            state.warning = warning.await.flatten();
+        }
+        state
+    }
+
+    async fn check(&self, group: GroupId) -> Result<(), String> {
+        let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
+        member.callers.check_redundancy().await.map_err(|error| error.to_string())
+    }
+
+    async fn execute(&self, group: GroupId, operation: Operation) -> Result<(), String> {
+        if operation == Operation::Repair {
+            return self.registry.shared.repairs.repair(group).await;
+        }
+        if operation == Operation::Compact
+            && let Some(done) = self.eventual.compact(&group)
+        {
+            return done.await.map_err(|error| error.to_string());
+        }
+        if let Operation::Forget(time_ms) = operation
+            && self.registry.find(&group).is_none()
+        {
+            return self.registry.forget(group, time_ms).await.map_err(|error| error.to_string());
+        }
+        let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
+        let admin = Admin { member };
+        if operation != Operation::Sync {
+            tracing::info!(group = %admin, ?operation, "received an operator request from the CLI");
+        }
+        let done = match operation {
+            Operation::Sync => {
+                let synced = !admin.member.settings.durable || admin.member.flush().await;
+                return synced.then_some(()).ok_or_else(|| {
+                    "cannot sync the log: no quorum, a lost split brain, or a failed disk".into()
+                });
+            }
+            Operation::Retire => return admin.retire().await.map_err(|error| error.to_string()),
+            Operation::Delete(_) if admin.member.settings.retires_on_leave => {
+                return Err("a singleton has no data to delete; nothing was changed".into());
+            }
+            Operation::Delete(lineage) if lineage != admin.status().lineage => {
+                return Err("the group is in a different cluster now; nothing was changed".into());
+            }
+            Operation::Delete(_) => admin.delete_group(),
+            Operation::DeleteCollection(name) => {
+                let deleted = admin.member.delete_collection.get().and_then(|delete| delete(&name));
+                return deleted.ok_or("the group is not a store; nothing was changed")?.await;
+            }
+            Operation::Forget(_) => return Err("the group is open; nothing was changed".into()),
+            Operation::RemoveMember(peer) => admin.remove_member(peer),
+            Operation::Recover(gone) => admin.recover(gone),
+            Operation::Yield(lineage) => admin.yield_to(lineage),
+            Operation::Transfer(to) => admin.transfer(to),
+            Operation::Compact => admin.compact(),
+            Operation::Repair => unreachable!("a repair needs no member"),
+        };
+        done.await.map_err(|error| error.to_string())
+    }
+
+    /// Sleeps, or returns false as soon as the node shuts down.
+    async fn pause(&self, time: Duration) -> bool {
+        matches!(select(pin!(self.stopping()), pin!(self.sleep(time))).await, Either::Right(_))
+    }
+}
+
+impl fmt::Debug for Responder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Responder").finish_non_exhaustive()
+    }
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        self.0.change(|is_over| *is_over = true);
+    }
+}

@@ -1,0 +1,83 @@
+//! Who may administer a node.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt, slice,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use mosaik_proto::{
+    PeerId,
+    discovery::PeerEntry,
+    limits,
+    tickets::TicketValidator,
+    time::{Instant, UnixMillis},
+};
+
+use crate::{functions::handler::Builder, runtime::clock::Clock, sync::watch::lock};
+
+/// The time for which a caller repeats a refused call. Its refusals in that time share a log line.
+const QUIET: Duration = limits::CALL_GRACE;
+/// The peers whose refusals are logged within that time.
+const LOGGED_PEERS: usize = 16;
+
+/// The administrators of a node. There is no variant for all peers of the network (ADM-01).
+#[derive(Clone)]
+pub enum Administrators {
+    /// The nodes with these keys.
+    Peers(Arc<BTreeSet<PeerId>>),
+    /// The nodes with a ticket that this validator accepts.
+    Ticket(Arc<dyn TicketValidator>),
+}
+
+impl Administrators {
+    /// Lets only administrators call the handler, and logs the others.
+    pub(super) fn restrict(
+        self,
+        handler: Builder<'_, Bytes, Bytes>,
+        clock: Clock,
+    ) -> Builder<'_, Bytes, Bytes> {
+        let administrators = self.clone();
+        let logged = Mutex::new(BTreeMap::new());
+        // This predicate only observes. The core decides, and logs no refusal that it repeats.
+        let handler = handler.require(move |peer| {
+            let now = clock.now();
+            if !administrators.include(peer, now.wall) {
+                log_refusal(&mut lock(&logged), peer.id(), now.mono);
+            }
+            true
+        });
+        match self {
+            Self::Peers(peers) => handler.require(move |peer| peers.contains(&peer.id())),
+            Self::Ticket(validator) => handler.require_ticket(validator),
+        }
+    }
+
+    fn include(&self, peer: &PeerEntry, now: UnixMillis) -> bool {
+        match self {
+            Self::Peers(peers) => peers.contains(&peer.id()),
+            Self::Ticket(validator) => {
+                peer.validate_tickets(slice::from_ref(validator), now).is_ok()
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Administrators {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Peers(peers) => f.debug_tuple("Peers").field(peers).finish(),
+            Self::Ticket(_) => f.write_str("Ticket"),
+        }
+    }
+}
+
+fn log_refusal(logged: &mut BTreeMap<PeerId, Instant>, peer: PeerId, now: Instant) {
+    logged.retain(|_, at| now.since(*at) < QUIET);
+    if logged.len() < LOGGED_PEERS && !logged.contains_key(&peer) {
+        logged.insert(peer, now);
+        tracing::warn!(%peer, "refused remote administration: the peer is not an administrator");
+    }
+}
