@@ -1,11 +1,14 @@
-//! The peers that may read or write.
+//! The peers that may read, write or administer.
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use mosaik_driver::{Datum, OneOrMany, functions::handler::Builder};
+use mosaik_driver::{
+    Datum, OneOrMany, functions::handler::Builder, operator::remote::Administrators,
+};
 use mosaik_proto::{PeerId, discovery::PeerEntry, tickets::TicketValidator};
 
-/// The peers that may read or write through an [`Api`](crate::Api). The default is nobody.
+/// The peers that may read or write through an [`Api`](crate::Api), or use
+/// [`Administration`](crate::Administration). The default is nobody.
 #[derive(Clone, Default)]
 pub struct Audience(Rule);
 
@@ -43,6 +46,15 @@ impl Audience {
 
     pub(crate) const fn is_anybody(&self) -> bool {
         matches!(self.0, Rule::Anybody)
+    }
+
+    /// Returns `None` for nobody, and for anybody, who must not administer a node.
+    pub(crate) fn administrators(&self) -> Option<Administrators> {
+        match self.0.clone() {
+            Rule::Nobody | Rule::Anybody => None,
+            Rule::Peers(peers) => Some(Administrators::Peers(peers)),
+            Rule::Ticket(validator) => Some(Administrators::Ticket(validator)),
+        }
     }
 
     /// Decides what a listing shows. Access is checked by the handlers.

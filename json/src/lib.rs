@@ -26,6 +26,7 @@
 //! # }
 //! ```
 
+mod administration;
 mod api;
 mod arguments;
 mod audience;
@@ -42,6 +43,7 @@ mod server;
 mod wire;
 
 pub use self::{
+    administration::{Administration, AdministrationError},
     api::{Api, ServeError},
     audience::Audience,
     client::{Client, Lines},

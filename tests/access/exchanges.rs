@@ -14,13 +14,17 @@ use std::{
 use futures::{Stream, StreamExt as _, future::select, stream};
 use mosaik::{
     collections::{Map, eventual},
+    driver::operator::remote::{self, Administrators},
     functions::{CallError, Caller},
     groups::{ApplyContext, Image, SnapshotMachine, StateMachine},
     *,
 };
 use mosaik_sim::level2::Host;
 
-use super::nodes::{Node, Rule};
+use super::{
+    administrator::Administrator,
+    nodes::{Node, Rule, key},
+};
 use crate::common::counter::{fast_elections, machine};
 
 /// The name of every stream, function, group and collection.
@@ -49,6 +53,8 @@ pub(super) enum Exchange {
     Inspection,
     /// The provider relays a stream from a third node to the user.
     Relaying,
+    /// `groups`, `members`, `backup` and `remove-member`, in turn.
+    Administration,
 }
 
 /// What the programs of one exchange observe.
@@ -122,6 +128,7 @@ impl Part {
                 Exchange::RaftCollection => self.write_map().await,
                 Exchange::EventualCollection => self.share_set(0).await,
                 Exchange::Inspection => {}
+                Exchange::Administration => self.serve_administration().await,
                 _ => self.serve(exchange).await,
             }
         });
@@ -136,6 +143,7 @@ impl Part {
                 Exchange::RaftCollection => self.read_map().await,
                 Exchange::EventualCollection => self.share_set(1).await,
                 Exchange::Inspection => self.inspect().await,
+                Exchange::Administration => self.administer().await,
                 _ => self.call(exchange).await,
             }
         });
@@ -251,6 +259,29 @@ impl Part {
         caller.when().online().await;
         loop {
             self.probe.record(caller.call(Cbor(inspect::Request::BRIEF)).await);
+            self.host.sleep(TICK).await;
+        }
+    }
+
+    async fn serve_administration(&self) {
+        let administrators = match self.rule.clone() {
+            Rule::Ticket(validator) => Administrators::Ticket(Arc::new(validator)),
+            _ => Administrators::Peers(Arc::new([key(1).public()].into())),
+        };
+        let _service = remote::serve(&self.network, administrators).expect("served");
+        pending().await
+    }
+
+    async fn administer(&self) {
+        let administrator = Administrator(self.host.clone());
+        for number in 0.. {
+            match administrator.run(&self.network, number, CALL_TIMEOUT).await {
+                Ok(()) => self.probe.count(),
+                Err(remote::Error::Refused(why)) => {
+                    self.probe.error.lock().expect("no panic").get_or_insert(why);
+                }
+                Err(_) => {}
+            }
             self.host.sleep(TICK).await;
         }
     }

@@ -1,5 +1,6 @@
 //! Tests of who has access, and for how long.
 
+mod administrator;
 mod calls;
 mod exchanges;
 mod nodes;

@@ -279,3 +279,32 @@ async fn a_relay_sees_the_size_of_what_it_forwards_but_not_the_content() -> anyh
     assert!(contains(&at_handler, b"confidential"));
     Ok(())
 }
+
+/// ADM-01
+#[test]
+fn admission_to_the_network_is_not_enough_to_administer_it() {
+    for setting in [Setting::Open, Setting::Secret, Setting::Tickets] {
+        let mut site = Site::new(setting);
+        let configure: fn(NetworkBuilder) -> NetworkBuilder = match setting {
+            Setting::Secret => |builder| builder.with_secret(OLD_SECRET),
+            Setting::Open | Setting::Tickets => |builder| builder,
+        };
+        Part::new(&site.seed, Rule::None, &Probe::default())
+            .start_provider(Exchange::Administration);
+        // Only the first has the key of an administrator.
+        let probes = [1, 2].map(|number| {
+            let node = site.join(number, configure);
+            assert!(site.admits(&node), "{setting:?}");
+            let probe = Probe::default();
+            Part::new(&node, Rule::None, &probe).start_user(Exchange::Administration);
+            probe
+        });
+        site.settle();
+        assert_eq!(
+            probes.each_ref().map(|probe| probe.activity() > 0),
+            [true, false],
+            "{setting:?}"
+        );
+        assert!(probes[1].error().is_some_and(|why| why.contains("not an administrator")));
+    }
+}

@@ -24,7 +24,7 @@ const BOUND: Duration = Duration::from_secs(2);
 /// Short enough to see a refusal before a retry replaces it.
 const POLL: Duration = Duration::from_millis(40);
 
-const EXCHANGES: [Exchange; 14] = [
+const EXCHANGES: [Exchange; 15] = [
     Exchange::Stream,
     Exchange::JobQueue,
     Exchange::UnaryCall,
@@ -39,6 +39,7 @@ const EXCHANGES: [Exchange; 14] = [
     Exchange::SnapshotTransfer,
     Exchange::Inspection,
     Exchange::Relaying,
+    Exchange::Administration,
 ];
 
 /// Each way to lose access, and the words with which the other side is told.
@@ -81,6 +82,10 @@ impl Cell {
             (E::RaftCollection | E::EventualCollection, L::Tag | L::AllowList, _) => {
                 "`CollectionConfig` takes no predicate"
             }
+            (E::Administration, _, Enforcer::User) => "the CLI requires nothing of a node",
+            (E::Administration, L::Zone | L::Tag | L::AllowList, _) => {
+                "administrators are named by key or by ticket"
+            }
             (E::Inspection, L::Zone, _) => "inspection is in no zone",
             (E::Inspection, L::Tag | L::AllowList, Enforcer::Provider) => {
                 "`Inspection` takes a fixed list of peers, and no predicate"
@@ -110,7 +115,7 @@ impl Cell {
         self.enforcer == Enforcer::Provider
             && (matches!(self.exchange, E::UnaryCall | E::StreamingCall | E::Upload)
                 || matches!(self.exchange, E::QueuedCall | E::KeyedCall | E::CachedResponse)
-                || self.exchange == E::Inspection)
+                || matches!(self.exchange, E::Inspection | E::Administration))
     }
 
     /// Returns the requirements of the whole node and of the exchange, for one side.
@@ -289,7 +294,7 @@ impl Run {
         }
         // These may be between two attempts, and then wait for a handler.
         let waits = matches!(exchange, Exchange::QueuedCall | Exchange::CachedResponse)
-            || exchange == Exchange::Inspection;
+            || matches!(exchange, Exchange::Inspection | Exchange::Administration);
         if told || waits && self.is_told_within(CALL_TIMEOUT, cause) {
             return Ok(());
         }

@@ -3,11 +3,15 @@
 use futures::StreamExt;
 use mosaik::{
     collections::{Counter, Map, Store},
-    json::{Api, Audience, ErrorKind, Kind, ServeError},
+    driver::operator::remote,
+    json::{Administration, AdministrationError, Api, Audience, ErrorKind, Kind, ServeError},
     tickets::{Hs256, Jwt, JwtTicketBuilder, Revocation, Revocations, Zone},
 };
 
-use crate::support::{Node, SECOND, script, simulate};
+use crate::{
+    administration::{self, Terminal},
+    support::{Node, SECOND, run, script, simulate},
+};
 
 fn key() -> Hs256 {
     Hs256::secret("a key that only this test uses: 4711").unwrap()
@@ -83,6 +87,71 @@ fn json_01_a_watch_ends_within_two_seconds_of_its_ticket() {
         assert!(first.next().await.is_none());
         assert_eq!(second.next().await.unwrap().unwrap_err().kind(), ErrorKind::NotPermitted);
         assert!((59..=63).contains(&service.now().as_secs()), "{:?}", service.now());
+    });
+}
+
+/// Returns the outcome of `groups`, `members`, `backup` and `remove-member`. Each ends within 3 s.
+async fn administer(client: &Node, server: &Node) -> [&'static str; 4] {
+    let terminal = Terminal::on(client);
+    let mut remote = terminal.remote(server);
+    let mut bytes = Vec::new();
+    let mut outcomes = [""; 4];
+    for (command, outcome) in outcomes.iter_mut().enumerate() {
+        let begun = client.now();
+        let result = match command {
+            0 => remote.groups(None).await.map(drop),
+            1 => remote.members().await.map(drop),
+            2 => remote.backup_to_pipe(&mut bytes, false).await.map(drop),
+            _ => remote.remove_member("none").await,
+        };
+        assert!(client.now() - begun < 3 * SECOND, "{result:?}");
+        *outcome = match result {
+            Ok(()) => "runs",
+            Err(remote::Error::Failed(why)) if why.to_string().contains("no voter") => "runs",
+            Err(remote::Error::Refused(why)) if why.contains("--key") => "refused",
+            Err(remote::Error::Unavailable(why)) if why.contains("not enabled") => "off",
+            Err(error) => panic!("{error}"),
+        };
+    }
+    assert_eq!(bytes.is_empty(), outcomes[2] != "runs");
+    outcomes
+}
+
+#[test]
+fn adm_01_administrators_are_an_audience_of_their_own() {
+    let (mut cluster, [service, by_key, by_ticket, writer]) = administration::start(1);
+    run(&mut cluster, async {
+        let network = &service.network;
+        let counter = Counter::new(network, "counter");
+        service.serve(service.api().with("counter", counter.clone()));
+        counter.when().online().await;
+        script(&writer.client(), r#"counter add => {"version":_,"value":1}"#).await;
+        give_ticket(&writer, 3_600);
+        let issuer = JwtTicketBuilder::new(key()).claim("role", "admin").expires_in(3_600 * SECOND);
+        let ticket = issuer.build_at(&by_ticket.host.peer_id(), by_ticket.host.now().wall);
+        by_ticket.network.discovery().add_ticket(ticket).unwrap();
+
+        let tickets = Audience::with_ticket(Jwt::with_key(key()).require_claim("role", "admin"));
+        for (administrators, expected) in [
+            (Audience::nobody(), ["off", "off", "off"]),
+            (Audience::only(by_key.host.peer_id()), ["runs", "refused", "refused"]),
+            (tickets, ["refused", "runs", "refused"]),
+        ] {
+            let _served = Administration::serve(network, administrators).unwrap();
+            service.host.sleep(SECOND).await;
+            for (client, expected) in [&by_key, &by_ticket, &writer].into_iter().zip(expected) {
+                assert_eq!(administer(client, &service).await, [expected; 4]);
+            }
+        }
+
+        let serve = |audience| Administration::serve(network, audience);
+        assert_eq!(serve(Audience::anybody()).unwrap_err(), AdministrationError::OpenToAnybody);
+        let only = Audience::only(by_key.host.peer_id());
+        let _served = serve(only.clone()).unwrap();
+        assert_eq!(serve(only).unwrap_err(), AdministrationError::AlreadyServed);
+        // An administrator is not a writer either.
+        service.serve(Api::new(network).with("closed", counter));
+        script(&by_key.client(), "closed add => NotPermitted").await;
     });
 }
 

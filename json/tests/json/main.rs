@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests may panic")]
 
 mod access;
+mod administration;
 mod collections;
 mod failover;
 mod input;
