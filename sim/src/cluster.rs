@@ -10,6 +10,7 @@
 //! ```
 
 mod action;
+mod administration;
 mod builder;
 mod command;
 mod deployment;

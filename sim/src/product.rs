@@ -91,7 +91,10 @@ impl Product {
     pub fn run(&self) -> Result<ClusterReport, Failure> {
         let workloads = draw_workloads(&mut seeded(self.seed, "workloads"));
         let configure = |builder: ClusterBuilder| {
-            let builder = builder.with_clients(1).with_environment(Environment::swarm());
+            let builder = builder
+                .with_clients(1)
+                .with_administrators()
+                .with_environment(Environment::swarm());
             workloads.iter().fold(builder, |builder, drawn| (drawn.kind.add)(builder, drawn))
         };
         let builder = Cluster::builder(self.seed).with_strict_checks(self.strict);

@@ -35,6 +35,7 @@ pub struct ClusterBuilder {
     workloads: Vec<Slot>,
     is_strict: bool,
     is_traced: bool,
+    has_administrators: bool,
 }
 
 impl ClusterBuilder {
@@ -47,6 +48,7 @@ impl ClusterBuilder {
             workloads: Vec::new(),
             is_strict: false,
             is_traced: is_traced(),
+            has_administrators: false,
         }
     }
 
@@ -66,6 +68,12 @@ impl ClusterBuilder {
     /// Sets the number of [clients](Role::Client), which run only the workloads. Default: 0.
     pub const fn with_clients(mut self, clients: usize) -> Self {
         self.clients = clients;
+        self
+    }
+
+    /// Lets the operator run some commands remotely, from a client.
+    pub(crate) const fn with_administrators(mut self) -> Self {
+        self.has_administrators = true;
         self
     }
 
@@ -182,6 +190,7 @@ impl ClusterBuilder {
         let has_outsider = factors.has(Factor::Secret) || factors.has(Factor::Zone);
         let mut deployment = Deployment::new(world, factors, self.servers, self.workloads, program);
         deployment.is_strict = self.is_strict;
+        deployment.shared.lock().settings.has_administrators = self.has_administrators;
         deployment.members.servers =
             (0..self.servers).map(|_| deployment.add_host(Role::Server)).collect();
         deployment.members.clients =

@@ -9,17 +9,21 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use mosaik_driver::{
+    Network,
     backup::{Progress, RestoreOptions},
     groups::control::GroupState,
-    operator::{self, Console, Failure, Goal, Target},
+    operator::{
+        self, Console, Failure, Goal, Target,
+        remote::{self, Remote},
+    },
 };
-use mosaik_proto::{rng::Rng, time::Instant};
+use mosaik_proto::{PeerId, rng::Rng, time::Instant};
 
 use super::{settings::DATA_DIR, shared::lock, workload::Collection};
 use crate::level2::Host;
 
 /// The `--timeout` of every command.
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The groups that a command has listed, or its failure.
 pub(super) type Output = Result<Vec<GroupState>, Failure>;
@@ -38,6 +42,14 @@ pub(super) enum Command {
     CheckGroup { file: PathBuf, group: String },
     RestoreGroup { file: PathBuf, group: String, replace: bool },
     Delete(Collection),
+}
+
+/// Where a remote command comes from, and where it goes.
+pub(super) struct Route {
+    pub(super) network: Network,
+    /// The server. `None` accepts any.
+    pub(super) node: Option<PeerId>,
+    pub(super) timeout: Duration,
 }
 
 /// A terminal whose user passes `--yes`, and whose output goes to the trace.
@@ -83,6 +95,35 @@ impl Command {
             }
         }
         Ok(Vec::new())
+    }
+
+    pub(super) const fn can_be_remote(&self) -> bool {
+        matches!(self, Self::Groups(_) | Self::RemoveMember(_) | Self::Backup(_))
+    }
+
+    /// Runs the command with `--remote`. Returns its output, and the node that was asked or has
+    /// accepted it.
+    pub(super) async fn run_remotely(
+        self,
+        host: Host,
+        rng: Rng,
+        route: Route,
+    ) -> (Output, Option<PeerId>) {
+        let console = &Terminal { host, rng: Mutex::new(rng) };
+        let Route { network, node, timeout } = route;
+        let mut remote = Remote { console, network: &network, node, group: None, timeout };
+        let result = match self {
+            Self::Groups(None) => remote.members().await.map(|listing| listing.groups),
+            Self::Groups(goal) => remote.groups(goal).await,
+            Self::RemoveMember(peer) => remote.remove_member(&peer).await.map(|()| Vec::new()),
+            Self::Backup(file) => remote.backup(&file, false).await.map(|_| Vec::new()),
+            _ => unreachable!("{self} has no remote form"),
+        };
+        let output = result.map_err(|error| match error {
+            remote::Error::Failed(failure) => failure,
+            error => format!("with --remote, {error}").into(),
+        });
+        (output, remote.node)
     }
 }
 
@@ -142,7 +183,7 @@ impl Console for Terminal {
         Box::new(())
     }
 
-    fn progress(&self) -> Box<dyn FnMut(Progress) + '_> {
+    fn progress(&self) -> Box<dyn FnMut(Progress) + Send + '_> {
         Box::new(drop)
     }
 }

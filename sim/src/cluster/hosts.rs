@@ -13,6 +13,7 @@ use mosaik_driver::Network;
 use mosaik_proto::time::Instant;
 
 use super::{
+    administration,
     journal::Event,
     node::Node,
     program::Program,
@@ -290,6 +291,9 @@ impl Hosts {
         if self.shared.lock().settings.has_zone && self.role(host) != Role::Outsider {
             let host = world.host(host);
             host.spawn(renew_ticket(host.clone(), network.clone(), self.shared.clone()));
+        }
+        if self.shared.lock().settings.has_administrators {
+            administration::start(&world.host(host), network, self.role(host));
         }
         for (number, slot) in workloads.iter().enumerate() {
             if slot.state == State::Open {

@@ -9,10 +9,10 @@ use mosaik_driver::{
     groups::control::{Condition, GroupState},
     operator::{Failure, Goal, format::title},
 };
-use mosaik_proto::{rng::Rng, time::Instant};
+use mosaik_proto::{PeerId, rng::Rng, time::Instant};
 
 use super::{
-    command::{Command, Output},
+    command::{Command, Output, Route, TIMEOUT},
     deployment::{Deployment, Flow, Stop},
     journal::Event,
     ledger::{Moment, Rule, Violation},
@@ -26,10 +26,16 @@ const PATIENCE: Duration = Duration::from_secs(75);
 /// The time of failures after which the operator enlarges small volumes.
 const ENLARGE_AFTER: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+const INTERRUPTED: &str = "the command was interrupted";
+
+/// The output of a task, which holds a reference until it ends.
+type Slot<T> = Arc<Mutex<Option<T>>>;
 
 pub(super) struct Operator<'a> {
     pub(super) deployment: &'a mut Deployment,
     pub(super) rng: Rng,
+    /// The host from which the operator runs the commands that can be remote.
+    pub(super) administrator: Option<HostId>,
 }
 
 /// The attempts at one step.
@@ -41,7 +47,7 @@ pub(super) struct Attempts {
 
 impl<'a> Operator<'a> {
     pub(super) const fn new(deployment: &'a mut Deployment, rng: Rng) -> Self {
-        Self { deployment, rng }
+        Self { deployment, rng, administrator: None }
     }
 
     pub(super) fn choose<T: Copy>(&mut self, options: &[T]) -> Option<T> {
@@ -158,22 +164,62 @@ impl<'a> Operator<'a> {
 
     /// Runs a command once, as soon as the host has power.
     pub(super) fn run(&mut self, host: HostId, command: &Command) -> Flow<Output> {
+        if let Some(administrator) = self.administrator.filter(|_| command.can_be_remote()) {
+            self.wait_until_up(administrator)?;
+            let Some(server) = self.deployment.hosts.network(host) else {
+                return Ok(Err("the node is not running".into()));
+            };
+            let node = Some(server.local().id());
+            drop(server);
+            return Ok(self.run_from(administrator, node, command, TIMEOUT)?.0);
+        }
+        let limit = self.limit();
         let deployment = &mut *self.deployment;
-        let limit = deployment.faults.calm_at().max(deployment.now()) + 2 * PATIENCE;
         deployment.run_until(limit, |deployment| deployment.hosts.has_power(host))?;
-        let output = Arc::new(Mutex::new(None));
-        let slot = Arc::clone(&output);
         let process = command.clone().run(deployment.world.host(host), Rng::new(self.rng.bytes()));
-        deployment.world.spawn_on(host, async move {
-            let output = process.await;
-            *lock(&slot) = Some(output);
-        });
-        if !deployment.run_until(limit, |_| Arc::strong_count(&output) == 1)? {
+        let (process, output) = with_slot(process);
+        deployment.world.spawn_on(host, process);
+        let output = self.wait_for(host, command, limit, &output)?;
+        Ok(output.unwrap_or_else(|| Err(INTERRUPTED.into())))
+    }
+
+    /// Runs a remote command once, with the node of `host`. See [`Command::run_remotely`].
+    pub(super) fn run_from(
+        &mut self,
+        host: HostId,
+        node: Option<PeerId>,
+        command: &Command,
+        timeout: Duration,
+    ) -> Flow<(Output, Option<PeerId>)> {
+        let interrupted = || (Err(INTERRUPTED.into()), node);
+        let Some(network) = self.deployment.hosts.network(host) else { return Ok(interrupted()) };
+        let machine = self.deployment.world.host(host);
+        let route = Route { network, node, timeout };
+        let task = command.clone().run_remotely(machine.clone(), Rng::new(self.rng.bytes()), route);
+        let (task, output) = with_slot(task);
+        machine.spawn(task);
+        Ok(self.wait_for(host, command, self.limit(), &output)?.unwrap_or_else(interrupted))
+    }
+
+    /// Returns the time by which a command that starts now has ended.
+    fn limit(&self) -> Instant {
+        self.deployment.faults.calm_at().max(self.deployment.now()) + 2 * PATIENCE
+    }
+
+    /// Waits until a command has ended. Returns `None` if it was interrupted.
+    fn wait_for<T>(
+        &mut self,
+        host: HostId,
+        command: &Command,
+        limit: Instant,
+        output: &Slot<T>,
+    ) -> Flow<Option<T>> {
+        let deployment = &mut *self.deployment;
+        if !deployment.run_until(limit, |_| Arc::strong_count(output) == 1)? {
             let what = format!("{command} ignores its timeout");
             deployment.raise(Violation::new(Rule::Progress, deployment.now(), what).on(host))?;
         }
-        let output = lock(&output).take();
-        Ok(output.unwrap_or_else(|| Err("the command was interrupted".into())))
+        Ok(lock(output).take())
     }
 
     pub(super) fn attempts(&self) -> Attempts {
@@ -234,6 +280,16 @@ impl Attempts {
     pub(super) const fn have_failed(&self) -> bool {
         !self.last.is_empty()
     }
+}
+
+fn with_slot<T>(task: impl Future<Output = T>) -> (impl Future<Output = ()>, Slot<T>) {
+    let output = Arc::new(Mutex::new(None));
+    let slot = Arc::clone(&output);
+    let task = async move {
+        let output = task.await;
+        *lock(&slot) = Some(output);
+    };
+    (task, output)
 }
 
 /// Has the running processes open workloads, one after the other in any order.

@@ -5,6 +5,7 @@ mod closed;
 mod collections;
 mod corruption;
 mod hosts;
+mod remote;
 mod secrets;
 mod single_restore;
 
@@ -56,6 +57,7 @@ pub(super) fn apply(
         return Ok(());
     }
     begin(operator, action);
+    remote::choose_administrator(operator, action)?;
     let may_be_single = varies && workload.is_some();
     let workload = workload.unwrap_or_default();
     match action {

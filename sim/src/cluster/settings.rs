@@ -31,6 +31,8 @@ pub(super) struct Settings {
     /// The numbers of the secrets of members. Number 0 was never one of them.
     pub(super) secrets: Vec<u32>,
     pub(super) has_zone: bool,
+    /// True if the clients can administer the servers.
+    pub(super) has_administrators: bool,
 }
 
 impl Settings {
@@ -43,6 +45,7 @@ impl Settings {
             is_tcp_only: factors.has(Factor::TcpOnly),
             secrets: if factors.has(Factor::Secret) { vec![1] } else { Vec::new() },
             has_zone: factors.has(Factor::Zone),
+            has_administrators: false,
         }
     }
 

@@ -56,9 +56,10 @@ fn back_up_and_close(
             Err(failure) => operator.retry(&mut attempts, server, &command, &failure)?,
             Ok(_) => {
                 closed::close_again(operator, opened);
+                let keeper = operator.administrator.unwrap_or(server);
                 let deployment = &mut *operator.deployment;
                 deployment.record(Event::Note(format!("backup of {server}")));
-                let bytes = deployment.world.volume(server).read(&file);
+                let bytes = deployment.world.volume(keeper).read(&file);
                 return Ok(Some(Backup {
                     bytes: bytes.expect("the command has verified the file"),
                     source: server,
