@@ -17,6 +17,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
+pub(crate) use self::session::Nodes;
 use crate::process::Outcome;
 
 #[derive(Subcommand)]

@@ -9,8 +9,10 @@ mod units;
 use std::{
     fs,
     io::{self, Read as _},
-    path::Path,
+    path::{Path, PathBuf},
 };
+
+use clap::builder::{PathBufValueParser, TypedValueParser};
 
 pub(crate) use self::{
     addresses::{dht, listen_addr, listen_addr_or, seed, seeds, with_port},
@@ -40,6 +42,21 @@ pub(crate) fn read(file: &Path) -> Fallible<Vec<u8>> {
         return Err(format!("{name}: file is larger than the limit of 1 MiB").into());
     }
     Ok(bytes)
+}
+
+/// Returns the parser for a path that the command may create, and that cannot be a stream.
+pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| reject_dash(&path).map(|()| path))
+}
+
+/// Fails for `-`, which would become a file of that name where the user expects a stream.
+pub(crate) fn reject_dash(path: &Path) -> Result<(), &'static str> {
+    if path == Path::new("-") {
+        return Err(
+            "`-` does not mean standard input or output here; pass a path, such as ./- for that name",
+        );
+    }
+    Ok(())
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes.

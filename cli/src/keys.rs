@@ -30,11 +30,13 @@ pub(crate) enum KeyCommand {
     /// Generates the private key of a node, and prints the node's id
     Generate {
         /// The file to create, readable only by its owner; DIR/key prepares a data directory
+        #[arg(value_parser = input::path())]
         file: PathBuf,
     },
     /// Prints the id of a node
     Id {
         /// The node's private key file or data directory
+        #[arg(value_parser = input::path())]
         path: PathBuf,
     },
 }
@@ -93,7 +95,7 @@ fn appended(secret: &str, previous: &[u8]) -> Vec<u8> {
 
 pub(crate) fn key(command: &KeyCommand) -> Outcome {
     let id = match command {
-        KeyCommand::Generate { file } if is_public(file) || file == Path::new("-") => {
+        KeyCommand::Generate { file } if is_public(file) => {
             let name = file.display();
             return Err(format!("{name}: expected a file name that does not end in .pub").into());
         }

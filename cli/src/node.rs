@@ -40,6 +40,7 @@ pub(crate) struct Arguments {
     network: String,
     /// The directory that stores the node's private key, which determines its id
     #[arg(long, env = "MOSAIK_DATA_DIR", value_name = "PATH", default_value = "mosaik-node")]
+    #[arg(value_parser = input::path())]
     pub(crate) data_dir: PathBuf,
     /// A private key file (hex or Ed25519 PEM) to use instead of --data-dir; created if missing
     #[arg(long, env = "MOSAIK_KEY", value_name = "FILE")]

@@ -1,5 +1,5 @@
-//! The arguments and the display of the commands on a data directory. Their decisions are made in the
-//! driver's `operator` module.
+//! The arguments and the display of the commands on a data directory, some of which also run
+//! remotely. Their decisions are made in the driver's `operator` module.
 
 mod backup;
 mod compact;
@@ -10,6 +10,8 @@ mod list;
 mod membership;
 mod outcome;
 mod recovery;
+mod remote;
+mod spool;
 mod target;
 
 use clap::Subcommand;

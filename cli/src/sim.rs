@@ -33,6 +33,7 @@ pub(crate) struct Arguments {
     tight: bool,
     /// The file to write [default: mosaik-SCENARIO-SEED.html]
     #[arg(short, long, value_name = "FILE")]
+    #[arg(value_parser = crate::input::path())]
     out: Option<PathBuf>,
     /// Print a JSON object
     #[arg(long)]

@@ -13,6 +13,10 @@ mod names_and_queues;
 #[cfg(unix)]
 mod operating;
 #[cfg(unix)]
+mod pipes;
+#[cfg(unix)]
+mod remote;
+#[cfg(unix)]
 mod retiring;
 #[cfg(unix)]
 mod runbook;

@@ -22,12 +22,12 @@ const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The options that select the nodes to ask.
 #[derive(Args)]
-pub(super) struct Nodes {
+pub(crate) struct Nodes {
     /// Ask only the node with this id, or with an id that starts like this
     #[arg(long, value_name = "ID", value_parser = id_prefix)]
     node: Option<String>,
     #[command(flatten)]
-    options: connect::Options,
+    pub(crate) options: connect::Options,
 }
 
 /// A connection to the nodes that serve JSON access.
@@ -63,6 +63,17 @@ impl Nodes {
         let kind = session.runtime.block_on(session.client.kind(name));
         let kind = kind.map_err(|error| session.explain_first(&error))?;
         Ok(Target { session, name, kind })
+    }
+
+    /// Returns true if `--node` is given.
+    pub(crate) const fn has_node(&self) -> bool {
+        self.node.is_some()
+    }
+
+    /// Waits for the node that `--node` names.
+    pub(crate) async fn chosen(&self, network: &Network) -> Result<Option<PeerId>, Failure> {
+        let Some(prefix) = &self.node else { return Ok(None) };
+        self.find_node(network, prefix).await.map(Some)
     }
 
     async fn find_node(&self, network: &Network, prefix: &str) -> Result<PeerId, Failure> {

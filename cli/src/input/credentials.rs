@@ -97,6 +97,7 @@ pub(crate) fn signing_key(
 /// Reads the private key of a node, or creates it if the file does not exist. In addition to the
 /// formats of [`SecretKey::load`], this accepts an Ed25519 key in PEM, DER or OpenSSH's format.
 pub(crate) fn node_key(file: &Path) -> Fallible<SecretKey> {
+    super::reject_dash(file).map_err(|why| format!("--key: {why}"))?;
     reject_public_key(file)?;
     let error = match SecretKey::load_or_create(file) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => error,

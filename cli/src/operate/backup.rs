@@ -1,41 +1,55 @@
 //! `mosaik backup` and `mosaik restore`.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    io::{self, IsTerminal as _},
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
-use mosaik::{PeerId, backup::RestoreOptions, driver::operator};
+use mosaik::{
+    PeerId,
+    backup::{Manifest, RestoreOptions},
+    driver::operator::{
+        self, Failure,
+        remote::{self, Remote},
+    },
+};
 
 use super::{
     console::{Consent, Terminal, block_on},
     outcome::exit_code,
-    target::Target,
+    remote::{Access, REMOTE},
+    spool::Spool,
 };
 use crate::{
-    input::{self, DurationArg},
-    process::Outcome,
+    input,
+    process::{self, Outcome},
 };
 
 #[derive(Args)]
+#[command(override_usage = "mosaik backup [OPTIONS] <DATA_DIR> <FILE>
+       mosaik backup [OPTIONS] --remote <FILE>")]
 pub(crate) struct Backup {
-    /// The node's data directory
+    /// The node's data directory; omit it with --remote
     #[arg(value_name = "DATA_DIR")]
-    dir: PathBuf,
-    /// The backup file; an earlier backup at this path is replaced
-    file: PathBuf,
+    first: PathBuf,
+    /// The backup file, or - for standard output; an earlier backup at this path is replaced
+    #[arg(value_name = "FILE", required_unless_present_any = REMOTE)]
+    second: Option<PathBuf>,
     /// Save what a running member has on disk, without asking a quorum whether it is up to date
     #[arg(long)]
     allow_stale: bool,
-    /// Timeout for the response of a quorum
-    #[arg(long, value_name = "DURATION", default_value = Target::TIMEOUT)]
-    timeout: DurationArg,
+    #[command(flatten)]
+    access: Access,
 }
 
 #[derive(Args)]
 pub(crate) struct Restore {
-    /// The backup file
+    /// The backup file, or - for standard input
     file: PathBuf,
     /// The data directory of the new cluster's first member; created if it is missing
     #[arg(value_name = "DATA_DIR", required_unless_present = "check")]
+    #[arg(value_parser = input::path())]
     dir: Option<PathBuf>,
     /// Restore only this group, collection or store, after it was deleted; the others keep their data
     #[arg(short, long, value_name = "NAME", value_parser = input::name)]
@@ -61,14 +75,62 @@ pub(crate) struct Restore {
 
 impl Backup {
     pub(super) fn run(&self) -> Outcome {
-        let terminal = Terminal::new();
-        let Self { dir, file, allow_stale, timeout } = self;
-        exit_code(block_on(operator::backup(&terminal, dir, file, *allow_stale, timeout.0)))
+        let is_remote = self.access.is_remote(self.second.is_some())?;
+        let file = self.second.as_ref().unwrap_or(&self.first);
+        let is_pipe = file == Path::new("-") || file == Path::new("/dev/stdout");
+        if is_pipe && io::stdout().is_terminal() {
+            return Err("standard output is a terminal; redirect it, or name a file".into());
+        }
+        let terminal = &if is_pipe { Terminal::piping() } else { Terminal::new() };
+        let Self { first: dir, allow_stale, access, .. } = self;
+        let timeout = access.timeout();
+        let pipe = &mut io::stdout();
+        exit_code(match (is_remote, is_pipe) {
+            (false, false) => {
+                block_on(operator::backup(terminal, dir, file, *allow_stale, timeout))
+            }
+            (false, true) => {
+                block_on(operator::backup_to_pipe(terminal, dir, pipe, *allow_stale, timeout))
+            }
+            (true, false) => {
+                access
+                    .run(terminal, None, async |remote| download(remote, file, *allow_stale).await)?
+                    .result
+            }
+            (true, true) => {
+                access
+                    .run(terminal, None, async |remote| {
+                        remote.backup_to_pipe(pipe, *allow_stale).await
+                    })?
+                    .result
+            }
+        })
+    }
+}
+
+/// Takes a remote backup. A signal ends it, and removes the unfinished file.
+async fn download(
+    remote: &mut Remote<'_>,
+    file: &Path,
+    allow_stale: bool,
+) -> Result<Manifest, remote::Error> {
+    let stop = process::stop_signal().map_err(Failure::from)?;
+    tokio::select! {
+        result = remote.backup(file, allow_stale) => result,
+        () = stop => Err(Failure::from("interrupted; no backup was written").into()),
     }
 }
 
 impl Restore {
     pub(super) fn run(&self) -> Outcome {
+        if self.file != Path::new("-") {
+            return exit_code(self.restore(&self.file));
+        }
+        let spool = Spool::of_standard_input()?;
+        exit_code(self.restore(&spool.path).map_err(|failure| spool.rename_in(failure)))
+    }
+
+    fn restore(&self, file: &Path) -> Result<(), Failure> {
         let terminal = self.consent.terminal();
         let mut options =
             RestoreOptions::default().with_replace(self.replace).with_reinsert(self.reinsert);
@@ -82,14 +144,10 @@ impl Restore {
             options = options.with_peer(peer);
         }
         let Some(dir) = self.dir.as_ref().filter(|_| !self.check) else {
-            return exit_code(operator::check_backup(
-                &terminal,
-                &self.file,
-                self.dir.as_deref(),
-                &options,
-            ));
+            return operator::check_backup(&terminal, file, self.dir.as_deref(), &options)
+                .map(drop);
         };
-        block_on(operator::restore(&terminal, &self.file, dir, &options))?;
+        block_on(operator::restore(&terminal, file, dir, &options))?;
         #[cfg(unix)]
         if let Some(command) = chown_command(dir) {
             outln!(
@@ -102,14 +160,14 @@ impl Restore {
         } else {
             outln!("Start this node, then add members with empty data directories.");
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(())
     }
 }
 
 /// Returns the command that hands a directory over to the service, if root owns it and its files.
 /// The service's user is taken from the directory that it replaces, such as `data.old` beside `data`.
 #[cfg(unix)]
-fn chown_command(dir: &std::path::Path) -> Option<String> {
+fn chown_command(dir: &Path) -> Option<String> {
     use std::os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _};
     let dir = dir.canonicalize().ok()?;
     dir.metadata().ok().filter(|metadata| metadata.uid() == 0)?;

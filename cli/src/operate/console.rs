@@ -33,11 +33,25 @@ impl Consent {
 pub(super) struct Terminal {
     origin: Instant,
     confirmed: bool,
+    /// True if standard output carries a backup, and so must get no text.
+    is_piping: bool,
 }
 
 impl Terminal {
     pub(super) fn new() -> Self {
-        Self { origin: Instant::now(), confirmed: false }
+        Self { origin: Instant::now(), confirmed: false, is_piping: false }
+    }
+
+    /// Returns a console that prints everything to standard error.
+    pub(super) fn piping() -> Self {
+        Self { is_piping: true, ..Self::new() }
+    }
+
+    /// Prints a line that only a person needs.
+    pub(super) fn hint(&self, line: &str) {
+        if io::stderr().is_terminal() {
+            self.err(line);
+        }
     }
 }
 
@@ -55,7 +69,11 @@ impl Console for Terminal {
     }
 
     fn out(&self, line: &str) {
-        outln!("{line}");
+        if self.is_piping {
+            errln!("{line}");
+        } else {
+            outln!("{line}");
+        }
     }
 
     fn err(&self, line: &str) {
@@ -70,7 +88,7 @@ impl Console for Terminal {
         Box::new(Waiting::start(what.to_owned()))
     }
 
-    fn progress(&self) -> Box<dyn FnMut(Progress) + '_> {
+    fn progress(&self) -> Box<dyn FnMut(Progress) + Send + '_> {
         let mut shown = Instant::now();
         Box::new(move |Progress { phase, done, total, .. }| {
             if shown.elapsed() >= INTERVAL {

@@ -1,22 +1,25 @@
 //! `mosaik groups` and `mosaik members`.
 
-use std::process::ExitCode;
+use std::{
+    io::{self, IsTerminal as _},
+    process::ExitCode,
+};
 
 use clap::{Args, ValueEnum};
 use mosaik::{
     PeerId,
     driver::operator::{
-        self, Failure,
+        self, Failure, Listing,
         format::{join, state, title},
     },
-    groups::control::{Condition, GroupState, MemberState},
+    groups::control::{Addresses, Condition, GroupState, MemberState},
 };
 use serde_json::{Value, json};
 
 use super::{
     console::{Terminal, block_on},
     outcome::exit_code,
-    target::Target,
+    remote::{Answer, Source},
 };
 use crate::{
     format,
@@ -29,23 +32,26 @@ const SKIPPED_INDEX: u64 = 1_000_000_000_000_000;
 
 #[derive(Args)]
 pub(crate) struct Groups {
-    #[command(flatten)]
-    target: Target,
     /// Wait until the node runs and its open groups reach this state; fail after --timeout
     #[arg(long, value_name = "STATE", ignore_case = true)]
     wait: Option<Goal>,
     /// Print JSON
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    source: Source,
 }
 
 #[derive(Args)]
 pub(crate) struct Members {
-    #[command(flatten)]
-    target: Target,
+    /// Add a column with the last known addresses [default: on a terminal]
+    #[arg(long)]
+    addresses: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    source: Source,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -58,18 +64,27 @@ enum Goal {
 
 impl Groups {
     pub(super) fn run(&self) -> Outcome {
-        let target = self.target.resolve();
         let goal = self.wait.map(|goal| match goal {
             Goal::Online => operator::Goal::Online,
             Goal::Redundant => operator::Goal::Redundant,
         });
-        let result = block_on(operator::groups(&Terminal::new(), &target, goal));
+        let terminal = Terminal::new();
+        let Source { group, access, .. } = &self.source;
+        let Answer { node, result } = match self.source.local()? {
+            Some(target) => {
+                let result = block_on(operator::groups(&terminal, &target, goal));
+                Answer { node: target.peer(), result }
+            }
+            None => {
+                access.run(&terminal, group.clone(), async |remote| remote.groups(goal).await)?
+            }
+        };
         if let Ok(groups) | Err(Failure::TimedOut { groups, .. }) = &result {
             if self.json {
-                print_json(target.peer(), groups);
+                print_json(node, groups, None);
             } else {
                 let head = ["GROUP", "LEADER", "VOTERS", "COMMITTED", "LAST", "LINEAGE", "STATE"];
-                print_table(head, groups.iter().map(row));
+                print_table(&head, groups.iter().map(row).map(Vec::from));
                 groups.iter().for_each(print_problems);
             }
         }
@@ -79,33 +94,54 @@ impl Groups {
 
 impl Members {
     pub(super) fn run(&self) -> Outcome {
-        let target = self.target.resolve();
-        let groups = block_on(operator::groups(&Terminal::new(), &target, None))?;
-        let me = target.peer();
-        let row = |group: &GroupState, member: &MemberState| {
-            let role = match member.voter {
-                true if group.leader == Some(member.id) => "leader",
-                true => "voter",
-                false => "non-voter",
-            };
-            let state = match member.reachable {
-                Some(false) => "unreachable",
-                _ if Some(member.id) == me => "self",
-                Some(true) => "reachable",
-                None => "unknown",
-            };
-            [title(group), member.id.to_string(), role.into(), state.into()]
+        let terminal = Terminal::new();
+        let Source { group, access, .. } = &self.source;
+        let Answer { node, result } = match self.source.local()? {
+            Some(target) => Answer {
+                result: block_on(operator::members(&terminal, &target)),
+                node: target.peer(),
+            },
+            None => access.run(&terminal, group.clone(), async |remote| remote.members().await)?,
         };
+        let Listing { groups, addresses } = result?;
         if self.json {
-            print_json(me, &groups);
-        } else {
-            let rows =
-                groups.iter().flat_map(|group| group.members.iter().map(|it| row(group, it)));
-            print_table(["GROUP", "PEER", "ROLE", "STATE"], rows);
-            groups.iter().for_each(print_first_write_note);
+            print_json(node, &groups, Some(&addresses));
+            return Ok(ExitCode::SUCCESS);
         }
+        // Scripts may take the last column for the state.
+        let has_addresses = self.addresses || io::stdout().is_terminal();
+        let mut head = vec!["GROUP", "PEER", "ROLE", "STATE"];
+        head.extend(has_addresses.then_some("ADDRESSES"));
+        let mut rows = Vec::new();
+        for group in &groups {
+            for member in &group.members {
+                let mut row = member_row(group, member, node);
+                if has_addresses {
+                    let known = addresses.get(&member.id).map(|known| known.join(","));
+                    row.push(format::clean(known.as_deref().unwrap_or("-")));
+                }
+                rows.push(row);
+            }
+        }
+        print_table(&head, rows.into_iter());
+        groups.iter().for_each(print_first_write_note);
         Ok(ExitCode::SUCCESS)
     }
+}
+
+fn member_row(group: &GroupState, member: &MemberState, me: Option<PeerId>) -> Vec<String> {
+    let role = match member.voter {
+        true if group.leader == Some(member.id) => "leader",
+        true => "voter",
+        false => "non-voter",
+    };
+    let state = match member.reachable {
+        Some(false) => "unreachable",
+        _ if Some(member.id) == me => "self",
+        Some(true) => "reachable",
+        None => "unknown",
+    };
+    vec![title(group), member.id.to_string(), role.into(), state.into()]
 }
 
 fn row(group: &GroupState) -> [String; 7] {
@@ -152,13 +188,21 @@ fn print_first_write_note(group: &GroupState) {
     }
 }
 
-fn print_table<const N: usize>(head: [&'static str; N], rows: impl Iterator<Item = [String; N]>) {
-    let rows: Vec<_> = [head.map(String::from)].into_iter().chain(rows).map(Vec::from).collect();
-    let columns = head.map(|title| Column::text(title, 0));
+fn print_table(head: &[&'static str], rows: impl Iterator<Item = Vec<String>>) {
+    let titles = head.iter().map(|title| (*title).to_owned()).collect();
+    let rows: Vec<_> = [titles].into_iter().chain(rows).collect();
+    let columns: Vec<_> = head.iter().map(|title| Column::text(title, 0)).collect();
     outln!("{}", table::lines(&columns, &rows, usize::MAX).join("\n"));
 }
 
-fn print_json(me: Option<PeerId>, groups: &[GroupState]) {
+fn print_json(me: Option<PeerId>, groups: &[GroupState], addresses: Option<&Addresses>) {
+    let member = |member: &MemberState| {
+        let mut object = json!(member);
+        if let Some(addresses) = addresses {
+            object["addresses"] = json!(addresses.get(&member.id).map_or(&[][..], Vec::as_slice));
+        }
+        object
+    };
     let groups = groups.iter().map(|group| {
         json!({
             "id": group.id,
@@ -170,7 +214,7 @@ fn print_json(me: Option<PeerId>, groups: &[GroupState]) {
             "lineage": group.lineage.map(|lineage| lineage.to_string()),
             "committed": group.committed,
             "last": group.last,
-            "members": group.members,
+            "members": group.members.iter().map(member).collect::<Value>(),
         })
     });
     outln!("{}", json!({ "peer": me, "groups": Value::from_iter(groups) }));

@@ -1,24 +1,35 @@
 //! `mosaik remove-member`, `mosaik retire` and `mosaik transfer`.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use mosaik::driver::operator;
 
 use super::{
     console::{Consent, Terminal, block_on},
     outcome::exit_code,
+    remote::{Access, REMOTE},
     target::Target,
 };
 use crate::{input, process::Outcome};
 
 #[derive(Args)]
+#[command(override_usage = "mosaik remove-member [OPTIONS] <DATA_DIR> <PEER>
+       mosaik remove-member [OPTIONS] --remote <PEER>")]
 pub(crate) struct Remove {
-    #[command(flatten)]
-    target: Target,
+    /// The node's data directory; omit it with --remote
+    #[arg(value_name = "DATA_DIR")]
+    first: PathBuf,
     /// The id of the lost voter, or a unique prefix; `mosaik members` lists them
-    #[arg(value_parser = input::name)]
-    peer: String,
+    #[arg(value_name = "PEER", value_parser = input::name, required_unless_present_any = REMOTE)]
+    second: Option<String>,
+    /// Only this group or collection: its name, or a prefix of its id [default: all]
+    #[arg(short, long, value_parser = input::name)]
+    group: Option<String>,
     #[command(flatten)]
     consent: Consent,
+    #[command(flatten)]
+    access: Access,
 }
 
 #[derive(Args)]
@@ -40,9 +51,19 @@ pub(crate) struct Transfer {
 
 impl Remove {
     pub(super) fn run(&self) -> Outcome {
-        let target = self.target.resolve();
+        self.access.is_remote(self.second.is_some())?;
         let terminal = self.consent.terminal();
-        exit_code(block_on(operator::remove_member(&terminal, &target, &self.peer)))
+        let group = self.group.clone();
+        let Some(peer) = &self.second else {
+            let peer = input::name(&self.first.to_string_lossy())?;
+            let answer = self
+                .access
+                .run(&terminal, group, async |remote| remote.remove_member(&peer).await)?;
+            return exit_code(answer.result);
+        };
+        let timeout = self.access.timeout();
+        let target = operator::Target { dir: self.first.clone(), group, timeout };
+        exit_code(block_on(operator::remove_member(&terminal, &target, peer)))
     }
 }
 

@@ -45,6 +45,7 @@ pub(crate) struct Arguments {
     proxy: ProxyOptions,
     /// Replace this file atomically instead of printing, unless it holds newer collateral
     #[arg(short, long, value_name = "FILE")]
+    #[arg(value_parser = crate::input::path())]
     output: Option<PathBuf>,
     /// Trust this root certificate instead of Intel's
     #[arg(long, value_name = "FILE")]

@@ -30,6 +30,7 @@ pub(crate) struct Arguments {
     lifetime: DurationArg,
     /// Write binary to this file instead of hex to standard output
     #[arg(long, value_name = "FILE")]
+    #[arg(value_parser = crate::input::path())]
     output: Option<PathBuf>,
     /// Print a JSON object
     #[arg(long)]

@@ -8,6 +8,7 @@ use mosaik_tickets::{EdDsaSigningKey, Es256SigningKey, Es384SigningKey, Hs256, H
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The file to create for the private key, readable only by its owner
+    #[arg(value_parser = crate::input::path())]
     file: PathBuf,
     /// The signature algorithm
     #[arg(long, value_enum, default_value_t = Algorithm::EdDsa, ignore_case = true)]

@@ -15,7 +15,7 @@ use mosaik::{
     Network,
     collections::Map,
     driver::book::Books,
-    json::{Api, Audience},
+    json::{Administration, Api, Audience},
 };
 use mosaik_testkit::{Process, blocking::eventually, reserved_addr, scaled, size};
 
@@ -40,6 +40,9 @@ fn service() {
     let map = Arc::new(Map::<u64, ()>::new(&network, "orders"));
     let api = Api::new(&network).readers(Audience::anybody());
     runtime.spawn(api.with("orders", Map::clone(&map)).serve().unwrap());
+    let administrator = env::var("APP_ADMIN").ok().map(|id| id.parse::<mosaik::PeerId>().unwrap());
+    let administrators = administrator.map_or_else(Audience::nobody, Audience::only);
+    let _administration = Administration::serve(&network, administrators).unwrap();
     // A group without writes has only one voter, which must not hold up any procedure.
     let _unused = Map::<u64, ()>::new(&network, "unused");
     let listener = TcpListener::bind(env::var("APP_ADDR").unwrap()).unwrap();
@@ -65,7 +68,9 @@ fn service() {
 /// Instances of the service. Each has the data directory of its name.
 pub(crate) struct Cluster {
     pub(crate) host: Host,
-    processes: BTreeMap<String, Process>,
+    /// The id of the administrator of the instances that start from now on.
+    pub(crate) administrator: Option<String>,
+    pub(crate) processes: BTreeMap<String, Process>,
     client: Arc<Mutex<Client>>,
 }
 
@@ -95,7 +100,7 @@ impl Cluster {
                 thread::sleep(Duration::from_millis(size::pick(50, 10)));
             }
         });
-        Self { host: Host::new(), processes: BTreeMap::new(), client }
+        Self { host: Host::new(), administrator: None, processes: BTreeMap::new(), client }
     }
 
     pub(crate) fn start(&mut self, name: &str) {
@@ -109,6 +114,7 @@ impl Cluster {
         command.args(["--exact", "network::cluster::service", "--ignored", "--nocapture"]);
         command.env("APP_DATA", self.host.0.join(name)).env("APP_LAN", self.host.0.join(lan));
         command.env("APP_FOUNDERS", founders.to_string());
+        command.envs(self.administrator.iter().map(|id| ("APP_ADMIN", id)));
         // The client may still use the address of a stopped instance, so no other test may get it.
         let server = reserved_addr();
         let process = Process::start(name, command.env("APP_ADDR", server.to_string()));
