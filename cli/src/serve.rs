@@ -91,6 +91,7 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
         let GatewayOptions { http, options, timeout } = &serve.gateway;
         let gateway = http.map(|addr| Gateway::bind(addr, options, "--http")).transpose()?;
         let network = node::start(&serve.node, credentials, configure).await?;
+        let _administration = audiences.serve_administration(&network)?;
         let mut serving = pin!(serve_store(&network, || audiences.apply(Api::new(&network))));
         let until_stopped = async {
             node::announce(&network, &serve.node);

@@ -1,9 +1,9 @@
-//! The options that say who may read, write and create.
+//! The options that say who may read, write, create and administer.
 
 use clap::Args;
 use mosaik::{
-    PeerId,
-    json::{Api, Audience},
+    Network, PeerId,
+    json::{Administration, AdministrationError, Api, Audience},
     tickets::Jwt,
 };
 
@@ -20,6 +20,11 @@ pub(super) struct Audiences {
     /// Who may create and drop names [default: the writers]
     #[arg(long, value_name = "WHO", value_parser = who)]
     creators: Option<Who>,
+    /// Who may run groups, members, backup and remove-member with --remote: peer ids or
+    /// claim:NAME=VALUE. A backup has all data
+    #[arg(long, visible_alias = "administrators", value_name = "WHO", default_value = "nobody")]
+    #[arg(value_parser = administrators)]
+    admins: Who,
 }
 
 /// The audiences, with their validators.
@@ -27,6 +32,7 @@ pub(super) struct Resolved {
     readers: Audience,
     writers: Audience,
     creators: Audience,
+    administrators: Audience,
 }
 
 #[derive(Clone)]
@@ -44,6 +50,7 @@ impl Audiences {
             readers: self.readers.resolve(validator)?,
             writers: self.writers.resolve(validator)?,
             creators: self.creators.as_ref().unwrap_or(&self.writers).resolve(validator)?,
+            administrators: self.admins.resolve(validator)?,
         })
     }
 }
@@ -53,6 +60,13 @@ impl Resolved {
         api.readers(self.readers.clone())
             .writers(self.writers.clone())
             .creators(self.creators.clone())
+    }
+
+    pub(super) fn serve_administration(
+        &self,
+        network: &Network,
+    ) -> Result<Administration, AdministrationError> {
+        Administration::serve(network, self.administrators.clone())
     }
 }
 
@@ -69,6 +83,11 @@ impl Who {
             }
         })
     }
+}
+
+fn administrators(text: &str) -> Result<Who, &'static str> {
+    let named = who(text).ok().filter(|who| !matches!(who, Who::Anybody));
+    named.ok_or("expected nobody, peer ids, or claim:NAME=VALUE; administrators must be named")
 }
 
 fn who(text: &str) -> Result<Who, &'static str> {

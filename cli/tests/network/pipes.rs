@@ -63,6 +63,7 @@ async fn no_command_creates_a_file_named_dash() {
         "node -n shop --listen 127.0.0.1:0 --data-dir -",
         "node -n shop --listen 127.0.0.1:0 --key -",
         "ls -n shop --key -",
+        "serve -",
     ] {
         host.assert_refused(words, "`-` does not mean standard input or output").await;
         assert!(!host.0.join("-").exists(), "{words}");

@@ -4,7 +4,7 @@ use std::fs;
 
 use mosaik_testkit::{CommandOutput, eventually_async};
 
-use crate::network::cluster::Cluster;
+use crate::{host::Host, network::cluster::Cluster};
 
 /// The options with which the administrator finds the instances.
 const ADMIN: &str = "MOSAIK_RUNTIME_DIR=lan --key admin.key";
@@ -105,4 +105,29 @@ async fn adm_08_a_refusal_says_what_to_do_and_is_logged() {
 
     let piped = super::pipes::bytes(&mut host.command(&format!("backup --remote - {ADMIN}")));
     assert!(CommandOutput::with_input(&mut host.command("restore --check -"), piped).code == 0);
+}
+
+#[tokio::test]
+async fn serve_names_its_administrators_by_key_or_by_claim() {
+    let host = Host::new();
+    host.assert_refused("serve data --admins anybody", "must be named").await;
+    host.assert_refused("serve data --admins claim:role=admin", "--require-ticket").await;
+    host.0.write("issuer.pub", host.run("ticket keygen issuer.pem").await.success());
+    let mut ids = Vec::new();
+    for (name, key) in [("admin", "admin.key"), ("user", "user.key"), ("member", "data/key")] {
+        let id = host.run(&format!("key generate {key}")).await.success();
+        let issue = format!(
+            "ticket issue --key issuer.pem --peer {id} --claim role={name} --expires-in 1h"
+        );
+        host.0.write(&format!("{name}.jwt"), host.run(&issue).await.success());
+        ids.push(id);
+    }
+    for admins in [&ids[0], "claim:role=admin"] {
+        let tickets = "--require-ticket issuer.pub --ticket member.jwt";
+        let _member = host.start(&format!("serve data {tickets} --admins {admins}"));
+        let groups =
+            |name| format!("groups --remote --wait online --key {name}.key --ticket {name}.jwt");
+        host.expect_output(&groups("admin"), 0, &["data#"]).await;
+        host.assert_refused(&groups("user"), "not an administrator").await;
+    }
 }
