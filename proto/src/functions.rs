@@ -62,7 +62,7 @@ pub use self::events::{
 };
 pub(crate) use self::frames::first_limit as first_frame_limit;
 use self::{
-    client::Client,
+    client::{Client, Progress},
     context::{Cx, LOOPBACK, Shared, Timer},
     idempotency_key::Key,
     rpc_channel::{MessageHeader, Received, RpcChannel},
@@ -132,6 +132,8 @@ impl FunctionsCore {
                 client.set_own(function, false, cx);
             }
             Request::IncludeOwn(caller) => client.include_own(caller, cx),
+            Request::ProbeUntilStart(call) => client.probe_until(call, Progress::Started, cx),
+            Request::ProbeUntilResponse(call) => client.probe_until(call, Progress::Responding, cx),
             Request::Drain => {
                 server.drain(cx);
                 client.drain();
@@ -277,6 +279,7 @@ impl FunctionsCore {
                 }
                 Ok(Received::Flow(number, bytes)) => {
                     if let Some(flow) = flow_of(number, client, server, cx) {
+                        client.on_stream_data(flow, cx);
                         cx.report(Report::Came(flow, bytes));
                     }
                 }

@@ -61,8 +61,11 @@ pub struct Caller<Req, Res, E = ()> {
     pub(super) state: Arc<CallerState>,
     pub(super) open: Arc<Registration>,
     when: When,
-    timeout: Duration,
+    /// `None` unless the application has set one.
+    timeout: Option<Duration>,
     hedge: Option<Duration>,
+    /// Makes the request that has the node of a streaming call probed.
+    pub(super) probe: Option<fn(CallId) -> Request>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -140,7 +143,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         request: Req,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, Req, Res, E> {
-        self.call_with_timeout(request, self.timeout)
+        self.call_with_timeout(request, self.timeout.unwrap_or(TIMEOUT))
     }
 
     /// Like [`call`](Self::call), with a timeout for this call only. The timeout covers the whole
@@ -222,11 +225,19 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         })
     }
 
+    /// Raises the default timeout. One that the application has set stays.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waiting_at_least(mut self, timeout: Duration) -> Self {
+        self.timeout.get_or_insert(timeout.max(TIMEOUT));
+        self
+    }
+
     /// Returns the options for a call to the best handler with the caller's default timeout.
-    pub(super) const fn terms(&self, form: Form) -> Terms {
+    pub(super) fn terms(&self, form: Form) -> Terms {
         Terms {
             form,
-            timeout: self.timeout,
+            timeout: self.timeout.unwrap_or(TIMEOUT),
             target: Target::Best,
             key: None,
             hedge: None,
@@ -327,7 +338,8 @@ pub struct Builder<'a, Req, Res, E = ()> {
     ranking: Ranking,
     online_when: Condition,
     own: bool,
-    timeout: Duration,
+    /// `None` unless the application has set one.
+    timeout: Option<Duration>,
     hedge: Option<Duration>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
@@ -342,7 +354,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             ranking: Ranking::default(),
             online_when: Condition::at_least(1),
             own: false,
-            timeout: TIMEOUT,
+            timeout: None,
             hedge: None,
             types: PhantomData,
         }
@@ -400,7 +412,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
 
     /// Sets the timeout of each call, including waiting for a handler and retries. Default: 30 s.
     pub const fn with_call_timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
+        self.timeout = Some(timeout);
         self
     }
 
@@ -482,7 +494,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         }
         let when = When::new(Arc::clone(&state.status), &registry.shared);
         let open = Arc::new(Registration { id: state.id(), registry });
-        Caller { function, state, open, when, timeout, hedge, types: PhantomData }
+        Caller { function, state, open, when, timeout, hedge, probe: None, types: PhantomData }
     }
 }
 

@@ -17,7 +17,7 @@ use futures_util::{
     stream::FusedStream,
 };
 use mosaik_proto::{
-    functions::{Flow, Form, Returned},
+    functions::{Flow, Form, Request, Returned},
     ids::CallId,
 };
 
@@ -86,6 +86,23 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         }
     }
 
+    /// Makes a streaming call fail if its node falls silent before it has started the call, and
+    /// another handler is available (FUN-22).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn probing_until_start(mut self) -> Self {
+        self.probe = Some(Request::ProbeUntilStart);
+        self
+    }
+
+    /// Like [`probing_until_start`](Self::probing_until_start), until the response begins.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn probing_until_response(mut self) -> Self {
+        self.probe = Some(Request::ProbeUntilResponse);
+        self
+    }
+
     fn start_streaming_call(&self, argument: Bytes, form: Form) -> StreamingCall {
         let (open, registry) = (Arc::clone(&self.open), &self.open.registry);
         let call = registry.next_call_id();
@@ -93,6 +110,9 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         // arrive.
         let end = Arc::new(PipeEnd::new(&registry.pipes, Flow::Call(call)));
         let pending = registry.call(call, &self.state, argument, self.terms(form), None);
+        if let Some(probe) = self.probe {
+            registry.outbox.post(probe(call));
+        }
         StreamingCall { call, pending, end, open }
     }
 }

@@ -92,11 +92,32 @@ struct Call {
     /// handlers.
     head: [u8; 16],
     rounds: u32,
-    /// True once a handler has started this streaming call.
-    began: bool,
+    progress: Progress,
+    /// The node of a streaming call is probed until the call has made this progress (FUN-22).
+    probed_until: Progress,
+}
+
+/// How far a streaming call has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Progress {
+    Pending,
+    /// A handler has started the call.
+    Started,
+    /// Data of the response stream has arrived.
+    Responding,
 }
 
 impl Call {
+    fn has_started(&self) -> bool {
+        self.progress >= Progress::Started
+    }
+
+    /// Returns `true` if the nodes at which this call waits are probed (FUN-15, FUN-22).
+    fn is_probed(&self) -> bool {
+        self.terms.target == Target::Best
+            && (self.terms.form == Form::PLAIN || self.progress < self.probed_until)
+    }
+
     fn left(&self, now: Instant) -> Duration {
         self.terms.timeout.saturating_sub(now.since(self.begun))
     }
@@ -176,7 +197,8 @@ impl Client {
             key: key.and_then(scoped),
             head: key.map_or([0; 16], |key| key.head),
             rounds: 0,
-            began: false,
+            progress: Progress::Pending,
+            probed_until: Progress::Pending,
         };
         if self.calls.len() >= limits::CALLS {
             let failure = if self.may_have_run(&call) {
@@ -296,7 +318,7 @@ impl Client {
         }
         call.attempts.insert(number);
         let timed = form == Form::PLAIN;
-        let watched = timed && call.terms.target == Target::Best && !cx.is_me(&peer);
+        let watched = call.is_probed() && !cx.is_me(&peer);
         if watched {
             self.probes.watch(peer, cx);
         }
@@ -482,11 +504,13 @@ impl Client {
     ) -> Option<Flow> {
         let id = self.attempts.get(&number).filter(|attempt| attempt.peer == *peer)?.call;
         let call = self.calls.get_mut(&id)?;
-        if !core::mem::replace(&mut call.began, true) {
+        if !call.has_started() {
+            call.progress = Progress::Started;
             let handler =
                 self.callers.get_mut(&call.caller).and_then(|it| it.handlers.get_mut(peer));
             handler.into_iter().for_each(|handler| handler.streams = true);
             cx.shared.timers.cancel(&Timer::Deadline(id));
+            self.update_probes(id, cx);
         }
         Some(Flow::Call(id))
     }

@@ -173,6 +173,10 @@ pub enum Request {
     },
     /// Let an open caller use the handler on this node too.
     IncludeOwn(CallerId),
+    /// Fail a streaming call if its node falls silent before it has started the call (FUN-22).
+    ProbeUntilStart(CallId),
+    /// Fail a streaming call if its node falls silent before it has begun to respond (FUN-22).
+    ProbeUntilResponse(CallId),
     /// Set how long the keyed calls of a served function may run.
     KeyedTimeout(FunctionId, Duration),
     /// Refuse new calls from now on and finish those in flight; answered by [`Report::Drained`].

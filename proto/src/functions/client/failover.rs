@@ -1,14 +1,47 @@
-//! Failover of calls whose handler's node answers no probes (FUN-15).
+//! Failover of calls whose handler's node answers no probes (FUN-15, FUN-22).
 
 use alloc::vec::Vec;
 
-use super::{Call, Client};
+use super::{Call, Client, Progress};
 use crate::{
-    functions::{Form, Target, context::Cx},
-    ids::{ChannelId, LinkId, PeerId},
+    functions::{Failure, Flow, Form, Target, context::Cx, handlers::Choice},
+    ids::{CallId, ChannelId, LinkId, PeerId},
 };
 
 impl Client {
+    /// FUN-22: probes the node of a streaming call until the call has made this progress.
+    pub(in crate::functions) fn probe_until(&mut self, id: CallId, end: Progress, cx: &mut Cx<'_>) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.probed_until = end;
+            self.update_probes(id, cx);
+        }
+    }
+
+    /// Handles data of a request stream or a response stream.
+    pub(in crate::functions) fn on_stream_data(&mut self, flow: Flow, cx: &mut Cx<'_>) {
+        if let Flow::Call(id) = flow
+            && let Some(call) = self.calls.get_mut(&id)
+            && call.progress < Progress::Responding
+        {
+            call.progress = Progress::Responding;
+            self.update_probes(id, cx);
+        }
+    }
+
+    /// Starts or ends the probes for the attempts of a call.
+    pub(super) fn update_probes(&mut self, id: CallId, cx: &mut Cx<'_>) {
+        let Some(call) = self.calls.get(&id) else { return };
+        for number in &call.attempts {
+            let Some(attempt) = self.attempts.get_mut(number) else { continue };
+            let watched = call.is_probed() && !cx.is_me(&attempt.peer);
+            match (core::mem::replace(&mut attempt.watched, watched), watched) {
+                (false, true) => self.probes.watch(attempt.peer, cx),
+                (true, false) => self.probes.unwatch(&attempt.peer),
+                _ => {}
+            }
+        }
+    }
+
     /// Handles data on an outgoing RPC channel or on a probe channel.
     pub(in crate::functions) fn on_channel_data(&mut self, channel: ChannelId, cx: &mut Cx<'_>) {
         self.rtt_probes.on_data(channel, cx);
@@ -51,8 +84,15 @@ impl Client {
         }
         let there = self.attempts.values().filter(|attempt| attempt.peer == peer);
         for id in there.map(|attempt| attempt.call).collect::<Vec<_>>() {
-            if self.calls.get(&id).is_some_and(|call| self.needs_handler(call)) {
+            let Some(call) = self.calls.get(&id) else { continue };
+            if self.needs_handler(call) {
                 self.enqueue_or_dispatch(id, cx);
+            } else if call.terms.form != Form::PLAIN
+                && call.is_probed()
+                && matches!(self.choose(call, false, cx), Choice::Handler(_))
+            {
+                // Only the application knows whether a streaming call may run again.
+                self.end(id, Err(Failure::Lost), cx);
             }
         }
     }

@@ -21,7 +21,7 @@ impl Client {
         for (id, call) in check.each(&self.calls) {
             // Only a stream that has started may stay open for ever.
             let has_deadline = shared.timers.at(&Timer::Deadline(*id)).is_some();
-            assert!(has_deadline || call.began, "INV-FUN-1: {id:?} has no deadline");
+            assert!(has_deadline || call.has_started(), "INV-FUN-1: {id:?} has no deadline");
             for number in check.each(&call.attempts) {
                 let owner = self.attempts.get(number).map(|attempt| attempt.call);
                 assert_eq!(owner, Some(*id), "the call of attempt {number}");

@@ -81,8 +81,8 @@ impl Client {
             }
             CloseCode::FUNCTION_STOPPED if call.terms.form != Form::PLAIN => Failure::Lost,
             // An upload fails at an item, after the function has read the ones before it.
-            _ if call.began && call.terms.form.fed => Failure::Aborted(code),
-            _ if call.began => Failure::Rejected(code),
+            _ if call.has_started() && call.terms.form.fed => Failure::Aborted(code),
+            _ if call.has_started() => Failure::Rejected(code),
             _ if outcome == Outcome::Full => {
                 call.refusal = Some(code);
                 call.full.insert(*peer);
