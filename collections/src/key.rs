@@ -68,16 +68,28 @@ pub(crate) fn decode_key<K: Datum>(bytes: &[u8]) -> Option<K> {
 
 /// Encodes a value. Fails unless it decodes, which can depend on the value and not only on its type.
 pub(crate) fn encode_value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
-    let bytes = value.encode()?;
+    let bytes = value.encode().map_err(|error| with_advice::<V>(error.into()))?;
     if always_decodes::<V>() {
         return Ok(bytes.into());
     }
-    match V::decode(&bytes) {
-        Ok(_) => Ok(bytes.into()),
-        Err(error) => {
+    let Err(error) = V::decode(&bytes) else { return Ok(bytes.into()) };
+    match value.encode_readable().filter(|bytes| V::decode(bytes).is_ok()) {
+        Some(bytes) => Ok(bytes.into()),
+        None => {
             Err(format!("the value cannot be decoded after encoding: {error}{}", V::ADVICE).into())
         }
     }
+}
+
+/// Returns the size of a value in a collection, or why it cannot be written.
+#[doc(hidden)]
+pub fn encoded_size<V: Datum>(value: &V) -> Result<usize, EncodeError> {
+    Ok(encode_value(value)?.len())
+}
+
+/// Adds the likely cause to an error of the default encoding, whose own messages name none.
+fn with_advice<V: Datum>(error: EncodeError) -> EncodeError {
+    if V::ADVICE.is_empty() { error } else { format!("{error}{}", V::ADVICE).into() }
 }
 
 /// True for common types that need no check, which for strings and bytes would copy them.

@@ -5,8 +5,8 @@ mod field_hash;
 mod forward_macros;
 mod ordered;
 mod schema_probe;
+mod serializer_wrapper;
 mod stack_buffer;
-mod strict_serializer;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
@@ -123,6 +123,12 @@ pub trait Datum: Sized + Send + 'static {
         Ok(())
     }
 
+    /// Returns another encoding, for a value whose ordinary one does not decode.
+    #[doc(hidden)]
+    fn encode_readable(&self) -> Option<Bytes> {
+        None
+    }
+
     /// Advice that is appended to encoding and decoding errors.
     #[doc(hidden)]
     const ADVICE: &'static str = "";
@@ -189,6 +195,10 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     fn prove(encoding: &[u8]) -> Result<(), postcard::Error> {
         Self::decode(encoding).map(drop)
+    }
+
+    fn encode_readable(&self) -> Option<Bytes> {
+        cbor::with_text_forms(|| self.encode().ok())
     }
 
     const ADVICE: &'static str = "; the default encoding does not support `skip_serializing_if`, `flatten`, `untagged`, `tag` or `serde_json::Value`: wrap such types in `Cbor<T>`";

@@ -1,6 +1,7 @@
 //! [`Cbor`], a self-describing encoding for types that evolve.
 
 use std::{
+    cell::Cell,
     fmt,
     marker::PhantomData,
     ops::{Deref, DerefMut},
@@ -12,7 +13,14 @@ use serde::{
     ser::Error as _,
 };
 
-use super::schema_probe;
+use super::{schema_probe, serializer_wrapper::readable};
+
+/// The CBOR tag in front of a value that was written [with text forms](with_text_forms).
+const TEXT_FORMS_TAG: &[u8] = b"\xdamosk";
+
+thread_local! {
+    static USES_TEXT_FORMS: Cell<bool> = const { Cell::new(false) };
+}
 
 /// A wrapper that encodes a value with its field names (CBOR, RFC 8949), so that programs with
 /// different versions of the type can read each other's values.
@@ -73,7 +81,13 @@ impl<T: Serialize> Serialize for Cbor<T> {
             return self.0.serialize(serializer);
         }
         let mut bytes = Vec::new();
-        ciborium::into_writer(&self.0, &mut bytes).map_err(S::Error::custom)?;
+        let written = if USES_TEXT_FORMS.get() {
+            bytes.extend_from_slice(TEXT_FORMS_TAG);
+            ciborium::into_writer(&TextForms(&self.0), &mut bytes)
+        } else {
+            ciborium::into_writer(&self.0, &mut bytes)
+        };
+        written.map_err(S::Error::custom)?;
         serializer.serialize_bytes(&bytes)
     }
 }
@@ -92,6 +106,40 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
     }
 }
 
+/// Runs `encode`, in which each [`Cbor`] writes the human-readable forms of its parts.
+///
+/// serde buffers the input of tagged, untagged and flattened types, and then reads it as
+/// human-readable whatever the format is. The binary form of an `IpAddr` does not decode there.
+pub(super) fn with_text_forms<R>(encode: impl FnOnce() -> R) -> R {
+    /// Restores the setting, also if `encode` panics.
+    struct Restore(bool);
+
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            USES_TEXT_FORMS.set(self.0);
+        }
+    }
+
+    let _restore = Restore(USES_TEXT_FORMS.replace(true));
+    encode()
+}
+
+/// Writes the human-readable form of a value.
+struct TextForms<'a, T>(&'a T);
+
+impl<T: Serialize> Serialize for TextForms<'_, T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize(readable(serializer))
+    }
+}
+
+/// Reads what [`TextForms`] has written, by passing all of it through serde's buffer.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Buffered<T> {
+    Value(T),
+}
+
 /// The visitor that decodes a value from its CBOR bytes.
 struct CborVisitor<T>(PhantomData<T>);
 
@@ -103,7 +151,13 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for CborVisitor<T> {
     }
 
     fn visit_bytes<E: serde::de::Error>(self, mut bytes: &[u8]) -> Result<T, E> {
-        let value = ciborium::from_reader(&mut bytes).map_err(E::custom)?;
+        let value = if let Some(rest) = bytes.strip_prefix(TEXT_FORMS_TAG) {
+            bytes = rest;
+            let Buffered::Value(value) = ciborium::from_reader(&mut bytes).map_err(E::custom)?;
+            value
+        } else {
+            ciborium::from_reader(&mut bytes).map_err(E::custom)?
+        };
         if bytes.is_empty() {
             Ok(value)
         } else {

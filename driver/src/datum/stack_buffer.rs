@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
-use super::strict_serializer::Strict;
+use super::serializer_wrapper::strict;
 
 /// The size of the stack buffer: small enough to be copied inline, without calling `memcpy`.
 const STAGE: usize = 64;
@@ -46,7 +46,7 @@ fn serialize<T: Serialize>(
     into: &mut BytesMut,
 ) -> postcard::Result<usize> {
     let mut serializer = postcard::Serializer { output: Staged { stage, at: 0, into } };
-    value.serialize(Strict(&mut serializer))?;
+    value.serialize(strict(&mut serializer))?;
     Ok(serializer.output.at)
 }
 

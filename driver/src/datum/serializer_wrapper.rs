@@ -1,8 +1,8 @@
-//! A serializer wrapper that rejects values with skipped fields, which could not be decoded.
+//! A serializer wrapper that forwards every call at no run-time cost, except for one of two changes.
 //!
 //! postcard writes no field names, so a reader cannot detect that `skip_serializing_if` omitted a
-//! field: it fails or decodes wrong values. This wrapper forwards every call to postcard and fails
-//! on a skipped field. It has no run-time cost.
+//! field: it fails or decodes wrong values. [`strict`] therefore fails on a skipped field.
+//! [`readable`] makes a binary format ask for the text forms of values, such as addresses.
 
 use serde::{
     Serialize, Serializer,
@@ -12,16 +12,27 @@ use serde::{
     },
 };
 
-/// Wraps a serializer or one of its compound serializers, and fails on skipped fields.
-pub(super) struct Strict<S>(pub(super) S);
+/// Returns a serializer that fails on skipped fields.
+#[inline]
+pub(super) const fn strict<S>(serializer: S) -> Wrapper<S, false> {
+    Wrapper(serializer)
+}
 
-/// Wraps a nested value, so that it is serialized with [`Strict`] too.
-struct Part<'a, T: ?Sized>(&'a T);
+/// Returns a serializer that is human-readable.
+pub(super) const fn readable<S>(serializer: S) -> Wrapper<S, true> {
+    Wrapper(serializer)
+}
 
-impl<T: ?Sized + Serialize> Serialize for Part<'_, T> {
+/// Wraps a serializer or one of its compound serializers.
+pub(super) struct Wrapper<S, const READABLE: bool>(S);
+
+/// Wraps a nested value, so that it is serialized with [`Wrapper`] too.
+struct Part<'a, T: ?Sized, const READABLE: bool>(&'a T);
+
+impl<T: ?Sized + Serialize, const READABLE: bool> Serialize for Part<'_, T, READABLE> {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(Strict(serializer))
+        self.0.serialize(Wrapper::<S, READABLE>(serializer))
     }
 }
 
@@ -43,22 +54,22 @@ macro_rules! compound {
         $(
             #[inline]
             fn $method(self, $($arg: $type),*) -> Result<Self::$compound, S::Error> {
-                self.0.$method($($arg),*).map(Strict)
+                self.0.$method($($arg),*).map(Wrapper)
             }
         )*
     };
 }
 
-impl<S: Serializer> Serializer for Strict<S> {
+impl<S: Serializer, const READABLE: bool> Serializer for Wrapper<S, READABLE> {
     type Ok = S::Ok;
     type Error = S::Error;
-    type SerializeSeq = Strict<S::SerializeSeq>;
-    type SerializeTuple = Strict<S::SerializeTuple>;
-    type SerializeTupleStruct = Strict<S::SerializeTupleStruct>;
-    type SerializeTupleVariant = Strict<S::SerializeTupleVariant>;
-    type SerializeMap = Strict<S::SerializeMap>;
-    type SerializeStruct = Strict<S::SerializeStruct>;
-    type SerializeStructVariant = Strict<S::SerializeStructVariant>;
+    type SerializeSeq = Wrapper<S::SerializeSeq, READABLE>;
+    type SerializeTuple = Wrapper<S::SerializeTuple, READABLE>;
+    type SerializeTupleStruct = Wrapper<S::SerializeTupleStruct, READABLE>;
+    type SerializeTupleVariant = Wrapper<S::SerializeTupleVariant, READABLE>;
+    type SerializeMap = Wrapper<S::SerializeMap, READABLE>;
+    type SerializeStruct = Wrapper<S::SerializeStruct, READABLE>;
+    type SerializeStructVariant = Wrapper<S::SerializeStructVariant, READABLE>;
 
     plain! {
         serialize_bool(value: bool);
@@ -99,7 +110,7 @@ impl<S: Serializer> Serializer for Strict<S> {
 
     #[inline]
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<S::Ok, S::Error> {
-        self.0.serialize_some(&Part(value))
+        self.0.serialize_some(&Part::<T, READABLE>(value))
     }
 
     #[inline]
@@ -108,7 +119,7 @@ impl<S: Serializer> Serializer for Strict<S> {
         name: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.0.serialize_newtype_struct(name, &Part(value))
+        self.0.serialize_newtype_struct(name, &Part::<T, READABLE>(value))
     }
 
     #[inline]
@@ -119,7 +130,7 @@ impl<S: Serializer> Serializer for Strict<S> {
         variant: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.0.serialize_newtype_variant(name, index, variant, &Part(value))
+        self.0.serialize_newtype_variant(name, index, variant, &Part::<T, READABLE>(value))
     }
 
     #[inline]
@@ -129,7 +140,7 @@ impl<S: Serializer> Serializer for Strict<S> {
 
     #[inline]
     fn is_human_readable(&self) -> bool {
-        self.0.is_human_readable()
+        READABLE || self.0.is_human_readable()
     }
 }
 
@@ -137,13 +148,13 @@ impl<S: Serializer> Serializer for Strict<S> {
 macro_rules! row {
     ($($compound:ident::$method:ident;)*) => {
         $(
-            impl<S: $compound> $compound for Strict<S> {
+            impl<S: $compound, const READABLE: bool> $compound for Wrapper<S, READABLE> {
                 type Ok = S::Ok;
                 type Error = S::Error;
 
                 #[inline]
                 fn $method<T: ?Sized + Serialize>(&mut self, part: &T) -> Result<(), S::Error> {
-                    self.0.$method(&Part(part))
+                    self.0.$method(&Part::<T, READABLE>(part))
                 }
 
                 #[inline]
@@ -166,7 +177,7 @@ row! {
 macro_rules! named {
     ($($compound:ident;)*) => {
         $(
-            impl<S: $compound> $compound for Strict<S> {
+            impl<S: $compound, const READABLE: bool> $compound for Wrapper<S, READABLE> {
                 type Ok = S::Ok;
                 type Error = S::Error;
 
@@ -176,11 +187,14 @@ macro_rules! named {
                     name: &'static str,
                     part: &T,
                 ) -> Result<(), S::Error> {
-                    self.0.serialize_field(name, &Part(part))
+                    self.0.serialize_field(name, &Part::<T, READABLE>(part))
                 }
 
                 #[cold]
                 fn skip_field(&mut self, name: &'static str) -> Result<(), S::Error> {
+                    if READABLE {
+                        return self.0.skip_field(name);
+                    }
                     Err(S::Error::custom(format_args!("the field `{name}` is skipped, which this encoding does not support")))
                 }
 
@@ -198,18 +212,18 @@ named! {
     SerializeStructVariant;
 }
 
-impl<S: SerializeMap> SerializeMap for Strict<S> {
+impl<S: SerializeMap, const READABLE: bool> SerializeMap for Wrapper<S, READABLE> {
     type Ok = S::Ok;
     type Error = S::Error;
 
     #[inline]
     fn serialize_key<T: ?Sized + Serialize>(&mut self, key: &T) -> Result<(), S::Error> {
-        self.0.serialize_key(&Part(key))
+        self.0.serialize_key(&Part::<T, READABLE>(key))
     }
 
     #[inline]
     fn serialize_value<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), S::Error> {
-        self.0.serialize_value(&Part(value))
+        self.0.serialize_value(&Part::<T, READABLE>(value))
     }
 
     #[inline]
