@@ -110,6 +110,12 @@ macro_rules! collection {
             }
             )?
 
+            /// Opens the name again with the same settings, which after a deletion gives a new collection.
+            #[doc(hidden)]
+            pub async fn reopen(self) -> Result<Self, $crate::OpenError> {
+                Ok(Self(self.0.reopen().await? $(, <$settings>::clone(&self.1))?))
+            }
+
             /// Returns the id of the group that replicates the collection.
             #[must_use]
             pub fn group_id(&self) -> &GroupId {

@@ -48,6 +48,10 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// The kind of collection, which is all that a member needs to replicate it without its types.
     const KIND: Kind;
 
+    /// Makes the command that creates the collection in a store, if its kind needs one, from its name.
+    /// The command must be idempotent, and leave the digest permanently nonzero.
+    const OPEN: Option<fn(&str) -> Self::Command> = None;
+
     /// Describes the kind of collection and its type parameters.
     fn types() -> Types;
 

@@ -5,8 +5,6 @@ use mosaik_proto::{collections::Blob, discovery::Abilities, ids::StoreId};
 
 use crate::{
     Error, SyncError, Version, catalog,
-    content::Content,
-    handle::Handle,
     part_id::Part,
     store_binding::Binding,
     store_machine::{Command, StoreMachine},
@@ -29,22 +27,13 @@ pub enum DeleteError {
     Write(Error<()>),
 }
 
-impl<C: Content> Handle<C> {
-    pub(crate) async fn delete(self) -> Result<(), DeleteError> {
-        let Some((_, binding)) = self.store() else {
-            return self.admin().delete_group().await.map_err(DeleteError::Group);
-        };
-        let deleted = async {
-            check_open(&binding.group).await?;
-            self.sync().await.map_err(DeleteError::Unavailable)?;
-            delete_bound(binding).await
-        };
-        // A retry or a concurrent call may have succeeded.
-        deleted.await.or_else(|error| if self.when().is_deleted() { Ok(()) } else { Err(error) })
-    }
-}
-
-async fn delete_bound(binding: &Binding) -> Result<(), DeleteError> {
+/// Deletes one collection of a store. `sync` is its read barrier.
+pub(crate) async fn delete_bound(
+    binding: &Binding,
+    sync: impl FnOnce() -> GroupFuture<Result<Version, SyncError>>,
+) -> Result<(), DeleteError> {
+    check_open(&binding.group).await?;
+    sync().await.map_err(DeleteError::Unavailable)?;
     let (group, since) = (&binding.group, binding.last_deletion());
     let part = group.read(|machine| binding.part(machine));
     if binding.generation.deleted().is_none() {

@@ -4,10 +4,7 @@ use std::{ops::RangeBounds, sync::Arc};
 
 use mosaik_driver::{
     Datum, Network,
-    groups::{
-        self, Admin, Blocked, Group, GroupBuilder, GroupFuture, GroupKey, Index, StateMachine,
-        SyncError,
-    },
+    groups::{self, Admin, Blocked, Group, GroupFuture, Index, SyncError},
 };
 use mosaik_proto::{
     PeerId,
@@ -19,12 +16,15 @@ use mosaik_proto::{
 };
 
 use crate::{
-    CollectionConfig, Error, Exchange, Key, ReadError, Undecodable, Value, Version, When,
+    CollectionConfig, Error, Exchange, Key, OpenError, ReadError, Undecodable, Value, Version,
+    When,
     content::{
-        Content, Kind, SessionNumber,
+        Content, Kind,
         map::{ALL, Entries, between, bounds},
     },
+    delete::{DeleteError, delete_bound},
     key::{EncodeError, encode_key, encode_value},
+    origin::Origin,
     replica::Replica,
     store_binding::{Binding, Refusal},
     store_machine::StoreMachine,
@@ -38,6 +38,7 @@ pub(crate) struct Handle<C: Content> {
     pub(crate) peer: PeerId,
     location: Location<C>,
     when: When,
+    origin: Arc<Origin>,
 }
 
 /// The group that replicates a collection.
@@ -56,38 +57,15 @@ impl<C: Content> Clone for Handle<C> {
                 Location::Store(group.clone(), Arc::clone(part), Arc::clone(reader))
             }
         };
-        Self { peer: self.peer, location, when: self.when.clone() }
+        let origin = Arc::clone(&self.origin);
+        Self { peer: self.peer, location, when: self.when.clone(), origin }
     }
-}
-
-/// Joins the group of a collection or a store.
-pub(crate) fn join<M: StateMachine>(
-    network: &Network,
-    store: StoreId,
-    config: CollectionConfig,
-    machine: M,
-) -> Group<M> {
-    let builder =
-        network.groups().with_key(GroupKey::from_secret(store)).with_state_machine(machine);
-    let builder =
-        config.validators.into_iter().fold(builder, |it, tickets| it.require_ticket(tickets));
-    let builder = config.zone.iter().fold(builder, |it, zone| it.in_zone(zone));
-    let builder = config.founders.into_iter().fold(builder, GroupBuilder::with_founders);
-    let builder = config.name.into_iter().fold(builder, GroupBuilder::with_name);
-    if config.non_voting { builder.non_voting().join() } else { builder.join() }
 }
 
 /// The read barrier of a collection or a store.
 pub(crate) fn sync(admin: &Admin) -> GroupFuture<Result<Version, SyncError>> {
     let synced = admin.sync();
     Box::pin(async move { synced.await.map(Version) })
-}
-
-/// Draws a random session number, which identifies the owner of ephemeral entries.
-pub(crate) fn session(network: &Network) -> SessionNumber {
-    let mut session = SessionNumber::default();
-    session.copy_from_slice(&network.groups().draw().as_bytes()[..8]);
-    Session::number_from(session)
 }
 
 impl<C: Content> Handle<C> {
@@ -97,27 +75,62 @@ impl<C: Content> Handle<C> {
         config: CollectionConfig,
         writes: bool,
     ) -> Self {
-        let types = C::types().renamed(&config.renames);
-        let replica = Replica::<C>::new(writes, 0, session(network)).with_types(types);
-        let group = join(network, store, config, replica);
-        if writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
+        Self::standalone(Origin::new(network, store, config, writes))
+    }
+
+    fn standalone(origin: Arc<Origin>) -> Self {
+        let replica = Replica::<C>::new(origin.writes, 0, origin.session());
+        let group = origin.join(replica.with_types(origin.types::<C>()));
+        if origin.writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
             // The member may be that of an earlier handle, with another number.
             group.admin().announce_session(group.read(Replica::session));
         }
         let when = When::new(group.when());
-        Self { peer: network.local().id(), location: Location::Standalone(group), when }
+        Self { peer: origin.peer, location: Location::Standalone(group), when, origin }
     }
 
     /// Creates a handle to a collection in a store.
     pub(crate) fn in_store(
-        peer: PeerId,
+        origin: Arc<Origin>,
         group: Group<StoreMachine>,
         binding: Arc<Binding>,
     ) -> Self {
         binding.review();
         let when = When::in_store(group.when(), &binding);
         let reader = Arc::new(PartReader::new(Arc::clone(&binding)));
-        Self { peer, location: Location::Store(group, binding, reader), when }
+        Self { peer: origin.peer, location: Location::Store(group, binding, reader), when, origin }
+    }
+
+    pub(crate) async fn delete(self) -> Result<(), DeleteError> {
+        let Some((_, binding)) = self.store() else {
+            return self.admin().delete_group().await.map_err(DeleteError::Group);
+        };
+        let deleted = delete_bound(binding, || self.sync()).await;
+        // A retry or a concurrent call may have succeeded.
+        deleted.or_else(|error| if self.when().is_deleted() { Ok(()) } else { Err(error) })
+    }
+
+    /// Opens the name again as it was opened, which after a deletion gives a new collection.
+    pub(crate) async fn reopen(self) -> Result<Self, OpenError> {
+        let origin = Arc::clone(&self.origin);
+        let Location::Store(_, binding, _) = &self.location else {
+            return Ok(Self::standalone(origin));
+        };
+        let group = origin.join_store();
+        let binding = Binding::new(
+            (group.clone(), origin.writes),
+            binding.name(),
+            C::KIND,
+            origin.types::<C>(),
+        );
+        let handle = Self::in_store(origin, group, Arc::new(binding));
+        handle.create().await?;
+        Ok(handle)
+    }
+
+    /// Returns true if this is a writer's handle.
+    pub(crate) fn writes(&self) -> bool {
+        self.origin.writes
     }
 
     pub(crate) const fn when(&self) -> &When {

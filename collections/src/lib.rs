@@ -32,6 +32,7 @@ mod log;
 mod map;
 mod once;
 mod open;
+mod origin;
 mod outcome;
 mod part_id;
 mod priority_queue;
@@ -90,3 +91,6 @@ pub use self::{
     when::When,
     write::WriteFuture,
 };
+
+#[doc(hidden)]
+pub use key::encoded_size;

@@ -57,10 +57,10 @@ impl OpenError {
 }
 
 impl<C: Content> Handle<C> {
-    /// QUE-20: commits the command that `open` returns, unless the store has the collection. The
-    /// command must be idempotent, and leave the digest permanently nonzero.
-    pub(crate) async fn create(&self, open: impl Fn(&str) -> C::Command) -> Result<(), OpenError> {
+    /// QUE-20: commits a writer's [`Content::OPEN`], unless the store has the collection.
+    pub(crate) async fn create(&self) -> Result<(), OpenError> {
         let Some((store, binding)) = self.store() else { return Ok(()) };
+        let Some(open) = C::OPEN.filter(|_| self.writes()) else { return Ok(()) };
         let creation = Creation {
             admin: self.admin(),
             when: self.when(),

@@ -101,7 +101,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         &self,
         name: impl Into<StoreId>,
     ) -> Result<Queue<T, IS_WRITER>, OpenError> {
-        let handle = self.gated_part(name, |name| Command::Open(name.into())).await?;
+        let handle = self.gated_part(name).await?;
         Ok(Queue(handle, Settings::default()))
     }
 }

@@ -5,26 +5,22 @@ use std::{
     collections::HashMap,
     fmt,
     sync::{Arc, Mutex, PoisonError},
-    vec::Vec,
 };
 
 use mosaik_driver::{
     Network,
     groups::{Admin, Group, GroupFuture, SyncError},
 };
-use mosaik_proto::{
-    PeerId,
-    collections::log,
-    ids::{GroupId, StoreId},
-};
+use mosaik_proto::ids::{GroupId, StoreId};
 
 use crate::{
     Cell, CollectionConfig, CollectionFromDef, Counter, DeleteError, Key, Lock, Log, Map, Once,
     OpenError, OrderedKey, PriorityQueue, Set, StoreTransaction, Value, Version, When,
     content::Content,
-    delete::{delete_for_cli, delete_named},
-    handle::{Handle, join, session, sync},
+    delete::delete_named,
+    handle::{Handle, sync},
     lock::Settings as LockSettings,
+    origin::Origin,
     store_binding::Binding,
     store_handles::prune,
     store_machine::StoreMachine,
@@ -51,10 +47,9 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Store<const IS_WRITER: bool = true> {
-    peer: PeerId,
+    origin: Arc<Origin>,
     group: Group<StoreMachine>,
     when: When,
-    renames: Vec<(String, String)>,
     /// The collections that were opened and have data or handles, by name and type.
     bindings: Arc<Mutex<Bindings>>,
 }
@@ -244,7 +239,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         &self,
         name: impl Into<StoreId>,
     ) -> Result<Log<T, IS_WRITER>, OpenError> {
-        self.gated_part(name, |_| log::Command::Open).await.map(Log)
+        self.gated_part(name).await.map(Log)
     }
 
     fn part<C: Content>(&self, name: impl Into<StoreId>) -> Handle<C> {
@@ -256,13 +251,13 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
             prune(&mut bindings, |it| {
                 Arc::strong_count(it) + Arc::weak_count(it) > 1 || it.has_data()
             });
-            let (types, group) = (C::types().renamed(&self.renames), self.group.clone());
+            let (types, group) = (self.origin.types::<C>(), self.group.clone());
             let binding = Arc::new(Binding::new((group, IS_WRITER), name, C::KIND, types));
             bindings.insert(key, Arc::clone(&binding));
             binding
         });
         drop(bindings);
-        Handle::in_store(self.peer, self.group.clone(), binding)
+        Handle::in_store(Arc::clone(&self.origin), self.group.clone(), binding)
     }
 
     /// Opens a collection of a kind that older versions lack. If the store does not have it yet, a
@@ -270,12 +265,9 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     pub(crate) async fn gated_part<C: Content>(
         &self,
         name: impl Into<StoreId>,
-        open: impl Fn(&str) -> C::Command,
     ) -> Result<Handle<C>, OpenError> {
         let handle = self.part(name);
-        if IS_WRITER {
-            handle.create(open).await?;
-        }
+        handle.create().await?;
         Ok(handle)
     }
 
@@ -330,16 +322,10 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     }
 
     fn open(network: &Network, store: StoreId, config: CollectionConfig) -> Self {
-        let renames = config.renames.clone();
-        let group = join(network, store, config, StoreMachine::new(IS_WRITER, session(network)));
-        group.read(|machine| _ = machine.handles().when.set(group.when().clone()));
-        if IS_WRITER {
-            group.admin().announce_session(group.read(StoreMachine::session));
-        }
-        group.on_delete_collection(delete_for_cli);
-        group.on_find_hidden(StoreMachine::hiding_collections);
-        let (peer, when) = (network.local().id(), When::new(group.when()));
-        Self { peer, group, when, renames, bindings: Arc::default() }
+        let origin = Origin::new(network, store, config, IS_WRITER);
+        let group = origin.join_store();
+        let when = When::new(group.when());
+        Self { origin, group, when, bindings: Arc::default() }
     }
 }
 

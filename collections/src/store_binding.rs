@@ -122,6 +122,11 @@ impl Binding {
         self.group.read(|machine| machine.has_data(&self.part(machine)))
     }
 
+    /// Returns the name as [`new`](Self::new) has got it.
+    pub(crate) fn name(&self) -> (StoreId, Option<String>) {
+        (self.name, Some(self.label.clone()).filter(|label| *label != self.name.to_string()))
+    }
+
     /// Returns the name to show in inspection reports.
     pub(crate) fn reported_name(&self) -> String {
         let name = self.generation.description.get().and_then(|it| it.name.clone());

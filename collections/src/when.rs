@@ -40,7 +40,9 @@ impl When {
         self.1.upgrade()?.mismatch().map(Blocked::Fenced)
     }
 
-    pub(crate) fn is_deleted(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
         self.2.as_ref().is_some_and(|it| it.deleted().is_some()) || self.0.is_deleted()
     }
 

@@ -37,6 +37,7 @@ impl<T: Value> Content for LogContent<T> {
     type State = Log;
 
     const KIND: Kind = Kind::Log;
+    const OPEN: Option<fn(&str) -> Self::Command> = Some(|_| Self::Command::Open);
 
     fn types() -> Types {
         Types::new(&Self::type_name(), "mosaik.collections.log", [Parameter::of::<T>("value")])

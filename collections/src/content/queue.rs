@@ -127,6 +127,7 @@ impl<T: Value> Content for Jobs<T> {
     type State = (Queue, Arc<LocalWorkers>);
 
     const KIND: Kind = Kind::Queue;
+    const OPEN: Option<fn(&str) -> Self::Command> = Some(|name| Self::Command::Open(name.into()));
 
     fn types() -> Types {
         Types::new(
