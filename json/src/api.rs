@@ -62,6 +62,12 @@ pub enum ServeError {
     /// The `Api` has more than 256 names, the node has 16 others, or it cannot advertise more functions.
     #[error("cannot serve so many names: {0}")]
     TooMany(String),
+    /// Two names have producers of the same type without a stream id, which makes them one stream.
+    #[error(
+        "`{0}` and `{1}` are one stream, because only their type identifies it; give the producer \
+         and the consumers of each an id with `with_stream_id`"
+    )]
+    SameStream(String, String),
 }
 
 impl Api {
@@ -163,7 +169,7 @@ impl Api {
     /// them finish.
     ///
     /// # Errors
-    /// [`ServeError`] if a name is invalid or used twice, or there are too many.
+    /// [`ServeError`] if a name is invalid or used twice, two names are one stream, or there are too many.
     pub fn serve(self) -> Result<impl Future<Output = ()> + Send + 'static, ServeError> {
         self.check_names()?;
         let Self { network, readers, writers, creators, zone, resources, store } = self;
@@ -179,13 +185,19 @@ impl Api {
             writers,
             creators,
             zone: zone.clone(),
-            context: Context { clock, stopping: stopping.shared(), tasks },
+            context: Context {
+                clock,
+                groups: network.groups().clone(),
+                stopping: stopping.shared(),
+                tasks,
+            },
             streams: Arc::default(),
             table: Arc::default(),
         };
         let fixed = resources.iter().map(|(name, _)| name.clone()).collect();
         let mut served = Vec::new();
         for (name, resource) in resources {
+            let resource = resource.kept_open(&publisher.context);
             served.push(publisher.publish(&name, resource).map_err(|why| not_served(&name, &why))?);
         }
         let listing = publisher.serve_listing().map_err(ServeError::TooMany)?;
@@ -218,6 +230,12 @@ impl Api {
             let mut same_name = self.resources[..at].iter().filter(|(other, _)| other == name);
             if same_name.any(|(_, other)| other.kind != resource.kind) {
                 return Err(ServeError::DuplicateName(name.clone()));
+            }
+            let stream = resource.unnamed_stream;
+            for (first, other) in &self.resources[..at] {
+                if stream.is_some() && other.unnamed_stream == stream && first != name {
+                    return Err(ServeError::SameStream(first.clone(), name.clone()));
+                }
             }
         }
         if self.resources.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len() > MAX_NAMES {

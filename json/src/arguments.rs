@@ -2,6 +2,8 @@
 
 use std::{fmt, time::Duration};
 
+use mosaik_collections::encoded_size;
+use mosaik_proto::limits::COMMAND_BYTES;
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{DeserializeOwned, MapAccess, Visitor},
@@ -10,7 +12,7 @@ use serde_json::value::RawValue;
 
 use crate::{
     convert::decode,
-    error::{Error, Result},
+    error::{Error, ErrorKind, Result},
 };
 
 /// More fields than any operation has. Further ones are not kept, because one of these is refused.
@@ -19,15 +21,16 @@ const FIELDS: usize = 16;
 const MILLIS_MAX: u64 = 100 * 365 * 24 * 3_600 * 1_000;
 
 /// A type that can be read from and written as JSON.
-pub(crate) trait Json: Serialize + DeserializeOwned {}
+pub(crate) trait Json: Serialize + DeserializeOwned + Send + 'static {}
 
-impl<T: Serialize + DeserializeOwned> Json for T {}
+impl<T: Serialize + DeserializeOwned + Send + 'static> Json for T {}
 
 /// The fields of a request's object, or of one of its `entries`.
 pub(crate) struct Arguments<'a> {
     fields: Vec<(String, &'a RawValue)>,
     /// The index in `entries`.
     entry: Option<usize>,
+    is_dry_run: bool,
 }
 
 impl<'a> Arguments<'a> {
@@ -36,7 +39,9 @@ impl<'a> Arguments<'a> {
         let text = if text.trim_ascii().is_empty() { "{}" } else { text };
         let Fields(fields) =
             serde_json::from_str(text).map_err(|why| Error::invalid("arguments", why))?;
-        Ok(Self { fields, entry: None })
+        let is_dry_run =
+            fields.iter().any(|(name, value)| name == "dry_run" && value.get() == "true");
+        Ok(Self { fields, entry: None, is_dry_run })
     }
 
     /// Refuses duplicates, and any field that is not in `known`.
@@ -59,7 +64,7 @@ impl<'a> Arguments<'a> {
 
     /// Returns `None` only if the field is absent. A `null` is a value, so it never disables a condition.
     pub(crate) fn optional<T: Json>(&self, name: &str) -> Result<Option<T>> {
-        self.text(name).map(|text| decode(text, || self.path(name))).transpose()
+        self.text(name).map(|text| self.convert(text, || self.path(name))).transpose()
     }
 
     pub(crate) fn required<T: Json>(&self, name: &str) -> Result<T> {
@@ -84,6 +89,15 @@ impl<'a> Arguments<'a> {
         match self.millis(name)? {
             Some(Duration::ZERO) => Err(self.invalid(name, "must be at least 1")),
             time => Ok(time),
+        }
+    }
+
+    /// Reads an idempotency key. An empty one is usually an unset shell variable, which would make
+    /// different requests one.
+    pub(crate) fn once(&self) -> Result<Option<String>> {
+        match self.optional::<String>("once")? {
+            Some(key) if key.is_empty() => Err(self.invalid("once", "must not be empty")),
+            key => Ok(key),
         }
     }
 
@@ -112,7 +126,7 @@ impl<'a> Arguments<'a> {
             return Err(self.invalid("values", "cannot be combined with `value`"));
         }
         let items = items.into_iter().enumerate();
-        items.map(|(at, item)| decode(item.get(), || format!("values[{at}]"))).collect()
+        items.map(|(at, item)| self.convert(item.get(), || format!("values[{at}]"))).collect()
     }
 
     /// Converts each of `entries`, which has the `known` fields. Without `entries`, the arguments
@@ -127,7 +141,7 @@ impl<'a> Arguments<'a> {
         let entry = |(at, item): (usize, &'a RawValue)| {
             let Fields(fields) = serde_json::from_str(item.get())
                 .map_err(|_| Error::invalid(&format!("entries[{at}]"), "expected an object"))?;
-            let entry = Self { fields, entry: Some(at) };
+            let entry = Self { fields, entry: Some(at), is_dry_run: self.is_dry_run };
             entry.only(known)?;
             convert(&entry)
         };
@@ -136,6 +150,19 @@ impl<'a> Arguments<'a> {
 
     pub(crate) fn invalid(&self, name: &str, why: impl fmt::Display) -> Error {
         Error::invalid(&self.path(name), why)
+    }
+
+    /// Deserializes a value. A dry run also encodes it, as the write would.
+    fn convert<T: Json>(&self, text: &str, at: impl Fn() -> String) -> Result<T> {
+        let value = decode(text, &at)?;
+        if self.is_dry_run {
+            let bytes = encoded_size(&value).map_err(|why| Error::invalid(&at(), why))?;
+            if bytes > COMMAND_BYTES {
+                let why = format!("{}: it takes {bytes} bytes, limit {COMMAND_BYTES}", at());
+                return Err(Error::new(ErrorKind::TooLarge, why + "; nothing changed"));
+            }
+        }
+        Ok(value)
     }
 
     fn items(&self, name: &str) -> Result<Option<Vec<&'a RawValue>>> {

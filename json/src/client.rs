@@ -21,7 +21,7 @@ use futures::{
     future::{self, Either, select},
     stream,
 };
-use mosaik_driver::Network;
+use mosaik_driver::{Network, functions::Caller};
 use mosaik_proto::{PeerId, tickets::Zone};
 use serde::Deserialize;
 
@@ -32,13 +32,15 @@ use crate::{
     clock::{before, lock, yield_now},
     error::{Error, ErrorKind, Result},
     operations::{Kind, Operation},
-    wire::{self, Description, Frame, Function, KIND, NO_JOB, Request},
+    wire::{self, Description, Failure, Frame, Function, KIND, NO_JOB, Request},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The time beyond the timeout for the response to a repeated write. Without it, a write that every
 /// node refuses would have an unknown outcome whenever its last attempt is in flight.
 const RETRY_GRACE: Duration = Duration::from_secs(2);
+/// The size up to which a write gives up on a silent node. Converting a larger one can keep a node silent.
+const QUICK_WRITE_BYTES: usize = 64 * 1024;
 
 /// A client of the [`Api`](crate::Api)s of a network. It replicates nothing.
 ///
@@ -90,6 +92,12 @@ impl Client {
         listing::list(&self.router, self.timeout).await
     }
 
+    /// Returns true if a node that serves an `Api` is connected, or connects within a second.
+    #[doc(hidden)]
+    pub async fn is_connected(&self) -> bool {
+        self.router.is_connected().await
+    }
+
     /// Returns what a name stands for. Readers and writers may ask. Cancel safe.
     ///
     /// # Errors
@@ -138,7 +146,10 @@ impl Client {
         arguments: &str,
     ) -> Result<String> {
         let found = find(operation)?;
-        let request = new_request(name, operation, arguments)?;
+        let mut request = new_request(name, operation, arguments)?;
+        if operation == "call" {
+            request.cursor = Some(self.timeout.as_millis().try_into().unwrap_or(u64::MAX));
+        }
         if operation == "take" {
             self.take(name, &request).await
         } else if found.writes {
@@ -195,7 +206,7 @@ impl Client {
             });
             let end = end.filter_map(|()| future::ready(None));
             let upload = stream::iter([request.clone()]).chain(end);
-            let error = match route.caller().upload(upload).await {
+            let error = match probing(&route, request).upload(upload).await {
                 Ok(Frame::Line(line, _)) => return Ok(line),
                 Ok(_) => return Err(unknown_outcome("the response is malformed").into()),
                 Err(error) => error,
@@ -229,6 +240,15 @@ impl Client {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("timeout", &self.timeout).finish_non_exhaustive()
+    }
+}
+
+/// Returns the caller for a write (JSON-14). A function that has started is worth the wait for its node.
+fn probing(route: &Route, request: &Request) -> Caller<Request, Frame, Failure> {
+    if request.operation == "call" || request.arguments.len() > QUICK_WRITE_BYTES {
+        route.caller().probing_until_start()
+    } else {
+        route.caller().probing_until_response()
     }
 }
 

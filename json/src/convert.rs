@@ -1,5 +1,7 @@
 //! Converts between JSON text and the service's types, and refuses to lose anything on the way.
 
+mod losses;
+
 use std::{collections::BTreeSet, fmt, ops::Range};
 
 use serde::{
@@ -12,6 +14,7 @@ use crate::{
     document::Document,
     error::{Error, ErrorKind, Result, escape, is_unsafe},
     finite::Finite,
+    wire::MAX_REQUEST_BYTES,
 };
 
 /// Deserializes one JSON value (JSON-02). `at` returns its path, for the error.
@@ -20,7 +23,12 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     at: impl Fn() -> String,
 ) -> Result<T> {
     if Document::is::<T>() {
-        return serde_json::from_str(text).map_err(|why| Error::invalid(&at(), why));
+        let value = serde_json::from_str(text).map_err(|why| Error::invalid(&at(), why))?;
+        // A document loses nothing, but its escapes can make it six times as long.
+        if text.len() > MAX_REQUEST_BYTES / 6 {
+            check_kept(text, &value, &at)?;
+        }
+        return Ok(value);
     }
     let invalid = |error| invalid(at(), &error);
     if text.contains('{') {
@@ -42,7 +50,33 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     json.end().map_err(|why| Error::invalid(&at(), why))?;
     // A number that is too large for an `f32` has become infinite.
     serde_path_to_error::serialize(&value, Finite).map_err(invalid)?;
+    // A shorter scalar fits 64 bits.
+    if text.len() >= 20 || text.contains(['{', '[']) {
+        check_kept(text, &value, &at)?;
+    }
     Ok(value)
+}
+
+/// Fails unless `value` has everything of `text`, and its export could be imported (JSON-02, JSON-07).
+fn check_kept<T: Serialize + DeserializeOwned>(
+    text: &str,
+    value: &T,
+    at: impl Fn() -> String,
+) -> Result<()> {
+    let Ok(output) = encode(value) else { return Ok(()) };
+    if output.len() > MAX_REQUEST_BYTES {
+        let why = format_args!(
+            "{}: it would be read as {} bytes, limit {MAX_REQUEST_BYTES}; nothing changed",
+            at(),
+            output.len()
+        );
+        return Err(Error::new(ErrorKind::TooLarge, why));
+    }
+    let convert = |text: &str| encode(&serde_json::from_str::<T>(text).ok()?).ok();
+    match losses::find(text, &output, &convert) {
+        Some(loss) => Err(Error::invalid(&(at() + &loss.path), loss.why)),
+        None => Ok(()),
+    }
 }
 
 /// Serializes a value on one line (JSON-09, JSON-13).

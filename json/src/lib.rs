@@ -42,6 +42,8 @@ mod resource;
 mod server;
 mod wire;
 
+#[doc(hidden)]
+pub use self::wire::MAX_BATCH_BYTES;
 pub use self::{
     administration::{Administration, AdministrationError},
     api::{Api, ServeError},

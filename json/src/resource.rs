@@ -5,6 +5,7 @@ mod log;
 mod maps;
 pub(crate) mod names;
 mod queue;
+mod reopening;
 mod sequences;
 mod streams;
 mod values;
@@ -23,8 +24,10 @@ use futures::{
     stream::{self, BoxStream},
 };
 use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Version};
-use mosaik_driver::Datum;
+use mosaik_driver::{Datum, groups::Groups};
+use mosaik_proto::ids::StreamId;
 
+use self::reopening::{Reopen, Successor};
 use crate::{
     arguments::{Arguments, Json},
     clock::{Clock, before},
@@ -45,6 +48,10 @@ pub struct Resource {
     pub(crate) write: Option<Operations<Write>>,
     /// Responds with a line whenever a queue has a job for the caller.
     pub(crate) wait: Option<Wait>,
+    /// The stream of a producer, if only the type of its items identifies it.
+    pub(crate) unnamed_stream: Option<StreamId>,
+    reopen: Option<Reopen>,
+    successor: Option<Arc<Successor>>,
 }
 
 /// Runs a request whose operation and argument names are in the table of its kind.
@@ -67,6 +74,7 @@ pub(crate) struct Request<'a> {
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) clock: Clock,
+    pub(crate) groups: Groups,
     /// Resolves when the node begins to shut down, so that no open request delays that.
     pub(crate) stopping: Shared<oneshot::Receiver<()>>,
     /// Tasks for the `serve` future to run. It is not cloned, because each clone has a slot of its own.
@@ -95,7 +103,17 @@ pub(crate) enum Replica {
 
 impl Resource {
     fn new(kind: Kind, rust_type: String, replica: Replica) -> Self {
-        Self { kind, rust_type, replica, read: None, write: None, wait: None }
+        Self {
+            kind,
+            rust_type,
+            replica,
+            read: None,
+            write: None,
+            wait: None,
+            unnamed_stream: None,
+            reopen: None,
+            successor: None,
+        }
     }
 
     fn reads(
@@ -187,11 +205,22 @@ impl Replica {
         }
     }
 
+    fn is_deleted(&self) -> bool {
+        matches!(self, Self::Raft(_, when) if when.is_deleted())
+    }
+
+    /// Returns the last item of a response that follows this replica.
+    pub(crate) fn why_ended(&self) -> Error {
+        if self.is_deleted() {
+            return Error::not_found("the collection was deleted");
+        }
+        self.why_offline()
+    }
+
     pub(crate) fn why_offline(&self) -> Error {
         let why = match self {
-            Self::Raft(_, when) if when.deleted().now_or_never().is_some() => {
-                return Error::not_found("the collection was deleted");
-            }
+            // Another node may have the next collection of this name already.
+            _ if self.is_deleted() => return Error::unavailable(DELETED),
             Self::Raft(admin, _) => admin.status().blocked.as_ref().map(ToString::to_string),
             _ => None,
         };
@@ -201,20 +230,28 @@ impl Replica {
 }
 
 /// Implements `From` for the reader and the writer of a collection type. `$reads` builds the
-/// resource from either, and `$write` converts a write request.
+/// resource from either, and `$write` converts a write request. Eventual collections cannot be deleted.
 macro_rules! collection {
-    ([$($generics:tt)*] $reader:ty, $writer:ty, $reads:expr, $write:expr) => {
+    (eventual $generics:tt $reader:ty, $writer:ty, $reads:expr, $write:expr) => {
+        collection!(@impl $generics $reader, $writer, $reads, $write);
+    };
+    (@impl [$($generics:tt)*] $reader:ty, $writer:ty, $reads:expr, $write:expr $(, $reopen:ident)?) => {
         impl<$($generics)*> From<$reader> for Resource {
             fn from(handle: $reader) -> Self {
-                $reads(handle)
+                $reads(handle.clone())$(.reopens(handle, <$reader>::$reopen))?
             }
         }
 
         impl<$($generics)*> From<$writer> for Resource {
             fn from(handle: $writer) -> Self {
-                $reads(handle.clone()).writes(move |request| $write(handle.clone(), request))
+                $reads(handle.clone())
+                    $(.reopens(handle.clone(), <$writer>::$reopen))?
+                    .writes(move |request| $write(handle.clone(), request))
             }
         }
+    };
+    ($generics:tt $reader:ty, $writer:ty, $reads:expr, $write:expr) => {
+        collection!(@impl $generics $reader, $writer, $reads, $write, reopen);
     };
 }
 use collection;
@@ -246,7 +283,8 @@ fn write_error<T>(error: collections::Error<T>) -> Error {
         Write::Encoding(..) | Write::OutOfRange(_) => ErrorKind::Invalid,
         Write::TooLarge(..) => ErrorKind::TooLarge,
         Write::Full(..) => ErrorKind::Full,
-        Write::NotFound(_) | Write::Deleted(_) => ErrorKind::NotFound,
+        Write::NotFound(_) => ErrorKind::NotFound,
+        Write::Deleted(_) => return Error::unavailable(DELETED),
         Write::JobLost(_) => ErrorKind::Conflict,
         Write::Undecodable(..) => ErrorKind::Unconvertible,
         Write::Unknown(_) => {
@@ -286,5 +324,6 @@ fn count<T>(arguments: &Arguments<'_>, entries: &[T]) -> Option<usize> {
     arguments.has("entries").then_some(entries.len())
 }
 
+const DELETED: &str = "the collection was deleted, and is not open again yet; nothing changed";
 const NO_KEY: &str = "no such key";
 const NO_VALUE: &str = "there is no value";

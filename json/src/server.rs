@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use futures::{
@@ -13,7 +14,7 @@ use futures::{
     future::select,
     stream::{self, BoxStream},
 };
-use mosaik_driver::functions::Requests;
+use mosaik_driver::{functions::Requests, groups::Blocked};
 use mosaik_proto::{PeerId, limits};
 
 use crate::{
@@ -22,7 +23,7 @@ use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::Operation,
-    resource::{Context, Line, Request, Resource, Response},
+    resource::{Context, Line, Replica, Request, Resource, Response},
     wire::{self, Failure, Frame, Function, KIND},
 };
 
@@ -30,6 +31,8 @@ use crate::{
 pub(crate) const OPEN_STREAMS: usize = 1_024;
 /// The size of a frame. On a slow path, one must arrive before the client gives up on the node.
 const PART_BYTES: usize = 16 * 1024;
+/// How long a request waits for a new leader.
+const ELECTION: Duration = Duration::from_millis(500);
 
 pub(crate) struct Server {
     pub(crate) node: PeerId,
@@ -51,8 +54,15 @@ impl Server {
     ) -> impl Stream<Item = Result<Frame, Failure>> + Send + use<> {
         let node = self.node;
         let clock = self.context.clock.clone();
-        let frames =
-            stream::once(async move { self.open(function, &request).await }).try_flatten().boxed();
+        let open = async move {
+            match self.open(function, &request).await {
+                Err(error) if self.outlasts_election(&error).await => {
+                    self.open(function, &request).await
+                }
+                result => result,
+            }
+        };
+        let frames = stream::once(open).try_flatten().boxed();
         let frames = stream::unfold((frames, clock), |(mut frames, clock)| async move {
             let beat = async {
                 if !clock.second().await {
@@ -72,10 +82,30 @@ impl Server {
     ) -> Result<Frame, Failure> {
         // JSON-05: a client that has not ended its upload is free to send it elsewhere.
         let result = match (upload.recv().await, upload.recv().await) {
-            (Ok(Some(request)), Ok(None)) => self.execute(&request, peer).await,
+            (Ok(Some(request)), Ok(None)) => match self.execute(&request, peer).await {
+                Err(error) if self.outlasts_election(&error).await => {
+                    self.execute(&request, peer).await
+                }
+                result => result,
+            },
             _ => Err(Error::invalid("request", "expected a complete upload of one item")),
         };
         result.map(|line| Frame::Line(line, None)).map_err(|error| (self.node, error.to_json()))
+    }
+
+    /// Waits for the end of an election that has failed a request, and returns true if it can be repeated.
+    ///
+    /// JSON-14: a client that is sent away tries the other nodes, among them the leader that was lost.
+    async fn outlasts_election(&self, error: &Error) -> bool {
+        if error.kind() != ErrorKind::Unavailable {
+            return false;
+        }
+        let Ok(successor) = self.resource.successor() else { return false };
+        let resource = successor.as_deref().unwrap_or(&self.resource);
+        let Replica::Raft(admin, when) = &resource.replica else { return false };
+        let is_electing = admin.when().first_online().is_some()
+            && matches!(admin.status().blocked, None | Some(Blocked::NoLeader));
+        is_electing && before(self.context.clock.sleep(ELECTION), when.online()).await.is_some()
     }
 
     async fn execute(&self, request: &wire::Request, peer: PeerId) -> Result<String> {
@@ -83,12 +113,14 @@ impl Server {
             return Object::of(KIND, &self.resource.kind).finish();
         }
         let (operation, request) = self.parse(request, true)?;
-        let write = self.resource.write.as_ref().expect("only such resources serve writes");
+        let successor = self.resource.successor()?;
+        let resource = successor.as_deref().unwrap_or(&self.resource);
+        let write = resource.write.as_ref().expect("only such resources serve writes");
         let write = write(&request)?;
         if request.arguments.flag("dry_run")? {
             return Object::default().finish();
         }
-        self.resource.replica.check()?;
+        resource.replica.check()?;
         tracing::debug!(%peer, name = self.name, operation = operation.name, "JSON write");
         let line = write.await?;
         // The frame needs a few bytes too.
@@ -107,24 +139,23 @@ impl Server {
         function: Function,
         request: &wire::Request,
     ) -> Result<BoxStream<'static, Result<Frame>>> {
-        if function == Function::Wait {
-            self.resource.replica.check()?;
-            let wait = self.resource.wait.as_ref().expect("only such resources serve waits");
-            return Ok(self.frames(wait(self.context.clock.clone()), false, None));
+        if function == Function::Read && request.operation == KIND {
+            let response = Response::one(Object::of(KIND, &self.resource.kind))?;
+            return Ok(self.frames(&Replica::None, response, true, None));
         }
-        if request.operation == KIND {
-            return Ok(self.frames(
-                Response::one(Object::of(KIND, &self.resource.kind))?,
-                true,
-                None,
-            ));
+        let successor = self.resource.successor()?;
+        let Resource { replica, read, wait, .. } = successor.as_deref().unwrap_or(&self.resource);
+        if function == Function::Wait {
+            replica.check()?;
+            let wait = wait.as_ref().expect("only such resources serve waits");
+            return Ok(self.frames(replica, wait(self.context.clock.clone()), false, None));
         }
         let (operation, request) = self.parse(request, false)?;
         let stale = request.arguments.flag("stale")?;
         let open = operation.streams.then(|| OpenStream::new(&self.streams)).transpose()?;
-        self.resource.replica.prepare_read(stale).await?;
-        let read = self.resource.read.as_ref().expect("only such resources serve reads");
-        Ok(self.frames(read(&request)?, stale, open))
+        replica.prepare_read(stale).await?;
+        let read = read.as_ref().expect("only such resources serve reads");
+        Ok(self.frames(replica, read(&request)?, stale, open))
     }
 
     /// Checks the request against the table, so that no argument is ever ignored (JSON-02).
@@ -155,6 +186,7 @@ impl Server {
 
     fn frames(
         &self,
+        replica: &Replica,
         response: Response,
         stale: bool,
         open: Option<OpenStream>,
@@ -162,9 +194,9 @@ impl Server {
         let Response { mut lines, cursor, follows } = response;
         if follows {
             // JSON-06: a replica that is offline would be silent while the others change.
-            let replica = self.resource.replica.clone();
+            let replica = replica.clone();
             let offline = if stale { std::future::pending().boxed() } else { replica.offline() };
-            let end = stream::once(async move { Line(Err(replica.why_offline()), None) });
+            let end = stream::once(async move { Line(Err(replica.why_ended()), None) });
             lines =
                 lines.take_until(select(offline, self.context.stopping.clone())).chain(end).boxed();
         }

@@ -3,7 +3,7 @@
 //! The messages are released formats. New arguments and results go into their JSON text.
 
 use mosaik_proto::PeerId;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -12,6 +12,9 @@ use crate::{
 
 /// The maximum size of the arguments of one request, in bytes.
 pub const MAX_REQUEST_BYTES: usize = 8_000_000;
+/// The same with `entries` or `values`, so that the export of the largest value fits a batch.
+#[doc(hidden)]
+pub const MAX_BATCH_BYTES: usize = MAX_REQUEST_BYTES + 64 * 1024;
 /// The maximum number of names that a program lists in one [`Api`](crate::Api), and of those that
 /// are [created](crate::Client::create) in its store.
 // Each needs up to three of the 1,024 functions that a node can advertise.
@@ -64,7 +67,7 @@ pub(crate) enum Function {
 pub(crate) struct Request {
     pub(crate) operation: String,
     pub(crate) arguments: String,
-    /// The last cursor of a stream that is resumed.
+    /// The last cursor of a stream that is resumed. For a `call`, the client's timeout in milliseconds.
     pub(crate) cursor: Option<u64>,
 }
 
@@ -110,9 +113,19 @@ pub(crate) fn listing_name(slot: usize) -> String {
 
 pub(crate) fn check_size(arguments: &str) -> Result<()> {
     let bytes = arguments.len();
-    if bytes <= MAX_REQUEST_BYTES {
+    if bytes <= MAX_REQUEST_BYTES || bytes <= MAX_BATCH_BYTES && is_batch(arguments) {
         return Ok(());
     }
     let why = format!("the request has {bytes} bytes, limit {MAX_REQUEST_BYTES}; nothing changed");
     Err(Error::new(ErrorKind::TooLarge, why))
+}
+
+fn is_batch(arguments: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Batch {
+        entries: Option<IgnoredAny>,
+        values: Option<IgnoredAny>,
+    }
+    serde_json::from_str(arguments)
+        .is_ok_and(|Batch { entries, values }| entries.or(values).is_some())
 }

@@ -10,7 +10,7 @@ use std::{
     time::Instant,
 };
 
-use mosaik::json::MAX_REQUEST_BYTES;
+use mosaik::json::{MAX_BATCH_BYTES, MAX_REQUEST_BYTES};
 use serde::de::IgnoredAny;
 
 /// The limit for nested arrays and objects, which is that of `serde_json`.
@@ -137,7 +137,7 @@ impl Partial {
     }
 
     const fn is_too_large(&self) -> bool {
-        self.text.len() > MAX_REQUEST_BYTES
+        self.text.len() > MAX_BATCH_BYTES
     }
 
     fn finish(self) -> Result<Value, String> {

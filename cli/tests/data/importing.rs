@@ -174,3 +174,13 @@ fn an_incomplete_export_fails_unless_its_reader_has_left() {
     drop(service);
     wait_with_output(export).fails(3, &["cut short"]);
 }
+
+#[test]
+fn the_export_of_the_largest_value_can_be_imported() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let line = |text: &str| format!(r#"{{"key":"k","value":"{text}"}}"#);
+    let largest = line(&"x".repeat(mosaik::json::MAX_REQUEST_BYTES - line("").len()));
+    let imported = host.piped("put notes", largest);
+    assert!(imported.out.contains(r#"{"count":1}"#), "{}", imported.err);
+}

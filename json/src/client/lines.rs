@@ -158,7 +158,7 @@ impl Reader {
 
 impl Response {
     async fn open(client: &Client, route: Arc<Route>, request: &Request) -> Result<Self, Setback> {
-        let frames = route.caller().stream(request.clone());
+        let frames = route.caller().probing_until_response().stream(request.clone());
         let clock = client.router.clock.clone();
         let mut this = Self {
             frames,

@@ -24,7 +24,7 @@ use mosaik_proto::{
 
 use super::unknown_outcome;
 use crate::{
-    clock::{Clock, lock},
+    clock::{Clock, SECOND, before, lock},
     error::{Error, ErrorKind, Result},
     wire::{self, Failure, Frame, Function, LISTINGS, Request},
 };
@@ -63,7 +63,7 @@ pub(super) struct Route {
 }
 
 struct State {
-    caller: Arc<Caller<Request, Frame, Failure>>,
+    caller: Caller<Request, Frame, Failure>,
     /// The nodes that have failed, the latest last. The caller prefers all others, and then the earlier ones.
     failed: Vec<PeerId>,
     /// The requests since the last failure.
@@ -187,6 +187,14 @@ impl Router {
         failure
     }
 
+    pub(super) async fn is_connected(&self) -> bool {
+        let mut listings = (0..LISTINGS).map(wire::listing_name);
+        let served = listings.find(|function| !self.nodes(function).is_empty());
+        let route = self.route((served.unwrap_or_else(|| wire::listing_name(0)), self.node));
+        let online = route.caller().when().online();
+        before(self.clock.sleep(SECOND), online).await.is_some()
+    }
+
     /// Explains why no node has served a request.
     pub(super) fn timed_out(&self, name: &str, function: Function, last: Option<Error>) -> Error {
         let target = (function.of(name), self.node);
@@ -253,7 +261,7 @@ impl Router {
             return Arc::clone(route);
         }
         // Building and dropping a route can run the zone's validators, so neither holds the lock.
-        let caller = Arc::new(builder(&self.network, self.zone.as_ref(), &target).build());
+        let caller = builder(&self.network, self.zone.as_ref(), &target).build();
         let route = Arc::new(Route {
             network: self.network.clone(),
             zone: self.zone.clone(),
@@ -273,14 +281,14 @@ impl Router {
 }
 
 impl Route {
-    pub(super) fn caller(&self) -> Arc<Caller<Request, Frame, Failure>> {
+    pub(super) fn caller(&self) -> Caller<Request, Frame, Failure> {
         let mut state = lock(&self.state);
         state.requests = state.requests.saturating_add(1);
         if state.requests > FORGIVE_AFTER && !state.failed.is_empty() {
             state.failed.clear();
             self.rank(&mut state);
         }
-        Arc::clone(&state.caller)
+        state.caller.clone()
     }
 
     /// Classifies the error of an attempt. `is_sent` is true if a node may have a whole write.
@@ -326,7 +334,7 @@ impl Route {
         });
         let builder =
             builder(&self.network, self.zone.as_ref(), &self.target).with_ranking(ranking);
-        state.caller = Arc::new(builder.build());
+        state.caller = builder.build();
     }
 }
 

@@ -19,11 +19,11 @@ use crate::{
     operations::Kind,
 };
 
-collection!([K: Key + Json, V: Value + Json] Map<K, V, false>, Map<K, V>, map_reads, map_write);
-collection!([K: Key + Json] Set<K, false>, Set<K>, set_reads, set_write);
-collection!([T: Value + Json] eventual::Vec<T, false>, eventual::Vec<T>, vec_reads, vec_write);
-collection!([T: Value + Json] Cell<T, false>, Cell<T>, cell_reads, cell_write);
-collection!([] Counter<false>, Counter, counter_reads, counter_write);
+collection!(eventual [K: Key + Json, V: Value + Json] Map<K, V, false>, Map<K, V>, map_reads, map_write);
+collection!(eventual [K: Key + Json] Set<K, false>, Set<K>, set_reads, set_write);
+collection!(eventual [T: Value + Json] eventual::Vec<T, false>, eventual::Vec<T>, vec_reads, vec_write);
+collection!(eventual [T: Value + Json] Cell<T, false>, Cell<T>, cell_reads, cell_write);
+collection!(eventual [] Counter<false>, Counter, counter_reads, counter_write);
 
 fn resource(kind: Kind, rust_type: &str, when: &eventual::When) -> Resource {
     Resource::new(kind, format!("eventual::{rust_type}"), Replica::Eventual(when.clone()))

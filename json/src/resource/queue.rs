@@ -28,14 +28,16 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl<T: Value + Json> From<Queue<T, false>> for Resource {
     fn from(queue: Queue<T, false>) -> Self {
-        reads(queue)
+        reads(queue.clone()).reopens(queue, Queue::reopen)
     }
 }
 
 impl<T: Value + Json> From<Queue<T>> for Resource {
     fn from(queue: Queue<T>) -> Self {
         let waiters = Arc::new(Waiters { queue: queue.clone(), turn: Mutex::new(Arc::default()) });
-        let mut resource = reads(queue.clone()).writes(move |it| any_write(queue.clone(), it));
+        let mut resource = reads(queue.clone())
+            .reopens(queue.clone(), Queue::reopen)
+            .writes(move |it| any_write(queue.clone(), it));
         resource.wait = Some(Box::new(move |clock| Arc::clone(&waiters).wait(clock)));
         resource
     }
@@ -171,13 +173,9 @@ fn push<T: Value + Json>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<W
 fn new_jobs<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<NewJob<T>>> {
     let delay = arguments.millis("delay_ms")?.unwrap_or_default();
     let order_key: Option<String> = arguments.optional("order_key")?;
-    let once: Option<String> = arguments.optional("once")?;
+    let once = arguments.once()?;
     if arguments.has("values") && once.is_some() {
         return Err(arguments.invalid("once", "cannot be combined with `values`"));
-    }
-    // Usually an unset shell variable, which would make different jobs one.
-    if once.as_deref() == Some("") {
-        return Err(arguments.invalid("once", "must not be empty"));
     }
     let job = |value: T| {
         let job = NewJob::new(value).after(delay);

@@ -2,14 +2,22 @@
 
 use std::{
     collections::VecDeque,
+    pin::pin,
     sync::{Arc, Mutex},
     task::{Poll, Waker},
+    time::Duration,
 };
 
-use futures::{FutureExt, channel::oneshot, stream};
+use futures::{
+    FutureExt, StreamExt,
+    channel::oneshot,
+    future::{Either, select},
+    stream,
+};
 use mosaik_driver::{
     Datum,
     functions::{CallError, Caller},
+    groups::{Admin, Blocked, Groups},
     streams::{
         consumer::Consumer,
         producer::{self, Producer},
@@ -17,7 +25,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::Digest;
 
-use super::{Line, Replica, Resource, Response, rust_type};
+use super::{Context, Line, Replica, Resource, Response, rust_type};
 use crate::{
     arguments::Json,
     clock::{Clock, SECOND, before, lock, yield_now},
@@ -30,10 +38,17 @@ use crate::{
 const TAIL_BYTES: usize = 1 << 20;
 /// The items that a `tail` converts before it lets other tasks run.
 const TAIL_BURST: usize = 64;
+/// The seconds without a quorum after which a node counts as cut off. An election takes less.
+const CUT_OFF_SECONDS: u32 = 3;
+/// The longest timeout that a client can ask for, which is the longest that a call's frame can carry.
+const CALL_TIMEOUT_MAX: Duration = Duration::from_millis(u32::MAX as u64);
 
 impl<D: Datum + Json> From<Producer<D>> for Resource {
     fn from(producer: Producer<D>) -> Self {
-        Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None).writes(move |request| {
+        let mut resource = Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None);
+        resource.unnamed_stream =
+            Some(*producer.stream_id()).filter(|id| *id == D::derived_stream_id());
+        resource.writes(move |request| {
             let items = request.arguments.values()?;
             Ok(publish(producer.clone(), items, request.context.clock.clone()).boxed())
         })
@@ -42,7 +57,6 @@ impl<D: Datum + Json> From<Producer<D>> for Resource {
 
 impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Caller<Req, Res, E>> for Resource {
     fn from(caller: Caller<Req, Res, E>) -> Self {
-        let caller = Arc::new(caller);
         let rust_type = rust_type::<(Req, Res, E)>("Function");
         Self::new(Kind::Function, rust_type, Replica::None).writes(move |request| {
             let arguments = &request.arguments;
@@ -51,8 +65,10 @@ impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Caller<Req, Res
                 None => decode("null", String::new)
                     .map_err(|_| arguments.invalid("value", "missing"))?,
             };
-            let once = arguments.optional("once")?;
-            Ok(call(Arc::clone(&caller), value, once, request.context.clock.clone()).boxed())
+            let once = arguments.once()?;
+            let timeout = Duration::from_millis(request.cursor.unwrap_or(0)).min(CALL_TIMEOUT_MAX);
+            let caller = caller.clone().waiting_at_least(timeout);
+            Ok(call(caller, value, once, request.context.clock.clone()).boxed())
         })
     }
 }
@@ -79,6 +95,11 @@ impl Resource {
                 drop((buffer, previous));
                 line.map_or(Poll::Pending, |line| Poll::Ready(Some(Line(line, None))))
             });
+            let Context { groups, clock, .. } = request.context.clone();
+            let end = stream::once(async {
+                Line(Err(Error::unavailable("the serving node is cut off from its groups")), None)
+            });
+            let lines = lines.take_until(cut_off(groups, clock, is_resumed)).chain(end);
             Ok(Response::following(Some(0), lines))
         })
     }
@@ -105,7 +126,7 @@ async fn publish<D: Datum>(producer: Producer<D>, items: Vec<D>, clock: Clock) -
 }
 
 async fn call<Req: Datum, Res: Datum + Json, E: Datum + Json>(
-    caller: Arc<Caller<Req, Res, E>>,
+    caller: Caller<Req, Res, E>,
     request: Req,
     once: Option<String>,
     clock: Clock,
@@ -182,13 +203,45 @@ impl Buffer {
     }
 }
 
+/// Resolves when this node has lost the quorums of its groups, and so probably its producers (JSON-16).
+///
+/// If a tail has come here although that is so, the other nodes are no better, and it stays.
+async fn cut_off(groups: Groups, clock: Clock, is_resumed: bool) {
+    let has_lost_quorum = |group: &Admin| {
+        group.when().first_online().is_some()
+            && matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }))
+    };
+    let is_cut_off = || {
+        let groups = groups.admins();
+        groups.iter().any(has_lost_quorum) && !groups.iter().any(Admin::is_online)
+    };
+    let mut may_move = !is_resumed || !is_cut_off();
+    let mut seconds = 0;
+    while seconds < CUT_OFF_SECONDS {
+        if !clock.second().await {
+            return std::future::pending().await;
+        }
+        if is_cut_off() {
+            seconds += u32::from(may_move);
+        } else {
+            may_move = true;
+            seconds = 0;
+        }
+    }
+}
+
 async fn drain<D: Datum + Json>(mut consumer: Consumer<D>, buffer: Arc<Mutex<Buffer>>) {
+    let mut events = consumer.events();
     let mut reported = 0;
     let mut unknown_gaps = 0;
     loop {
         for _ in 0..TAIL_BURST {
-            let Some(item) = consumer.recv().await else { return };
-            let line = Object::of("value", &item).finish();
+            // JSON-16: a gap is reported when it occurs, because no item may follow it.
+            let line = match select(pin!(consumer.recv()), events.next()).await {
+                Either::Left((Some(item), _)) => Some(Object::of("value", &item).finish()),
+                Either::Right((Some(_), _)) => None,
+                Either::Left((None, _)) | Either::Right((None, _)) => return,
+            };
             let gaps = consumer.unknown_gaps();
             let lost = consumer.missed().saturating_sub(gaps);
             let mut buffer = lock(&buffer);
@@ -199,7 +252,9 @@ async fn drain<D: Datum + Json>(mut consumer: Consumer<D>, buffer: Arc<Mutex<Buf
                 buffer.push(missed(Some(lost - reported)), lost - reported);
                 reported = lost;
             }
-            buffer.push(line, 1);
+            if let Some(line) = line {
+                buffer.push(line, 1);
+            }
             let reader = buffer.reader.take();
             drop(buffer);
             if let Some(reader) = reader {

@@ -74,9 +74,11 @@ fn counter_write(counter: Counter, request: &Request<'_>) -> Result<Write> {
 impl<const W: bool> From<Lock<W>> for Resource {
     fn from(lock: Lock<W>) -> Self {
         let replica = Replica::Raft(lock.admin(), lock.when().clone());
-        Self::new(Kind::Lock, "Lock".into(), replica).reads(move |_| {
-            let state = Object::of("holder", &lock.holder()).with("waiters", &lock.waiters());
-            Response::one(Object::default().with_json("value", &state.finish()?))
-        })
+        Self::new(Kind::Lock, "Lock".into(), replica).reopens(lock.clone(), Lock::reopen).reads(
+            move |_| {
+                let state = Object::of("holder", &lock.holder()).with("waiters", &lock.waiters());
+                Response::one(Object::default().with_json("value", &state.finish()?))
+            },
+        )
     }
 }

@@ -17,8 +17,8 @@ use mosaik_testkit::seeds;
 
 use crate::support::{Node, SECOND, next, parse, run, script, start};
 
-const TOOL: HostId = HostId(0);
-const MEMBERS: [HostId; 3] = [HostId(1), HostId(2), HostId(3)];
+pub(crate) const TOOL: HostId = HostId(0);
+pub(crate) const MEMBERS: [HostId; 3] = [HostId(1), HostId(2), HostId(3)];
 
 async fn member(host: Host, builder: NetworkBuilder) -> Result<(), Error> {
     let seeds = [TOOL].iter().chain(&MEMBERS).map(|id| host.endpoint_of(*id)).collect::<Vec<_>>();
@@ -38,12 +38,13 @@ async fn member(host: Host, builder: NetworkBuilder) -> Result<(), Error> {
         )
         .with("jobs", Queue::<u8>::writer_with_config(&node.network, "jobs", config()))
         .with("notes", eventual::Map::<u8, u8>::new(&node.network, "notes"))
-        .with_tail("numbers", move || streams.consume::<u8>());
+        .with("numbers", streams.produce::<u8>())
+        .with_tail("numbers", move || streams.consumer::<u8>().with_own(true).build());
     api.serve().unwrap().await;
     Ok(())
 }
 
-fn deploy(seed: u64) -> (Cluster, Node) {
+pub(crate) fn deploy(seed: u64) -> (Cluster, Node) {
     let mut cluster = Cluster::with_world(World::new(seed));
     let [tool] = start(&mut cluster);
     for host in MEMBERS.map(|_| cluster.add_host(Role::Server, member)) {
@@ -54,7 +55,7 @@ fn deploy(seed: u64) -> (Cluster, Node) {
 }
 
 /// Returns the paths between a host and these others, in both directions.
-fn paths(host: HostId, others: &[HostId]) -> Vec<(HostId, HostId)> {
+pub(crate) fn paths(host: HostId, others: &[HostId]) -> Vec<(HostId, HostId)> {
     let others = others.iter().filter(|other| **other != host);
     others.flat_map(|other| [(host, *other), (*other, host)]).collect()
 }

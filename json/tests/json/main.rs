@@ -5,11 +5,14 @@
 mod access;
 mod administration;
 mod collections;
+mod deleted;
 mod failover;
 mod input;
+mod lost_members;
 mod names;
 mod queues;
 mod runtimes;
+mod shapes;
 mod streams;
 mod support;
 mod typed;

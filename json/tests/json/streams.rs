@@ -6,8 +6,10 @@ use std::sync::{
 };
 
 use futures::StreamExt;
+use mosaik::json::ServeError;
+use mosaik_sim::{Cluster, HostId, level2::World};
 
-use crate::support::{SECOND, next, parse, script, simulate};
+use crate::support::{SECOND, next, parse, run, script, simulate, start};
 
 #[test]
 fn pub_reaches_the_consumers_and_fails_without_one() {
@@ -86,6 +88,7 @@ fn json_12_a_call_returns_its_result_and_runs_once_for_a_key_through_any_client(
         }
         let steps = r#"
             echo call {"value":7} => {"value":7}
+            echo call {"value":7,"once":""} => Invalid once
             echo call => Application ["no number"]
             echo call {"value":"7"} => Invalid value"#;
         script(&tool.client(), steps).await;
@@ -99,4 +102,57 @@ fn json_12_a_call_returns_its_result_and_runs_once_for_a_key_through_any_client(
         tool.host.sleep(SECOND).await;
         script(&tool.client().with_timeout(3 * SECOND), "echo call => Unavailable").await;
     });
+}
+
+#[test]
+fn two_names_for_the_stream_of_one_type_are_refused() {
+    simulate(|[service]| async move {
+        let streams = service.network.streams();
+        let with_both = |producer: &dyn Fn(&str) -> _| {
+            service.api().with("heat", producer("heat")).with("load", producer("load")).serve()
+        };
+        let refused = with_both(&|_| streams.produce::<f64>());
+        assert!(matches!(refused, Err(ServeError::SameStream(..))));
+        let named = with_both(&|name| streams.producer().with_stream_id(name).build().unwrap());
+        assert!(named.is_ok());
+    });
+}
+
+#[test]
+fn a_call_has_the_timeout_of_its_client_unless_the_service_has_set_one() {
+    simulate(|[service, tool]| async move {
+        let host = service.host.clone();
+        let _function = service.network.functions().handler().serve(move |(): (), _| {
+            let done = host.sleep(45 * SECOND);
+            async move {
+                done.await;
+                Ok::<_, ()>(())
+            }
+        });
+        let caller = || service.network.functions().caller::<(), (), ()>().with_own(true);
+        let limited = caller().with_call_timeout(30 * SECOND).build();
+        service.serve(service.api().with("slow", caller().build()).with("limited", limited));
+        let steps = r#"
+            slow call => {"value":null}
+            limited call => UnknownOutcome"#;
+        script(&tool.client().with_timeout(60 * SECOND), steps).await;
+    });
+}
+
+#[test]
+fn json_16_a_tail_reports_a_lost_producer_without_a_further_item() {
+    let mut cluster = Cluster::with_world(World::new(1));
+    let [service, sensor, tool] = start(&mut cluster);
+    let (mut tail, _producer) = run(&mut cluster, async move {
+        let streams = service.network.streams().clone();
+        service.serve(service.api().with_tail("numbers", move || streams.consume::<u8>()));
+        let mut tail = tool.client().request("numbers", "tail", "").await.unwrap();
+        let producer = sensor.network.streams().produce::<u8>();
+        producer.when().online().await;
+        producer.send(1).await.unwrap();
+        assert_eq!(next(&mut tail, 1).await, r#"{"value":1}"#);
+        (tail, producer)
+    });
+    cluster.crash(HostId(1));
+    assert_eq!(run(&mut cluster, async move { next(&mut tail, 1).await }), r#"{"missed":null}"#);
 }
