@@ -1,6 +1,10 @@
 //! Responses: one JSON value, an error, or a stream of lines.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -11,10 +15,9 @@ use hyper::{
     header::{CONTENT_TYPE, HeaderName, HeaderValue},
 };
 use mosaik::json::{Error, ErrorKind, Lines};
-use tokio::{
-    sync::{Notify, watch},
-    time::timeout,
-};
+use tokio::{sync::watch, time::timeout};
+
+use super::socket;
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const JSON_LINES: &str = "application/x-ndjson";
@@ -29,12 +32,17 @@ pub(super) type Response = hyper::Response<UnsyncBoxBody<Bytes, io::Error>>;
 #[derive(Clone)]
 pub(super) struct Signals {
     stopping: watch::Receiver<bool>,
-    flushed: Arc<Notify>,
+    socket: Arc<socket::Shared>,
 }
 
 impl Signals {
-    pub(super) const fn new(stopping: watch::Receiver<bool>, flushed: Arc<Notify>) -> Self {
-        Self { stopping, flushed }
+    pub(super) const fn new(stopping: watch::Receiver<bool>, socket: Arc<socket::Shared>) -> Self {
+        Self { stopping, socket }
+    }
+
+    /// Sets whether the current request is cancelled if the client closes its sending side.
+    pub(super) fn end_with_input(&self, yes: bool) {
+        self.socket.ends_with_input.store(yes, Ordering::Relaxed);
     }
 
     /// Resolves when the server begins to stop.
@@ -134,7 +142,7 @@ impl Chunks {
             return None;
         }
         // When a body fails, hyper discards what it has not written yet.
-        self.signals.flushed.notified().await;
+        self.signals.socket.flushed.notified().await;
         Some(Err(io::Error::other("the stream has failed")))
     }
 

@@ -8,8 +8,11 @@ use hyper::{
     body::{Body as _, Incoming},
     header::{ALLOW, AUTHORIZATION, CONNECTION, WWW_AUTHENTICATE},
 };
-use mosaik::json::{Client, Error, ErrorKind, MAX_REQUEST_BYTES, Operation};
+use mosaik::json::{
+    Argument, Client, Error, ErrorKind, MAX_BATCH_BYTES, MAX_REQUEST_BYTES, Operation,
+};
 use percent_encoding::percent_decode_str;
+use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -22,6 +25,8 @@ use crate::input;
 
 /// How long a request may still take when the server stops.
 pub(super) const STOP_GRACE: Duration = Duration::from_secs(3);
+/// The headers that make a `POST` conditional (RFC 9110 and RFC 4918).
+const PRECONDITIONS: [&str; 4] = ["If-Match", "If-None-Match", "If-Unmodified-Since", "If"];
 
 pub(super) struct Routes {
     pub(super) client: Client,
@@ -40,6 +45,10 @@ enum Route {
 impl Routes {
     pub(super) async fn respond(&self, request: Request<Incoming>, signals: &Signals) -> Response {
         let (head, body) = request.into_parts();
+        signals.end_with_input(false);
+        if head.uri.path() == "/health" && matches!(head.method, Method::GET | Method::HEAD) {
+            return self.health().await;
+        }
         if !head.headers.get(AUTHORIZATION).is_some_and(|value| self.token.accepts(value)) {
             let text = "send the header `Authorization: Bearer TOKEN` with the content of the \
                         token file of `mosaik http`; nothing changed";
@@ -71,6 +80,13 @@ impl Routes {
         if head.method == Method::POST && head.uri.query().is_some_and(|query| !query.is_empty()) {
             return response::error(&invalid("arguments belong in the JSON body, not in the URL"));
         }
+        if head.method == Method::POST
+            && let Some(name) = PRECONDITIONS.iter().find(|name| head.headers.contains_key(**name))
+        {
+            return response::error(&invalid(&format!(
+                "the header `{name}` is not supported; use `if`, `if_absent` or `if_version` in the body"
+            )));
+        }
         let deadline = async {
             signals.stopping().await;
             sleep(STOP_GRACE).await;
@@ -89,6 +105,14 @@ impl Routes {
         invalid(&format!("the request's {part} did not arrive within {limit:?} (--client-timeout)"))
     }
 
+    /// Answers a load balancer, which has no token, and so learns nothing about the service.
+    async fn health(&self) -> Response {
+        if self.client.is_connected().await {
+            return response::json(json!({ "healthy": true }).to_string());
+        }
+        response::error(&Error::new(ErrorKind::Unavailable, "no serving node is connected"))
+    }
+
     async fn read(&self, body: Incoming) -> Result<Vec<u8>, (StatusCode, Error)> {
         let too_large = || {
             let text = format!(
@@ -96,10 +120,10 @@ impl Routes {
             );
             (StatusCode::PAYLOAD_TOO_LARGE, Error::new(ErrorKind::TooLarge, text))
         };
-        if body.size_hint().lower() > MAX_REQUEST_BYTES as u64 {
+        if body.size_hint().lower() > MAX_BATCH_BYTES as u64 {
             return Err(too_large());
         }
-        let mut body = Limited::new(body, MAX_REQUEST_BYTES);
+        let mut body = Limited::new(body, MAX_BATCH_BYTES);
         // `collect` would keep a buffer for each chunk, however small.
         let read = async {
             let mut bytes = Vec::new();
@@ -135,6 +159,7 @@ impl Routes {
             Route::Operation { name, op } => {
                 let arguments =
                     input::text(body).ok_or_else(|| invalid("the body is not UTF-8"))?;
+                signals.end_with_input(waits(op, &arguments));
                 if Operation::find(op).is_some_and(|operation| operation.streams) {
                     response::lines(
                         self.client.request(name, op, &arguments).await?,
@@ -174,6 +199,23 @@ impl Route {
             _ => Error::new(ErrorKind::Unavailable, "`mosaik http` has stopped; nothing changed"),
         }
     }
+}
+
+/// Returns true if a request waits for events. It must not outlive its client, which for a `take`
+/// would cost a job its delivery, and a closed connection looks like a half-closed one.
+fn waits(op: &str, arguments: &str) -> bool {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Waiting {
+        follow: bool,
+        wait_ms: u64,
+    }
+    let Some(operation) = Operation::find(op) else { return false };
+    let may_wait = |argument: &Argument| matches!(argument.name, "follow" | "wait_ms");
+    matches!(op, "watch" | "tail")
+        || operation.arguments.iter().any(may_wait)
+            && serde_json::from_str(arguments)
+                .is_ok_and(|Waiting { follow, wait_ms }| follow || wait_ms > 0)
 }
 
 /// Responds to a request whose body was not read, so that its connection cannot be used again.

@@ -69,7 +69,7 @@ impl Server {
                 }
             };
             if let Ok(permit) = Arc::clone(&connections).try_acquire_owned() {
-                let signals = Signals::new(self.stopping.subscribe(), Arc::clone(&socket.flushed));
+                let signals = Signals::new(self.stopping.subscribe(), Arc::clone(&socket.shared));
                 tokio::spawn(serve(Arc::clone(&self.routes), socket, signals, permit));
             } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
                 tokio::spawn(refuse(socket, self.max_connections, permit));
@@ -101,8 +101,9 @@ async fn serve(
     _permit: OwnedSemaphorePermit,
 ) {
     let service = service_fn(|request| routes.respond(request, &signals).map(Ok::<_, Infallible>));
-    // hyper notices a closed connection at once, and drops the response, which ends its read.
+    // A client that has closed its sending side may still read. `Socket` cancels requests that wait.
     let mut connection = http1::Builder::new()
+        .half_close(true)
         .timer(TokioTimer::new())
         .header_read_timeout(routes.client_timeout)
         .max_buf_size(MAX_HEAD_BYTES)

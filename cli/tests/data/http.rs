@@ -3,6 +3,7 @@
 mod client;
 mod limits;
 mod other_clients;
+mod proxies;
 mod requests;
 mod starting;
 mod streams;

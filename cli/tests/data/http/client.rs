@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
-    net::{SocketAddr, TcpStream},
+    net::{Shutdown, SocketAddr, TcpStream},
 };
 
 use mosaik_testkit::{Process, timeout};
@@ -102,6 +102,16 @@ impl Connection {
 
     pub(super) fn send(&mut self, bytes: impl AsRef<[u8]>) {
         self.socket.get_mut().write_all(bytes.as_ref()).expect("the server reads");
+    }
+
+    /// Closes the sending side.
+    pub(super) fn half_close(&self) {
+        self.socket.get_ref().shutdown(Shutdown::Write).expect("an open socket");
+    }
+
+    /// Reads and discards this many bytes.
+    pub(super) fn skip(&mut self, bytes: usize) {
+        self.socket.read_exact(&mut vec![0; bytes]).expect("an open connection");
     }
 
     pub(super) fn response(&mut self) -> Response {
