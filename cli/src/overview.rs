@@ -45,12 +45,18 @@ impl Overview {
             overview.troubles.extend(diagnosis::of_nodes(index, &indexes));
             for (key, ends) in &index.topics {
                 let mut subject = TopicSummary::of(index, key.kind, ends);
+                if subject.is_internal() && !subject.name.contains("/write/") {
+                    subject.ignore_cancellations();
+                }
                 let troubles = diagnosis::of_topic(index, &indexes, key, &subject);
                 subject.set_state(troubles.iter().map(|trouble| trouble.cause).min());
                 overview.troubles.extend(troubles);
                 overview.queues.extend(QueueSummary::of(&subject, ends));
                 overview.topics_mut(key.kind).push(subject);
             }
+        }
+        for queue in &mut overview.queues {
+            queue.add_clients(&overview.calls);
         }
         // Rows with problems sort first, so that they are visible in a small terminal.
         overview.troubles.sort_by(|a, b| (a.cause, &a.text).cmp(&(b.cause, &b.text)));

@@ -46,6 +46,18 @@ impl QueueSummary {
         queues.into_values().map(summary).collect()
     }
 
+    /// Counts the clients of JSON access as workers, if one of `calls` exposes the queue under its own
+    /// name. The queue does not know them: each either waits in that function or has a job.
+    pub(super) fn add_clients(&mut self, calls: &[TopicSummary]) {
+        let name = if self.jobs.name.is_empty() { &self.topic } else { &self.jobs.name };
+        let waits = calls
+            .iter()
+            .find(|call| call.network == self.network && call.awaited_queue() == Some(name));
+        let Some(waits) = waits.filter(|_| self.kind == Kind::Collection) else { return };
+        let busy = if self.jobs.workers == 0 { self.jobs.unacknowledged } else { 0 };
+        self.jobs.workers = self.jobs.workers.saturating_add(waits.lag).saturating_add(busy);
+    }
+
     /// Returns true if jobs are waiting and no worker is connected.
     pub(crate) const fn lacks_workers(&self) -> bool {
         self.jobs.workers == 0 && self.jobs.backlog > 0

@@ -18,6 +18,9 @@ use super::{
 };
 use crate::format;
 
+/// The prefix of the functions of JSON access (`docs/spec/json.md#wire`).
+const JSON_ACCESS: &str = "mosaik.json/";
+
 /// The network-wide summary of a stream, function, group or collection.
 #[derive(Debug, Serialize)]
 pub(crate) struct TopicSummary {
@@ -191,6 +194,24 @@ impl TopicSummary {
     /// Returns the participants whose reports are current.
     pub(crate) fn live(&self) -> impl Iterator<Item = &Part> {
         self.parts.iter().filter(|part| part.live)
+    }
+
+    /// Returns true for a function through which an `Api` serves a name.
+    pub(crate) fn is_internal(&self) -> bool {
+        self.kind == Kind::Function && self.name.starts_with(JSON_ACCESS)
+    }
+
+    /// Returns the name of the queue for whose jobs clients wait in this function.
+    pub(super) fn awaited_queue(&self) -> Option<&str> {
+        self.name.strip_prefix(JSON_ACCESS)?.strip_prefix("wait/")
+    }
+
+    /// Clears the failed calls. Handlers count cancelled ones, and that is how waits and watches end.
+    pub(super) fn ignore_cancellations(&mut self) {
+        self.failed = 0;
+        for part in &mut self.parts {
+            part.failed = 0;
+        }
     }
 
     /// Returns true for an eventual collection, which has no leader and no voters.

@@ -69,7 +69,11 @@ impl Section {
         match self {
             Self::Problems => overview.troubles.iter().map(Row::Problem).collect(),
             Self::Nodes => overview.nodes.iter().map(Row::Node).collect(),
-            Self::Subjects(kind) => overview.topics(kind).iter().map(Row::TopicSummary).collect(),
+            Self::Subjects(kind) => {
+                let is_shown =
+                    |topic: &&TopicSummary| !topic.is_internal() || topic.trouble.is_some();
+                overview.topics(kind).iter().filter(is_shown).map(Row::TopicSummary).collect()
+            }
             Self::Queues => overview.queues.iter().map(Row::Queue).collect(),
         }
     }
@@ -123,7 +127,7 @@ pub(super) fn note(overview: &Overview, no_nodes_hint: &str) -> Option<String> {
         _ if overview.nodes.is_empty() && overview.troubles.is_empty() => Some(no_nodes_hint.into()),
         0 => None,
         _ => Some(
-            "no-report: inspection is disabled on that node. Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.".into(),
+            "no-report: inspection is disabled on that node, so its collections are not listed. Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.".into(),
         ),
     }
 }

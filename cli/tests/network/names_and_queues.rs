@@ -55,3 +55,26 @@ async fn why_finds_the_collections_of_a_store_and_their_types() {
         host.expect_output("why jobs", 1, &["Known names: shop.jobs, a, b, c, d, depot, orders"]),
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn top_shows_clients_as_workers_and_hides_the_functions_of_json_access() {
+    use mosaik::json::{Api, Audience, Client};
+
+    let host = Host::new();
+    let service = host.node("service", &[]).await;
+    let mails = mosaik::collections::Queue::<u8>::new(&service, "mails");
+    let api = Api::new(&service).writers(Audience::anybody()).with("mails", mails);
+    tokio::spawn(api.serve().unwrap());
+    let mails = Client::new(&service).queue::<u8>("mails");
+    let minute = std::time::Duration::from_secs(60);
+    // A wait that ends without a job is cancelled.
+    assert!(mails.take(minute, minute / 600).await.unwrap().is_none());
+    tokio::spawn(async move { mails.take(minute, 5 * minute).await.map(drop) });
+    let json = host.expect_output("top --once --json", 0, &[r#""workers":1"#]).await;
+    let overview: serde_json::Value = serde_json::from_str(&json.out).unwrap();
+    let calls = overview["calls"].as_array().unwrap();
+    let waits = calls.iter().find(|call| call["name"] == "mosaik.json/wait/mails").unwrap();
+    assert_eq!(waits["failed"], 0);
+    let top = host.expect_output("top --once", 0, &["QUEUES"]).await;
+    assert!(!top.out.contains("mosaik.json/"), "{}", top.out);
+}
