@@ -6,7 +6,7 @@
 //!                      └─────► Deployment ─► Hosts ─► program, Workload ─► Ledger
 //!                                  │  ▲      Faults                          │
 //!                                  │  └────────────── violations ────────────┘
-//!                                  └─► known failures, or a Failure with the Journal
+//!                                  └─► a Failure with the Journal
 //! ```
 
 mod action;
@@ -20,7 +20,6 @@ mod hosts;
 mod idle;
 mod incident;
 mod journal;
-mod known_failures;
 mod ledger;
 mod members;
 mod node;
@@ -48,7 +47,6 @@ pub use self::{
     action::Action,
     builder::ClusterBuilder,
     environment::{Environment, Factor},
-    known_failures::KnownFailure,
     ledger::{Excuse, Outcome, Restore, Rule},
     node::{Node, Read, Write},
     plan::Plan,
@@ -59,7 +57,7 @@ pub use self::{
 };
 use self::{
     action::Step,
-    deployment::{Deployment, Flow, Stop},
+    deployment::{Deployment, Flow},
     incident::{Incident, Kind},
     operator::Operator,
     runbook::Backup,
@@ -97,8 +95,6 @@ pub struct Cluster {
     /// The operator's latest backup.
     backup: Option<Backup>,
     rng: Rng,
-    /// True once a known failure has left nothing to check.
-    has_ended: bool,
 }
 
 impl Cluster {
@@ -181,7 +177,7 @@ impl Cluster {
     /// Returns what has happened so far.
     #[must_use]
     pub fn report(&self) -> ClusterReport {
-        ClusterReport::new(&self.deployment, self.has_ended)
+        ClusterReport::new(&self.deployment)
     }
 
     /// Checks that this cluster, after [`verify`](Self::verify), costs about as much as a new one.
@@ -222,20 +218,8 @@ impl Cluster {
         &mut self,
         run: impl FnOnce(&mut Deployment, &mut Option<Backup>) -> Flow,
     ) -> Result<(), Failure> {
-        if self.has_ended {
-            return Ok(());
-        }
-        match run(&mut self.deployment, &mut self.backup) {
-            Ok(()) => Ok(()),
-            Err(Stop::Known) => {
-                let known = &self.deployment.known;
-                let seed = self.deployment.world.seed();
-                eprintln!("seed {seed} ends early, after known failures of mosaik: {known:?}");
-                self.has_ended = true;
-                Ok(())
-            }
-            Err(Stop::Failed(failure)) => Err(self.deployment.explain(failure)),
-        }
+        run(&mut self.deployment, &mut self.backup)
+            .map_err(|failure| self.deployment.explain(failure))
     }
 }
 

@@ -43,8 +43,6 @@ pub struct Product {
     pub seed: u64,
     /// The time for actions and incidents.
     pub time: Duration,
-    /// If true, [known failures](crate::KnownFailure) fail the run.
-    pub strict: bool,
     /// If true, every event and action is printed to stderr.
     pub trace: bool,
 }
@@ -81,7 +79,7 @@ impl Product {
     /// Creates a run with a minute of actions and incidents.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
-        Self { seed, time: Duration::from_secs(60), strict: false, trace: false }
+        Self { seed, time: Duration::from_secs(60), trace: false }
     }
 
     /// Runs the seed. Use [`Plan::record`](crate::Plan::record) to get or restrict its plan.
@@ -97,7 +95,7 @@ impl Product {
                 .with_environment(Environment::swarm());
             workloads.iter().fold(builder, |builder, drawn| (drawn.kind.add)(builder, drawn))
         };
-        let builder = Cluster::builder(self.seed).with_strict_checks(self.strict);
+        let builder = Cluster::builder(self.seed);
         let mut cluster = configure(builder.with_trace(self.trace)).start_nodes()?;
         cluster.swarm(Action::ALL, self.time)?;
         cluster.verify()?;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use mosaik_sim::{ClusterReport, Failure, KnownFailure, Plan, Product};
+use mosaik_sim::{ClusterReport, Failure, Plan, Product};
 
 use crate::seeds::{Results, Seeds, each};
 
@@ -25,9 +25,9 @@ pub(crate) struct Sweep {
     /// Shrink the plan of each seed that fails. This takes up to 200 runs.
     #[arg(long)]
     shrink: bool,
-    /// Also fail on known failures.
-    #[arg(long)]
-    strict: bool,
+    /// Accepted as in the other scenarios. Every violation fails a seed.
+    #[arg(long = "strict", hide = true)]
+    _strict: bool,
     /// Run each seed twice, and fail if the traces differ.
     #[arg(long)]
     twice: bool,
@@ -40,16 +40,12 @@ impl Sweep {
     /// Runs the seeds on all processors, and returns the exit code.
     pub(crate) fn run(&self, trace: bool) -> u8 {
         let mut results = Results { passed: Vec::new(), failed: Vec::new() };
-        let mut known = BTreeMap::<_, Vec<u64>>::new();
         let run = |seed| self.run_seed(seed, trace);
         for (seed, (result, plan)) in each(self.seeds.first, self.seeds.seeds, run) {
             match result {
                 Ok(report) => {
                     if self.seeds.verbose {
                         println!("seed {seed}: {report}");
-                    }
-                    for name in &report.known_failures {
-                        known.entry(*name).or_default().push(seed);
                     }
                     results.passed.push(report);
                 }
@@ -60,7 +56,7 @@ impl Sweep {
             }
         }
         println!("{results}");
-        print_totals(&results, &known);
+        print_totals(&results);
         let missing = Product::missing_pairs(&results.passed);
         println!("{} pairs of an action and a workload or factor never occurred", missing.len());
         if self.pairs {
@@ -75,7 +71,6 @@ impl Sweep {
     fn run_seed(&self, seed: u64, trace: bool) -> (Result<ClusterReport, Failure>, Plan) {
         let mut product = Product::new(seed);
         product.time = Duration::from_secs(self.seconds);
-        product.strict = self.strict;
         product.trace = trace;
         let run = || Plan::record(self.keep.clone(), || product.run());
         match run() {
@@ -91,10 +86,9 @@ impl Sweep {
     }
 
     fn print_failure(&self, seed: u64, failure: &Failure, plan: &Plan) {
-        let strict = if self.strict { " --strict" } else { "" };
         println!("seed {seed}: {failure}\nplan:\n{plan}");
         println!(
-            "    replay: cargo run --profile stress -p mosaik-sim -- product --for {}{strict} \
+            "    replay: cargo run --profile stress -p mosaik-sim -- product --for {} \
              --seeds 1 --first {seed} --keep={}",
             self.seconds,
             plan.kept_list()
@@ -102,12 +96,11 @@ impl Sweep {
     }
 }
 
-fn print_totals(results: &Results<ClusterReport>, known: &BTreeMap<&str, Vec<u64>>) {
+fn print_totals(results: &Results<ClusterReport>) {
     println!(
-        "{} virtual seconds, {} writes acknowledged, {} runs ended early by a known failure",
+        "{} virtual seconds, {} writes acknowledged",
         results.sum(|report| report.time.as_secs()),
-        results.sum(|report| report.acknowledged),
-        results.sum(|report| usize::from(report.ended_early))
+        results.sum(|report| report.acknowledged)
     );
     let mut excused = BTreeMap::<_, u64>::new();
     for (excuse, count) in results.passed.iter().flat_map(|report| &report.excused) {
@@ -115,10 +108,5 @@ fn print_totals(results: &Results<ClusterReport>, known: &BTreeMap<&str, Vec<u64
     }
     for (excuse, count) in excused {
         println!("excused {count} times: {excuse}");
-    }
-    for name in KnownFailure::ALL.iter().map(KnownFailure::name) {
-        let seeds = known.get(name).map_or(&[][..], Vec::as_slice);
-        let first = &seeds[..seeds.len().min(5)];
-        println!("known failure {name}: {} seeds, first {first:?}", seeds.len());
     }
 }

@@ -6,7 +6,7 @@ use mosaik_proto::rng::Rng;
 
 use super::{
     Cluster,
-    deployment::{Deployment, Stop},
+    deployment::Deployment,
     environment::{Environment, Factor, Factors},
     idle::IdleCost,
     incident::Incident,
@@ -33,7 +33,6 @@ pub struct ClusterBuilder {
     clients: usize,
     environment: Environment,
     workloads: Vec<Slot>,
-    is_strict: bool,
     is_traced: bool,
     has_administrators: bool,
 }
@@ -46,7 +45,6 @@ impl ClusterBuilder {
             clients: 0,
             environment: Environment::default(),
             workloads: Vec::new(),
-            is_strict: false,
             is_traced: is_traced(),
             has_administrators: false,
         }
@@ -95,13 +93,6 @@ impl ClusterBuilder {
         self
     }
 
-    /// Makes mosaik's [known failures](crate::KnownFailure) fail the run. By default they are only
-    /// [reported](Cluster::report).
-    pub const fn with_strict_checks(mut self, is_strict: bool) -> Self {
-        self.is_strict = is_strict;
-        self
-    }
-
     /// Prints every event and action to stderr.
     pub const fn with_trace(mut self, is_traced: bool) -> Self {
         self.is_traced = is_traced;
@@ -138,7 +129,7 @@ impl ClusterBuilder {
             }
         }
         let choices = Rng::new(rng.bytes());
-        let mut cluster = Cluster { deployment, backup: None, rng, has_ended: false };
+        let mut cluster = Cluster { deployment, backup: None, rng };
         cluster.proceed(|deployment, _| runbook::start(&mut Operator::new(deployment, choices)))?;
         Ok(cluster)
     }
@@ -152,7 +143,7 @@ impl ClusterBuilder {
     }
 
     /// Returns the idle cost of a new cluster with the settings and the open workloads of `other`,
-    /// unless a known failure keeps it from running them.
+    /// unless it ends up with other workloads open.
     pub(super) fn idle_cost_like(
         mut self,
         other: &Deployment,
@@ -173,8 +164,7 @@ impl ClusterBuilder {
                 let open = |deployment: &Deployment| deployment.workloads_in(&[State::Open]);
                 Ok((open(&twin) == open(other)).then_some(cost))
             }
-            Err(Stop::Known) => Ok(None),
-            Err(Stop::Failed(failure)) => {
+            Err(failure) => {
                 twin.record(Event::Note("this is the new cluster for the idle cost".into()));
                 Err(twin.explain(failure))
             }
@@ -189,7 +179,6 @@ impl ClusterBuilder {
         let world = production_world(self.seed, options);
         let has_outsider = factors.has(Factor::Secret) || factors.has(Factor::Zone);
         let mut deployment = Deployment::new(world, factors, self.servers, self.workloads, program);
-        deployment.is_strict = self.is_strict;
         deployment.shared.lock().settings.has_administrators = self.has_administrators;
         deployment.members.servers =
             (0..self.servers).map(|_| deployment.add_host(Role::Server)).collect();

@@ -1,7 +1,6 @@
 //! Everything that happens by itself as time passes: restarts, incidents, and the ledger's verdicts.
 
 use std::{
-    collections::BTreeSet,
     fmt::Write,
     rc::Rc,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -16,7 +15,6 @@ use super::{
     hosts::Hosts,
     incident::{Incident, Kind},
     journal::{Event, Journal},
-    known_failures::{Evidence, KnownFailure},
     ledger::{History, Ledger, Moment, Rule, Violation},
     members::Members,
     program::{Program, boxed, plain_node},
@@ -36,15 +34,7 @@ const TICK: Duration = Duration::from_millis(50);
 /// The time from which [`Factor::LateUdp`] lets UDP pass.
 const LATE_UDP: Duration = Duration::from_secs(30);
 
-pub(super) type Flow<T = ()> = Result<T, Stop>;
-
-/// The reason why a run does not continue.
-#[derive(Debug)]
-pub(super) enum Stop {
-    Failed(Failure),
-    /// A known failure has left nothing to check.
-    Known,
-}
+pub(super) type Flow<T = ()> = Result<T, Failure>;
 
 pub(super) struct Deployment {
     pub(super) world: World,
@@ -57,9 +47,6 @@ pub(super) struct Deployment {
     /// The program of the servers.
     pub(super) program: Program,
     pub(super) journal: Journal,
-    /// The names of the known failures that have occurred.
-    pub(super) known: BTreeSet<&'static str>,
-    pub(super) is_strict: bool,
 }
 
 impl Deployment {
@@ -83,8 +70,6 @@ impl Deployment {
             workloads,
             program,
             journal: Journal::default(),
-            known: BTreeSet::new(),
-            is_strict: false,
         }
     }
 
@@ -215,8 +200,8 @@ impl Deployment {
         Ok(())
     }
 
-    /// Fails the run, unless the violation is a known failure.
-    pub(super) fn raise(&mut self, violation: Violation) -> Flow {
+    /// Fails the run.
+    pub(super) fn raise(&self, violation: Violation) -> Flow {
         let slot = violation.workload.map(|number| &self.workloads[number]);
         let mut text = format!("{:?}", violation.rule);
         if let Some(slot) = slot {
@@ -226,20 +211,10 @@ impl Deployment {
             let _ = write!(text, " on {host}");
         }
         let _ = write!(text, ": {} (at {:?})", violation.what, violation.at);
-        let known = KnownFailure::find(&Evidence { violation: &violation, journal: &self.journal });
-        let Some(known) = known.filter(|_| !self.is_strict) else {
-            if let Some(known) = known {
-                let _ = write!(text, "\nThis is a known failure of mosaik: {known}");
-            }
-            return Err(Stop::Failed(match violation.rule {
-                Rule::Progress => Failure::Liveness(text),
-                _ => Failure::Safety(text),
-            }));
-        };
-        if self.known.insert(known.name()) {
-            self.record(Event::Note(format!("known failure {}: {text}", known.name())));
-        }
-        Ok(())
+        Err(match violation.rule {
+            Rule::Progress => Failure::Liveness(text),
+            _ => Failure::Safety(text),
+        })
     }
 
     /// Adds the environment, the workloads and the journal to a failure's message.
@@ -278,11 +253,5 @@ impl Deployment {
             self.raise(violation)?;
         }
         Ok(())
-    }
-}
-
-impl From<Failure> for Stop {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
     }
 }

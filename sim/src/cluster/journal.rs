@@ -1,4 +1,4 @@
-//! What happened in a run, for failure messages, known failures and coverage.
+//! What happened in a run, for failure messages and coverage.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -52,10 +52,6 @@ impl Journal {
         if let Some(action) = self.action {
             self.pairs.insert((action, name));
         }
-    }
-
-    pub(super) const fn action(&self) -> Option<Action> {
-        self.action
     }
 
     /// Returns true if the action in progress has begun a rolling restart.

@@ -13,7 +13,7 @@ use mosaik_proto::{PeerId, rng::Rng, time::Instant};
 
 use super::{
     command::{Command, Output, Route, TIMEOUT},
-    deployment::{Deployment, Flow, Stop},
+    deployment::{Deployment, Flow},
     journal::Event,
     ledger::{Moment, Rule, Violation},
     shared::lock,
@@ -265,14 +265,13 @@ impl<'a> Operator<'a> {
     }
 
     /// Ends the run with a violation for the workload whose group the message names, if any.
-    fn give_up(&mut self, host: HostId, message: &str) -> Flow {
-        let deployment = &mut *self.deployment;
+    fn give_up(&self, host: HostId, message: &str) -> Flow {
+        let deployment = &*self.deployment;
         let named = deployment.workloads.iter().position(|slot| {
             slot.group().is_some_and(|group| message.contains(&format!("{group:?}")))
         });
         let violation = Violation::new(Rule::Progress, deployment.now(), message);
-        deployment.raise(violation.on(host).of(named))?;
-        Err(Stop::Known)
+        deployment.raise(violation.on(host).of(named))
     }
 }
 

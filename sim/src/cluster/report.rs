@@ -24,10 +24,6 @@ pub struct ClusterReport {
     pub acknowledged: usize,
     /// How often the ledger did not apply a rule, by reason.
     pub excused: BTreeMap<Excuse, u64>,
-    /// The [names](crate::KnownFailure::name) of the known failures that have occurred.
-    pub known_failures: BTreeSet<&'static str>,
-    /// True if a known failure has ended the run. Later steps and checks did nothing.
-    pub ended_early: bool,
     /// The actions, each with the kinds of workloads and the factors that were in effect meanwhile.
     pub pairs: BTreeSet<(Action, String)>,
     /// The hash of everything that has happened. The same seed gives the same hash.
@@ -35,14 +31,12 @@ pub struct ClusterReport {
 }
 
 impl ClusterReport {
-    pub(super) fn new(deployment: &Deployment, ended_early: bool) -> Self {
+    pub(super) fn new(deployment: &Deployment) -> Self {
         let ledger = &deployment.shared.lock().ledger;
         Self {
             time: deployment.now().since(Instant::ZERO),
             acknowledged: ledger.histories.iter().map(History::acknowledged).sum(),
             excused: ledger.excused.clone(),
-            known_failures: deployment.known.clone(),
-            ended_early,
             pairs: deployment.journal.pairs.clone(),
             trace: deployment.world.trace_hash(),
         }
@@ -52,13 +46,6 @@ impl ClusterReport {
 impl fmt::Display for ClusterReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.time.as_secs();
-        write!(f, "{seconds} s, {} writes, trace {}", self.acknowledged, self.trace)?;
-        for name in &self.known_failures {
-            write!(f, ", known failure {name}")?;
-        }
-        if self.ended_early {
-            f.write_str(", ended early")?;
-        }
-        Ok(())
+        write!(f, "{seconds} s, {} writes, trace {}", self.acknowledged, self.trace)
     }
 }

@@ -17,7 +17,7 @@ use mosaik_proto::time::Instant;
 use super::{
     Cluster,
     builder::{production_world, seeded},
-    deployment::{Deployment, Flow, Stop},
+    deployment::{Deployment, Flow},
     environment::Factors,
     program::{boxed, plain_node},
     role::Role,
@@ -68,7 +68,7 @@ impl Cluster {
         let rng = seeded(world.seed(), "cluster");
         let deployment =
             Deployment::new(world, Factors::default(), 0, Vec::new(), boxed(plain_node));
-        Self { deployment, backup: None, rng, has_ended: false }
+        Self { deployment, backup: None, rng }
     }
 
     /// Adds a host that runs `program` once you [`start`](Self::start) it. The program is like that
@@ -209,10 +209,8 @@ impl Cluster {
 
     #[track_caller]
     fn require(&self, flow: Flow) {
-        match flow {
-            Ok(()) => {}
-            Err(Stop::Failed(failure)) => panic!("{}", self.deployment.explain(failure)),
-            Err(Stop::Known) => panic!("a known failure has ended the run: {:?}", self.report()),
+        if let Err(failure) = flow {
+            panic!("{}", self.deployment.explain(failure));
         }
     }
 }

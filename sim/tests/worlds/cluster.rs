@@ -99,7 +99,7 @@ fn run(
     environment: Environment,
     actions: &[Action],
 ) -> Result<ClusterReport, Failure> {
-    let builder = Cluster::builder(seed).with_environment(environment).with_strict_checks(true);
+    let builder = Cluster::builder(seed).with_environment(environment);
     let mut cluster = builder.with_workload(Shop(bug)).start_nodes()?;
     cluster.run_for(5 * SECOND)?;
     for action in actions {
@@ -173,7 +173,7 @@ fn an_outsider_gets_only_data_outside_of_the_zone() {
 }
 
 #[test]
-fn no_known_failure_hides_that_a_service_stores_nothing() {
+fn a_service_that_stores_nothing_fails_in_every_environment() {
     for seed in 1..=size::pick(4, 60) {
         let builder =
             Cluster::builder(seed).with_environment(Environment::swarm().with(Factor::Zone));

@@ -34,7 +34,7 @@ impl Workload for Orders {
 #[test]
 fn a_closed_collection_survives_replacements_restores_and_recoveries() {
     for (seed, action) in [(1, Action::Replace), (2, Action::Restore), (3, Action::Recover)] {
-        let builder = Cluster::builder(seed).with_strict_checks(true).with_workload(Orders);
+        let builder = Cluster::builder(seed).with_workload(Orders);
         let mut cluster = builder.start_nodes().expect("started");
         cluster.run_for(Duration::from_secs(5)).expect("no violation");
         for action in [Action::Close, action, Action::Replace] {
