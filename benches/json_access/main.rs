@@ -5,11 +5,13 @@
 //! Both systems have three durable processes on loopback with default settings. `mosaik http` is a
 //! fourth process. etcd's gateway is part of each member, and its clients use the leader. Each rate
 //! is the median of the rounds, in which the systems take turns.
+//! Last, each member in turn is killed under a reader, a writer and a loop of `get` commands.
 //!
 //! `MOSAIK_BIN` names the `mosaik` program. Without it, the benchmark builds the program with cargo.
 
 mod connection;
 mod member;
+mod outage;
 mod system;
 
 use std::{
@@ -29,6 +31,7 @@ use mosaik_bench_support::{
     report::{comparison, median, percentile, result},
 };
 use mosaik_testkit::ChildGuard;
+use outage::Run;
 use serde_json::Value;
 use system::System;
 
@@ -37,7 +40,7 @@ struct Options {
     /// Length of one round of writes
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// Rounds of each rate
+    /// Rounds of each rate, and kills of each member
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// Runs of `get`. A watch receives ten times as many lines
@@ -85,12 +88,8 @@ async fn compare(options: &Options, program: &Path, dir: &Path) -> Result<()> {
     let etcd = Etcd::start(&dir.join("etcd"), 3, &[])?;
     let mut cluster = Cluster::start(dir)?;
     cluster.settle()?;
-    let mosaik = |words: &[&str]| {
-        let mut command = Command::new(program);
-        command.args(words).args(["--network", member::NETWORK, "--bootstrap", cluster.seed()]);
-        command.env("MOSAIK_MDNS", "off").env("MOSAIK_RUNTIME_DIR", dir.join("guest.run"));
-        command
-    };
+    let seeds = [cluster.seed().to_owned()];
+    let mosaik = |words: &[&str]| guest(program, dir, &seeds, words);
     let (_server, addr) = serve(mosaik(&["http", "--listen", "127.0.0.1:0"]), dir)?;
     let mut systems = vec![System::Mosaik(addr)];
     if let Some(etcd) = &etcd {
@@ -114,7 +113,74 @@ async fn compare(options: &Options, program: &Path, dir: &Path) -> Result<()> {
     print_latency("get", &mut gets, [50, 90]);
     print_latency("watch", &mut lines, [50, 99]);
     puts(options, &systems, 1).await?;
-    puts(options, &systems, 64).await
+    puts(options, &systems, 64).await?;
+    drop(etcd);
+    kills(options, &mut cluster, addr, |seeds| guest(program, dir, seeds, &["get", "count"]), dir)
+        .await
+}
+
+/// Returns a command of the `mosaik` program that joins the members' network.
+fn guest(program: &Path, dir: &Path, seeds: &[String], words: &[&str]) -> Command {
+    let mut command = Command::new(program);
+    command.args(words).args(["--network", member::NETWORK]);
+    command.args(seeds.iter().flat_map(|seed| ["--bootstrap", seed]));
+    command.env("MOSAIK_MDNS", "off").env("MOSAIK_RUNTIME_DIR", dir.join("guest.run"));
+    command
+}
+
+/// Prints the longest time without a result of all kills of a leader, and of all kills of a follower.
+async fn kills(
+    options: &Options,
+    cluster: &mut Cluster,
+    gateway: SocketAddr,
+    get: impl Fn(&[String]) -> Command,
+    dir: &Path,
+) -> Result<()> {
+    let count = |seeds: &[String]| -> Result<u64> {
+        let output = get(seeds).output()?;
+        Ok(serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?)
+    };
+    for (role, victims) in [("leader", 0..1), ("follower", 1..3)] {
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
+        for (number, victim) in (0..options.rounds).flat_map(|_| victims.clone()).enumerate() {
+            cluster.settle()?;
+            let seeds = cluster.seeds();
+            let before = count(&seeds)?;
+            let servers = [System::Mosaik(gateway)];
+            let runs = outage::measure(&servers, || get(&seeds), || cluster.kill(victim)).await?;
+            let added = count(&seeds)? - before;
+            let Run { succeeded, failed, .. } = runs[1];
+            let is_exact = (succeeded..=succeeded + failed).contains(&added);
+            ensure!(is_exact, "{added} writes applied, {succeeded} confirmed, {failed} failed");
+            ours.push(runs);
+            theirs.extend(kill_etcd(&dir.join(format!("etcd-{role}-{number}")), victim).await?);
+        }
+        for (client, name) in ["read", "write", "command"].into_iter().enumerate() {
+            let longest = |all: &[[Run; 3]]| all.iter().map(|runs| runs[client].gap).max();
+            let gaps = [longest(&ours), longest(&theirs)].into_iter().flatten();
+            print(&format!("kill/{role}/{name}"), gaps.map(|gap| gap.as_secs_f64() * 1e3), "ms");
+        }
+    }
+    Ok(())
+}
+
+/// Starts etcd, and kills the member that is `victim` places after the leader.
+async fn kill_etcd(dir: &Path, victim: usize) -> Result<Option<[Run; 3]>> {
+    let Some(mut etcd) = Etcd::start(dir, 3, &[])? else { return Ok(None) };
+    let leader = etcd.leader().await?;
+    let first = etcd.clients.iter().position(|addr| *addr == leader).context("no leader")?;
+    let victim = (first + victim) % 3;
+    // The HTTP clients start at the member that is killed.
+    let mut servers: Vec<_> = etcd.clients.iter().copied().map(System::Etcd).collect();
+    servers.rotate_left(victim);
+    let endpoints = Vec::from_iter(etcd.clients.iter().map(ToString::to_string)).join(",");
+    let get = || {
+        let mut command = Command::new("etcdctl");
+        command.arg(format!("--endpoints={endpoints}")).args(["get", "count"]);
+        command
+    };
+    outage::measure(&servers, get, || drop(etcd.processes.remove(victim))).await.map(Some)
 }
 
 /// Starts `mosaik http`, and returns its address.

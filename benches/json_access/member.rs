@@ -1,4 +1,4 @@
-//! The program of a member, which exposes a durable map.
+//! The program of a member, which exposes a durable map and a counter.
 
 use std::io;
 
@@ -25,6 +25,7 @@ pub(crate) async fn run(dir: &str, seeds: &[&str]) -> Result<()> {
     let network = builder.with_data_dir(dir).with_bootstrap(seeds).build().await?;
     let store = <Store>::new(&network, "store");
     let api = Api::new(&network).readers(Audience::anybody()).writers(Audience::anybody());
+    let api = api.with("count", store.counter("count"));
     tokio::spawn(api.with("map", store.map::<String, String>("map")).serve()?);
     println!("{}", network.local().addr());
     for request in io::stdin().lines() {

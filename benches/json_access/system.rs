@@ -97,7 +97,18 @@ impl System {
         (0..count).map(run).collect()
     }
 
-    async fn connect(self) -> Result<Connection> {
+    /// Returns the path and the body of a small read or write. mosaik's is on a counter, which shows
+    /// a write that is applied twice.
+    pub(crate) const fn probe(self, writes: bool) -> (&'static str, &'static str) {
+        match (self, writes) {
+            (Self::Mosaik(_), false) => ("/v1/count/get", "{}"),
+            (Self::Mosaik(_), true) => ("/v1/count/add", "{}"),
+            (Self::Etcd(_), false) => ("/v3/kv/range", r#"{"key":"Y291bnQ="}"#),
+            (Self::Etcd(_), true) => ("/v3/kv/put", r#"{"key":"Y291bnQ=","value":"MQ=="}"#),
+        }
+    }
+
+    pub(crate) async fn connect(self) -> Result<Connection> {
         match self {
             Self::Mosaik(addr) => Connection::open(addr, Some(TOKEN)).await,
             Self::Etcd(addr) => Connection::open(addr, None).await,

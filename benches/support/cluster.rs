@@ -80,6 +80,11 @@ impl Cluster {
         &self.members[0].addr
     }
 
+    /// Returns the addresses of all members.
+    pub fn seeds(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.addr.clone()).collect()
+    }
+
     /// Sends a request to a member, and waits for its response.
     pub fn ask(&mut self, member: usize, request: impl Serialize + Debug) -> Result<Response> {
         let member = &mut self.members[member];

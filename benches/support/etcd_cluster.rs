@@ -18,7 +18,8 @@ use crate::etcd::{member_args, post};
 pub struct Etcd {
     /// One process per member.
     pub processes: Vec<ChildGuard>,
-    clients: Vec<SocketAddr>,
+    /// The address for clients of each of the processes.
+    pub clients: Vec<SocketAddr>,
 }
 
 impl Etcd {
