@@ -276,6 +276,13 @@ impl LocalNode {
         }
     }
 
+    /// Reads the node's clock that keeps running while the host is suspended.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uptime(&self) -> Duration {
+        self.shared.clock.uptime()
+    }
+
     /// Sleeps for `time` on the node's clock. Resolves to `true` when the time has passed, or to
     /// `false` as soon as the node stops.
     pub fn sleep(&self, time: Duration) -> impl Future<Output = bool> + Send + 'static {

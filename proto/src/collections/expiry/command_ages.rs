@@ -57,7 +57,7 @@ impl Ages {
         self.0.iter().map(|(index, start)| (*index, age(*start))).collect()
     }
 
-    fn get(&self, index: Index) -> Option<i64> {
+    pub(super) fn get(&self, index: Index) -> Option<i64> {
         self.0.get(self.0.partition_point(|(sample, _)| *sample < index)).map(|(_, start)| *start)
     }
 

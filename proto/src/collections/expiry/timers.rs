@@ -96,6 +96,17 @@ impl Timers {
         self.by_key.contains_key(key)
     }
 
+    /// Returns the time until a lease ends. Only the leader moves its timers for each checkpoint, so
+    /// this consults the ages too.
+    pub(super) fn remaining(&self, key: &[u8], leased: Leased, now: Instant) -> Option<Duration> {
+        let Lease::For(ttl_ms) = leased.lease else { return None };
+        let start = self.ages.get(leased.since);
+        let age_ms = start.and_then(|start| u64::try_from(now.as_millis() as i64 - start).ok());
+        let by_age = Duration::from_millis(ttl_ms.saturating_sub(age_ms.unwrap_or(0)));
+        let timer = self.by_key.get(key).filter(|timer| timer.since == leased.since);
+        Some(timer.map_or(by_age, |timer| timer.deadline.since(now).min(by_age)))
+    }
+
     /// Returns `true` while a pass over all leases may still start timers.
     pub(super) const fn is_scanning(&self) -> bool {
         self.scan.is_some()
