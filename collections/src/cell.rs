@@ -2,7 +2,7 @@
 
 use mosaik_driver::Network;
 use mosaik_proto::{
-    collections::register::Command,
+    collections::{Blob, register::Command},
     ids::{GroupId, StoreId},
 };
 
@@ -79,6 +79,23 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.is_none()
+    }
+}
+
+/// For `mosaik-json`, which compares values itself.
+#[doc(hidden)]
+impl<T: Value> Cell<T, true> {
+    /// Returns the bytes with which the value is stored.
+    #[must_use]
+    pub fn stored_bytes(&self) -> Option<Blob> {
+        self.0.read(|content| content.register.get().cloned())
+    }
+
+    /// Sets the value if it is stored with these bytes.
+    pub fn exchange_stored(&self, bytes: Blob, new: Option<&T>) -> WriteFuture<(), Exchange> {
+        let new = new.map(encode_value).transpose();
+        let command = new.map(|new| Command::Exchange { expected: Some(bytes), new });
+        self.0.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))
     }
 }
 

@@ -39,6 +39,14 @@ macro_rules! collection {
             ) -> mosaik_driver::groups::GroupFuture<Result<(), $crate::DeleteError>> {
                 Box::pin(self.0.clone().delete())
             }
+
+            /// Starts a transaction in the collection's store, if it has one, for `mosaik-json`.
+            #[doc(hidden)]
+            #[must_use]
+            pub fn store_transaction(&self) -> Option<$crate::StoreTransaction> {
+                let (group, _) = self.0.store()?;
+                Some($crate::StoreTransaction::new(group.clone()))
+            }
         }
 
         impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool>

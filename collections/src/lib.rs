@@ -56,8 +56,6 @@ mod write;
 pub use mosaik_driver::groups::{Admin, OperatorError, RetireError, SyncError};
 pub use mosaik_proto::ids::StoreId;
 
-#[doc(hidden)]
-pub use self::store_transaction::Encoded;
 pub use self::{
     cell::{Cell, CellReader, CellWriter},
     change::{Change, Changes},
@@ -91,6 +89,9 @@ pub use self::{
     when::When,
     write::WriteFuture,
 };
-
 #[doc(hidden)]
-pub use key::encoded_size;
+pub use self::{
+    key::encoded_size,
+    lock::client::{ClientClaim, ClientClaims},
+    store_transaction::Encoded,
+};

@@ -1,6 +1,7 @@
 //! The distributed lock.
 
 mod claim;
+pub(crate) mod client;
 mod guard;
 
 use std::time::Duration;
@@ -11,7 +12,7 @@ use mosaik_proto::{
     collections::Lease,
     discovery::Abilities,
     ids::{GroupId, StoreId},
-    limits,
+    limits, wire,
 };
 
 use self::claim::Claim;
@@ -73,16 +74,19 @@ impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     /// Returns the node that holds the lock according to the local replica.
     #[must_use]
     pub fn holder(&self) -> Option<PeerId> {
-        self.0.read(|content| match content.first.as_ref()?.1.lease {
-            Lease::While(session) => Some(session.peer),
-            Lease::For(_) => None,
+        self.0.read(|content| {
+            let (key, leased) = content.first.as_ref()?;
+            match leased.lease {
+                Lease::While(session) => Some(session.peer),
+                Lease::For(_) => wire::decode(content.table.get(key)?).ok(),
+            }
         })
     }
 
     /// Returns the number of callers that wait for the lock according to the local replica.
     #[must_use]
     pub fn waiters(&self) -> usize {
-        self.0.read(|content| content.table.len().saturating_sub(1))
+        self.0.read(|content| content.claims().saturating_sub(1))
     }
 }
 

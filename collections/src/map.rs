@@ -194,6 +194,42 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         }))
     }
 
+    /// Returns `None` for a reader, for `mosaik-json`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_writer(&self) -> Option<MapWriter<K, V>> {
+        IS_WRITER.then(|| Map(self.0.clone()))
+    }
+
+    /// Returns the keys from `first` on without decoding their values, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn keys_from(
+        &self,
+        first: K,
+    ) -> impl Iterator<Item = Result<K, ReadError>> + use<K, V, IS_WRITER> {
+        let entries = self.0.range(&(first..));
+        self.0.try_iter(entries.map(|(key, value)| Entry::keyed(&key, &value).key()))
+    }
+
+    /// Returns the bytes with which a value is stored, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn stored_bytes(&self, key: &K) -> Option<Blob> {
+        self.0.read(|entries| entries.by_key.get(key).cloned())
+    }
+
+    /// Returns the lease of an entry and what is left of its TTL, or `None` if the key is absent,
+    /// for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)> {
+        let key = search_key(key).ok()?;
+        let now = self.admin().now();
+        self.0.read(|entries| {
+            entries.table.get(&key)?;
+            let lease = entries.table.leased(&key).map(|leased| leased.lease);
+            Some((lease, entries.remaining(&key, now)))
+        })
+    }
+
     fn snapshot(&self) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, IS_WRITER> {
         self.0.read(Entries::entries)
     }

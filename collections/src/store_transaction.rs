@@ -8,18 +8,20 @@ use mosaik_driver::{
     groups::{Group, WriteOptions},
 };
 use mosaik_proto::{
-    collections::{Exchanged, register, sequence, table::v2 as table},
+    collections::{Blob, Exchanged, register, sequence, table::v2 as table},
     ids::GroupId,
 };
 
 use crate::{
-    Cell, Condition, Counter, Error, Exchange, Key, LockGuard, Log, Map, Set, Step, Value, Version,
+    Cell, ClientClaim, Condition, Counter, Error, Exchange, Key, LockGuard, Log, Map, Set, Step,
+    Value, Version,
     content::{Content, Kind, map::Entries},
     handle::Handle,
     key::EncodeError,
     part_id::Part,
     store_binding::{Binding, Refusal},
     store_machine::{Command, StoreMachine},
+    transaction::is_stored,
     write::{WriteFuture, is_store_refusal, store_result, unsent},
 };
 
@@ -254,6 +256,19 @@ impl StoreTransaction {
     /// that has lost the lock, even without noticing, cannot pass it.
     pub fn when_held(self, guard: &LockGuard) -> Self {
         let (lock, condition) = guard.condition();
+        self.when_encoded(address_to(lock, Ok(condition)))
+    }
+
+    /// Adds the condition that a value is stored with these bytes, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn when_stored<K: Key, V: Value>(self, map: &Map<K, V>, key: &K, bytes: Blob) -> Self {
+        self.when_encoded(address_to(&map.0, is_stored(key, bytes)))
+    }
+
+    /// Adds the condition that a client's claim still exists, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn when_claimed(self, claim: &ClientClaim) -> Self {
+        let (lock, condition) = claim.condition();
         self.when_encoded(address_to(lock, Ok(condition)))
     }
 

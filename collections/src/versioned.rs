@@ -59,6 +59,13 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
             Err(error) => Err(VersionError::Undecodable(version, error.into())),
         }
     }
+
+    /// Returns true if the local replica tracks the versions of entries.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_versions(&self) -> bool {
+        self.0.has_versions()
+    }
 }
 
 impl<K: Key, V: Value> Map<K, V, true> {

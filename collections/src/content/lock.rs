@@ -1,4 +1,4 @@
-//! The replicated state of a lock: a table with one ephemeral entry for each claim. See ADR 0034.
+//! The replicated state of a lock: a table with one entry for each claim. See ADR 0034.
 
 use std::{
     collections::BTreeSet,
@@ -19,6 +19,13 @@ use mosaik_proto::{
 
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
 use crate::{Undecodable, types::Types};
+
+/// LOCK-06: the suffixes of the two keys of a client's claim. They share a lease index at first, and the
+/// lower key then counts as the older one.
+const CLAIM: u8 = 0;
+const TIMER: u8 = 1;
+/// The length of the key of a member's claim, and of a client's without its suffix.
+const ID_BYTES: usize = 16;
 
 /// The claims on a lock, of which the oldest holds it.
 pub(crate) struct LockContent {
@@ -46,13 +53,32 @@ impl LockContent {
         self.leases.session()
     }
 
-    /// LOCK-03: removes the claims that this process gave up, in case their release was lost.
-    fn sweep(&self, local: &LocalClaims) -> Option<Command> {
+    /// Returns the number of claims, including the holder's.
+    pub(crate) fn claims(&self) -> usize {
+        self.table.iter().filter(|(key, _)| key.get(ID_BYTES) != Some(&TIMER)).count()
+    }
+
+    /// Returns the keys of the clients' claims whose timers have expired.
+    pub(crate) fn expired(&self) -> impl Iterator<Item = Blob> {
+        let has_expired = |key: &&Blob| {
+            ClientKeys::of_claim(key).is_some_and(|keys| self.table.get(&keys.timer).is_none())
+        };
+        self.table.iter().map(|(key, _)| key).filter(has_expired).cloned()
+    }
+
+    /// Removes the claims that this process gave up, in case their release was lost (LOCK-03), and
+    /// those of clients that have stopped renewing (LOCK-07).
+    fn sweep(&self, here: &Here<'_>) -> Option<Command> {
+        let local = self.local.lock();
         let abandoned = self.table.leases().filter(|(key, leased)| {
             matches!(leased.lease, Lease::While(session) if session.is_derived_from(self.session()))
                 && !local.wanted.contains(*key)
         });
-        let keys: Vec<_> = abandoned.map(|(key, _)| key.clone()).collect();
+        let mut keys: Vec<_> = abandoned.map(|(key, _)| key.clone()).collect();
+        // Any other member may be a reader, which cannot write.
+        if here.can_vote() || !local.wanted.is_empty() {
+            keys.extend(self.expired());
+        }
         (!keys.is_empty()).then_some(Command::Remove(keys))
     }
 }
@@ -101,7 +127,11 @@ impl Content for LockContent {
     ) -> Option<Exchanged> {
         let conditional = matches!(command, Command::Transact { .. });
         self.leases.note(&command);
-        let exchanged = self.table.apply_v2(command, at, drop);
+        let exchanged = self.table.apply_v2(command, at, |change| {
+            if change.ended && change.at.get(ID_BYTES) == Some(&TIMER) {
+                self.next_sweep = Instant::ZERO;
+            }
+        });
         if self.first.as_ref().is_none_or(|(key, _)| self.table.get(key).is_none()) {
             self.first = oldest(&self.table);
         }
@@ -176,9 +206,7 @@ impl Content for LockContent {
         let now = here.now();
         if now >= self.next_sweep {
             self.next_sweep = now + limits::LEASE_AGAIN;
-            upkeep
-                .commands
-                .extend(here.is_online().then(|| self.sweep(&self.local.lock())).flatten());
+            upkeep.commands.extend(here.is_online().then(|| self.sweep(here)).flatten());
         }
         upkeep.again = earliest([upkeep.again, Some(self.next_sweep)]);
         upkeep
@@ -188,6 +216,26 @@ impl Content for LockContent {
 fn oldest(table: &Table) -> Option<(Blob, Leased)> {
     let oldest = table.leases().min_by_key(|(_, leased)| leased.since);
     oldest.map(|(key, leased)| (key.clone(), *leased))
+}
+
+/// The entries of a client's claim. A renewal changes the lease index, which is the place in the queue,
+/// so the entry that is renewed cannot be the claim itself.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientKeys {
+    pub(crate) claim: Blob,
+    pub(crate) timer: Blob,
+}
+
+impl ClientKeys {
+    pub(crate) fn new(id: &[u8]) -> Self {
+        Self { claim: [id, &[CLAIM]].concat().into(), timer: [id, &[TIMER]].concat().into() }
+    }
+
+    /// Returns `None` unless `key` is that of a client's claim.
+    pub(crate) fn of_claim(key: &[u8]) -> Option<Self> {
+        let (id, suffix) = key.split_at_checked(ID_BYTES)?;
+        (suffix == [CLAIM]).then(|| Self::new(id))
+    }
 }
 
 impl SharedClaims {

@@ -14,6 +14,7 @@ use mosaik_proto::{
         table::v2::{Command, Condition, Step},
     },
     invariants::{Check, Invariants},
+    time::Instant,
 };
 
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
@@ -36,6 +37,11 @@ impl<K, V> Entries<K, V> {
     /// Returns the session that owns this member's ephemeral entries.
     pub(crate) const fn session(&self) -> SessionNumber {
         self.leases.session()
+    }
+
+    /// Returns what is left of a key's TTL.
+    pub(crate) fn remaining(&self, key: &[u8], now: Instant) -> Option<Duration> {
+        self.leases.expiry.remaining(&self.table, key, now)
     }
 }
 

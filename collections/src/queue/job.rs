@@ -193,14 +193,21 @@ impl StoreTransaction {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn confirming<T: Value>(mut self, job: &Job<T>) -> Self {
-        let receipt = job.claim.valid_receipt();
-        let step = |command| encoded(&job.claim.handle, Ok(command));
+    pub fn confirming<T: Value>(self, job: &Job<T>) -> Self {
+        self.confirming_in(&job.claim.handle, job.claim.valid_receipt())
+    }
+
+    /// Confirms the job of a client that has no worker, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self {
+        self.confirming_in(&queue.0, receipt)
+    }
+
+    fn confirming_in<T: Value>(mut self, queue: &Handle<Jobs<T>>, receipt: Receipt) -> Self {
+        let step = |command| encoded(queue, Ok(command));
         // QUE-27: a queue that is not gated lets a dead letter be confirmed, after the jobs behind it.
-        let needs_check = job
-            .claim
-            .handle
-            .read(|jobs| !jobs.queue.is_gated() && jobs.queue.is_last_in_order(receipt));
+        let needs_check =
+            queue.read(|jobs| !jobs.queue.is_gated() && jobs.queue.is_last_in_order(receipt));
         if needs_check {
             let is_running = || step(Command::Extend { receipt, time_ms: 0 });
             self = self.in_branches(is_running(), is_running());

@@ -1,0 +1,134 @@
+//! The claims of clients that are not members, for `mosaik-json` (LOCK-06, LOCK-07).
+//!
+//! All of a claim is in the log, so that any writer can continue what another has begun.
+
+use std::{fmt, time::Duration, vec::Vec};
+
+use mosaik_proto::{
+    PeerId,
+    collections::{
+        Blob, Lease,
+        table::v2::{Command, Condition, Step},
+    },
+    wire,
+};
+
+use super::Lock;
+use crate::{
+    Exchange, WriteFuture,
+    content::lock::{ClientKeys, LockContent},
+    handle::Handle,
+};
+
+/// The TTL of the entry that holds a place in the queue. It needs one only to have a lease index.
+const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+
+/// The claims of clients on one lock. Reads use the local replica.
+#[derive(Clone, Debug)]
+pub struct ClientClaims(Lock);
+
+/// The claim of a client, which holds the lock or waits for it.
+#[derive(Clone)]
+pub struct ClientClaim {
+    lock: Handle<LockContent>,
+    keys: ClientKeys,
+}
+
+#[doc(hidden)]
+impl<const IS_WRITER: bool> Lock<IS_WRITER> {
+    /// Returns `None` for a reader.
+    #[must_use]
+    pub fn client_claims(&self) -> Option<ClientClaims> {
+        IS_WRITER.then(|| ClientClaims(Lock(self.0.clone(), self.1)))
+    }
+
+    /// Returns the holder's token, if it is a client.
+    #[must_use]
+    pub fn client_token(&self) -> Option<u64> {
+        self.0.read(|content| {
+            let (key, leased) = content.first.as_ref()?;
+            ClientKeys::of_claim(key).map(|_| leased.since.0)
+        })
+    }
+}
+
+impl ClientClaims {
+    /// Returns the lock.
+    #[must_use]
+    pub const fn lock(&self) -> &Lock {
+        &self.0
+    }
+
+    /// Adds a claim that ends `ttl` after its last renewal. The version of the write is its token.
+    pub fn submit(&self, client: PeerId, ttl: Duration) -> WriteFuture<()> {
+        let lock = &self.0.0;
+        let id = [lock.read(LockContent::session), lock.admin().next_serial().to_be_bytes()];
+        let ClientKeys { claim, timer } = ClientKeys::new(id.as_flattened());
+        let mut steps = remove_expired(lock);
+        steps.push(Step::Lend(claim, wire::encode(&client).into(), Lease::of(CENTURY)));
+        steps.push(Step::Lend(timer, Blob::new(), Lease::of(ttl)));
+        lock.write((), Ok(Command::of(Vec::new(), steps)))
+    }
+
+    /// Returns the claim with this token.
+    #[must_use]
+    pub fn find(&self, token: u64) -> Option<ClientClaim> {
+        let keys = self.0.0.read(|content| {
+            let mut leases = content.table.leases().filter(|(_, leased)| leased.since.0 == token);
+            leases.find_map(|(key, _)| ClientKeys::of_claim(key))
+        })?;
+        Some(ClientClaim { lock: self.0.0.clone(), keys })
+    }
+
+    /// Returns true if a claim with a lower token holds the lock.
+    #[must_use]
+    pub fn is_held_before(&self, token: u64) -> bool {
+        self.0.0.read(|content| {
+            content.first.as_ref().is_some_and(|(_, leased)| leased.since.0 < token)
+        })
+    }
+}
+
+impl ClientClaim {
+    /// Returns true if the claim holds the lock. It then does until it ends.
+    #[must_use]
+    pub fn is_first(&self) -> bool {
+        self.lock
+            .read(|content| content.first.as_ref().is_some_and(|(key, _)| *key == self.keys.claim))
+    }
+
+    /// Restarts the TTL, unless the claim has ended.
+    pub fn renew(&self) -> WriteFuture<(), Exchange> {
+        let mut steps = remove_expired(&self.lock);
+        steps.push(Step::Renew(self.keys.timer.clone()));
+        self.unless_ended(steps)
+    }
+
+    /// Ends the claim, unless it has ended.
+    pub fn release(&self) -> WriteFuture<(), Exchange> {
+        let ClientKeys { claim, timer } = self.keys.clone();
+        self.unless_ended(vec![Step::Remove(claim), Step::Remove(timer)])
+    }
+
+    /// Returns the lock, and a condition that holds until the claim ends.
+    pub(crate) fn condition(&self) -> (&Handle<LockContent>, Condition) {
+        (&self.lock, Condition::Present(self.keys.timer.clone()))
+    }
+
+    fn unless_ended(&self, steps: Vec<Step>) -> WriteFuture<(), Exchange> {
+        let (lock, condition) = self.condition();
+        let command = Ok(Command::of(vec![condition], steps));
+        lock.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))
+    }
+}
+
+impl fmt::Debug for ClientClaim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientClaim").finish_non_exhaustive()
+    }
+}
+
+/// In a store, no voter may have opened the lock, so that none removes these in its upkeep.
+fn remove_expired(lock: &Handle<LockContent>) -> Vec<Step> {
+    lock.read(|content| content.expired().map(Step::Remove).collect())
+}
