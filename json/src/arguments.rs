@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 use crate::{
     convert::decode,
     error::{Error, ErrorKind, Result},
+    wire::WAIT_MS_MAX,
 };
 
 /// More fields than any operation has. Further ones are not kept, because one of these is refused.
@@ -25,11 +26,11 @@ pub(crate) trait Json: Serialize + DeserializeOwned + Send + 'static {}
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Json for T {}
 
-/// The fields of a request's object, or of one of its `entries`.
+/// The fields of a request's object, or of an object in one of its arrays.
 pub(crate) struct Arguments<'a> {
     fields: Vec<(String, &'a RawValue)>,
-    /// The index in `entries`.
-    entry: Option<usize>,
+    /// The array that has this object, and its index there.
+    entry: Option<(&'static str, usize)>,
     is_dry_run: bool,
 }
 
@@ -139,13 +140,29 @@ impl<'a> Arguments<'a> {
         let Some(items) = self.items("entries")? else { return Ok(vec![convert(self)?]) };
         self.only(&["entries", "ttl_ms", "dry_run"])?;
         let entry = |(at, item): (usize, &'a RawValue)| {
-            let Fields(fields) = serde_json::from_str(item.get())
-                .map_err(|_| Error::invalid(&format!("entries[{at}]"), "expected an object"))?;
-            let entry = Self { fields, entry: Some(at), is_dry_run: self.is_dry_run };
+            let entry = self.object("entries", at, item)?;
             entry.only(known)?;
             convert(&entry)
         };
         items.into_iter().enumerate().map(entry).collect()
+    }
+
+    /// Returns the objects of an array, which is empty if it is absent.
+    pub(crate) fn objects(
+        &self,
+        name: &'static str,
+    ) -> Result<impl ExactSizeIterator<Item = Result<Self>> + use<'_, 'a>> {
+        let items = self.items(name)?.unwrap_or_default().into_iter().enumerate();
+        Ok(items.map(move |(at, item)| self.object(name, at, item)))
+    }
+
+    /// Reads `wait_ms`. The client does the waiting.
+    pub(crate) fn wait(&self) -> Result<Duration> {
+        let wait = self.millis("wait_ms")?.unwrap_or_default();
+        if wait > Duration::from_millis(WAIT_MS_MAX) {
+            return Err(self.invalid("wait_ms", format_args!("must be at most {WAIT_MS_MAX}")));
+        }
+        Ok(wait)
     }
 
     pub(crate) fn invalid(&self, name: &str, why: impl fmt::Display) -> Error {
@@ -165,6 +182,12 @@ impl<'a> Arguments<'a> {
         Ok(value)
     }
 
+    fn object(&self, array: &'static str, at: usize, json: &'a RawValue) -> Result<Self> {
+        let Fields(fields) = serde_json::from_str(json.get())
+            .map_err(|_| Error::invalid(&format!("{array}[{at}]"), "expected an object"))?;
+        Ok(Self { fields, entry: Some((array, at)), is_dry_run: self.is_dry_run })
+    }
+
     fn items(&self, name: &str) -> Result<Option<Vec<&'a RawValue>>> {
         let items = self.text(name).map(serde_json::from_str).transpose();
         items.map_err(|_| self.invalid(name, "expected an array"))
@@ -175,7 +198,7 @@ impl<'a> Arguments<'a> {
     }
 
     fn path(&self, name: &str) -> String {
-        self.entry.map_or_else(|| name.into(), |at| format!("entries[{at}].{name}"))
+        self.entry.map_or_else(|| name.into(), |(array, at)| format!("{array}[{at}].{name}"))
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod lines;
 mod listing;
+pub(crate) mod lock;
 mod names;
 mod router;
 
@@ -152,6 +153,8 @@ impl Client {
         }
         if operation == "take" {
             self.take(name, &request).await
+        } else if operation == "lock" {
+            self.request_lock(name, &request).await
         } else if found.writes {
             self.write(name, &request).await
         } else if found.streams {
@@ -169,7 +172,7 @@ impl Client {
         let mut over = pin!(self.router.clock.sleep(wait));
         while line == NO_JOB && !wait.is_zero() {
             let turn = async {
-                let turn = lines::wait_for_job(self, name).await;
+                let turn = lines::wait_for_turn(self, name, None).await;
                 // The next write reports a failure that lasts.
                 if turn.is_err() {
                     self.router.clock.tick().await;

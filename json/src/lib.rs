@@ -34,6 +34,7 @@ mod client;
 mod clock;
 mod convert;
 mod document;
+mod equality;
 mod error;
 mod finite;
 mod operations;

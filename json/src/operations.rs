@@ -1,8 +1,11 @@
 //! The table of operations. The service checks arguments against it, and tools describe it.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
+
+/// The time for which a client keeps a lock without renewing it, unless `lock` says otherwise.
+pub(crate) const LOCK_TTL: Duration = Duration::from_secs(10);
 
 /// What a name stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -96,6 +99,10 @@ pub enum ArgumentType {
     Entries,
     /// An array of the service's values.
     Values,
+    /// An array of the conditions of a transaction.
+    Conditions,
+    /// An array of the writes of a transaction.
+    Steps,
 }
 
 impl Kind {
@@ -124,19 +131,23 @@ impl Kind {
     /// Returns the operations of a writer handle of this kind.
     pub const fn operations(self) -> &'static [Operation] {
         match self {
-            Self::Map => &[GET, LIST_FROM, WATCH, MAP_PUT, MAP_DEL, TOUCH],
-            Self::Set => &[GET, LIST_FROM, WATCH, SET_PUT, DEL, TOUCH],
-            Self::Vec => &[GET, LIST, WATCH, VEC_PUSH, VEC_PUT, DEL, VEC_POP],
-            Self::Cell => &[VALUE_GET, WATCH, CELL_PUT, CELL_DEL],
+            Self::Map => &[GET, LIST_FROM, KEY_WATCH, TTL, MAP_PUT, MAP_DEL, MAP_TOUCH, CLEAR, TXN],
+            Self::Set => &[GET, LIST_FROM, KEY_WATCH, TTL, SET_PUT, KEY_DEL, TOUCH, CLEAR, TXN],
+            Self::Vec => &[GET, LIST, WATCH, VEC_PUSH, VEC_PUT, DEL, VEC_POP, CLEAR, TXN],
+            Self::Cell => &[VALUE_GET, WATCH, CELL_PUT, CELL_DEL, TXN],
             Self::Once => &[VALUE_GET, WATCH, VALUE_PUT],
-            Self::Counter => &[VALUE_GET, WATCH, ADD],
-            Self::PriorityQueue => &[GET, LIST, WATCH, RANKED_PUT, DEL, RANKED_POP],
+            Self::Counter => &[VALUE_GET, WATCH, ADD, TXN],
+            Self::PriorityQueue => &[GET, LIST, WATCH, RANKED_PUT, DEL, RANKED_POP, CLEAR],
             Self::Queue => QUEUE,
-            Self::Log => &[READ, LAG, APPEND],
-            Self::Lock => &[VALUE_GET],
-            Self::EventualMap => &[GET, LIST_FROM, EVENTUAL_WATCH, EVENTUAL_MAP_PUT, DEL],
-            Self::EventualSet => &[GET, LIST_FROM, EVENTUAL_WATCH, EVENTUAL_SET_PUT, DEL],
-            Self::EventualVec => &[GET, LIST, EVENTUAL_WATCH, VEC_PUSH, VEC_PUT, DEL],
+            Self::Log => &[READ, LAG, APPEND, CLEAR, TXN],
+            Self::Lock => &[VALUE_GET, LOCK, RENEW, UNLOCK, TXN],
+            Self::EventualMap => {
+                &[GET, LIST_FROM, EVENTUAL_KEY_WATCH, EVENTUAL_MAP_PUT, KEY_DEL, CLEAR]
+            }
+            Self::EventualSet => {
+                &[GET, LIST_FROM, EVENTUAL_KEY_WATCH, EVENTUAL_SET_PUT, KEY_DEL, CLEAR]
+            }
+            Self::EventualVec => &[GET, LIST, EVENTUAL_WATCH, VEC_PUSH, VEC_PUT, DEL, CLEAR],
             Self::EventualCell => &[VALUE_GET, EVENTUAL_WATCH, VALUE_PUT, VALUE_DEL],
             Self::EventualCounter => &[VALUE_GET, EVENTUAL_WATCH, ADD],
             Self::Stream => &[TAIL, PUB],
@@ -206,15 +217,21 @@ const QUEUE: &[Operation] = &[
     PAUSE,
     RESUME,
     PURGE,
+    TXN,
 ];
 
 operations! {
     GET = Read get(key: Json, key_text: String, stale: Bool) "Reads the value of a key.";
     LIST = Stream list(limit: Unsigned, stale: Bool) "Reads a snapshot of the entries.";
-    LIST_FROM = Stream list(from: Json, from_text: String, limit: Unsigned, stale: Bool)
+    LIST_FROM = Stream list(from: Json, from_text: String, prefix: String, limit: Unsigned, stale: Bool)
         "Reads a snapshot of the entries, in key order.";
     WATCH = Stream watch(since: Unsigned, reset: Bool, stale: Bool) "Follows the changes, one version per line.";
     EVENTUAL_WATCH = Stream watch(reset: Bool, stale: Bool) "Follows the changes.";
+    KEY_WATCH = Stream watch(key: Json, key_text: String, prefix: String, since: Unsigned, reset: Bool, stale: Bool)
+        "Follows the changes of all keys, of one, or of those with a prefix, one version per line.";
+    EVENTUAL_KEY_WATCH = Stream watch(key: Json, key_text: String, prefix: String, reset: Bool, stale: Bool)
+        "Follows the changes of all keys, of one, or of those with a prefix.";
+    TTL = Read ttl(key: Json, key_text: String, stale: Bool) "Reads the TTL of a key, and what is left of it.";
     MAP_PUT = Write put(key: Json, key_text: String, value: Json, ttl_ms: Unsigned, if: Json, if_absent: Bool,
         if_version: Unsigned, entries: Entries, dry_run: Bool) "Writes one entry, or several atomically.";
     SET_PUT = Write put(key: Json, key_text: String, ttl_ms: Unsigned, if_absent: Bool, entries: Entries,
@@ -226,7 +243,12 @@ operations! {
     RANKED_PUT = Write put(key: Json, key_text: String, priority: Json, value: Json, entries: Entries, dry_run: Bool)
         "Writes one entry, or several atomically.";
     DEL = Write del(key: Json, key_text: String) "Removes a key.";
-    MAP_DEL = Write del(key: Json, key_text: String, if: Json, if_version: Unsigned) "Removes a key.";
+    KEY_DEL = Write del(key: Json, key_text: String, prefix: String, limit: Unsigned)
+        "Removes a key, or the keys with a prefix.";
+    MAP_DEL = Write del(key: Json, key_text: String, if: Json, if_version: Unsigned, prefix: String, limit: Unsigned)
+        "Removes a key, or the keys with a prefix.";
+    CLEAR = Write clear() "Removes all entries.";
+    MAP_TOUCH = Write touch(key: Json, key_text: String, if: Json, if_version: Unsigned) "Restarts the TTL of a key.";
     TOUCH = Write touch(key: Json, key_text: String) "Restarts the TTL of a key.";
     RANKED_POP = Write pop(min: Bool) "Removes and returns the entry with the highest or the lowest priority.";
 
@@ -240,6 +262,13 @@ operations! {
     CELL_PUT = Write put(value: Json = required, if: Json, if_absent: Bool, dry_run: Bool) "Writes the value.";
     CELL_DEL = Write del(if: Json) "Removes the value.";
     ADD = Write add(value: Signed, dry_run: Bool) "Adds a number, by default 1.";
+
+    LOCK = Write lock(ttl_ms: Unsigned, wait_ms: Unsigned)
+        "Takes the lock, which is released unless it is renewed within the TTL, and returns its fencing token.";
+    RENEW = Write renew(token: Unsigned = required) "Restarts the TTL of a lock that is held.";
+    UNLOCK = Write unlock(token: Unsigned = required) "Releases the lock.";
+    TXN = Write txn(if: Conditions, then: Steps = required, dry_run: Bool)
+        "Writes to collections of the same store atomically, if all conditions hold.";
 
     STATS = Read stats(stale: Bool) "Counts the jobs and workers.";
     DEAD_LETTERS = Stream dead_letters(limit: Unsigned, stale: Bool) "Lists the jobs that have failed for good.";

@@ -4,6 +4,8 @@
 //! need not be those of the service, as long as their JSON is the same. [`Client::request_as`]
 //! reaches all other operations and arguments.
 
+mod transaction;
+
 use std::{borrow::Borrow, fmt, marker::PhantomData, time::Duration};
 
 use futures::{Stream, StreamExt, future::ready};
@@ -13,6 +15,8 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
+pub use self::transaction::Transaction;
+pub use crate::client::lock::{Lease, Lock};
 use crate::{
     client::{Client, parse},
     convert::{Object, encode},
@@ -169,6 +173,24 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         self.0.get(Object::of("key", key)).await
     }
 
+    /// Returns the value of a key with its version, for [`Transaction::when_version`]. The version is
+    /// `None` if the map has none, as an eventual map does.
+    pub async fn get_versioned<Q: Serialize + ?Sized>(
+        &self,
+        key: &Q,
+    ) -> Result<Option<(V, Option<u64>)>>
+    where
+        K: Borrow<Q>,
+    {
+        #[derive(Deserialize)]
+        struct Versioned<V> {
+            value: V,
+            version: Option<u64>,
+        }
+        let entry = found(self.0.send("get", Object::of("key", key)).await)?;
+        Ok(entry.map(|Versioned { value, version }| (value, version)))
+    }
+
     /// Inserts or replaces an entry.
     pub async fn put<Q: Serialize + ?Sized>(&self, key: &Q, value: &V) -> Result<()>
     where
@@ -212,12 +234,63 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         self.0.write("del", Object::of("key", key)).await
     }
 
+    /// Removes the keys that start with `prefix`, at most 100,000, and returns their number. A key that
+    /// is added during the request may stay.
+    pub async fn del_prefix(&self, prefix: &str) -> Result<u64> {
+        #[derive(Deserialize)]
+        struct Removed {
+            count: u64,
+        }
+        Ok(self.0.send::<Removed>("del", Object::of("prefix", prefix)).await?.count)
+    }
+
+    /// Removes all entries.
+    pub async fn clear(&self) -> Result<()> {
+        self.0.write("clear", Object::default()).await
+    }
+
+    /// Returns what is left of an entry's TTL, or `None` if the key is absent or has no TTL.
+    pub async fn ttl<Q: Serialize + ?Sized>(&self, key: &Q) -> Result<Option<Duration>>
+    where
+        K: Borrow<Q>,
+    {
+        #[derive(Deserialize)]
+        struct Ttl {
+            remaining_ms: Option<u64>,
+        }
+        let ttl = found(self.0.send::<Ttl>("ttl", Object::of("key", key)).await)?;
+        Ok(ttl.and_then(|ttl| ttl.remaining_ms).map(Duration::from_millis))
+    }
+
+    /// Restarts the TTL of an entry. Returns false if the key is absent.
+    pub async fn touch<Q: Serialize + ?Sized>(&self, key: &Q) -> Result<bool>
+    where
+        K: Borrow<Q>,
+    {
+        Ok(found(self.0.write("touch", Object::of("key", key)).await)?.is_some())
+    }
+
+    /// Restarts the TTL of an entry if its value is `expected`. Returns false if it is not.
+    pub async fn touch_if<Q: Serialize + ?Sized>(&self, key: &Q, expected: &V) -> Result<bool>
+    where
+        K: Borrow<Q>,
+    {
+        matched(self.0.write("touch", Object::of("key", key).with("if", expected)).await)
+    }
+
     /// Streams a snapshot of the entries, in key order.
     pub async fn list(
         &self,
     ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
-        let lines = self.0.client.request(&self.0.name, "list", "").await?;
-        Ok(lines.map(|line| parse(&line?).map(|Entry { key, value }| (key, value))))
+        self.list_selected(Object::default()).await
+    }
+
+    /// Like [`list`](Self::list), for the keys that start with `prefix`. The keys must be strings.
+    pub async fn list_prefix(
+        &self,
+        prefix: &str,
+    ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
+        self.list_selected(Object::of("prefix", prefix)).await
     }
 
     /// Streams the changes after a version, or the whole content and then its changes for `None`.
@@ -229,7 +302,53 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         K: Send,
         V: Send,
     {
-        let arguments = Object::of("reset", &since.is_none()).with_some("since", since);
+        self.watch_selected(Object::default(), since).await
+    }
+
+    /// Like [`watch`](Self::watch), for one key.
+    pub async fn watch_key<Q: Serialize + ?Sized>(
+        &self,
+        key: &Q,
+        since: Option<u64>,
+    ) -> Result<impl Stream<Item = Result<Event<K, V>>> + Send + Unpin + use<K, V, Q>>
+    where
+        K: Borrow<Q> + Send,
+        V: Send,
+    {
+        self.watch_selected(Object::of("key", key), since).await
+    }
+
+    /// Like [`watch`](Self::watch), for the keys that start with `prefix`. The keys must be strings.
+    pub async fn watch_prefix(
+        &self,
+        prefix: &str,
+        since: Option<u64>,
+    ) -> Result<impl Stream<Item = Result<Event<K, V>>> + Send + Unpin + use<K, V>>
+    where
+        K: Send,
+        V: Send,
+    {
+        self.watch_selected(Object::of("prefix", prefix), since).await
+    }
+
+    async fn list_selected(
+        &self,
+        selection: Object,
+    ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
+        let lines = self.0.client.request(&self.0.name, "list", &text(selection)?).await?;
+        Ok(lines.map(|line| parse(&line?).map(|Entry { key, value }| (key, value))))
+    }
+
+    async fn watch_selected(
+        &self,
+        selection: Object,
+        since: Option<u64>,
+    ) -> Result<impl Stream<Item = Result<Event<K, V>>> + Send + Unpin + use<K, V>>
+    where
+        K: Send,
+        V: Send,
+    {
+        let arguments = selection.with("reset", &since.is_none()).with_some("since", since);
         let lines = self.0.client.request(&self.0.name, "watch", &text(arguments)?).await?;
         Ok(lines.filter_map(|line| ready(line.and_then(|line| event(&line)).transpose())))
     }
@@ -310,19 +429,26 @@ impl Target {
     }
 
     async fn get<T: DeserializeOwned>(&self, arguments: Object) -> Result<Option<T>> {
-        match self.send("get", arguments).await {
-            Ok(Valued { value }) => Ok(Some(value)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
+        Ok(found(self.send("get", arguments).await)?.map(|Valued { value }| value))
     }
 
     async fn put_if<T: Serialize>(&self, entry: Object, expected: Option<&T>) -> Result<bool> {
         let arguments = entry.with("if_absent", &expected.is_none()).with_some("if", expected);
-        match self.write("put", arguments).await {
-            Err(error) if error.kind() == ErrorKind::Conflict => Ok(false),
-            result => result.map(|()| true),
-        }
+        matched(self.write("put", arguments).await)
+    }
+}
+
+fn found<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+fn matched(result: Result<()>) -> Result<bool> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::Conflict => Ok(false),
+        result => result.map(|()| true),
     }
 }
 

@@ -1,13 +1,17 @@
 //! [`Resource`], a typed handle behind the untyped operations of its kind.
 
+mod comparison;
 mod eventual;
+mod locks;
 mod log;
 mod maps;
 pub(crate) mod names;
 mod queue;
 mod reopening;
+mod selection;
 mod sequences;
 mod streams;
+mod transaction;
 mod values;
 mod watch;
 
@@ -25,9 +29,10 @@ use futures::{
 };
 use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Version};
 use mosaik_driver::{Datum, groups::Groups};
-use mosaik_proto::ids::StreamId;
+use mosaik_proto::{PeerId, ids::StreamId};
 
 use self::reopening::{Reopen, Successor};
+use self::transaction::{Directory, Participant};
 use crate::{
     arguments::{Arguments, Json},
     clock::{Clock, before},
@@ -46,18 +51,20 @@ pub struct Resource {
     pub(crate) replica: Replica,
     pub(crate) read: Option<Operations<Response>>,
     pub(crate) write: Option<Operations<Write>>,
-    /// Responds with a line whenever a queue has a job for the caller.
+    /// Responds with a line whenever a queue has a job for the caller, or it is its turn at a lock.
     pub(crate) wait: Option<Wait>,
     /// The stream of a producer, if only the type of its items identifies it.
     pub(crate) unnamed_stream: Option<StreamId>,
     reopen: Option<Reopen>,
     successor: Option<Arc<Successor>>,
+    pub(crate) participant: Option<Arc<dyn Participant>>,
 }
 
 /// Runs a request whose operation and argument names are in the table of its kind.
 type Operations<T> = Box<dyn Fn(&Request<'_>) -> Result<T> + Send + Sync>;
 
-type Wait = Box<dyn Fn(Clock) -> Response + Send + Sync>;
+/// Takes the cursor of the request, which for a lock is the caller's token.
+type Wait = Box<dyn Fn(Clock, Option<u64>) -> Response + Send + Sync>;
 
 /// A write whose input is converted. It does nothing until it is polled.
 pub(crate) type Write = BoxFuture<'static, Result<String>>;
@@ -67,6 +74,8 @@ pub(crate) struct Request<'a> {
     pub(crate) arguments: Arguments<'a>,
     /// Where to continue a stream that another node has begun.
     pub(crate) cursor: Option<u64>,
+    /// The caller, if this is a write.
+    pub(crate) writer: Option<PeerId>,
     pub(crate) context: &'a Context,
 }
 
@@ -75,6 +84,7 @@ pub(crate) struct Request<'a> {
 pub(crate) struct Context {
     pub(crate) clock: Clock,
     pub(crate) groups: Groups,
+    pub(crate) directory: Directory,
     /// Resolves when the node begins to shut down, so that no open request delays that.
     pub(crate) stopping: Shared<oneshot::Receiver<()>>,
     /// Tasks for the `serve` future to run. It is not cloned, because each clone has a slot of its own.
@@ -113,6 +123,7 @@ impl Resource {
             unnamed_stream: None,
             reopen: None,
             successor: None,
+            participant: None,
         }
     }
 
@@ -230,12 +241,13 @@ impl Replica {
 }
 
 /// Implements `From` for the reader and the writer of a collection type. `$reads` builds the
-/// resource from either, and `$write` converts a write request. Eventual collections cannot be deleted.
+/// resource from either, and `$write` converts a write request. `$participant` returns the writer
+/// as transactions use it. Eventual collections cannot be deleted.
 macro_rules! collection {
     (eventual $generics:tt $reader:ty, $writer:ty, $reads:expr, $write:expr) => {
         collection!(@impl $generics $reader, $writer, $reads, $write);
     };
-    (@impl [$($generics:tt)*] $reader:ty, $writer:ty, $reads:expr, $write:expr $(, $reopen:ident)?) => {
+    (@impl [$($generics:tt)*] $reader:ty, $writer:ty, $reads:expr, $write:expr $(, $reopen:ident $(, $participant:expr)?)?) => {
         impl<$($generics)*> From<$reader> for Resource {
             fn from(handle: $reader) -> Self {
                 $reads(handle.clone())$(.reopens(handle, <$reader>::$reopen))?
@@ -244,14 +256,15 @@ macro_rules! collection {
 
         impl<$($generics)*> From<$writer> for Resource {
             fn from(handle: $writer) -> Self {
+                let written = handle.clone();
                 $reads(handle.clone())
-                    $(.reopens(handle.clone(), <$writer>::$reopen))?
-                    .writes(move |request| $write(handle.clone(), request))
+                    .writes(move |request| $write(written.clone(), request))
+                    $($(.in_transactions($participant(handle.clone())))?.reopens(handle, <$writer>::$reopen))?
             }
         }
     };
-    ($generics:tt $reader:ty, $writer:ty, $reads:expr, $write:expr) => {
-        collection!(@impl $generics $reader, $writer, $reads, $write, reopen);
+    ($generics:tt $reader:ty, $writer:ty, $reads:expr, $write:expr $(, $participant:expr)?) => {
+        collection!(@impl $generics $reader, $writer, $reads, $write, reopen $(, $participant)?);
     };
 }
 use collection;

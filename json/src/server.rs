@@ -112,7 +112,8 @@ impl Server {
         if request.operation == KIND {
             return Object::of(KIND, &self.resource.kind).finish();
         }
-        let (operation, request) = self.parse(request, true)?;
+        let (operation, mut request) = self.parse(request, true)?;
+        request.writer = Some(peer);
         let successor = self.resource.successor()?;
         let resource = successor.as_deref().unwrap_or(&self.resource);
         let write = resource.write.as_ref().expect("only such resources serve writes");
@@ -148,7 +149,12 @@ impl Server {
         if function == Function::Wait {
             replica.check()?;
             let wait = wait.as_ref().expect("only such resources serve waits");
-            return Ok(self.frames(replica, wait(self.context.clock.clone()), false, None));
+            return Ok(self.frames(
+                replica,
+                wait(self.context.clock.clone(), request.cursor),
+                false,
+                None,
+            ));
         }
         let (operation, request) = self.parse(request, false)?;
         let stale = request.arguments.flag("stale")?;
@@ -181,7 +187,10 @@ impl Server {
             return Err(arguments.invalid(missing.name, "missing"));
         }
         let (cursor, context) = (request.cursor, &self.context);
-        Ok((operation, Request { operation: operation.name, arguments, cursor, context }))
+        Ok((
+            operation,
+            Request { operation: operation.name, arguments, cursor, writer: None, context },
+        ))
     }
 
     fn frames(

@@ -106,9 +106,14 @@ pub(super) async fn read_one(client: &Client, name: &str, request: &Request) -> 
     .await
 }
 
-/// Waits until a queue has a job. The node keeps others waiting for that job until the result is dropped.
-pub(super) async fn wait_for_job(client: &Client, name: &str) -> Result<impl Send + use<>> {
-    let request = &Request { operation: String::new(), arguments: String::new(), cursor: None };
+/// Waits until a queue has a job, or no claim on a lock is ahead of `token`. The node keeps others waiting
+/// for that job until the result is dropped.
+pub(super) async fn wait_for_turn(
+    client: &Client,
+    name: &str,
+    token: Option<u64>,
+) -> Result<impl Send + use<>> {
+    let request = &Request { operation: String::new(), arguments: String::new(), cursor: token };
     let open = |route| Response::open(client, route, request);
     let mut response = read(client, name, Function::Wait, open).await?;
     response.line().await.map_err(|_| Error::unavailable("the serving node was lost"))?;

@@ -9,6 +9,7 @@ use mosaik_collections::{
 
 use super::{
     NO_KEY, NO_VALUE, Replica, Request, Resource, Response, Write, collection, count, rust_type,
+    selection::{Selection, is_by_prefix, remove_prefix},
     sequences::{list_values, new_values},
     watch, write,
 };
@@ -34,7 +35,10 @@ fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -
     resource.reads(move |request| match request.operation {
         "get" => Response::value(map.try_get::<K>(&request.arguments.key()?), NO_KEY),
         "list" => {
-            let entries = map.try_range(range::<K>(&request.arguments)?);
+            let (from, selection) = Selection::of_list::<K>(&request.arguments)?;
+            let entries = map.try_range(range(from));
+            let entries = entries
+                .take_while(move |entry| selection.has_entry(entry.as_ref().map(|(key, _)| key)));
             let lines = entries.map(|entry| watch::entry(entry, watch::keyed));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
         }
@@ -47,6 +51,16 @@ fn map_write<K: Key + Json, V: Value + Json>(
     request: &Request<'_>,
 ) -> Result<Write> {
     let arguments = &request.arguments;
+    if request.operation == "clear" {
+        return write(move || map.clear(), done(None));
+    }
+    if is_by_prefix(arguments)? {
+        let replica = Replica::Eventual(map.when().clone());
+        let read = map.clone();
+        let keys = move |first: K| read.try_range(first..).map(key_of);
+        let remove = move |keys| map.remove_many(keys);
+        return remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()));
+    }
     if request.operation == "del" {
         let key = arguments.key()?;
         return write(move || map.remove(&key), done(None));
@@ -67,7 +81,9 @@ fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
             Response::value(Ok(is_present.then_some(true)), NO_KEY)
         }
         "list" => {
-            let keys = set.try_range(range::<K>(&request.arguments)?);
+            let (from, selection) = Selection::of_list::<K>(&request.arguments)?;
+            let keys = set.try_range(range(from));
+            let keys = keys.take_while(move |key| selection.has_entry(key.as_ref()));
             let lines = keys.map(move |key| watch::entry(entry(key), watch::key_only));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
         }
@@ -82,6 +98,16 @@ fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
 
 fn set_write<K: Key + Json>(set: Set<K>, request: &Request<'_>) -> Result<Write> {
     let arguments = &request.arguments;
+    if request.operation == "clear" {
+        return write(move || set.clear(), done(None));
+    }
+    if is_by_prefix(arguments)? {
+        let replica = Replica::Eventual(set.when().clone());
+        let read = set.clone();
+        let keys = move |first: K| read.try_range(first..);
+        let remove = move |keys| set.remove_many(keys);
+        return remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()));
+    }
     if request.operation == "del" {
         let key: K = arguments.key()?;
         return write(move || set.remove::<K>(&key), done(None));
@@ -105,6 +131,9 @@ fn vec_reads<T: Value + Json, const W: bool>(vec: eventual::Vec<T, W>) -> Resour
 
 fn vec_write<T: Value + Json>(vec: eventual::Vec<T>, request: &Request<'_>) -> Result<Write> {
     let arguments = &request.arguments;
+    if request.operation == "clear" {
+        return write(move || vec.clear(), done(None));
+    }
     if request.operation == "del" {
         let index = arguments.key()?;
         return write(move || vec.remove(index), done(None));
@@ -152,9 +181,17 @@ fn counter_write(counter: Counter, request: &Request<'_>) -> Result<Write> {
     write(move || counter.add(delta), done(None))
 }
 
-fn range<K: Json>(arguments: &Arguments<'_>) -> Result<(Bound<K>, Bound<K>)> {
-    let from = arguments.key_or_text("from", "from_text")?;
-    Ok((from.map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded))
+fn range<K>(from: Option<K>) -> (Bound<K>, Bound<K>) {
+    (from.map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded)
+}
+
+/// Returns the key of an entry, even if its value does not decode.
+fn key_of<K: Key, V>(entry: Result<(K, V), ReadError>) -> Result<K, ReadError> {
+    match entry {
+        Ok((key, _)) => Ok(key),
+        Err(ReadError::Undecodable(entry)) => entry.key().ok_or(ReadError::Undecodable(entry)),
+        Err(error) => Err(error),
+    }
 }
 
 fn done(count: Option<usize>) -> impl FnOnce(Dot) -> Result<Object> {

@@ -1,9 +1,14 @@
 //! The operations of `Log`.
 
-use futures::{StreamExt, stream};
+use std::convert::identity;
+
+use futures::{FutureExt, StreamExt, stream};
 use mosaik_collections::{Log, LogError, Value};
 
-use super::{Line, Replica, Request, Resource, Response, Write, collection, rust_type, write};
+use super::{
+    Line, Replica, Request, Resource, Response, Write, collection, rust_type, versioned, write,
+    write_error,
+};
 use crate::{
     arguments::Json,
     convert::Object,
@@ -11,7 +16,7 @@ use crate::{
     operations::Kind,
 };
 
-collection!([T: Value + Json] Log<T, false>, Log<T>, reads, append);
+collection!([T: Value + Json] Log<T, false>, Log<T>, reads, any_write, identity);
 
 fn reads<T: Value + Json, const W: bool>(log: Log<T, W>) -> Resource {
     let replica = Replica::Raft(log.admin(), log.when().clone());
@@ -79,10 +84,28 @@ fn line<T: Json>(entry: Result<(u64, T), LogError>) -> Line {
     }
 }
 
-fn append<T: Value + Json>(log: Log<T>, request: &Request<'_>) -> Result<Write> {
+fn any_write<T: Value + Json>(log: Log<T>, request: &Request<'_>) -> Result<Write> {
+    if request.operation == "clear" {
+        return Ok(clear(log).boxed());
+    }
     let values: Vec<T> = request.arguments.values()?;
     write(
         move || log.extend(values),
         |mut offsets| Ok(Object::default().with_some("offset", offsets.next_back())),
     )
+}
+
+async fn clear<T: Value>(log: Log<T>) -> Result<String> {
+    Replica::Raft(log.admin(), log.when().clone()).sync().await?;
+    let Some(last) = log.last_offset() else { return versioned(log.version())?.finish() };
+    let first = log.first_offset();
+    match log.trim(last).await.map_err(write_error) {
+        Ok(version) => versioned(version)?.finish(),
+        // A large log takes several writes, and the client would repeat this one for later entries.
+        Err(error) if log.first_offset() != first => {
+            let why = format_args!("some entries were removed, and others may be left: {error}");
+            Err(Error::new(ErrorKind::UnknownOutcome, why))
+        }
+        Err(error) => Err(error),
+    }
 }

@@ -1,15 +1,19 @@
 //! The operations of `Map` and `Set`. A set is served as a map whose values are `()`.
 
-use std::time::Duration;
+use std::{convert::identity, time::Duration};
 
+use futures::{FutureExt, StreamExt, stream};
 use mosaik_collections::{
-    Condition, Key, Map, Set, Step, Transaction, Value, Version, VersionError, Versioned,
+    Condition, Exchange, Key, Map, Set, Step, Transaction, Value, Version, VersionError, Versioned,
 };
 use mosaik_proto::{collections::Lease, groups::Index};
 
 use super::{
-    NO_KEY, Replica, Request, Resource, Response, Write, collection, count, matched, read_error,
-    rust_type, versioned,
+    Line, NO_KEY, Replica, Request, Resource, Response, Write, collection,
+    comparison::{self, Comparisons},
+    count, matched, read_error, rust_type,
+    selection::{Selection, is_by_prefix, remove_prefix},
+    versioned,
     watch::{self, Shape},
     write,
 };
@@ -20,41 +24,92 @@ use crate::{
     operations::Kind,
 };
 
-collection!([K: Key + Json, V: Value + Json] Map<K, V, false>, Map<K, V>, map_reads, map_write);
-collection!([K: Key + Json] Set<K, false>, Set<K>, set_reads, set_write);
+collection!(
+    [K: Key + Json, V: Value + Json] Map<K, V, false>, Map<K, V>, map_reads, map_write, identity
+);
+collection!([K: Key + Json] Set<K, false>, Set<K>, set_reads, set_write, identity);
+
+/// The conditions of a write to one key.
+struct Conditions<K, V> {
+    key: K,
+    value: Option<V>,
+    is_absent: bool,
+    version: Option<Version>,
+}
+
+fn replica<K: Key, V: Value, const W: bool>(map: &Map<K, V, W>) -> Replica {
+    Replica::Raft(map.admin(), map.when().clone())
+}
 
 fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -> Resource {
-    let replica = Replica::Raft(map.admin(), map.when().clone());
-    Resource::new(Kind::Map, rust_type::<(K, V)>("Map"), replica).reads(move |request| {
-        if request.operation != "get" {
-            return list_or_watch(&map, request, watch::keyed);
-        }
-        let key = request.arguments.key()?;
-        match map.get_versioned(&key) {
-            Ok(Some(Versioned { value, version })) => {
-                Response::one(Object::of("value", &value).with("version", &version.0.0))
-            }
-            Ok(None) => Err(Error::not_found(NO_KEY)),
-            Err(VersionError::NotEnabled) => Response::value(map.try_get(&key), NO_KEY),
-            Err(VersionError::Key(why)) => Err(request.arguments.invalid("key", why)),
-            Err(error) => Err(Error::new(ErrorKind::Unconvertible, error)),
-        }
+    let resource = Resource::new(Kind::Map, rust_type::<(K, V)>("Map"), replica(&map));
+    resource.reads(move |request| match request.operation {
+        "get" => get(&map, &request.arguments),
+        _ => other_read(&map, request, watch::keyed),
     })
+}
+
+fn get<K: Key + Json, V: Value + Json, const W: bool>(
+    map: &Map<K, V, W>,
+    arguments: &Arguments<'_>,
+) -> Result<Response> {
+    let key = arguments.key()?;
+    let value = match map.get_versioned(&key) {
+        Ok(entry) => return Response::one(with_version(&entry.ok_or_else(no_key)?)),
+        Err(VersionError::NotEnabled) => map.try_get(&key),
+        Err(VersionError::Key(why)) => return Err(arguments.invalid("key", why)),
+        Err(error) => return Err(Error::new(ErrorKind::Unconvertible, error)),
+    };
+    let is_stale = arguments.flag("stale")?;
+    let Some(map) = map.as_writer().filter(|_| !is_stale) else {
+        return Response::value(value, NO_KEY);
+    };
+    let plain =
+        Object::of("value", &value.map_err(read_error::<()>)?.ok_or_else(no_key)?).finish()?;
+    let line = async move {
+        try_enable_versions(&map).await;
+        let entry = map.get_versioned(&key).ok().flatten();
+        let line = entry.and_then(|entry| with_version(&entry).finish().ok());
+        Line(Ok(line.unwrap_or(plain)), None)
+    };
+    Ok(Response { lines: stream::once(line).boxed(), cursor: None, follows: false })
+}
+
+fn with_version<V: Json>(entry: &Versioned<V>) -> Object {
+    Object::of("value", &entry.value).with("version", &entry.version.0.0)
+}
+
+/// JSON-22: only a condition on a version needs them, so other requests go on without.
+pub(super) async fn try_enable_versions<K: Key, V: Value>(map: &Map<K, V>) {
+    if let Err(error) = map.enable_versions().await {
+        tracing::debug!(%error, "an exposed map has no entry versions yet");
+    }
+}
+
+/// Returns the error for a condition on a version, if the map cannot have one.
+pub(super) fn check_versions<K: Key, V: Value>(map: &Map<K, V>, field: &str) -> Result<()> {
+    if map.has_versions() {
+        return Ok(());
+    }
+    // A replica that is catching up may not know of them yet.
+    replica(map).check()?;
+    let why = "the map has no versions yet; to enable them, all voters must be reachable, and no \
+        member may run release R2 or older";
+    Err(Error::invalid(field, why))
 }
 
 fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
     let map = set.as_map();
-    let replica = Replica::Raft(map.admin(), map.when().clone());
-    Resource::new(Kind::Set, rust_type::<(K,)>("Set"), replica).reads(move |request| {
+    Resource::new(Kind::Set, rust_type::<(K,)>("Set"), replica(&map)).reads(move |request| {
         if request.operation != "get" {
-            return list_or_watch(&map, request, watch::key_only);
+            return other_read(&map, request, watch::key_only);
         }
         let is_present = map.contains_key(&request.arguments.key::<K>()?);
         Response::value(Ok(is_present.then_some(true)), NO_KEY)
     })
 }
 
-fn list_or_watch<K: Key + Json, V: Value, const W: bool>(
+fn other_read<K: Key + Json, V: Value, const W: bool>(
     map: &Map<K, V, W>,
     request: &Request<'_>,
     shape: Shape<K, V>,
@@ -62,17 +117,28 @@ fn list_or_watch<K: Key + Json, V: Value, const W: bool>(
     if request.operation == "watch" {
         return watch::raft(request, map.version(), |since| map.changes_since(since), shape);
     }
-    let from = request.arguments.key_or_text("from", "from_text")?;
-    let entries = map.export(from.as_ref()).take(request.arguments.limit()?);
+    if request.operation == "ttl" {
+        let (lease, remaining) = map.lifetime(&request.arguments.key()?).ok_or_else(no_key)?;
+        let line = Object::of("remaining_ms", &remaining.as_ref().map(Duration::as_millis));
+        return Response::one(with_lease(line, lease));
+    }
+    let (from, selection) = Selection::of_list(&request.arguments)?;
+    let entries = map
+        .export(from.as_ref())
+        .take_while(move |entry| selection.has_entry(entry.as_ref().map(|(key, ..)| key)))
+        .take(request.arguments.limit()?);
     Ok(Response::all(entries.map(move |entry| {
         let (key, value, lease) = entry.map_err(read_error::<K>)?;
-        let line = shape(Object::default(), &key, &value);
-        match lease {
-            Some(Lease::For(ms)) => line.with("ttl_ms", &ms).finish(),
-            Some(Lease::While(_)) => line.with("ephemeral", &true).finish(),
-            None => line.finish(),
-        }
+        with_lease(shape(Object::default(), &key, &value), lease).finish()
     })))
+}
+
+fn with_lease(line: Object, lease: Option<Lease>) -> Object {
+    match lease {
+        Some(Lease::For(ms)) => line.with("ttl_ms", &ms),
+        Some(Lease::While(_)) => line.with("ephemeral", &true),
+        None => line,
+    }
 }
 
 fn map_write<K: Key + Json, V: Value + Json>(
@@ -80,7 +146,13 @@ fn map_write<K: Key + Json, V: Value + Json>(
     request: &Request<'_>,
 ) -> Result<Write> {
     let fields = ["key", "key_text", "value", "ttl_ms", "ephemeral"];
-    any_write(map, request, &fields, |entry| entry.required("value"))
+    let write = any_write(map.clone(), request, &fields, |entry| entry.required("value"))?;
+    Ok(async move {
+        // First, so that the version of a `put` is that of its entry.
+        try_enable_versions(&map).await;
+        write.await
+    }
+    .boxed())
 }
 
 fn set_write<K: Key + Json>(set: Set<K>, request: &Request<'_>) -> Result<Write> {
@@ -94,16 +166,38 @@ fn any_write<K: Key + Json, V: Value + Json>(
     value: fn(&Arguments<'_>) -> Result<V>,
 ) -> Result<Write> {
     let arguments = &request.arguments;
-    if request.operation == "touch" {
-        let key = arguments.key()?;
-        let result = |exchange| matched(exchange).map_err(|_| Error::not_found(NO_KEY));
-        return write(move || map.touch(&key), result);
+    match request.operation {
+        "clear" => write(move || map.clear(), versioned),
+        "touch" => {
+            let conditions = Conditions::parse(arguments.key::<K>()?, arguments)?;
+            let key = conditions.key.clone();
+            if conditions.is_empty() {
+                let result = |exchange| matched(exchange).map_err(|_| no_key());
+                return write(move || map.touch(&key), result);
+            }
+            Ok(conditions.write(map, vec![Step::Touch(key)], matched))
+        }
+        "del" if is_by_prefix(arguments)? => {
+            let replica = replica(&map);
+            let read = map.clone();
+            let keys = move |first| read.keys_from(first);
+            remove_prefix(arguments, replica, keys, move |keys| map.remove_many(keys), versioned)
+        }
+        "del" => {
+            let key: K = arguments.key()?;
+            let conditions = Conditions::parse(key.clone(), arguments)?;
+            Ok(conditions.write(map, vec![Step::Remove(key)], matched))
+        }
+        _ => put(map, arguments, fields, value),
     }
-    if request.operation == "del" {
-        let key = arguments.key()?;
-        let transaction = conditions(&map, &key, arguments)?.then(Step::Remove(key));
-        return write(move || transaction.commit(), matched);
-    }
+}
+
+fn put<K: Key + Json, V: Value + Json>(
+    map: Map<K, V>,
+    arguments: &Arguments<'_>,
+    fields: &[&str],
+    value: fn(&Arguments<'_>) -> Result<V>,
+) -> Result<Write> {
     let default_ttl = arguments.lifetime("ttl_ms")?;
     let entries = arguments.entries(fields, |entry| {
         let converted = (entry.key()?, value(entry)?, entry.lifetime("ttl_ms")?.or(default_ttl));
@@ -112,45 +206,78 @@ fn any_write<K: Key + Json, V: Value + Json>(
     })?;
     let entries: Vec<(K, V, Option<Duration>)> = entries.into_iter().flatten().collect();
     let count = count(arguments, &entries);
-    let is_conditional = ["if", "if_absent", "if_version"].iter().any(|name| arguments.has(name));
-    let first =
-        entries.first().filter(|_| is_conditional || entries.iter().any(|it| it.2.is_some()));
-    let Some((key, ..)) = first else {
+    let has_ttls = entries.iter().any(|(.., ttl)| ttl.is_some());
+    let first = entries.first().map(|(key, ..)| Conditions::parse(key.clone(), arguments));
+    let Some(conditions) = first.transpose()?.filter(|first| has_ttls || !first.is_empty()) else {
         let entries = entries.into_iter().map(|(key, value, _)| (key, value));
         let result = move |version| Ok(versioned(version)?.with_some("count", count));
         return write(move || map.extend(entries), result);
     };
-    let mut transaction = conditions(&map, key, arguments)?;
-    for (key, value, ttl) in entries {
-        transaction = transaction.then(match ttl {
-            Some(ttl) => Step::InsertFor(key, value, ttl),
-            None => Step::Insert(key, value),
-        });
-    }
+    let steps = entries.into_iter().map(|(key, value, ttl)| insertion(key, value, ttl)).collect();
     let result = move |exchange| Ok(matched(exchange)?.with_some("count", count));
-    write(move || transaction.commit(), result)
+    Ok(conditions.write(map, steps, result))
 }
 
-fn conditions<K: Key, V: Value + Json>(
-    map: &Map<K, V>,
-    key: &K,
-    arguments: &Arguments<'_>,
-) -> Result<Transaction<K, V>> {
-    let mut transaction = map.transact();
-    if let Some(expected) = arguments.optional("if")? {
-        transaction = transaction.when(Condition::Is(key.clone(), expected));
+pub(super) fn insertion<K, V>(key: K, value: V, ttl: Option<Duration>) -> Step<K, V> {
+    match ttl {
+        Some(ttl) => Step::InsertFor(key, value, ttl),
+        None => Step::Insert(key, value),
     }
-    if arguments.flag("if_absent")? {
-        transaction = transaction.when(Condition::Absent(key.clone()));
+}
+
+fn no_key() -> Error {
+    Error::not_found(NO_KEY)
+}
+
+impl<K: Key, V: Value + Json> Conditions<K, V> {
+    fn parse(key: K, arguments: &Arguments<'_>) -> Result<Self> {
+        Ok(Self {
+            key,
+            value: arguments.optional("if")?,
+            is_absent: arguments.flag("if_absent")?,
+            version: arguments.optional("if_version")?.map(|version| Version(Index(version))),
+        })
     }
-    if let Some(version) = arguments.optional("if_version")? {
-        if matches!(map.get_versioned(key), Err(VersionError::NotEnabled)) {
-            // A replica that is catching up may not know of them yet.
-            Replica::Raft(map.admin(), map.when().clone()).check()?;
-            let why = "the service has not called `enable_versions()` on this map";
-            return Err(arguments.invalid("if_version", why));
+
+    const fn is_empty(&self) -> bool {
+        self.value.is_none() && !self.is_absent && self.version.is_none()
+    }
+
+    /// Returns the write that applies `steps` on these conditions.
+    fn write(
+        self,
+        map: Map<K, V>,
+        steps: Vec<Step<K, V>>,
+        result: impl FnOnce(Exchange) -> Result<Object> + Send + 'static,
+    ) -> Write {
+        async move {
+            let prepare = |comparisons: &mut Comparisons| {
+                let transaction = self.transaction(&map, comparisons)?;
+                Ok(steps.iter().cloned().fold(transaction, Transaction::then))
+            };
+            result(comparison::commit(prepare, Transaction::commit).await?)?.finish()
         }
-        transaction = transaction.when_version(key.clone(), Some(Version(Index(version))));
+        .boxed()
     }
-    Ok(transaction)
+
+    fn transaction(
+        &self,
+        map: &Map<K, V>,
+        comparisons: &mut Comparisons,
+    ) -> Result<Transaction<K, V>> {
+        let key = &self.key;
+        let mut transaction = map.transact();
+        if let Some(expected) = &self.value {
+            let bytes = comparisons.bytes(expected, map.stored_bytes(key))?;
+            transaction = transaction.when_stored(key.clone(), bytes);
+        }
+        if self.is_absent {
+            transaction = transaction.when(Condition::Absent(key.clone()));
+        }
+        if self.version.is_some() {
+            check_versions(map, "if_version")?;
+            transaction = transaction.when_version(key.clone(), self.version);
+        }
+        Ok(transaction)
+    }
 }

@@ -20,7 +20,7 @@ use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::Kind,
-    wire::{MAX_REQUEST_BYTES, NO_JOB, WAIT_MS_MAX},
+    wire::{MAX_REQUEST_BYTES, NO_JOB},
 };
 
 /// The time in which a job must be confirmed, unless `take` says otherwise.
@@ -35,10 +35,12 @@ impl<T: Value + Json> From<Queue<T, false>> for Resource {
 impl<T: Value + Json> From<Queue<T>> for Resource {
     fn from(queue: Queue<T>) -> Self {
         let waiters = Arc::new(Waiters { queue: queue.clone(), turn: Mutex::new(Arc::default()) });
+        let written = queue.clone();
         let mut resource = reads(queue.clone())
-            .reopens(queue.clone(), Queue::reopen)
-            .writes(move |it| any_write(queue.clone(), it));
-        resource.wait = Some(Box::new(move |clock| Arc::clone(&waiters).wait(clock)));
+            .writes(move |request| any_write(written.clone(), request))
+            .in_transactions(queue.clone())
+            .reopens(queue, Queue::reopen);
+        resource.wait = Some(Box::new(move |clock, _| Arc::clone(&waiters).wait(clock)));
         resource
     }
 }
@@ -118,12 +120,7 @@ fn any_write<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<
         }
         "take" => {
             let timeout = arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT);
-            // The client does the waiting.
-            let wait = arguments.millis("wait_ms")?.unwrap_or_default();
-            if millis(wait) > WAIT_MS_MAX {
-                let why = format_args!("must be at most {WAIT_MS_MAX}");
-                return Err(arguments.invalid("wait_ms", why));
-            }
+            arguments.wait()?;
             return Ok(take(queue, timeout).boxed());
         }
         "revive" => {
@@ -170,7 +167,7 @@ fn push<T: Value + Json>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<W
     )
 }
 
-fn new_jobs<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<NewJob<T>>> {
+pub(super) fn new_jobs<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<NewJob<T>>> {
     let delay = arguments.millis("delay_ms")?.unwrap_or_default();
     let order_key: Option<String> = arguments.optional("order_key")?;
     let once = arguments.once()?;
@@ -232,7 +229,7 @@ async fn return_unconvertible<T: Value>(queue: &Queue<T>, receipt: Receipt, erro
     let _ = queue.execute(release).await;
 }
 
-fn receipt(arguments: &Arguments<'_>) -> Result<Receipt> {
+pub(super) fn receipt(arguments: &Arguments<'_>) -> Result<Receipt> {
     let text: String = arguments.required("receipt")?;
     let parse = |(id, token): (&str, &str)| {
         let fields = (id.parse::<u64>().ok()?, token.parse::<u64>().ok()?);

@@ -1,5 +1,7 @@
 //! The operations of `Vec` and `PriorityQueue`.
 
+use std::convert::identity;
+
 use mosaik_collections::{
     self as collections, Key, OrderedKey, PriorityQueue, ReadError, Taken, Value,
 };
@@ -15,7 +17,7 @@ use crate::{
     operations::Kind,
 };
 
-collection!([T: Value + Json] collections::Vec<T, false>, collections::Vec<T>, vec_reads, vec_write);
+collection!([T: Value + Json] collections::Vec<T, false>, collections::Vec<T>, vec_reads, vec_write, identity);
 collection!(
     [P: OrderedKey + Json, K: Key + Json, V: Value + Json, const CAP: u64]
     PriorityQueue<P, K, V, CAP, false>, PriorityQueue<P, K, V, CAP>, ranked_reads, ranked_write
@@ -58,6 +60,7 @@ fn vec_write<T: Value + Json>(vec: collections::Vec<T>, request: &Request<'_>) -
     let arguments = &request.arguments;
     let front = arguments.flag("front")?;
     match request.operation {
+        "clear" => write(move || vec.clear(), versioned),
         "del" => {
             let index = arguments.key()?;
             write(move || vec.remove(index), |taken| versioned(taken.version))
@@ -125,6 +128,7 @@ fn ranked_write<P: OrderedKey + Json, K: Key + Json, V: Value + Json, const CAP:
 ) -> Result<Write> {
     let arguments = &request.arguments;
     match request.operation {
+        "clear" => write(move || queue.clear(), versioned),
         "del" => {
             let key = arguments.key()?;
             write(move || queue.remove(&key), versioned)

@@ -1,10 +1,13 @@
-//! The operations of `Cell`, `Once`, `Counter` and `Lock`.
+//! The operations of `Cell`, `Once` and `Counter`.
 
-use mosaik_collections::{Cell, Counter, Lock, Once, Value};
+use std::convert::identity;
+
+use futures::FutureExt;
+use mosaik_collections::{Cell, Counter, Once, Value};
 
 use super::{
-    NO_VALUE, Replica, Request, Resource, Response, Write, collection, matched, rust_type,
-    versioned, watch, write,
+    NO_VALUE, Replica, Request, Resource, Response, Write, collection, comparison, matched,
+    rust_type, versioned, watch, write,
 };
 use crate::{
     arguments::Json,
@@ -13,9 +16,9 @@ use crate::{
     operations::Kind,
 };
 
-collection!([T: Value + Json] Cell<T, false>, Cell<T>, cell_reads, cell_write);
+collection!([T: Value + Json] Cell<T, false>, Cell<T>, cell_reads, cell_write, identity);
 collection!([T: Value + Json] Once<T, false>, Once<T>, once_reads, once_write);
-collection!([] Counter<false>, Counter, counter_reads, counter_write);
+collection!([] Counter<false>, Counter, counter_reads, counter_write, identity);
 
 fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
     let replica = Replica::Raft(cell.admin(), cell.when().clone());
@@ -34,7 +37,15 @@ fn cell_write<T: Value + Json>(cell: Cell<T>, request: &Request<'_>) -> Result<W
         (Some(_), true, _) => Err(arguments.invalid("if_absent", "cannot be combined with `if`")),
         (None, false, Some(value)) => write(move || cell.write(value), versioned),
         (None, false, None) => write(move || cell.clear(), versioned),
-        (expected, _, new) => write(move || cell.compare_exchange(expected, new), matched),
+        (None, true, new) => write(move || cell.compare_exchange(None, new), matched),
+        (Some(expected), false, new) => Ok(async move {
+            let exchange = comparison::commit(
+                |comparisons| comparisons.bytes::<T>(&expected, cell.stored_bytes()),
+                |bytes| cell.exchange_stored(bytes, new.as_ref()),
+            );
+            matched(exchange.await?)?.finish()
+        }
+        .boxed()),
     }
 }
 
@@ -68,17 +79,4 @@ fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
 fn counter_write(counter: Counter, request: &Request<'_>) -> Result<Write> {
     let delta = request.arguments.optional("value")?.unwrap_or(1);
     write(move || counter.add(delta), |(version, sum)| Ok(versioned(version)?.with("value", &sum)))
-}
-
-/// A lock is held by a process, so clients can only observe it.
-impl<const W: bool> From<Lock<W>> for Resource {
-    fn from(lock: Lock<W>) -> Self {
-        let replica = Replica::Raft(lock.admin(), lock.when().clone());
-        Self::new(Kind::Lock, "Lock".into(), replica).reopens(lock.clone(), Lock::reopen).reads(
-            move |_| {
-                let state = Object::of("holder", &lock.holder()).with("waiters", &lock.waiters());
-                Response::one(Object::default().with_json("value", &state.finish()?))
-            },
-        )
-    }
 }

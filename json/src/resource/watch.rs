@@ -5,7 +5,7 @@ use mosaik_collections::{Change, Changes, ReadError, Undecodable, Version, event
 use mosaik_driver::Datum;
 use mosaik_proto::groups::Index;
 
-use super::{Line, Request, Response, read_error};
+use super::{Line, Request, Response, read_error, selection::Selection};
 use crate::{
     arguments::Json,
     convert::Object,
@@ -41,11 +41,15 @@ pub(super) fn raft<K: Datum + Json, V: Send + 'static>(
     changes_since: impl FnOnce(Version) -> Changes<K, V>,
     shape: Shape<K, V>,
 ) -> Result<Response> {
+    let selection = Selection::of_watch::<K>(&request.arguments)?;
     let since = request.arguments.optional("since")?;
     let reset = request.arguments.flag("reset")?.then_some(RESET);
     let cursor = request.cursor.or(reset).or(since).unwrap_or(present.0.0);
     let versions = changes_since(Version(Index(cursor))).by_version_with_errors();
-    let lines = versions.flat_map(move |changes| stream::iter(lines(changes, true, shape)));
+    let lines = versions.flat_map(move |mut changes| {
+        selection.retain(&mut changes);
+        stream::iter(lines(changes, true, shape))
+    });
     Ok(Response::following(Some(cursor), lines))
 }
 
@@ -59,16 +63,23 @@ pub(super) fn eventual<K: Datum + Json, V: Send + 'static, I>(
 where
     I: Iterator<Item = Result<(K, V), ReadError>> + Send + 'static,
 {
+    let selection = Selection::of_watch::<K>(&request.arguments)?;
     let resets = request.arguments.flag("reset")? || request.cursor.is_some();
     for _ in 0..SNAPSHOT_ATTEMPTS {
         let mut changes = changes().with_errors();
-        let first = resets.then(|| reset(entries(), None, shape));
+        let selected = selection.clone();
+        let is_selected = move |entry: &Result<(K, V), ReadError>| {
+            selected.has_entry(entry.as_ref().map(|(key, _)| key))
+        };
+        let first = resets.then(|| reset(entries().filter(is_selected), None, shape));
         // The snapshot may contain a change that has arrived since the watch began.
         if resets && changes.next().now_or_never().is_some() {
             continue;
         }
         let lines = changes.flat_map(move |change| {
-            stream::iter(lines(vec![change.map(with_version)], false, shape))
+            let mut changes = vec![change.map(with_version)];
+            selection.retain(&mut changes);
+            stream::iter(lines(changes, false, shape))
         });
         let lines = stream::iter(first.into_iter().flatten()).chain(lines);
         return Ok(Response::following(Some(RESET), lines));

@@ -1,0 +1,357 @@
+//! Takes, renews and releases a lock (JSON-23).
+
+use std::{fmt, future::pending, pin::pin, sync::Mutex, time::Duration};
+
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use serde::Deserialize;
+
+use super::{Client, lines, new_request, parse};
+use crate::{
+    arguments::Arguments,
+    clock::{SECOND, before, lock},
+    convert::Object,
+    error::{Error, ErrorKind, Result},
+    operations::LOCK_TTL,
+    wire::Request,
+};
+
+/// The timeout of one attempt at a renewal. Further attempts start before it is over.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A `Lock` on other nodes. Clients and members wait for it in one queue.
+///
+/// # Examples
+/// ```
+/// # async fn reindex(_: u64) {}
+/// # async fn example(client: mosaik::json::Client) -> Result<(), mosaik::json::Error> {
+/// let lease = client.lock("reindex").acquire().await?;
+/// tokio::select! {
+///     () = reindex(lease.token()) => lease.release().await,
+///     lost = lease.keep() => Err(lost),
+/// }
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Lock {
+    client: Client,
+    name: String,
+    ttl: Duration,
+}
+
+/// Holds a [`Lock`] for its TTL. **Only [`keep`](Self::keep) renews it.**
+///
+/// If it is dropped without [`release`](Self::release), others wait until the TTL is over.
+#[must_use = "the lock is lost unless `keep` runs"]
+pub struct Lease {
+    lock: Lock,
+    token: u64,
+    /// The uptime of this node before which the claim cannot expire.
+    until: Mutex<Duration>,
+}
+
+/// Where a claim is in the queue of its lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Holding,
+    Waiting,
+    Gone,
+}
+
+/// The response to `lock` or `renew`.
+#[derive(Deserialize)]
+struct Claimed {
+    #[serde(default)]
+    token: u64,
+    #[serde(default)]
+    waiting: bool,
+}
+
+impl Client {
+    /// Returns a [`remote::Lock`](Lock). It sends nothing yet.
+    pub fn lock(&self, name: impl Into<String>) -> Lock {
+        Lock { client: self.clone(), name: name.into(), ttl: LOCK_TTL }
+    }
+
+    /// Runs the operation `lock`, whose waiting is up to the client.
+    pub(super) async fn request_lock(&self, name: &str, request: &Request) -> Result<String> {
+        // Invalid arguments are left for the service to report.
+        let millis = |field| Arguments::parse(&request.arguments).ok()?.millis(field).ok()?;
+        let lock = self.lock(name).with_ttl(millis("ttl_ms").unwrap_or(LOCK_TTL));
+        let lease = match millis("wait_ms").filter(|wait| !wait.is_zero()) {
+            Some(wait) => lock.wait_in_queue(request, self.router.clock.sleep(wait)).await?,
+            None => lock.take_if_free(request).await?,
+        };
+        let lease = lease
+            .ok_or_else(|| Error::new(ErrorKind::Conflict, "the lock is taken; nothing changed"))?;
+        let line = Object::of("token", &lease.token);
+        line.with("remaining_ms", &lease.remaining().as_millis()).finish()
+    }
+
+    fn uptime(&self) -> Duration {
+        self.router.network.local().uptime()
+    }
+}
+
+impl Lock {
+    /// Sets for how long a holder or waiter may be out of contact, from a second to a day. The default
+    /// is 10 s. It is also the time after which the lock of a crashed client is free.
+    #[must_use]
+    pub const fn with_ttl(mut self, ttl: Duration) -> Self {
+        self.ttl = ttl;
+        self
+    }
+
+    /// Waits for the lock.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the request can delay later ones until its TTL is over.
+    /// [`acquire_until`](Self::acquire_until) withdraws it.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unavailable`] if there is no node or no quorum for the client's timeout, and
+    /// [`ErrorKind::Full`] if the lock has 1,000 waiters. The caller holds nothing then.
+    pub async fn acquire(&self) -> Result<Lease> {
+        loop {
+            if let Some(lease) = self.acquire_until(pending::<()>()).await? {
+                return Ok(lease);
+            }
+        }
+    }
+
+    /// Waits for the lock, or returns `None` if `stop` resolves first.
+    ///
+    /// # Errors
+    /// As [`acquire`](Self::acquire).
+    pub async fn acquire_until(&self, stop: impl Future) -> Result<Option<Lease>> {
+        // The service only asks whether the client waits at all.
+        self.wait_in_queue(&self.request(1)?, stop).await
+    }
+
+    /// Takes the lock, or returns `None` if another caller holds it or has asked for it first.
+    ///
+    /// # Errors
+    /// As [`acquire`](Self::acquire). After [`ErrorKind::UnknownOutcome`], the lock may be taken for its TTL.
+    pub async fn try_acquire(&self) -> Result<Option<Lease>> {
+        self.take_if_free(&self.request(0)?).await
+    }
+
+    fn request(&self, wait_ms: u64) -> Result<Request> {
+        let ttl_ms = self.ttl.as_nanos().div_ceil(1_000_000);
+        let arguments = Object::of("ttl_ms", &ttl_ms).with("wait_ms", &wait_ms).finish()?;
+        new_request(&self.name, "lock", &arguments)
+    }
+
+    async fn take_if_free(&self, request: &Request) -> Result<Option<Lease>> {
+        match self.submit(request).await {
+            Ok((lease, place)) => Ok(lease.wait_for_turn(place).await?.then_some(lease)),
+            Err(error) if error.kind() == ErrorKind::Conflict => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn wait_in_queue(&self, request: &Request, stop: impl Future) -> Result<Option<Lease>> {
+        let mut stop = pin!(stop.map(drop));
+        loop {
+            match self.submit(request).await {
+                Ok((lease, place)) => match before(&mut stop, lease.wait_for_turn(place)).await {
+                    Some(Ok(true)) => return Ok(Some(lease)),
+                    Some(Ok(false)) => {}
+                    Some(Err(error)) => return Err(error),
+                    None => {
+                        // If this fails, the TTL ends the claim.
+                        let _ = lease.release().await;
+                        return Ok(None);
+                    }
+                },
+                // Nobody renews the claim, if there is one.
+                Err(error) if error.kind() == ErrorKind::UnknownOutcome => {}
+                Err(error) => return Err(error),
+            }
+            if before(&mut stop, self.client.router.clock.tick()).await.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    async fn submit(&self, request: &Request) -> Result<(Lease, Place)> {
+        let sent = self.client.uptime();
+        let line = self.client.write(&self.name, request).await.map_err(explain_refusal)?;
+        let claimed: Claimed = parse(&line)?;
+        let until = Mutex::new(sent.saturating_add(self.ttl));
+        Ok((Lease { lock: self.clone(), token: claimed.token, until }, claimed.place()))
+    }
+}
+
+impl Lease {
+    /// Returns the fencing token, which is higher than that of every earlier holder. A process can be
+    /// paused at any moment, so have the protected resource reject tokens below the highest that it has
+    /// seen, or use [`when_held`](crate::remote::Transaction::when_held).
+    pub const fn token(&self) -> u64 {
+        self.token
+    }
+
+    /// Returns the time before which the lease cannot expire, if all clocks run at the same rate. Time
+    /// during which the host is suspended counts.
+    pub fn remaining(&self) -> Duration {
+        lock(&self.until).saturating_sub(self.lock.client.uptime())
+    }
+
+    /// Renews the lease five times per TTL, and resolves when the protected work has to stop. Cancel safe.
+    ///
+    /// The error is [`ErrorKind::Unavailable`] if no renewal has succeeded and a quarter of the TTL
+    /// [remains](Self::remaining), and [`ErrorKind::Conflict`] if the lock is lost already.
+    pub async fn keep(&self) -> Error {
+        let ttl = self.lock.ttl;
+        loop {
+            self.until_remaining(ttl * 4 / 5).await;
+            match self.renew(self.until_remaining(ttl / 4)).await {
+                Ok(Place::Holding) => {}
+                Ok(Place::Waiting | Place::Gone) => {
+                    *lock(&self.until) = Duration::ZERO;
+                    let why = "the lock is lost: it has expired, or was released or deleted";
+                    return Error::new(ErrorKind::Conflict, why);
+                }
+                Err(error) => return error,
+            }
+        }
+    }
+
+    /// Releases the lock. Succeeds also if it was lost.
+    ///
+    /// # Errors
+    /// As for [`request`](Client::request). The lock is then free when its TTL is over.
+    pub async fn release(&self) -> Result<()> {
+        *lock(&self.until) = Duration::ZERO;
+        let timeout = self.lock.client.router.clock.sleep(self.lock.client.timeout);
+        self.send("unlock", timeout).await.map(drop)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.lock.name
+    }
+
+    /// Returns true once the claim holds the lock with time left to keep it, and false if it has ended.
+    async fn wait_for_turn(&self, mut place: Place) -> Result<bool> {
+        let Lock { client, name, ttl } = &self.lock;
+        let clock = &client.router.clock;
+        let mut is_renewed = false;
+        loop {
+            match place {
+                Place::Gone => return Ok(false),
+                // The first request includes the search for a node.
+                Place::Holding if is_renewed || self.remaining() > *ttl / 2 => return Ok(true),
+                Place::Holding => {}
+                Place::Waiting => {
+                    let turn = async {
+                        // The next renewal reports a failure that lasts.
+                        if lines::wait_for_turn(client, name, Some(self.token)).await.is_err() {
+                            clock.tick().await;
+                        }
+                    };
+                    before(self.until_remaining(*ttl * 2 / 3), turn).await;
+                }
+            }
+            place = self.renew(clock.sleep(client.timeout)).await?;
+            is_renewed = true;
+        }
+    }
+
+    async fn renew(&self, limit: impl Future) -> Result<Place> {
+        let (place, sent) = self.send("renew", limit).await?;
+        let mut until = lock(&self.until);
+        // A release in between is final.
+        if !until.is_zero() && place != Place::Gone {
+            *until = sent.saturating_add(self.lock.ttl).max(*until);
+        }
+        Ok(place)
+    }
+
+    /// Sends `renew` or `unlock` until one attempt is answered, and returns when that one began. Both can
+    /// be repeated, so no attempt waits for an earlier one, whose node may be lost.
+    async fn send(&self, operation: &str, limit: impl Future) -> Result<(Place, Duration)> {
+        let Lock { client, name, ttl } = &self.lock;
+        let client = &client.clone().with_timeout(RENEWAL_TIMEOUT);
+        let request = &new_request(name, operation, &Object::of("token", &self.token).finish()?)?;
+        let attempt = || async move {
+            let sent = client.uptime();
+            match client.write(name, request).await {
+                Ok(line) => Ok((parse::<Claimed>(&line)?.place(), sent)),
+                Err(error) if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound) => {
+                    Ok((Place::Gone, sent))
+                }
+                Err(error) => Err(error),
+            }
+        };
+        let mut limit = pin!(limit.map(drop));
+        let mut attempts = FuturesUnordered::new();
+        let mut failure = None;
+        loop {
+            attempts.push(attempt());
+            let answer = async {
+                loop {
+                    match attempts.next().await {
+                        Some(Ok(answer)) => return answer,
+                        Some(Err(error)) => failure = Some(error),
+                        None => pending::<()>().await,
+                    }
+                }
+            };
+            let pause = async {
+                client.router.clock.sleep((*ttl / 30).min(SECOND / 2)).await;
+                // The timers of a node that has stopped resolve at once.
+                if !client.router.clock.tick().await {
+                    pending::<()>().await;
+                }
+            };
+            match before(&mut limit, before(pause, answer)).await {
+                Some(Some(answer)) => return Ok(answer),
+                Some(None) => {}
+                None => return Err(unanswered(operation, failure.as_ref())),
+            }
+        }
+    }
+
+    /// Resolves when at most `time` remains, or the node has stopped.
+    async fn until_remaining(&self, time: Duration) {
+        let clock = &self.lock.client.router.clock;
+        while self.remaining() > time {
+            let is_near = self.remaining() <= time + SECOND;
+            let is_running = if is_near { clock.tick().await } else { clock.second().await };
+            if !is_running {
+                return;
+            }
+        }
+    }
+}
+
+impl Claimed {
+    const fn place(&self) -> Place {
+        if self.waiting { Place::Waiting } else { Place::Holding }
+    }
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lease")
+            .field("name", &self.lock.name)
+            .field("token", &self.token)
+            .finish_non_exhaustive()
+    }
+}
+
+fn unanswered(operation: &str, failure: Option<&Error>) -> Error {
+    let cause = failure.map_or_else(String::new, |error| format!("; the last error was: {error}"));
+    Error::unavailable(format_args!("no quorum has confirmed `{operation}` in time{cause}"))
+}
+
+/// A node of release R6 serves no writes for a lock, as if it had a reader handle.
+fn explain_refusal(error: Error) -> Error {
+    if error.kind() != ErrorKind::NotPermitted {
+        return error;
+    }
+    let why = format_args!(
+        "{error}. Clients can take a lock only if the service exposes a writer handle, and runs a \
+         version of mosaik after R6"
+    );
+    Error::new(ErrorKind::NotPermitted, why)
+}

@@ -1,0 +1,127 @@
+//! The operations of `Lock`. A client's claim is replicated, so any node can renew it (JSON-23).
+
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt, stream};
+use mosaik_collections::{ClientClaim, ClientClaims, Lock};
+use mosaik_proto::PeerId;
+
+use super::{Line, Replica, Request, Resource, Response, Write, versioned, write_error};
+use crate::{
+    convert::Object,
+    error::{Error, ErrorKind, Result},
+    operations::{Kind, LOCK_TTL},
+};
+
+/// A shorter TTL would not outlast the change of a leader.
+const TTL_MS_MIN: u128 = 1_000;
+/// A day. A lock whose holder has crashed stays taken for this long.
+const TTL_MS_MAX: u128 = 86_400_000;
+/// The number of waiters at which a lock refuses further clients.
+const WAITERS: usize = 1_000;
+
+impl<const W: bool> From<Lock<W>> for Resource {
+    fn from(lock: Lock<W>) -> Self {
+        let claims = lock.client_claims();
+        let resource = Self::new(Kind::Lock, "Lock".into(), replica(&lock))
+            .reopens(lock.clone(), Lock::reopen)
+            .reads(move |_| {
+                let state = Object::of("holder", &lock.holder())
+                    .with("waiters", &lock.waiters())
+                    .with_some("token", lock.client_token());
+                Response::one(Object::default().with_json("value", &state.finish()?))
+            });
+        let Some(claims) = claims else { return resource };
+        let written = claims.clone();
+        let mut resource = resource
+            .writes(move |request| any_write(written.clone(), request))
+            .in_transactions(claims.clone());
+        resource.wait = Some(Box::new(move |_, token| wait(claims.clone(), token.unwrap_or(0))));
+        resource
+    }
+}
+
+fn replica<const W: bool>(lock: &Lock<W>) -> Replica {
+    Replica::Raft(lock.admin(), lock.when().clone())
+}
+
+fn any_write(claims: ClientClaims, request: &Request<'_>) -> Result<Write> {
+    let arguments = &request.arguments;
+    if request.operation == "lock" {
+        let ttl = arguments.millis("ttl_ms")?.unwrap_or(LOCK_TTL);
+        if !(TTL_MS_MIN..=TTL_MS_MAX).contains(&ttl.as_millis()) {
+            let why = format_args!("must be from {TTL_MS_MIN} to {TTL_MS_MAX}");
+            return Err(arguments.invalid("ttl_ms", why));
+        }
+        let waits = !arguments.wait()?.is_zero();
+        let client = request.writer.expect("a write has a caller");
+        return Ok(submit(claims, client, ttl, waits).boxed());
+    }
+    let token = arguments.required("token")?;
+    let is_renewal = request.operation == "renew";
+    Ok(async move {
+        let claim = find(&claims, token).await?;
+        let write = if is_renewal { claim.renew() } else { claim.release() };
+        let exchange = write.await.map_err(write_error)?;
+        if !exchange.matched() {
+            return Err(not_held());
+        }
+        let is_waiting = is_renewal && !claim.is_first();
+        versioned(exchange.version())?.with_some("waiting", is_waiting.then_some(true)).finish()
+    }
+    .boxed())
+}
+
+/// Adds a claim. It stays behind the holder only if its client waits.
+async fn submit(
+    claims: ClientClaims,
+    client: PeerId,
+    ttl: Duration,
+    waits: bool,
+) -> Result<String> {
+    if claims.lock().waiters() >= WAITERS {
+        let why =
+            format_args!("the lock has {WAITERS} waiters, which is the limit; nothing changed");
+        return Err(Error::new(ErrorKind::Full, why));
+    }
+    let token = claims.submit(client, ttl).await.map_err(write_error)?.0.0;
+    let claim = claims.find(token).ok_or_else(|| {
+        Error::unavailable("the serving node was too slow for the lock's TTL; nothing changed")
+    })?;
+    let is_waiting = !claim.is_first();
+    if is_waiting && !waits {
+        // If this fails, the TTL ends the claim.
+        let _ = claim.release().await;
+        return Err(Error::new(ErrorKind::Conflict, "the lock is taken; nothing changed"));
+    }
+    Object::of("token", &token).with_some("waiting", is_waiting.then_some(true)).finish()
+}
+
+async fn find(claims: &ClientClaims, token: u64) -> Result<ClientClaim> {
+    if let Some(claim) = claims.find(token) {
+        return Ok(claim);
+    }
+    // Another node may have just added it.
+    replica(claims.lock()).sync().await?;
+    claims.find(token).ok_or_else(not_held)
+}
+
+pub(super) fn not_held() -> Error {
+    let why = "this token does not hold the lock: it has expired or was released; nothing changed";
+    Error::new(ErrorKind::Conflict, why)
+}
+
+/// Responds with a line once no claim is ahead of this token.
+fn wait(claims: ClientClaims, token: u64) -> Response {
+    let turn = stream::once(async move {
+        let lock = claims.lock();
+        loop {
+            let updated = lock.when().updated();
+            if lock.version().0.0 >= token && !claims.is_held_before(token) {
+                return Line(Object::default().finish(), None);
+            }
+            updated.await;
+        }
+    });
+    Response::following(None, turn.chain(stream::pending()))
+}

@@ -1,0 +1,145 @@
+//! `txn`: conditions and writes on several names of one store (JSON-24).
+
+mod participants;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures::{FutureExt, future::BoxFuture};
+use mosaik_collections::StoreTransaction;
+use mosaik_proto::ids::GroupId;
+
+use super::{
+    Replica, Request, Resource, Write,
+    comparison::{self, Comparisons},
+    matched,
+};
+use crate::{
+    arguments::Arguments,
+    error::{Error, ErrorKind, Result},
+};
+
+/// The conditions and steps of one transaction, together.
+const TERMS: usize = 1_000;
+
+/// A writer handle that transactions can use.
+pub(crate) trait Participant: Send + Sync + 'static {
+    fn group(&self) -> GroupId;
+
+    /// Returns `None` for a standalone collection.
+    fn begin(&self) -> Option<StoreTransaction>;
+
+    /// Runs before a transaction that has this participant.
+    fn prepare(&self) -> BoxFuture<'_, ()> {
+        std::future::ready(()).boxed()
+    }
+
+    fn condition(&self, arguments: &Arguments<'_>) -> Result<Term> {
+        Err(arguments.invalid("name", "only a map, a set or a lock can have a condition"))
+    }
+
+    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term>;
+}
+
+/// A converted condition or step, which adds itself to each attempt at the transaction.
+pub(crate) type Term =
+    Box<dyn Fn(StoreTransaction, &mut Comparisons) -> Result<StoreTransaction> + Send + Sync>;
+
+/// Returns the participant that the same `Api`, and so the same audience, has under a name now.
+pub(crate) type Directory = Arc<dyn Fn(&str) -> Option<Arc<dyn Participant>> + Send + Sync>;
+
+/// The participants of one transaction.
+struct Participants<'a> {
+    /// The one that the request was sent to.
+    addressed: Arc<dyn Participant>,
+    others: BTreeMap<String, Arc<dyn Participant>>,
+    directory: &'a Directory,
+}
+
+impl Resource {
+    /// Adds `txn` to the writes, and lets the transactions of other names use this one.
+    pub(super) fn in_transactions(mut self, participant: impl Participant) -> Self {
+        let participant: Arc<dyn Participant> = Arc::new(participant);
+        self.participant = Some(Arc::clone(&participant));
+        let replica = self.replica.clone();
+        let other_write = self.write.take().expect("a participant is a writer");
+        self.writes(move |request| match request.operation {
+            "txn" => convert(Arc::clone(&participant), replica.clone(), request),
+            _ => other_write(request),
+        })
+    }
+}
+
+fn convert(
+    addressed: Arc<dyn Participant>,
+    replica: Replica,
+    request: &Request<'_>,
+) -> Result<Write> {
+    let conditions = request.arguments.objects("if")?;
+    let steps = request.arguments.objects("then")?;
+    let count = conditions.len() + steps.len();
+    if count > TERMS {
+        let why = format_args!(
+            "the transaction has {count} conditions and steps, limit {TERMS}; nothing changed"
+        );
+        return Err(Error::new(ErrorKind::TooLarge, why));
+    }
+    if addressed.begin().is_none() {
+        return Err(standalone());
+    }
+    let directory = &request.context.directory;
+    let mut participants = Participants { addressed, others: BTreeMap::new(), directory };
+    let mut terms = Vec::new();
+    for condition in conditions {
+        let condition = condition?;
+        terms.push(participants.find(&condition)?.condition(&condition)?);
+    }
+    let has_conditions = !terms.is_empty();
+    for step in steps {
+        let step = step?;
+        terms.push(participants.find(&step)?.step(&step.required::<String>("op")?, &step)?);
+    }
+    let Participants { addressed, others, .. } = participants;
+    Ok(async move {
+        addressed.prepare().await;
+        for participant in others.values() {
+            participant.prepare().await;
+        }
+        // A lock is looked up in the local replica.
+        if has_conditions {
+            replica.sync().await?;
+        }
+        let prepare = |comparisons: &mut Comparisons| {
+            let transaction = addressed.begin().ok_or_else(standalone)?;
+            terms.iter().try_fold(transaction, |transaction, term| term(transaction, comparisons))
+        };
+        matched(comparison::commit(prepare, StoreTransaction::commit).await?)?.finish()
+    }
+    .boxed())
+}
+
+fn standalone() -> Error {
+    let why = "a transaction needs the collections of a `Store`, and this one is standalone; \
+        nothing changed";
+    Error::new(ErrorKind::Invalid, why)
+}
+
+impl Participants<'_> {
+    /// Returns the participant that a condition or step names.
+    fn find(&mut self, term: &Arguments<'_>) -> Result<Arc<dyn Participant>> {
+        let Some(name) = term.optional::<String>("name")? else {
+            return Ok(Arc::clone(&self.addressed));
+        };
+        let Some(participant) = (self.directory)(&name) else {
+            let why = format_args!(
+                "`{name}` is no map, set, vector, cell, counter, queue, log or lock that the same \
+                 `Api` serves for writing"
+            );
+            return Err(term.invalid("name", why));
+        };
+        if participant.group() != self.addressed.group() {
+            return Err(term.invalid("name", format_args!("`{name}` is not in the same `Store`")));
+        }
+        self.others.insert(name, Arc::clone(&participant));
+        Ok(participant)
+    }
+}

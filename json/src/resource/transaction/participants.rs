@@ -1,0 +1,231 @@
+//! The conditions and steps that each kind of collection has in a transaction.
+
+use futures::{FutureExt, future::BoxFuture};
+use mosaik_collections::{
+    self as collections, Cell, ClientClaim, ClientClaims, Condition, Counter, Key, Log, Map, Queue,
+    Set, Step, StoreTransaction, Transactional, Value, Version,
+};
+use mosaik_proto::{groups::Index, ids::GroupId};
+
+use super::{
+    super::{
+        locks::not_held,
+        maps::{check_versions, insertion, try_enable_versions},
+        queue::{new_jobs, receipt},
+    },
+    Participant, Term,
+};
+use crate::{
+    arguments::{Arguments, Json},
+    error::{Error, Result},
+};
+
+/// Implements the methods that are the same for all collections.
+macro_rules! in_store {
+    () => {
+        fn group(&self) -> GroupId {
+            *self.group_id()
+        }
+
+        fn begin(&self) -> Option<StoreTransaction> {
+            self.store_transaction()
+        }
+    };
+}
+
+impl<K: Key + Json, V: Value + Json> Participant for Map<K, V> {
+    in_store!();
+
+    fn prepare(&self) -> BoxFuture<'_, ()> {
+        try_enable_versions(self).boxed()
+    }
+
+    fn condition(&self, arguments: &Arguments<'_>) -> Result<Term> {
+        let map = self.clone();
+        if arguments.has("value") {
+            let key: K = key_of_condition(arguments, "value")?;
+            let expected: V = arguments.required("value")?;
+            return Ok(Box::new(move |transaction, comparisons| {
+                let bytes = comparisons.bytes(&expected, map.stored_bytes(&key))?;
+                Ok(transaction.when_stored(&map, &key, bytes))
+            }));
+        }
+        if arguments.has("version") {
+            let key: K = key_of_condition(arguments, "version")?;
+            let version = Version(Index(arguments.required("version")?));
+            return Ok(Box::new(move |transaction, _| {
+                check_versions(&map, "if")?;
+                Ok(transaction.when_version(&map, key.clone(), Some(version)))
+            }));
+        }
+        if !arguments.has("exists") {
+            return Err(
+                arguments.invalid("value", "expected one of `value`, `version` and `exists`")
+            );
+        }
+        existence(map, arguments)
+    }
+
+    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        if operation != "put" {
+            return key_step(self, operation, arguments);
+        }
+        arguments.only(&["name", "op", "key", "key_text", "value", "ttl_ms"])?;
+        let ttl = arguments.lifetime("ttl_ms")?;
+        Ok(then(self, insertion(arguments.key()?, arguments.required("value")?, ttl)))
+    }
+}
+
+impl<K: Key + Json> Participant for Set<K> {
+    in_store!();
+
+    fn condition(&self, arguments: &Arguments<'_>) -> Result<Term> {
+        existence(self.as_map(), arguments)
+    }
+
+    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        if operation != "put" {
+            return key_step(&self.as_map(), operation, arguments);
+        }
+        arguments.only(&["name", "op", "key", "key_text", "ttl_ms"])?;
+        Ok(then(self, insertion(arguments.key()?, (), arguments.lifetime("ttl_ms")?)))
+    }
+}
+
+impl<T: Value + Json> Participant for collections::Vec<T> {
+    in_store!();
+
+    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        match operation {
+            "push" => Ok(then(self, only_value(arguments)?)),
+            _ => Err(no_such_step(arguments, "push")),
+        }
+    }
+}
+
+impl<T: Value + Json> Participant for Log<T> {
+    in_store!();
+
+    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        match operation {
+            "append" => Ok(then(self, only_value(arguments)?)),
+            _ => Err(no_such_step(arguments, "append")),
+        }
+    }
+}
+
+impl<T: Value + Json> Participant for Cell<T> {
+    in_store!();
+
+    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        match operation {
+            "put" => Ok(then(self, Some(only_value(arguments)?))),
+            "del" => arguments.only(&["name", "op"]).map(|()| then(self, None)),
+            _ => Err(no_such_step(arguments, "put or del")),
+        }
+    }
+}
+
+impl Participant for Counter {
+    in_store!();
+
+    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        if operation != "add" {
+            return Err(no_such_step(arguments, "add"));
+        }
+        arguments.only(&["name", "op", "value"])?;
+        Ok(then(self, arguments.optional("value")?.unwrap_or(1)))
+    }
+}
+
+impl<T: Value + Json> Participant for Queue<T> {
+    in_store!();
+
+    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        match operation {
+            "push" => {
+                arguments.only(&["name", "op", "value", "delay_ms", "order_key", "once"])?;
+                let job = new_jobs::<T>(arguments)?.pop();
+                Ok(then(self, job.ok_or_else(|| arguments.invalid("value", "missing"))?))
+            }
+            "confirm" => {
+                arguments.only(&["name", "op", "receipt"])?;
+                let receipt = receipt(arguments)?;
+                let queue = self.clone();
+                Ok(Box::new(move |transaction, _| {
+                    Ok(transaction.confirming_receipt(&queue, receipt))
+                }))
+            }
+            _ => Err(no_such_step(arguments, "push or confirm")),
+        }
+    }
+}
+
+impl Participant for ClientClaims {
+    fn group(&self) -> GroupId {
+        *self.lock().group_id()
+    }
+
+    fn begin(&self) -> Option<StoreTransaction> {
+        self.lock().store_transaction()
+    }
+
+    fn condition(&self, arguments: &Arguments<'_>) -> Result<Term> {
+        arguments.only(&["name", "token"])?;
+        let token = arguments.required("token")?;
+        let claims = self.clone();
+        Ok(Box::new(move |transaction, _| {
+            let claim = claims.find(token).filter(ClientClaim::is_first).ok_or_else(not_held)?;
+            Ok(transaction.when_claimed(&claim))
+        }))
+    }
+
+    fn step(&self, _: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        Err(arguments.invalid("name", "a lock can only be a condition"))
+    }
+}
+
+/// Returns the key of a condition that compares the field `compared`, and nothing else.
+fn key_of_condition<K: Json>(arguments: &Arguments<'_>, compared: &str) -> Result<K> {
+    arguments.only(&["name", "key", "key_text", compared])?;
+    arguments.key()
+}
+
+fn existence<K: Key + Json, V: Value>(map: Map<K, V>, arguments: &Arguments<'_>) -> Result<Term> {
+    let key = key_of_condition(arguments, "exists")?;
+    let exists: bool = arguments.required("exists")?;
+    let condition = if exists { Condition::Present(key) } else { Condition::Absent(key) };
+    Ok(Box::new(move |transaction, _| Ok(transaction.when(&map, condition.clone()))))
+}
+
+fn key_step<K: Key + Json, V: Value>(
+    map: &Map<K, V>,
+    operation: &str,
+    arguments: &Arguments<'_>,
+) -> Result<Term> {
+    let step: fn(K) -> Step<K, V> = match operation {
+        "del" => Step::Remove,
+        "touch" => Step::Touch,
+        _ => return Err(no_such_step(arguments, "put, del or touch")),
+    };
+    arguments.only(&["name", "op", "key", "key_text"])?;
+    Ok(then(map, step(arguments.key()?)))
+}
+
+fn only_value<T: Json>(arguments: &Arguments<'_>) -> Result<T> {
+    arguments.only(&["name", "op", "value"])?;
+    arguments.required("value")
+}
+
+fn then<C>(collection: &C, step: C::Step) -> Term
+where
+    C: Transactional + Clone + Send + Sync + 'static,
+    C::Step: Clone + Send + Sync,
+{
+    let collection = collection.clone();
+    Box::new(move |transaction, _| Ok(transaction.then(&collection, step.clone())))
+}
+
+fn no_such_step(arguments: &Arguments<'_>, known: &str) -> Error {
+    arguments.invalid("op", format_args!("expected {known} for this kind of collection"))
+}
