@@ -6,10 +6,13 @@
 mod arguments;
 mod import;
 mod jobs;
+#[cfg(unix)]
+mod lock;
 mod names;
 mod print;
 mod read;
 mod session;
+mod transaction;
 mod values;
 mod write;
 
@@ -32,8 +35,22 @@ pub(crate) enum Command {
     Get(read::Get),
     /// Writes a value, or imports the output of `get` from standard input
     Put(write::Put),
-    /// Removes a key, or empties a cell
+    /// Removes a key or the keys with a prefix, or empties a cell
     Del(write::Del),
+    /// Removes all entries of a collection
+    Clear(write::Clear),
+    /// Prints the TTL of a key, and what is left of it
+    Ttl(read::Ttl),
+    /// Restarts the TTL of a key
+    Touch(write::Touch),
+    /// Writes to several collections of one store atomically, if all conditions hold
+    Txn(transaction::Txn),
+    /// Runs a command while holding a lock, and stops it if the lock is lost
+    #[cfg(unix)]
+    Lock(lock::Lock),
+    #[cfg(unix)]
+    #[command(hide = true)]
+    LockSupervisor(lock::Supervisor),
     /// Prints the changes of a collection as they happen
     Watch(read::Watch),
     /// Adds values to a queue, log or vector
@@ -64,6 +81,14 @@ pub(crate) fn run(command: &Command) -> Outcome {
         Command::Get(get) => get.run(),
         Command::Put(put) => put.run(),
         Command::Del(del) => del.run(),
+        Command::Clear(clear) => clear.run(),
+        Command::Ttl(ttl) => ttl.run(),
+        Command::Touch(touch) => touch.run(),
+        Command::Txn(txn) => txn.run(),
+        #[cfg(unix)]
+        Command::Lock(lock) => return lock.run(),
+        #[cfg(unix)]
+        Command::LockSupervisor(supervisor) => return supervisor.run(),
         Command::Watch(watch) => watch.run(),
         Command::Push(push) => push.run(),
         Command::Jobs(jobs) => jobs.run(),

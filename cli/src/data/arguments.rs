@@ -27,6 +27,11 @@ impl Arguments {
         self.json(name, text.map(serde_json::Value::from))
     }
 
+    /// Adds a key, or a prefix of keys.
+    pub(super) fn keys(self, key: Option<&str>, is_prefix: bool) -> Self {
+        self.string(if is_prefix { "prefix" } else { "key_text" }, key)
+    }
+
     pub(super) fn flag(self, name: &str, is_set: bool) -> Self {
         self.json(name, is_set.then_some(true))
     }

@@ -1,4 +1,4 @@
-//! `mosaik ls`, `get`, `watch` and `tail`.
+//! `mosaik ls`, `get`, `ttl`, `watch` and `tail`.
 
 use std::{
     io,
@@ -42,12 +42,32 @@ pub(crate) struct Get {
     /// The key, as text or as JSON [default: everything; of a queue, its statistics]
     #[arg(allow_negative_numbers = true)]
     key: Option<String>,
+    /// Print the entries whose keys start with KEY
+    #[arg(long, requires = "key")]
+    prefix: bool,
+    /// Print the entry's version too, for --if-version
+    #[arg(long, requires = "key", conflicts_with = "prefix")]
+    with_version: bool,
     /// Start at this key
-    #[arg(long, value_name = "KEY", allow_negative_numbers = true, conflicts_with = "key")]
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     from: Option<String>,
     /// Print at most this many entries
-    #[arg(long, value_name = "COUNT", conflicts_with = "key")]
+    #[arg(long, value_name = "COUNT")]
     limit: Option<u64>,
+    /// Read the serving node's replica without a quorum; it may be out of date
+    #[arg(long)]
+    stale: bool,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Ttl {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// The key, as text or as JSON
+    #[arg(allow_negative_numbers = true)]
+    key: String,
     /// Read the serving node's replica without a quorum; it may be out of date
     #[arg(long)]
     stale: bool,
@@ -59,6 +79,12 @@ pub(crate) struct Get {
 pub(crate) struct Watch {
     /// A name that `mosaik ls` lists
     name: String,
+    /// The key, as text or as JSON [default: everything]
+    #[arg(allow_negative_numbers = true)]
+    key: Option<String>,
+    /// Watch the keys that start with KEY
+    #[arg(long, requires = "key")]
+    prefix: bool,
     /// Start after this version, or after this offset of a log
     #[arg(long, value_name = "VERSION")]
     since: Option<u64>,
@@ -95,19 +121,26 @@ impl Ls {
 
 impl Get {
     pub(super) fn run(&self) -> Fallible<()> {
+        if self.key.is_some() && !self.prefix && (self.from.is_some() || self.limit.is_some()) {
+            return Err(
+                "--from and --limit cannot be used with a key, unless it is a --prefix".into()
+            );
+        }
         let target = self.nodes.find(&self.name, Stay::Brief)?;
         let arguments = Arguments::default()
-            .string("key_text", self.key.as_deref())
+            .keys(self.key.as_deref(), self.prefix)
             .string("from_text", self.from.as_deref())
             .json("limit", self.limit)
             .flag("stale", self.stale)
             .to_string();
         let operations: &[_] = match self.key {
+            Some(_) if self.prefix => &["list"],
             Some(_) => &["get"],
             None if target.has("list") => &["list"],
             None => &["get", "read", "stats"],
         };
         match target.choose(operations)? {
+            "get" if self.with_version => Ok(print::line(&target.request("get", &arguments)?)?),
             "get" => Ok(print::line(print::value_of(&target.request("get", &arguments)?)?)?),
             "stats" => Ok(print::line(&target.request("stats", &arguments)?)?),
             operation => print_response(&target, operation, &arguments),
@@ -115,11 +148,21 @@ impl Get {
     }
 }
 
+impl Ttl {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let arguments =
+            Arguments::default().string("key_text", Some(&self.key)).flag("stale", self.stale);
+        Ok(print::line(&target.request(target.choose(&["ttl"])?, &arguments.to_string())?)?)
+    }
+}
+
 impl Watch {
     pub(super) fn run(&self) -> Fallible<()> {
         let target = self.nodes.find(&self.name, Stay::Long)?;
         let operation = target.choose(&["watch", "read"])?;
-        let arguments = Arguments::default().flag("stale", self.stale);
+        let arguments =
+            Arguments::default().keys(self.key.as_deref(), self.prefix).flag("stale", self.stale);
         let arguments = match target.kind {
             Kind::Log => arguments.json("after", self.since).flag("follow", true),
             _ => arguments.json("since", self.since).flag("reset", self.reset),

@@ -1,4 +1,4 @@
-//! `mosaik put`, `del`, `push`, `pub`, `call` and `request`.
+//! `mosaik put`, `del`, `clear`, `touch`, `push`, `pub`, `call` and `request`.
 
 use clap::Args;
 use mosaik::json::{Kind, Operation};
@@ -48,6 +48,33 @@ pub(crate) struct Del {
     /// The key, as text or as JSON; none for a cell
     #[arg(allow_negative_numbers = true)]
     key: Option<String>,
+    /// Remove the keys that start with KEY, up to 100000
+    #[arg(long, requires = "key", conflicts_with = "Condition")]
+    prefix: bool,
+    /// Remove at most this many of them
+    #[arg(long, value_name = "COUNT", requires = "prefix")]
+    limit: Option<u64>,
+    #[command(flatten)]
+    condition: Condition,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Clear {
+    /// A name that `mosaik ls` lists
+    name: String,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Touch {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// The key, as text or as JSON
+    #[arg(allow_negative_numbers = true)]
+    key: String,
     #[command(flatten)]
     condition: Condition,
     #[command(flatten)]
@@ -190,8 +217,29 @@ impl Put {
 impl Del {
     pub(super) fn run(&self) -> Fallible<()> {
         let target = self.nodes.find(&self.name, Stay::Brief)?;
-        let arguments = self.condition.arguments().string("key_text", self.key.as_deref());
-        write(&target, target.choose(&["del"])?, &arguments)
+        let arguments = self.condition.arguments().keys(self.key.as_deref(), self.prefix);
+        write(&target, target.choose(&["del"])?, &arguments.json("limit", self.limit))
+    }
+}
+
+impl Clear {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let mut target = self.nodes.find(&self.name, Stay::Brief)?;
+        target.session.client = target.session.patient_client();
+        let (operation, arguments) = match target.kind {
+            Kind::Cell | Kind::EventualCell => ("del", Arguments::default()),
+            Kind::Queue => ("purge", Arguments::default().string("state", Some("all"))),
+            _ => (target.choose(&["clear"])?, Arguments::default()),
+        };
+        write(&target, operation, &arguments)
+    }
+}
+
+impl Touch {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let arguments = self.condition.arguments().string("key_text", Some(&self.key));
+        write(&target, target.choose(&["touch"])?, &arguments)
     }
 }
 

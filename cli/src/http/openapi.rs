@@ -1,9 +1,11 @@
 //! Generates the OpenAPI description from the served names and the table of operations.
 
+mod results;
+
 use mosaik::json::{ArgumentType, Description, Operation};
 use serde_json::{Map, Value, json};
 
-use super::response::{JSON, JSON_LINES};
+use super::response::{JSON, JSON_LINES, TEXT};
 
 /// The error statuses, with the operations that can have them.
 const ERRORS: [(u16, Scope, &str); 12] = [
@@ -12,7 +14,11 @@ const ERRORS: [(u16, Scope, &str); 12] = [
     (403, Scope::All, "The service does not permit this operation"),
     (404, Scope::All, "No such key, value or job, or no node serves the name"),
     (408, Scope::All, "The request did not arrive in time; nothing changed"),
-    (409, Scope::Writes, "A condition does not hold, or the job is lost; nothing changed"),
+    (
+        409,
+        Scope::Writes,
+        "A condition does not hold, or the job or lock is taken or lost; nothing changed",
+    ),
     (413, Scope::All, "The request is too large; nothing changed"),
     (422, Scope::Calls, "The function returned the error in `value`"),
     (500, Scope::All, "A stored value or a result has no JSON form"),
@@ -21,9 +27,11 @@ const ERRORS: [(u16, Scope, &str); 12] = [
     (507, Scope::Writes, "The collection is full; nothing changed"),
 ];
 /// Arguments of which a request has exactly one, if its operation knows several.
-const ALTERNATIVES: [&[&str]; 2] = [&["key", "key_text", "entries"], &["value", "values"]];
+const ALTERNATIVES: [&[&str]; 2] =
+    [&["key", "key_text", "entries", "prefix"], &["value", "values"]];
 const LINES: &str = "One JSON object per line, and empty lines while idle. After a line with \
-                     `error`, the body does not end with the last chunk.";
+                     `error`, the body does not end with the last chunk. With `Accept: text/plain`, \
+                     the same lines have that type.";
 
 #[derive(Clone, Copy)]
 enum Scope {
@@ -75,7 +83,8 @@ fn post(name: &Description, operation: &Operation) -> Value {
         "additionalProperties": false,
     });
     let mut needs_body = !required.is_empty();
-    for names in ALTERNATIVES {
+    // The arguments of a stream only narrow it.
+    for names in ALTERNATIVES.iter().filter(|_| !operation.streams) {
         let known = names.iter().filter(|name| properties.contains_key(**name));
         let choices = Vec::from_iter(known.map(|name| json!({ "required": [name] })));
         if choices.len() > 1 {
@@ -83,9 +92,15 @@ fn post(name: &Description, operation: &Operation) -> Value {
             needs_body = true;
         }
     }
+    let result = results::name(name.kind, operation.name);
     let result = match operation.streams {
-        true => content(JSON_LINES, LINES, "Result"),
-        false => content(JSON, "The result", "Result"),
+        true => {
+            let mut lines = content(JSON_LINES, LINES, result);
+            // Generators of clients skip a response unless they know one of its types.
+            lines["content"][TEXT] = json!({ "schema": { "type": "string" } });
+            lines
+        }
+        false => content(JSON, "The result", result),
     };
     json!({
         "operationId": format!("{}/{}", name.name, operation.name),
@@ -104,6 +119,8 @@ fn schema(ty: ArgumentType) -> Value {
         ArgumentType::String => json!({ "type": "string" }),
         ArgumentType::Entries => json!({ "type": "array", "items": { "type": "object" } }),
         ArgumentType::Values => json!({ "type": "array", "items": {} }),
+        ArgumentType::Conditions => json!({ "type": "array", "items": reference("Condition") }),
+        ArgumentType::Steps => json!({ "type": "array", "items": reference("Step") }),
         _ => json!({ "description": "The JSON form of the service's Rust type" }),
     }
 }
@@ -127,11 +144,14 @@ fn responses(success: Value, operation: Option<&Operation>) -> Map<String, Value
 
 /// Describes a response whose body has one of the [`schemas`].
 fn content(content_type: &str, description: &str, schema: &str) -> Value {
-    let schema = json!({ "$ref": format!("#/components/schemas/{schema}") });
-    json!({ "description": description, "content": { content_type: { "schema": schema } } })
+    json!({ "description": description, "content": { content_type: { "schema": reference(schema) } } })
 }
 
-fn schemas() -> Value {
+fn reference(schema: &str) -> Value {
+    json!({ "$ref": format!("#/components/schemas/{schema}") })
+}
+
+fn schemas() -> Map<String, Value> {
     let object = |required: &[&str], properties: Value| json!({ "type": "object", "required": required, "properties": properties });
     let text = json!({ "type": "string" });
     let texts = json!({ "type": "array", "items": text });
@@ -139,9 +159,27 @@ fn schemas() -> Value {
     let name =
         json!({ "name": text, "kind": text, "type": text, "operations": texts, "nodes": texts });
     let name = object(&["name", "kind", "type", "operations"], name);
-    json!({
-        "Result": { "type": "object" },
-        "Error": object(&["error"], json!({ "error": object(&["kind", "message"], error) })),
-        "Names": object(&["names"], json!({ "names": { "type": "array", "items": name } })),
-    })
+    let names = json!({ "names": { "type": "array", "items": name } });
+    let unsigned = schema(ArgumentType::Unsigned);
+    let condition = json!({
+        "name": text, "key": {}, "key_text": text, "value": {}, "version": unsigned,
+        "exists": { "type": "boolean" }, "token": unsigned,
+    });
+    let step = json!({
+        "name": text,
+        "op": { "type": "string", "enum": ["put", "del", "touch", "push", "append", "add", "confirm"] },
+        "key": {}, "key_text": text, "value": {}, "ttl_ms": unsigned, "delay_ms": unsigned,
+        "order_key": text, "once": text, "receipt": text,
+    });
+    let mut schemas = results::schemas();
+    schemas.extend([
+        (
+            "Error".into(),
+            object(&["error"], json!({ "error": object(&["kind", "message"], error) })),
+        ),
+        ("Names".into(), object(&["names"], names)),
+        ("Condition".into(), object(&[], condition)),
+        ("Step".into(), object(&["op"], step)),
+    ]);
+    schemas
 }

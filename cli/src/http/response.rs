@@ -21,6 +21,7 @@ use super::socket;
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const JSON_LINES: &str = "application/x-ndjson";
+pub(super) const TEXT: &str = "text/plain";
 /// The interval of the empty lines that keep an idle stream open through proxies.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// The size up to which lines that are already waiting are sent together.

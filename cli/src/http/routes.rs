@@ -6,7 +6,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::{
     Method, Request, StatusCode, Uri,
     body::{Body as _, Incoming},
-    header::{ALLOW, AUTHORIZATION, CONNECTION, WWW_AUTHENTICATE},
+    header::{ACCEPT, ALLOW, AUTHORIZATION, CONNECTION, CONTENT_TYPE, WWW_AUTHENTICATE},
 };
 use mosaik::json::{
     Argument, Client, Error, ErrorKind, MAX_BATCH_BYTES, MAX_REQUEST_BYTES, Operation,
@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     openapi,
-    response::{self, Response, Signals, error_with_status, with_header},
+    response::{self, JSON_LINES, Response, Signals, TEXT, error_with_status, with_header},
     token::Token,
 };
 use crate::input;
@@ -96,7 +96,12 @@ impl Routes {
             outcome = self.execute(&route, body, signals) => outcome,
             () = deadline => Err(route.interrupted()),
         };
-        outcome.unwrap_or_else(|error| response::error(&error))
+        let response = outcome.unwrap_or_else(|error| response::error(&error));
+        let wants_text = head.headers.get(ACCEPT).is_some_and(|accepted| accepted == TEXT);
+        if wants_text && response.headers()[CONTENT_TYPE] == JSON_LINES {
+            return with_header(response, CONTENT_TYPE, "text/plain; charset=utf-8");
+        }
+        response
     }
 
     /// Returns the error for a `part` of a request that did not arrive in time.
