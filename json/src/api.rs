@@ -178,6 +178,8 @@ impl Api {
         let (tasks, spawned) = mpsc::channel(OPEN_STREAMS);
         let tasks = Arc::new(Mutex::new(tasks));
         let clock = Clock::new(network.local());
+        let table = Arc::default();
+        let directory = publisher::directory(&table);
         let publisher = Publisher {
             node: network.local().id(),
             functions: network.functions().clone(),
@@ -187,12 +189,13 @@ impl Api {
             zone: zone.clone(),
             context: Context {
                 clock,
+                directory,
                 groups: network.groups().clone(),
                 stopping: stopping.shared(),
                 tasks,
             },
             streams: Arc::default(),
-            table: Arc::default(),
+            table,
         };
         let fixed = resources.iter().map(|(name, _)| name.clone()).collect();
         let mut served = Vec::new();

@@ -31,8 +31,11 @@ use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Versio
 use mosaik_driver::{Datum, groups::Groups};
 use mosaik_proto::{PeerId, ids::StreamId};
 
-use self::reopening::{Reopen, Successor};
-use self::transaction::{Directory, Participant};
+pub(crate) use self::transaction::Directory;
+use self::{
+    reopening::{Reopen, Successor},
+    transaction::Participant,
+};
 use crate::{
     arguments::{Arguments, Json},
     clock::{Clock, before},

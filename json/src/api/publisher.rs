@@ -19,7 +19,7 @@ use crate::{
     audience::Audience,
     clock::lock,
     operations::Kind,
-    resource::{Context, Resource},
+    resource::{Context, Directory, Resource},
     server::Server,
     wire::{self, Description, Function, LISTINGS},
 };
@@ -130,6 +130,19 @@ impl Drop for Published {
     fn drop(&mut self) {
         lock(&self.table).retain(|server| !Arc::ptr_eq(server, &self.server));
     }
+}
+
+/// Returns the lookup by which a transaction finds the names that are served at that time.
+pub(super) fn directory(table: &Arc<Table>) -> Directory {
+    // Each server in the table has the result.
+    let table = Arc::downgrade(table);
+    Arc::new(move |name| {
+        let find =
+            |table: Arc<Table>| lock(&table).iter().find(|server| server.name == name).cloned();
+        let Some(server) = table.upgrade().and_then(find) else { return Ok(None) };
+        let successor = server.resource.successor()?;
+        Ok(successor.as_deref().unwrap_or(&server.resource).participant.clone())
+    })
 }
 
 /// Describes a name for a caller that is in these audiences, unless it may do nothing (JSON-01).

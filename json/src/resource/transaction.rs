@@ -45,7 +45,7 @@ pub(crate) type Term =
     Box<dyn Fn(StoreTransaction, &mut Comparisons) -> Result<StoreTransaction> + Send + Sync>;
 
 /// Returns the participant that the same `Api`, and so the same audience, has under a name now.
-pub(crate) type Directory = Arc<dyn Fn(&str) -> Option<Arc<dyn Participant>> + Send + Sync>;
+pub(crate) type Directory = Arc<dyn Fn(&str) -> Result<Option<Arc<dyn Participant>>> + Send + Sync>;
 
 /// The participants of one transaction.
 struct Participants<'a> {
@@ -129,7 +129,7 @@ impl Participants<'_> {
         let Some(name) = term.optional::<String>("name")? else {
             return Ok(Arc::clone(&self.addressed));
         };
-        let Some(participant) = (self.directory)(&name) else {
+        let Some(participant) = (self.directory)(&name)? else {
             let why = format_args!(
                 "`{name}` is no map, set, vector, cell, counter, queue, log or lock that the same \
                  `Api` serves for writing"
