@@ -81,10 +81,11 @@ impl Lock {
         let lock = session.patient_client().lock(&self.name).with_ttl(self.ttl.0);
         let wait = self.wait.map_or(Duration::MAX, |wait| wait.0);
         let mut interruption = None;
-        let stop = async { interruption = tokio::time::timeout(wait, signals.next()).await.ok() };
         let lease = match wait.is_zero() {
             true => session.runtime.block_on(lock.try_acquire()),
-            false => session.runtime.block_on(lock.acquire_until(stop)),
+            false => session.runtime.block_on(lock.acquire_until(async {
+                interruption = tokio::time::timeout(wait, signals.next()).await.ok();
+            })),
         };
         match (lease.map_err(|error| session.explain(&error))?, interruption) {
             (Some(lease), _) => Ok(Ok(lease)),
