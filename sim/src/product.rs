@@ -12,6 +12,7 @@ mod map;
 mod names;
 mod orders;
 mod processes;
+mod scripts;
 mod streams;
 
 use std::{collections::BTreeSet, fmt, time::Duration};
@@ -33,6 +34,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<eventual::EventualUsers>(),
     Kind::of::<json::JsonUsers>(),
     Kind::of::<names::NameUsers>(),
+    Kind::of::<scripts::Scripts>(),
 ];
 
 /// One seed of the whole product.
