@@ -7,5 +7,7 @@ mod connecting;
 mod following;
 mod http;
 mod importing;
+mod locking;
+mod scripting;
 mod service;
 mod support;

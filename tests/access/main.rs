@@ -3,6 +3,7 @@
 mod administrator;
 mod calls;
 mod exchanges;
+mod json_clients;
 mod nodes;
 mod parties;
 mod queues_and_locks;

@@ -53,9 +53,9 @@ fn json_01_readers_and_writers_are_separate_and_default_to_nobody() {
             counter add => {"version":_,"value":1}
             view del {"key":"a"} => NotPermitted"#;
         script(&writer.client(), steps).await;
-        let view = "view Map<String, Vec<(u8, String)>> get,list,watch";
+        let view = "view Map<String, Vec<(u8, String)>> get,list,watch,ttl";
         assert_eq!(listing(&reader).await, ["counter Counter get,watch", view]);
-        assert_eq!(listing(&writer).await, ["counter Counter add"]);
+        assert_eq!(listing(&writer).await, ["counter Counter add,txn"]);
         assert_eq!(listing(&service).await, [""; 0]);
         for node in [&reader, &writer] {
             assert_eq!(node.client().kind("counter").await.unwrap(), Kind::Counter);
@@ -64,6 +64,69 @@ fn json_01_readers_and_writers_are_separate_and_default_to_nobody() {
                 ErrorKind::NotPermitted
             );
         }
+    });
+}
+
+/// Requests, each with the only audience that may send it.
+const MATRIX: [(&str, &str); 14] = [
+    ("readers", r#"map list {"prefix":"a"}"#),
+    ("readers", r#"map watch {"prefix":"a"}"#),
+    ("readers", r#"map watch {"key":"a"}"#),
+    ("readers", r#"map ttl {"key":"a"}"#),
+    ("readers", "lock get {}"),
+    ("writers", r#"map touch {"key":"a","if":1}"#),
+    ("writers", r#"map del {"prefix":"a"}"#),
+    ("writers", "map clear {}"),
+    ("writers", r#"map txn {"then":[{"op":"del","key":"a"}]}"#),
+    ("writers", "lock lock {}"),
+    ("writers", r#"lock lock {"wait_ms":1}"#),
+    ("writers", r#"lock renew {"token":1}"#),
+    ("writers", r#"lock unlock {"token":1}"#),
+    ("writers", r#"lock txn {"if":[{"token":1}],"then":[]}"#),
+];
+
+#[test]
+fn json_01_prefixes_ttls_locks_and_transactions_need_their_audience() {
+    simulate(|[service, reader, writer, stranger]| async move {
+        let store = <Store>::new(&service.network, "shop");
+        let api = Api::new(&service.network)
+            .readers(Audience::only(reader.host.peer_id()))
+            .writers(Audience::only(writer.host.peer_id()))
+            .with("map", store.map::<String, u8>("map"))
+            .with("lock", store.lock("lock"));
+        service.serve(api);
+        for (audience, node) in [("readers", reader), ("writers", writer), ("nobody", stranger)] {
+            let client = node.client();
+            for (needed, request) in MATRIX {
+                let words = Vec::from_iter(request.splitn(3, ' '));
+                let error = client.request(words[0], words[1], words[2]).await.err();
+                let is_refused = error.is_some_and(|error| error.kind() == ErrorKind::NotPermitted);
+                assert_eq!(is_refused, audience != needed, "{audience}: {request}");
+            }
+        }
+    });
+}
+
+#[test]
+fn json_24_a_transaction_reaches_no_name_that_its_caller_cannot_write() {
+    simulate(|[service, writer]| async move {
+        let network = &service.network;
+        let store = <Store>::new(network, "shop");
+        let guarded = store.map::<u8, u8>("guarded");
+        service.serve(Api::new(network).with("guarded", guarded.clone()));
+        let api = service.api().with("open", store.counter("open"));
+        let api = api.with("view", <Store>::reader(network, "shop").map::<u8, u8>("guarded"));
+        service.serve(api.with("seen", <Store>::reader(network, "shop").lock("lock")));
+        let _unexposed = store.map::<u8, u8>("unexposed");
+        for name in ["guarded", "view", "unexposed"] {
+            let steps = format!(
+                r#"open txn {{"then":[{{"name":"{name}","op":"put","key":1,"value":1}}]}} => Invalid then[0].name
+                open txn {{"if":[{{"name":"{name}","key":1,"exists":true}}],"then":[]}} => Invalid if[0].name"#
+            );
+            script(&writer.client(), &steps).await;
+        }
+        script(&writer.client(), "seen lock => NotPermitted").await;
+        assert!(guarded.is_empty());
     });
 }
 

@@ -1,0 +1,104 @@
+//! `mosaik lock`: what its command gets, and when it is stopped.
+
+#![cfg(target_os = "linux")]
+
+use std::{env, path::Path};
+
+use mosaik_testkit::{CommandOutput, Process, blocking::eventually};
+
+use crate::{data::service::Service, host::Host};
+
+/// Prints the ids of itself, of a child in another session, and of an orphan. All ignore SIGTERM.
+const STUBBORN: &str =
+    r#"trap "" TERM; setsid sleep 600 & echo $$ $! $(sleep 600 >/dev/null & echo $!); wait"#;
+
+fn lock(host: &Host, options: &str, script: &str) -> std::process::Command {
+    let mut command = host.cli(&format!("lock till {options} -- sh -c"));
+    command.arg(script).env("PATH", env::var_os("PATH").unwrap_or_default());
+    command
+}
+
+fn run(host: &Host, options: &str, script: &str) -> CommandOutput {
+    CommandOutput::of(&mut lock(host, options, script))
+}
+
+/// Starts [`STUBBORN`] under the lock, and returns the ids of its processes.
+fn start_stubborn(host: &Host) -> (Process, String) {
+    let holder = Process::start("holder", &mut lock(host, "--ttl 4s", STUBBORN));
+    let ids = holder.next_line();
+    assert_eq!(running(&ids), 3, "{ids}");
+    (holder, ids)
+}
+
+fn running(ids: &str) -> usize {
+    ids.split(' ').filter(|id| Path::new("/proc").join(id).exists()).count()
+}
+
+#[test]
+fn the_command_gets_its_input_and_a_rising_token_and_decides_the_exit_code() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let token = || run(&host, "", "echo $MOSAIK_LOCK_TOKEN").success().parse::<u64>().unwrap();
+    assert!(token() < token());
+    let mut cat = lock(&host, "--wait 0", "cat; echo $MOSAIK_LOCK_NAME; exit 42");
+    let ran = CommandOutput::with_input(&mut cat, "input ");
+    assert_eq!((ran.code, ran.out.trim()), (42, "input till"));
+    assert_eq!(run(&host, "--wait 0", "kill -USR1 $$").code, 138);
+    host.mosaik("lock till --wait 0 -- /missing").fails(127, &["cannot run"]);
+    host.mosaik("lock stock -- /missing").fails(2, &["not a lock"]);
+    host.mosaik("lock till --ttl 10ms -- /missing").fails(2, &["ttl_ms"]);
+}
+
+#[test]
+fn others_wait_until_a_signal_has_ended_the_command_and_its_children() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let script = r#"trap "exit 9" TERM; sleep 600 & echo $!; wait"#;
+    let holder = Process::start("holder", &mut lock(&host, "--ttl 1m", script));
+    let child = holder.next_line();
+    for wait in ["0", "200ms"] {
+        run(&host, &format!("--wait {wait}"), "echo ran").fails(1, &["taken"]);
+    }
+    let has_waiters = |count| host.ok("get till").contains(&format!(r#""waiters":{count}"#));
+    let impatient = Process::start("impatient", &mut lock(&host, "--ttl 1h", "echo ran"));
+    eventually(|| has_waiters(1));
+    let next = Process::start("next", &mut lock(&host, "", &format!("test ! -e /proc/{child}")));
+    eventually(|| has_waiters(2));
+    impatient.signal("INT");
+    assert_eq!(impatient.finish().code, 130);
+    holder.signal("TERM");
+    assert_eq!((holder.finish().code, next.finish().code), (9, 0));
+}
+
+#[test]
+fn the_command_of_a_killed_or_paused_client_ends_before_the_next_one_starts() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    for signal in ["KILL", "STOP"] {
+        let (holder, ids) = start_stubborn(&host);
+        holder.signal(signal);
+        run(&host, "", &format!("for id in {ids}; do test ! -e /proc/$id || exit 7; done"))
+            .success();
+        if signal == "STOP" {
+            holder.signal("CONT");
+            holder.finish().fails(4, &["lock was lost"]);
+        }
+    }
+}
+
+#[test]
+fn the_command_is_stopped_if_the_lock_is_taken_away_or_cannot_be_renewed() {
+    let host = Host::new();
+    let mut service = Some(Service::start(&host, "a"));
+    for is_reachable in [true, false] {
+        let (holder, ids) = start_stubborn(&host);
+        if is_reachable {
+            let state: serde_json::Value = serde_json::from_str(&host.ok("get till")).unwrap();
+            host.ok(&format!(r#"request till unlock {{"token":{}}}"#, state["token"]));
+        } else {
+            drop(service.take());
+        }
+        holder.finish().fails(4, &["stopping the command"]);
+        assert_eq!(running(&ids), 0);
+    }
+}

@@ -1,0 +1,52 @@
+//! Prefixes, TTLs, `clear` and transactions.
+
+use serde_json::Value;
+
+use crate::{data::service::Service, host::Host};
+
+fn parse(text: &str) -> Value {
+    serde_json::from_str(text).expect("JSON")
+}
+
+#[test]
+fn keys_are_read_watched_and_removed_by_prefix() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let prefix = host.follow("watch notes app/ --prefix");
+    let key = host.follow("watch notes app/b");
+    for key in ["other", "app/a", "app/b"] {
+        host.ok(&format!(r#"put notes {key} "x" --ttl 1h"#));
+    }
+    assert_eq!(parse(&prefix.next_line())["changes"][0]["key"], "app/a");
+    assert_eq!(parse(&key.next_line())["changes"][0]["key"], "app/b");
+    assert_eq!(parse(&host.ok("get notes --prefix app/ --from app/b"))["key"], "app/b");
+    let ttl = parse(&host.ok("ttl notes other"));
+    assert!(ttl["remaining_ms"].as_u64().is_some_and(|ms| (1..3_600_000).contains(&ms)), "{ttl}");
+    host.mosaik(r#"touch notes other --if "y""#).fails(1, &["condition"]);
+    let version = parse(&host.ok("get notes other --with-version"))["version"].take();
+    host.ok(&format!("touch notes other --if-version {version}"));
+
+    host.mosaik("del notes '' --prefix").fails(2, &["clear"]);
+    host.mosaik("del numbers 1 --prefix").fails(2, &["string"]);
+    assert_eq!(parse(&host.ok("del notes app/ --prefix"))["count"], 2);
+    assert_eq!(parse(&host.ok("get notes"))["key"], "other");
+    host.ok("clear notes");
+    assert_eq!(host.ok("get notes"), "");
+}
+
+#[test]
+fn a_transaction_confirms_a_job_with_its_effects() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    host.ok(r#"push mails {"to":"ada"}"#);
+    let receipt = parse(&host.ok("request mails take"))["job"]["receipt"].take();
+    let transaction = format!(
+        r#"{{"if": [{{"name":"notes", "key":"ada", "exists":false}}],
+        "then": [{{"name":"visits", "op":"add"}}, {{"name":"mails", "op":"confirm", "receipt":{receipt}}}]}}"#
+    );
+    host.piped("txn", transaction.replace("add", "sub")).fails(2, &["then[0].op"]);
+    host.mosaik(r#"txn {"then":[{"op":"add"}]}"#).fails(2, &["name"]);
+    host.piped("txn", transaction.clone()).success();
+    host.piped("txn", transaction).fails(1, &[]);
+    assert_eq!(host.ok("get visits"), "1");
+}
