@@ -13,11 +13,12 @@ use serde_json::value::RawValue;
 use crate::{
     convert::decode,
     error::{Error, ErrorKind, Result},
-    wire::WAIT_MS_MAX,
 };
 
 /// More fields than any operation has. Further ones are not kept, because one of these is refused.
 const FIELDS: usize = 16;
+/// The longest `wait_ms` of a `take` or a `lock`.
+const WAIT_MS_MAX: u64 = 300_000;
 /// The longest duration, a century. A longer one is shortened, so that no deadline overflows.
 const MILLIS_MAX: u64 = 100 * 365 * 24 * 3_600 * 1_000;
 

@@ -131,8 +131,12 @@ impl Kind {
     /// Returns the operations of a writer handle of this kind.
     pub const fn operations(self) -> &'static [Operation] {
         match self {
-            Self::Map => &[GET, LIST_FROM, KEY_WATCH, TTL, MAP_PUT, MAP_DEL, MAP_TOUCH, CLEAR, TXN],
-            Self::Set => &[GET, LIST_FROM, KEY_WATCH, TTL, SET_PUT, KEY_DEL, TOUCH, CLEAR, TXN],
+            Self::Map => &[
+                GET, LIST_FROM, KEY_WATCH, TTL, MAP_PUT, MAP_DEL, DEL_PREFIX, MAP_TOUCH, CLEAR, TXN,
+            ],
+            Self::Set => {
+                &[GET, LIST_FROM, KEY_WATCH, TTL, SET_PUT, DEL, DEL_PREFIX, TOUCH, CLEAR, TXN]
+            }
             Self::Vec => &[GET, LIST, WATCH, VEC_PUSH, VEC_PUT, DEL, VEC_POP, CLEAR, TXN],
             Self::Cell => &[VALUE_GET, WATCH, CELL_PUT, CELL_DEL, TXN],
             Self::Once => &[VALUE_GET, WATCH, VALUE_PUT],
@@ -142,10 +146,10 @@ impl Kind {
             Self::Log => &[READ, LAG, APPEND, CLEAR, TXN],
             Self::Lock => &[VALUE_GET, LOCK, RENEW, UNLOCK, TXN],
             Self::EventualMap => {
-                &[GET, LIST_FROM, EVENTUAL_KEY_WATCH, EVENTUAL_MAP_PUT, KEY_DEL, CLEAR]
+                &[GET, LIST_FROM, EVENTUAL_KEY_WATCH, EVENTUAL_MAP_PUT, DEL, DEL_PREFIX, CLEAR]
             }
             Self::EventualSet => {
-                &[GET, LIST_FROM, EVENTUAL_KEY_WATCH, EVENTUAL_SET_PUT, KEY_DEL, CLEAR]
+                &[GET, LIST_FROM, EVENTUAL_KEY_WATCH, EVENTUAL_SET_PUT, DEL, DEL_PREFIX, CLEAR]
             }
             Self::EventualVec => &[GET, LIST, EVENTUAL_WATCH, VEC_PUSH, VEC_PUT, DEL, CLEAR],
             Self::EventualCell => &[VALUE_GET, EVENTUAL_WATCH, VALUE_PUT, VALUE_DEL],
@@ -243,10 +247,8 @@ operations! {
     RANKED_PUT = Write put(key: Json, key_text: String, priority: Json, value: Json, entries: Entries, dry_run: Bool)
         "Writes one entry, or several atomically.";
     DEL = Write del(key: Json, key_text: String) "Removes a key.";
-    KEY_DEL = Write del(key: Json, key_text: String, prefix: String, limit: Unsigned)
-        "Removes a key, or the keys with a prefix.";
-    MAP_DEL = Write del(key: Json, key_text: String, if: Json, if_version: Unsigned, prefix: String, limit: Unsigned)
-        "Removes a key, or the keys with a prefix.";
+    MAP_DEL = Write del(key: Json, key_text: String, if: Json, if_version: Unsigned) "Removes a key.";
+    DEL_PREFIX = Write del_prefix(prefix: String = required, limit: Unsigned) "Removes the keys with a prefix.";
     CLEAR = Write clear() "Removes all entries.";
     MAP_TOUCH = Write touch(key: Json, key_text: String, if: Json, if_version: Unsigned) "Restarts the TTL of a key.";
     TOUCH = Write touch(key: Json, key_text: String) "Restarts the TTL of a key.";

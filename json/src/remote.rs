@@ -241,7 +241,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         struct Removed {
             count: u64,
         }
-        Ok(self.0.send::<Removed>("del", Object::of("prefix", prefix)).await?.count)
+        Ok(self.0.send::<Removed>("del_prefix", Object::of("prefix", prefix)).await?.count)
     }
 
     /// Removes all entries.

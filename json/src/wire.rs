@@ -28,8 +28,6 @@ pub(crate) const NAME_RULE: &str = "use 1 to 128 ASCII letters, digits, `_`, `-`
                                     start with a letter, a digit or `_`";
 /// The number of `Api`s that one node can serve. Each needs a function of its own for listings.
 pub(crate) const LISTINGS: usize = 16;
-/// The longest `wait_ms` of a `take`.
-pub(crate) const WAIT_MS_MAX: u64 = 300_000;
 /// The operation that returns the kind of a name, to readers and to writers.
 pub(crate) const KIND: &str = "kind";
 /// The result of a `take` that found no job.

@@ -187,7 +187,7 @@ pub(super) fn print_response(
 ) -> Fallible<()> {
     let session = &target.session;
     let lines = session.runtime.block_on(session.client.request(target.name, operation, arguments));
-    let lines = lines.map_err(|error| session.explain(&error))?;
+    let lines = lines.map_err(|error| target.explain(operation, &error))?;
     // Progress would be mixed with the lines on a terminal, also behind a pipe.
     let is_saved = print::regular_file(io::stdout()).is_some();
     print_lines(session, lines, is_saved.then(|| Progress::new("Exported")))
@@ -217,7 +217,7 @@ pub(super) fn follow(target: &Target<'_>, operation: &str, arguments: &str) -> F
             errln!("Following {}", target.name);
             print_lines(session, lines, None)
         }
-        Err(error) => Err(session.explain(&error).into()),
+        Err(error) => Err(target.explain(operation, &error).into()),
     };
     if is_stopping.load(Ordering::SeqCst) { Ok(()) } else { printed }
 }

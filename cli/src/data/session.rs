@@ -177,7 +177,21 @@ impl Target<'_> {
     pub(super) fn request(&self, operation: &str, arguments: &str) -> Result<String, Failure> {
         let Session { client, runtime, .. } = &self.session;
         let line = runtime.block_on(client.request_one(self.name, operation, arguments));
-        line.map_err(|error| self.session.explain(&error))
+        line.map_err(|error| self.explain(operation, &error))
+    }
+
+    /// Like [`Session::explain`], and notices if the node lacks what this version has for the kind.
+    pub(super) fn explain(&self, operation: &str, error: &json::Error) -> Failure {
+        let mut failure = self.session.explain(error);
+        let Some(known) = self.kind.operation(operation) else { return failure };
+        let is_refused = |name| error.message().starts_with(&format!("{name}: unexpected here"));
+        // A batch takes fewer arguments than its operation.
+        let lacks_argument =
+            operation != "put" && known.arguments.iter().any(|argument| is_refused(argument.name));
+        if lacks_argument || error.message().contains(&format!("which has no `{operation}`")) {
+            failure.message += ". The serving node runs an older version of mosaik";
+        }
+        failure
     }
 }
 

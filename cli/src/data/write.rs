@@ -218,7 +218,8 @@ impl Del {
     pub(super) fn run(&self) -> Fallible<()> {
         let target = self.nodes.find(&self.name, Stay::Brief)?;
         let arguments = self.condition.arguments().keys(self.key.as_deref(), self.prefix);
-        write(&target, target.choose(&["del"])?, &arguments.json("limit", self.limit))
+        let operation = target.choose(&[if self.prefix { "del_prefix" } else { "del" }])?;
+        write(&target, operation, &arguments.json("limit", self.limit))
     }
 }
 

@@ -27,8 +27,7 @@ const ERRORS: [(u16, Scope, &str); 12] = [
     (507, Scope::Writes, "The collection is full; nothing changed"),
 ];
 /// Arguments of which a request has exactly one, if its operation knows several.
-const ALTERNATIVES: [&[&str]; 2] =
-    [&["key", "key_text", "entries", "prefix"], &["value", "values"]];
+const ALTERNATIVES: [&[&str]; 2] = [&["key", "key_text", "entries"], &["value", "values"]];
 const LINES: &str = "One JSON object per line, and empty lines while idle. After a line with \
                      `error`, the body does not end with the last chunk. With `Accept: text/plain`, \
                      the same lines have that type.";

@@ -9,7 +9,7 @@ use mosaik_collections::{
 
 use super::{
     NO_KEY, NO_VALUE, Replica, Request, Resource, Response, Write, collection, count, rust_type,
-    selection::{Selection, is_by_prefix, remove_prefix},
+    selection::{Selection, remove_prefix},
     sequences::{list_values, new_values},
     watch, write,
 };
@@ -54,7 +54,7 @@ fn map_write<K: Key + Json, V: Value + Json>(
     if request.operation == "clear" {
         return write(move || map.clear(), done(None));
     }
-    if is_by_prefix(arguments)? {
+    if request.operation == "del_prefix" {
         let replica = Replica::Eventual(map.when().clone());
         let read = map.clone();
         let keys = move |first: K| read.try_range(first..).map(key_of);
@@ -101,7 +101,7 @@ fn set_write<K: Key + Json>(set: Set<K>, request: &Request<'_>) -> Result<Write>
     if request.operation == "clear" {
         return write(move || set.clear(), done(None));
     }
-    if is_by_prefix(arguments)? {
+    if request.operation == "del_prefix" {
         let replica = Replica::Eventual(set.when().clone());
         let read = set.clone();
         let keys = move |first: K| read.try_range(first..);

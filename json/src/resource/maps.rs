@@ -12,7 +12,7 @@ use super::{
     Line, NO_KEY, Replica, Request, Resource, Response, Write, collection,
     comparison::{self, Comparisons},
     count, matched, read_error, rust_type,
-    selection::{Selection, is_by_prefix, remove_prefix},
+    selection::{Selection, remove_prefix},
     versioned,
     watch::{self, Shape},
     write,
@@ -177,7 +177,7 @@ fn any_write<K: Key + Json, V: Value + Json>(
             }
             Ok(conditions.write(map, vec![Step::Touch(key)], matched))
         }
-        "del" if is_by_prefix(arguments)? => {
+        "del_prefix" => {
             let replica = replica(&map);
             let read = map.clone();
             let keys = move |first| read.keys_from(first);

@@ -13,7 +13,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
 };
 
-/// The keys that one `del` with a prefix removes.
+/// The keys that one `del_prefix` removes.
 const PREFIX_KEYS: usize = 100_000;
 
 /// Keys are selected by their ordered encoding, which an entry that does not decode has too.
@@ -105,15 +105,7 @@ impl Selection {
     }
 }
 
-/// Returns true if a `del` has a prefix, and false if it is for one key.
-pub(super) fn is_by_prefix(arguments: &Arguments<'_>) -> Result<bool> {
-    if arguments.has("limit") && !arguments.has("prefix") {
-        return Err(arguments.invalid("limit", "needs `prefix`"));
-    }
-    Ok(arguments.has("prefix"))
-}
-
-/// Converts a `del` with a prefix, which reads the keys and removes them in one write.
+/// Converts a `del_prefix`, which reads the keys and removes them in one write.
 pub(super) fn remove_prefix<K, I, R: 'static>(
     arguments: &Arguments<'_>,
     replica: Replica,
@@ -125,7 +117,6 @@ where
     K: Datum + Json,
     I: Iterator<Item = Result<K, ReadError>>,
 {
-    arguments.only(&["prefix", "limit"])?;
     // Usually an unset shell variable.
     if arguments.required::<String>("prefix")?.is_empty() {
         return Err(arguments.invalid("prefix", "must not be empty; `clear` removes all keys"));

@@ -9,7 +9,6 @@ const UNKNOWN: &str = "Result";
 /// Each schema with its fields, as `name:type`, or `name?:type` if it is optional. A type is one of
 /// JSON Schema, `any`, another schema, `TYPE[]` or `TYPE|null`.
 const SCHEMAS: &[(&str, &str)] = &[
-    (UNKNOWN, ""),
     ("Done", ""),
     ("Value", "value:any"),
     ("MapValue", "value:any version?:integer"),
@@ -22,6 +21,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     ("Ttl", "remaining_ms:integer|null ttl_ms?:integer ephemeral?:boolean"),
     ("Written", "version?:integer count?:integer"),
     ("EventualWritten", "count?:integer"),
+    ("Removed", "version?:integer count:integer"),
     ("Version", "version:integer"),
     ("Added", "version?:integer value?:integer"),
     ("Popped", "version:integer value:any key?:any priority?:any"),
@@ -74,6 +74,7 @@ pub(super) fn name(kind: Kind, operation: &str) -> &'static str {
         (_, "get" | "call") => "Value",
         (_, "list") => "Entry",
         (_, "watch") => "WatchLine",
+        (_, "del_prefix") => "Removed",
         (_, "ttl") => "Ttl",
         (_, "put" | "del" | "push" | "add" | "clear") if is_eventual => "EventualWritten",
         (Kind::Queue, "push" | "replace") => "Pushed",
@@ -100,7 +101,8 @@ pub(super) fn name(kind: Kind, operation: &str) -> &'static str {
 }
 
 pub(super) fn schemas() -> Map<String, Value> {
-    SCHEMAS.iter().map(|(name, fields)| ((*name).into(), object(fields))).collect()
+    let known = SCHEMAS.iter().map(|(name, fields)| ((*name).into(), object(fields)));
+    known.chain([(UNKNOWN.into(), json!({ "type": "object" }))]).collect()
 }
 
 fn object(fields: &str) -> Value {
