@@ -1,8 +1,14 @@
 //! Prefixes, TTLs, `clear` and transactions.
 
+use std::{env, path::Path, process::Command};
+
+use mosaik_testkit::CommandOutput;
 use serde_json::Value;
 
-use crate::{data::service::Service, host::Host};
+use crate::{
+    data::service::Service,
+    host::{Host, has_programs},
+};
 
 fn parse(text: &str) -> Value {
     serde_json::from_str(text).expect("JSON")
@@ -49,4 +55,25 @@ fn a_transaction_confirms_a_job_with_its_effects() {
     host.piped("txn", transaction.clone()).success();
     host.piped("txn", transaction).fails(1, &[]);
     assert_eq!(host.ok("get visits"), "1");
+}
+
+#[test]
+fn the_commands_of_the_manual_succeed() {
+    if !has_programs(&["bash", "jq"]) {
+        return;
+    }
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let guide = include_str!("../../../docs/guides/scripts.md");
+    let blocks = guide.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let script = String::from_iter(blocks).replace("config", "notes").replace("sent", "events");
+    let script = script.replace("lock deploy", "lock till") + "mosaik get notes last-mail";
+    let mosaik = host.cli("");
+    let directory = Path::new(mosaik.get_program()).parent().expect("a directory");
+    let mut bash = Command::new("bash");
+    bash.args(["-e", "-o", "pipefail", "-c", &script]).current_dir(host.0.path());
+    bash.envs(mosaik.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    bash.env("PATH", format!("{}:{}", directory.display(), env::var("PATH").unwrap()));
+    let printed = CommandOutput::of(&mut bash).success();
+    assert!(printed.contains("deploying with token") && printed.ends_with(r#""ada""#), "{printed}");
 }

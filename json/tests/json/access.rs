@@ -75,7 +75,7 @@ const MATRIX: [(&str, &str); 14] = [
     ("readers", r#"map ttl {"key":"a"}"#),
     ("readers", "lock get {}"),
     ("writers", r#"map touch {"key":"a","if":1}"#),
-    ("writers", r#"map del {"prefix":"a"}"#),
+    ("writers", r#"map del_prefix {"prefix":"a"}"#),
     ("writers", "map clear {}"),
     ("writers", r#"map txn {"then":[{"op":"del","key":"a"}]}"#),
     ("writers", "lock lock {}"),

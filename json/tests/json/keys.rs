@@ -18,13 +18,12 @@ const PREFIXES: &str = r#"
     map list {"prefix":"a/","from":"a0"} =>
     map list {"prefix":"","limit":1} => {"key":"a","value":1}
     map list {"prefix":1} => Invalid prefix
-    map del {"prefix":""} => Invalid prefix
-    map del {"prefix":"a","key":"a"} => Invalid key
-    map del {"key":"a","limit":1} => Invalid limit
-    map del {"prefix":"a","limit":100001} => Invalid limit
-    map del {"prefix":"z"} => {VERSION"count":0}
-    map del {"prefix":"a/","limit":1} => {VERSION"count":1}
-    map del {"prefix":"a/"} => {VERSION"count":2}
+    map del_prefix {"prefix":""} => Invalid prefix
+    map del_prefix {"prefix":"a","key":"a"} => Invalid key
+    map del_prefix {"prefix":"a","limit":100001} => Invalid limit
+    map del_prefix {"prefix":"z"} => {VERSION"count":0}
+    map del_prefix {"prefix":"a/","limit":1} => {VERSION"count":1}
+    map del_prefix {"prefix":"a/"} => {VERSION"count":2}
     map list => {"key":"a","value":1} {"key":"a0","value":5}
 "#;
 
@@ -68,10 +67,10 @@ fn json_20_a_prefix_needs_string_keys_and_has_a_limit() {
         tags.extend((0..=100_000).map(|number| format!("t{number}"))).await.unwrap();
         let steps = r#"
             ids list {"prefix":"1"} => Invalid prefix
-            ips del {"prefix":"10.0.0.1"} => Invalid prefix
+            ips del_prefix {"prefix":"10.0.0.1"} => Invalid prefix
             ips watch {"prefix":"10."} => Invalid prefix
-            tags del {"prefix":"t"} => TooLarge
-            tags del {"prefix":"t9999"} => {"version":_,"count":11}"#;
+            tags del_prefix {"prefix":"t"} => TooLarge
+            tags del_prefix {"prefix":"t9999"} => {"version":_,"count":11}"#;
         script(&tool.client(), steps).await;
         assert_eq!(tags.len(), 99_990);
     });

@@ -52,6 +52,7 @@ async fn keeping<T>(lease: &Lease, work: impl Future<Output = T>) -> T {
     }
 }
 
+/// LOCK-06
 #[test]
 fn json_23_clients_and_members_get_the_lock_in_order_with_rising_tokens() {
     simulate(|[service, tool]| async move {
@@ -92,6 +93,7 @@ fn json_23_clients_and_members_get_the_lock_in_order_with_rising_tokens() {
     });
 }
 
+/// LOCK-07
 #[test]
 fn json_23_the_lock_of_a_client_that_stops_renewing_is_freed_and_fenced() {
     simulate(|[service, tool]| async move {
