@@ -152,7 +152,7 @@ fn json_04_a_key_as_text_is_a_string_first() {
             numbers list {"from_text":"42"} => {"key":42,"value":1}
             numbers get {"key_text":"42 43"} => Invalid key
             pairs put {"key_text":"[\"a\", 1]","value":1} => {"version":_}
-            pairs get {"key":["a",1]} => {"value":1}
+            pairs get {"key":["a",1]} => {"value":1,"version":_}
             pairs get {"key_text":"[\"a\", 256]"} => Invalid key[1]"#;
         script(&tool.client(), steps).await;
     });

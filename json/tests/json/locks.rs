@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{
     FutureExt,
-    future::{Either, join, select},
+    future::{Either, join, select, try_join_all},
 };
 use mosaik::{
     CollectionConfig,
@@ -132,6 +132,20 @@ fn json_23_the_lock_of_a_client_that_stops_renewing_is_freed_and_fenced() {
         let state = parse(&client.request_one("lock", "get", "").await.unwrap());
         assert_eq!(state["value"]["token"], taken["token"]);
         assert!(taken["remaining_ms"].as_u64() > Some(9_000), "{taken}");
+    });
+}
+
+#[test]
+fn a_lock_with_a_thousand_waiters_refuses_further_clients_at_once() {
+    simulate(|[service, tool]| async move {
+        let own = <Store>::new(&service.network, "shop").lock("lock");
+        service.serve(service.api().with("lock", own.clone()));
+        let _guard = own.lock().await.unwrap();
+        let claims = own.client_claims().unwrap();
+        let waiters = (0..1_000).map(|_| claims.submit(tool.host.peer_id(), 3_600 * SECOND));
+        try_join_all(waiters).await.unwrap();
+        let error = tool.client().lock("lock").acquire().await.unwrap_err();
+        assert_eq!((error.kind(), own.waiters()), (ErrorKind::Full, 1_000));
     });
 }
 
