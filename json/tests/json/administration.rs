@@ -20,7 +20,7 @@ use mosaik::{
     tickets::{Hs256, Jwt, JwtTicketBuilder, Revocation, Revocations},
 };
 use mosaik_sim::{
-    Cluster, HostId, Role,
+    Action, CheckError, Cluster, HostId, Role, Workload,
     level2::{Host, World},
 };
 
@@ -276,4 +276,48 @@ fn adm_05_a_member_is_removed_only_by_the_plan_that_was_confirmed() {
     assert!(terminal.take_lines().ends_with(": removed"));
     let groups = run(&mut cluster, remote.groups(None)).unwrap();
     assert!(groups.iter().all(|group| group.voters().count() == 2), "{groups:?}");
+}
+
+/// Every host adds keys to one map.
+struct Orders;
+
+impl Orders {
+    fn open(node: &mosaik_sim::Node) -> Map<u64, ()> {
+        Map::<u64, ()>::writer_with_config(node.network(), "orders", node.config())
+    }
+}
+
+impl Workload for Orders {
+    async fn run(&self, node: mosaik_sim::Node) {
+        let orders = Self::open(&node);
+        loop {
+            node.next_operation(4 * SECOND).await;
+            let write = node.begin_write();
+            let result = orders.insert(write.id(), ()).await;
+            write.finish(&result);
+        }
+    }
+
+    async fn check(&self, node: mosaik_sim::Node) -> Result<(), CheckError> {
+        let orders = Self::open(&node);
+        let read = node.begin_read();
+        orders.sync().await?;
+        read.check_content(orders.keys());
+        Ok(())
+    }
+}
+
+#[test]
+fn the_runbook_works_with_remote_commands() {
+    let builder = Cluster::builder(1).with_clients(1).with_administrators().with_workload(Orders);
+    let mut cluster = builder.start_nodes().unwrap();
+    for action in [Action::Deploy, Action::Replace, Action::Backup] {
+        // The operator decides for each action whether it is remote.
+        while !cluster.report().pairs.contains(&(action, "--remote".into())) {
+            cluster.apply(action).unwrap();
+        }
+    }
+    cluster.apply(Action::Restore).unwrap();
+    cluster.verify().unwrap();
+    assert!(cluster.report().acknowledged > 0);
 }

@@ -70,7 +70,8 @@ impl ClusterBuilder {
     }
 
     /// Lets the operator run some commands remotely, from a client.
-    pub(crate) const fn with_administrators(mut self) -> Self {
+    #[doc(hidden)]
+    pub const fn with_administrators(mut self) -> Self {
         self.has_administrators = true;
         self
     }

@@ -33,6 +33,7 @@ pub(super) fn choose_administrator(operator: &mut Operator<'_>, action: Action) 
     let clients = operator.deployment.members.clients.clone();
     operator.administrator = operator.choose(&clients);
     operator.deployment.record(Event::Note("the commands run with --remote".into()));
+    operator.deployment.journal.pair_with_action("--remote".into());
     intrude(operator)
 }
 
