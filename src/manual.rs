@@ -29,6 +29,7 @@ guide!(groups, "groups.md");
 guide!(testing, "testing.md");
 guide!(changing_types, "changing-types.md");
 guide!(json_access, "json-access.md", "json");
+guide!(scripts, "scripts.md", "json");
 guide!(http, "http.md");
 guide!(tickets, "tickets.md");
 guide!(zones, "zones.md");

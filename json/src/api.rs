@@ -84,7 +84,7 @@ impl Api {
         }
     }
 
-    /// Sets who may read: `get`, `list`, `watch`, `stats`, `dead_letters`, `jobs`, `read`, `lag` and `tail`.
+    /// Sets who may read: `get`, `list`, `watch`, `ttl`, `stats`, `dead_letters`, `jobs`, `read`, `lag` and `tail`.
     pub fn readers(mut self, audience: Audience) -> Self {
         self.readers = audience;
         self
