@@ -123,7 +123,8 @@ impl Router {
                 Err(Setback::Final(error)) => return Err(error),
                 Err(Setback::Retry(error, node)) => {
                     *last = Some(error);
-                    if let Some(node) = node.filter(|node| !tried.contains(node)) {
+                    // A node that was lost is not known, and counts as one.
+                    if !tried.contains(&node) {
                         tried.push(node);
                         continue;
                     }
