@@ -10,4 +10,5 @@ mod importing;
 mod locking;
 mod scripting;
 mod service;
+mod serving;
 mod support;

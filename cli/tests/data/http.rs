@@ -5,5 +5,6 @@ mod limits;
 mod other_clients;
 mod proxies;
 mod requests;
+mod serving;
 mod starting;
 mod streams;

@@ -46,8 +46,12 @@ pub(super) enum Next {
 impl Server {
     /// Starts a server on a free port, with the token file `http.token`.
     pub(super) fn start(host: &Host, options: &str) -> Self {
-        let running = host.spawn(&format!("http -n shop -l 0 --token-file http.token {options}"));
-        let addr = address(&running.next_line());
+        Self::of(host, host.spawn(&format!("http -n shop -l 0 --token-file http.token {options}")))
+    }
+
+    /// Waits until a process with the token file `http.token` listens.
+    pub(super) fn of(host: &Host, running: Process) -> Self {
+        let addr = address(&running.wait_for_line("Listening on"));
         let token = fs::read(host.0.join("http.token")).expect("a token file");
         Self { running, addr, token: String::from_utf8_lossy(&token).into() }
     }

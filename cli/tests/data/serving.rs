@@ -1,0 +1,107 @@
+//! `mosaik serve`, `create` and `drop` on one host.
+
+use mosaik::{CollectionConfig, Network, collections::Store, json::Document};
+use mosaik_testkit::{Process, blocking::eventually, soon};
+
+use crate::host::{Host, next_json};
+
+const EXACT: &str = r#"{"z":123456789012345678901234567890123456789012,"a":[1.10,1e400,-0]}"#;
+
+/// Starts a member, and returns it with its addresses.
+fn serve(host: &Host, arguments: &str) -> (Process, Vec<String>) {
+    let member = host.spawn(&format!("serve --json {arguments}"));
+    let started = next_json(&member, |event| event["event"] == "started");
+    (member, serde_json::from_value(started["bootstrap"].clone()).expect("addresses"))
+}
+
+fn stop(mut member: Process) {
+    member.signal("TERM");
+    assert!(member.exited().success());
+}
+
+#[test]
+fn a_member_without_options_works_on_loopback_and_keeps_its_data() {
+    let host = Host::new();
+    let (member, addresses) = serve(&host, "data");
+    assert!(matches!(&addresses[..], [only] if only.contains("@127.0.0.1:")), "{addresses:?}");
+    assert_eq!(host.ok("create map stock"), r#"{"created":true}"#);
+    assert_eq!(host.ok("create map stock"), r#"{"created":false}"#);
+    host.mosaik("create queue stock").fails(1, &["`stock` is a map already"]);
+    host.mosaik("create map a/b").fails(2, &["ASCII letters"]);
+    host.ok(&format!("put stock pears '{EXACT}'"));
+    assert_eq!(host.ok(&format!("get stock pears -b {}", addresses[0])), EXACT);
+    host.ok("backup data data.backup");
+    host.ok("drop stock");
+    host.mosaik("get stock pears").fails(3, &["`stock` is not served"]);
+    host.mosaik("drop stock").fails(1, &["no name `stock`"]);
+    host.ok("create log events");
+    host.ok("push events 7");
+    stop(member);
+
+    let (member, _) = serve(&host, "data");
+    assert!(host.ok("get events").contains(r#""value":7"#));
+    stop(member);
+    host.ok("restore data.backup restored --yes");
+    let (member, _) = serve(&host, "restored");
+    assert_eq!(host.ok("get stock pears"), EXACT);
+
+    host.ok("delete restored --group data --yes");
+    eventually(|| host.mosaik("create queue stock").code == 0);
+    stop(member);
+}
+
+#[test]
+fn the_creators_are_the_writers_unless_they_are_named() {
+    let host = Host::new();
+    let [writer, creator] = ["writer", "creator"].map(|name| {
+        host.ok(&format!("key generate {name}.key"));
+        host.ok(&format!("key id {name}.key"))
+    });
+    let (member, _) = serve(&host, &format!("data --writers {writer}"));
+    host.mosaik("create map stock").fails(2, &["not permitted"]);
+    host.ok("create map stock --key writer.key");
+    stop(member);
+    let (_member, _) = serve(&host, &format!("data --writers {writer} --creators {creator}"));
+    host.ok("put stock pears 1 --key writer.key");
+    host.mosaik("drop stock --key writer.key").fails(2, &["creators"]);
+    host.ok("drop stock --key creator.key");
+    host.mosaik("serve other --creators claim:role=ops").fails(2, &["--require-ticket"]);
+    host.mosaik("serve other --creators everybody").fails(2, &["anybody, nobody"]);
+}
+
+#[test]
+fn a_claim_names_the_creators_among_the_holders_of_tickets() {
+    let host = Host::new();
+    host.ok("ticket keygen issuer.key");
+    for name in ["member", "ops", "app"] {
+        host.ok(&format!("key generate {name}.key"));
+        let id = host.ok(&format!("key id {name}.key"));
+        let issue = format!(
+            "ticket issue --key issuer.key --peer {id} --claim role={name} --expires-in 1h"
+        );
+        host.0.write(&format!("{name}.jwt"), host.ok(&issue));
+    }
+    let tickets = "--key member.key --ticket member.jwt --require-ticket issuer.key";
+    let (_member, _) = serve(&host, &format!("data {tickets} --creators claim:role=ops"));
+    let [ops, app] = ["ops", "app"].map(|name| format!("--key {name}.key --ticket {name}.jwt"));
+    host.mosaik(&format!("create map stock {app}")).fails(2, &["creators"]);
+    host.ok(&format!("create map stock {ops}"));
+    host.ok(&format!("put stock pears 1 {app}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rust_service_opens_the_data_as_the_guide_shows() {
+    let host = Host::new();
+    let (_member, addresses) = serve(&host, "data");
+    host.ok("create map stock");
+    host.ok(&format!("put stock pears '{EXACT}'"));
+
+    let builder = host.builder("service").with_network_id("mosaik");
+    let network: Network = builder.with_bootstrap(addresses[0].as_str()).build().await.unwrap();
+    let config = CollectionConfig::default().non_voting();
+    let stock =
+        <Store>::writer_with_config(&network, "data", config).map::<String, Document>("stock");
+    soon(stock.insert("plums".into(), Document::new(&[60, 8]).unwrap())).await.unwrap();
+    assert_eq!(stock.get("pears").unwrap().as_str(), EXACT);
+    assert_eq!(host.ok("get stock plums"), "[60,8]");
+}
