@@ -20,7 +20,7 @@ use mosaik_driver::functions::handler::BuilderError;
 use super::publisher::{Published, Publisher, Served};
 use crate::{
     clock::before,
-    error::{Error, Result},
+    error::{Error, ErrorKind, Result},
     resource::{
         Resource,
         names::{Entries, Entry, Names, Opened},
@@ -79,7 +79,10 @@ impl Keeper {
             let changed = self.names.changed();
             let is_online = store.is_online();
             let entries = self.names.entries().unwrap_or_else(|error| {
-                tracing::error!(%error, "no created name is served");
+                // The store itself reports why it is unavailable.
+                if error.kind() != ErrorKind::Unavailable {
+                    tracing::error!(%error, "no created name is served");
+                }
                 Entries::new()
             });
             self.kept.retain(|name, kept| entries.get(name) == Some(&kept.entry) && kept.is_open());
