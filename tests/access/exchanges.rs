@@ -23,6 +23,7 @@ use mosaik_sim::level2::Host;
 
 use super::{
     administrator::Administrator,
+    creation,
     nodes::{Node, Rule, key},
 };
 use crate::common::counter::{fast_elections, machine};
@@ -55,6 +56,8 @@ pub(super) enum Exchange {
     Relaying,
     /// `groups`, `members`, `backup` and `remove-member`, in turn.
     Administration,
+    /// `create` and `drop`, in turn.
+    Creation,
 }
 
 /// What the programs of one exchange observe.
@@ -129,6 +132,7 @@ impl Part {
                 Exchange::EventualCollection => self.share_set(0).await,
                 Exchange::Inspection => {}
                 Exchange::Administration => self.serve_administration().await,
+                Exchange::Creation => creation::serve(&self.network, self.rule).await,
                 _ => self.serve(exchange).await,
             }
         });
@@ -144,6 +148,7 @@ impl Part {
                 Exchange::EventualCollection => self.share_set(1).await,
                 Exchange::Inspection => self.inspect().await,
                 Exchange::Administration => self.administer().await,
+                Exchange::Creation => self.create_and_drop().await,
                 _ => self.call(exchange).await,
             }
         });
@@ -281,6 +286,18 @@ impl Part {
                     self.probe.error.lock().expect("no panic").get_or_insert(why);
                 }
                 Err(_) => {}
+            }
+            self.host.sleep(TICK).await;
+        }
+    }
+
+    async fn create_and_drop(&self) {
+        let client = creation::client(&self.network, &self.rule, CALL_TIMEOUT / 3);
+        loop {
+            match creation::create_and_drop(&client).await {
+                Ok(()) => self.probe.count(),
+                // A request that was in flight does not learn the cause, but the next one does.
+                Err(error) => *self.probe.error.lock().expect("no panic") = Some(error.to_string()),
             }
             self.host.sleep(TICK).await;
         }

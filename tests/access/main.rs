@@ -2,6 +2,7 @@
 
 mod administrator;
 mod calls;
+mod creation;
 mod exchanges;
 mod json_clients;
 mod nodes;

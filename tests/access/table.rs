@@ -24,7 +24,7 @@ const BOUND: Duration = Duration::from_secs(2);
 /// Short enough to see a refusal before a retry replaces it.
 const POLL: Duration = Duration::from_millis(40);
 
-const EXCHANGES: [Exchange; 15] = [
+const EXCHANGES: [Exchange; 16] = [
     Exchange::Stream,
     Exchange::JobQueue,
     Exchange::UnaryCall,
@@ -40,6 +40,7 @@ const EXCHANGES: [Exchange; 15] = [
     Exchange::Inspection,
     Exchange::Relaying,
     Exchange::Administration,
+    Exchange::Creation,
 ];
 
 /// Each way to lose access, and the words with which the other side is told.
@@ -86,6 +87,8 @@ impl Cell {
             (E::Administration, L::Zone | L::Tag | L::AllowList, _) => {
                 "administrators are named by key or by ticket"
             }
+            (E::Creation, _, Enforcer::User) => "a `Client` requires nothing of a node",
+            (E::Creation, L::Tag | L::AllowList, _) => "an `Audience` takes no predicate",
             (E::Inspection, L::Zone, _) => "inspection is in no zone",
             (E::Inspection, L::Tag | L::AllowList, Enforcer::Provider) => {
                 "`Inspection` takes a fixed list of peers, and no predicate"
@@ -102,7 +105,7 @@ impl Cell {
             (E::CachedResponse | E::Inspection, _, Enforcer::User) => {
                 "the user stops calling, so the provider has no call to end"
             }
-            (E::QueuedCall, Loss::Zone, Enforcer::Provider) => {
+            (E::QueuedCall | E::Creation, Loss::Zone, Enforcer::Provider) => {
                 "TKT-10: a call that has not started is told that the function does not exist"
             }
             _ => return None,
@@ -115,7 +118,7 @@ impl Cell {
         self.enforcer == Enforcer::Provider
             && (matches!(self.exchange, E::UnaryCall | E::StreamingCall | E::Upload)
                 || matches!(self.exchange, E::QueuedCall | E::KeyedCall | E::CachedResponse)
-                || matches!(self.exchange, E::Inspection | E::Administration))
+                || matches!(self.exchange, E::Inspection | E::Administration | E::Creation))
     }
 
     /// Returns the requirements of the whole node and of the exchange, for one side.
@@ -294,7 +297,10 @@ impl Run {
         }
         // These may be between two attempts, and then wait for a handler.
         let waits = matches!(exchange, Exchange::QueuedCall | Exchange::CachedResponse)
-            || matches!(exchange, Exchange::Inspection | Exchange::Administration);
+            || matches!(
+                exchange,
+                Exchange::Inspection | Exchange::Administration | Exchange::Creation
+            );
         if told || waits && self.is_told_within(CALL_TIMEOUT, cause) {
             return Ok(());
         }

@@ -10,6 +10,7 @@ mod clients;
 mod collections;
 mod functions;
 mod keys;
+mod names;
 mod queues;
 mod row;
 mod site;
@@ -44,6 +45,7 @@ const ROWS: &[Row] = &[
     Row::new("emptied parts", collections::emptied_parts).warm_up(450).history(2 * RESULTS),
     // Up to `TOMBSTONES`, in the store and on each node.
     Row::new("deleted parts", collections::deleted_parts).warm_up(70).history(2 * RESULTS),
+    Row::new("created names", names::created).warm_up(NAMES).operations(40).history(2 * RESULTS),
     Row::new("deleted collections", collections::deleted).operations(24).history(2 * RESULTS),
     Row::new("one collection, reopened", collections::reopened).operations(24),
     Row::new("singletons", collections::singletons).operations(24).settle(15),
