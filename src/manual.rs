@@ -19,6 +19,7 @@ macro_rules! guide {
 }
 
 guide!(tutorial, "tutorial.md", "json", "prometheus");
+guide!(cluster_without_rust, "cluster-without-rust.md", "json");
 guide!(streams, "streams.md");
 guide!(job_queues, "job-queues.md");
 guide!(event_logs, "event-logs.md");

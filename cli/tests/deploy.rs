@@ -1,4 +1,4 @@
-//! Runs the tutorial and the files `deploy/kv.*` on hosts made of Linux namespaces.
+//! Runs the guides and the files in `deploy/` on hosts made of Linux namespaces.
 
 #![cfg(target_os = "linux")]
 
@@ -6,6 +6,8 @@ mod console;
 mod host;
 mod kubernetes;
 mod manifest;
+mod ready_made;
 mod stateful_set;
 mod systemd;
 mod tutorial;
+mod without_rust;

@@ -11,10 +11,10 @@ use crate::deploy::{
 };
 
 const TUTORIAL: &str = include_str!("../../../docs/guides/tutorial.md");
-const HOSTS: [&str; 3] = ["a", "b", "c"];
+pub(crate) const HOSTS: [&str; 3] = ["a", "b", "c"];
 
 /// Starts a host whose working directory is `home`.
-fn start(lan: &Hosts, index: u8, home: &TempDir) -> Host {
+pub(crate) fn start(lan: &Hosts, index: u8, home: &TempDir) -> Host {
     set_access(home, 1000, 1000, 0o700);
     let names = (0..).zip(HOSTS).map(|(index, name)| format!("{} {name}\n", lan.addr(index)));
     // Between hosts, the seeds have to be enough.
@@ -31,12 +31,12 @@ fn start(lan: &Hosts, index: u8, home: &TempDir) -> Host {
     Host::start(lan, index, spec)
 }
 
-fn open_shell(host: &Host) -> Process {
+pub(crate) fn open_shell(host: &Host) -> Process {
     Process::start("a shell", &mut host.command("exec bash 2>&1"))
 }
 
 /// Runs a command in a shell. It has to succeed, unless the tutorial shows an error.
-fn enter(shell: &mut Process, step: &Step<'_>) {
+pub(crate) fn enter(shell: &mut Process, step: &Step<'_>) {
     let before = shell.lines().len();
     shell.say(step.command);
     shell.say(r"printf '\nexit code %s\n' $?");
