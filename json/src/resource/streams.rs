@@ -45,13 +45,7 @@ const CALL_TIMEOUT_MAX: Duration = Duration::from_millis(u32::MAX as u64);
 
 impl<D: Datum + Json> From<Producer<D>> for Resource {
     fn from(producer: Producer<D>) -> Self {
-        let mut resource = Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None);
-        resource.unnamed_stream =
-            Some(*producer.stream_id()).filter(|id| *id == D::derived_stream_id());
-        resource.writes(move |request| {
-            let items = request.arguments.values()?;
-            Ok(publish(producer.clone(), items, request.context.clock.clone()).boxed())
-        })
+        Self::producer(producer, None)
     }
 }
 
@@ -74,6 +68,20 @@ impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Caller<Req, Res
 }
 
 impl Resource {
+    /// With `patience`, a `pub` succeeds after that time even if a consumer has not confirmed it.
+    pub(super) fn producer<D: Datum + Json>(
+        producer: Producer<D>,
+        patience: Option<Duration>,
+    ) -> Self {
+        let mut resource = Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None);
+        resource.unnamed_stream =
+            Some(*producer.stream_id()).filter(|id| *id == D::derived_stream_id());
+        resource.writes(move |request| {
+            let items = request.arguments.values()?;
+            Ok(publish(producer.clone(), items, request.context.clock.clone(), patience).boxed())
+        })
+    }
+
     pub(crate) fn tail<D: Datum + Json>(
         consumer: impl Fn() -> Consumer<D> + Send + Sync + 'static,
     ) -> Self {
@@ -105,7 +113,12 @@ impl Resource {
     }
 }
 
-async fn publish<D: Datum>(producer: Producer<D>, items: Vec<D>, clock: Clock) -> Result<String> {
+async fn publish<D: Datum>(
+    producer: Producer<D>,
+    items: Vec<D>,
+    clock: Clock,
+    patience: Option<Duration>,
+) -> Result<String> {
     let none = || Error::unavailable("the stream has no consumer; nothing was sent");
     if !producer.is_online() {
         before(clock.sleep(SECOND), producer.when().online()).await.ok_or_else(none)?;
@@ -121,7 +134,11 @@ async fn publish<D: Datum>(producer: Producer<D>, items: Vec<D>, clock: Clock) -
         return Err(Error::new(kind, format_args!("{error}; {sent} earlier items were sent")));
     }
     let stopped = "the serving node stopped before the consumers confirmed the items";
-    producer.flush().await.map_err(|_| Error::new(ErrorKind::UnknownOutcome, stopped))?;
+    let flushed = match patience {
+        Some(time) => before(clock.sleep(time), producer.flush()).await.unwrap_or(Ok(())),
+        None => producer.flush().await,
+    };
+    flushed.map_err(|_| Error::new(ErrorKind::UnknownOutcome, stopped))?;
     Object::default().finish()
 }
 

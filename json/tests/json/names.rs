@@ -73,7 +73,6 @@ fn json_30_a_created_name_works_through_every_member_at_once() {
             assert_eq!(client.kind("lock").await.unwrap(), Kind::Lock);
         }
         let mut tail = through(&client, &members[0]).request("topic", "tail", "").await.unwrap();
-        client.host.sleep(SECOND).await;
         script(&through(&client, &members[1]), r#"topic pub {"value":1e400} => {}"#).await;
         assert_eq!(next(&mut tail, 1).await, r#"{"value":1e400}"#);
     });
@@ -211,6 +210,26 @@ fn json_30_names_come_and_go_while_a_member_is_down() {
             run(&mut cluster, client.drop_name("name")).unwrap();
         }
     }
+}
+
+#[test]
+fn json_30_a_lost_member_with_a_subscriber_does_not_stall_a_topic() {
+    let mut cluster = Cluster::with_world(World::new(1));
+    let [a, b, c, client] = start(&mut cluster);
+    let members = [a, b, c];
+    let publisher = through(&client, &members[0]);
+    let _tail = run(&mut cluster, async {
+        serve_all(&members).await;
+        publisher.create(Kind::Stream, "topic").await.unwrap();
+        let mut tail = through(&client, &members[2]).request("topic", "tail", "").await.unwrap();
+        script(&publisher, r#"topic pub {"value":1} => {}"#).await;
+        assert_eq!(next(&mut tail, 1).await, r#"{"value":1}"#);
+        tail
+    });
+    cluster.crash(members[2].host.id());
+    let begun = client.now();
+    run(&mut cluster, script(&publisher, r#"topic pub {"value":2} => {}"#));
+    assert!(client.now() - begun < SECOND, "{:?}", client.now() - begun);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The collection or stream behind each kind of created name.
 
+use std::time::Duration;
+
 use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{DeleteError, When};
 use mosaik_driver::streams::{
@@ -14,6 +16,10 @@ use crate::{
     operations::Kind,
     resource::Resource,
 };
+
+/// How long a `pub` waits for the members with subscribers. One that has crashed would stall every
+/// publisher until its connection times out, and its subscribers are told of a gap anyway.
+const PUB_TIME: Duration = Duration::from_millis(300);
 
 /// The handles of a name.
 pub(crate) struct Opened {
@@ -93,7 +99,10 @@ impl Names {
             let builder = streams.consumer::<Document>().with_stream_id(id.as_str());
             zone.iter().fold(builder.with_own(true), consumer::Builder::in_zone).build()
         });
-        Opened { resources: vec![producer.into(), tail], collection: None }
+        Opened {
+            resources: vec![Resource::producer(producer, Some(PUB_TIME)), tail],
+            collection: None,
+        }
     }
 }
 
