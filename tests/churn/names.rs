@@ -4,7 +4,6 @@ use mosaik::collections::Store;
 use mosaik_json::{Api, Audience, Client, Kind};
 
 use super::{row::Operation, site::Site};
-use crate::common::simulated_nodes::Nodes as _;
 
 const KINDS: [Kind; 5] = [Kind::Map, Kind::Queue, Kind::Log, Kind::Lock, Kind::Stream];
 
