@@ -65,6 +65,7 @@ async fn streams_yield() {
     assert_yields("flush", async || producer.flush().await).await;
     assert_yields("recv", async || consumer.recv().await).await;
     assert_yields("send", async || producer.send(0).await).await;
+    assert_yields("clones", async || producer.clone().send(0).await).await;
     assert_yields("the sink", async || producer.feed(0).await).await;
     assert_yields("online", async || producer.when().online().await).await;
     assert_yields("subscribed", async || consumer.when().subscribed().await).await;

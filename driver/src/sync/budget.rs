@@ -38,6 +38,7 @@ pub struct Budget {
     /// The polls that are left before the next check, and their number after the last one.
     unchecked: AtomicU32,
     interval: AtomicU32,
+    /// Zero before the first check.
     checked_at: AtomicU64,
     /// The monitor's count of yields at the last check.
     yields: AtomicU64,
@@ -58,7 +59,7 @@ impl Budget {
             unchecked: AtomicU32::new(0),
             interval: AtomicU32::new(0),
             checked_at: AtomicU64::new(0),
-            yields: AtomicU64::new(0),
+            yields: AtomicU64::new(monitor.yields.0.load(Relaxed)),
             round: AtomicU64::new(NO_ROUND),
             began_at: AtomicU64::new(0),
             checks: AtomicU32::new(0),
@@ -147,12 +148,16 @@ impl Budget {
             return false;
         }
         let now = self.monitor.now();
+        let is_new = self.checked_at.load(Relaxed) == 0;
         self.plan_next_check(now);
         if replace(&self.round, round) != round {
-            self.began_at.store(now, Relaxed);
+            let spent = if is_new { self.monitor.first_uses.count(round, now) } else { None };
+            self.began_at.store(spent.unwrap_or(now), Relaxed);
             self.checks.store(0, Relaxed);
             self.owed.store(0, Relaxed);
-            return false;
+            if spent.is_none() {
+                return false;
+            }
         }
         if self.owed.load(Relaxed) == 0 {
             let checks = self.checks.load(Relaxed).saturating_add(1);
@@ -196,6 +201,33 @@ impl Budget {
         self.round.store(NO_ROUND, Relaxed);
         self.interval.store(0, Relaxed);
         self.unchecked.store(0, Relaxed);
+    }
+}
+
+/// The time slice that the first uses of a node's handles share. Without it, a task that takes a new
+/// handle for each item, such as a clone of a producer, would never spend a budget.
+#[derive(Default)]
+pub(super) struct FirstUses {
+    round: AtomicU64,
+    began_at: AtomicU64,
+    checks: AtomicU32,
+}
+
+impl FirstUses {
+    /// Counts a first use. If that spends the slice, returns the time at which it began.
+    fn count(&self, round: u64, now: u64) -> Option<u64> {
+        if replace(&self.round, round) != round {
+            self.began_at.store(now, Relaxed);
+            self.checks.store(0, Relaxed);
+            return None;
+        }
+        let checks = self.checks.fetch_add(1, Relaxed).saturating_add(1);
+        let began_at = self.began_at.load(Relaxed);
+        if checks < SHARED_MIN_CHECKS || now.saturating_sub(began_at) < SLICE {
+            return None;
+        }
+        self.round.store(NO_ROUND, Relaxed);
+        Some(began_at)
     }
 }
 

@@ -17,6 +17,8 @@ use event_listener::{Event, EventListener};
 use metrics::Counter;
 use mosaik_proto::time::Instant;
 
+use super::budget::FirstUses;
+
 /// The time without a round after which the node is stalled. An idle loop runs twice as often, and
 /// the other members of a group end its sessions after this long.
 pub(crate) const STALL: Duration = Duration::from_secs(3);
@@ -50,6 +52,7 @@ pub(crate) struct LoopMonitor {
     /// In nanoseconds of monotonic time.
     last_round: AtomicU64,
     pub(super) yields: YieldCount,
+    pub(super) first_uses: FirstUses,
     scheduler: Box<dyn Scheduler>,
     /// The address of the virtual table of the loop's waker, which identifies its kind of task.
     task_kind: AtomicUsize,
@@ -81,6 +84,7 @@ impl LoopMonitor {
         Self {
             last_round: AtomicU64::new(NO_ROUND),
             yields: YieldCount(AtomicU64::new(0)),
+            first_uses: FirstUses::default(),
             scheduler,
             task_kind: AtomicUsize::new(0),
             ran: Event::new(),

@@ -135,3 +135,14 @@ fn a_shared_budget_allows_a_few_uses_on_an_idle_node() {
     let shared = Budget::shared(&bench.budget.monitor);
     assert_eq!(bench.polls_before_yield(&shared, 5 * SLICE), SHARED_MIN_CHECKS as usize);
 }
+
+#[test]
+fn a_task_that_takes_a_new_handle_for_each_item_yields() {
+    let bench = Bench::new();
+    bench.time.nanos.store(SLICE, Relaxed);
+    bench.round();
+    for _ in 0..3 {
+        let passed = (0..100).take_while(|_| bench.passes(&bench.budget.for_handle(), 5 * SLICE));
+        assert_eq!(passed.count(), SHARED_MIN_CHECKS as usize);
+    }
+}
