@@ -86,6 +86,7 @@ pub(crate) struct Creation<'a, E, W> {
 
 impl<E: Fn() -> bool, W: Fn() -> WriteFuture<()>> Creation<'_, E, W> {
     pub(crate) async fn run(self) -> Result<(), OpenError> {
+        self.admin.when().budget().proceed().await;
         // Hosts start in any order, so a program must not fail for being the first.
         let is_starting = self.admin.when().first_online().is_none();
         loop {

@@ -10,7 +10,7 @@ use futures::{
     stream,
 };
 use mosaik::{
-    collections::{Log, Map, Queue, eventual},
+    collections::{Log, Map, Once, Queue, Store, eventual},
     streams::{Consumer, Producer},
     *,
 };
@@ -209,6 +209,17 @@ async fn watches_and_logs_yield() {
     let mut entries = log.read_after(None);
     assert_yields("a log", async || entries.next().await).await;
     assert_yields("an empty write", async || map.extend([]).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn waiting_for_what_exists_yields() {
+    let [node] = nodes().await;
+    let once = Once::<u64>::new(&node, "once");
+    soon(once.set(1)).await.expect("committed");
+    assert_yields("a value", async || once.await_value().await).await;
+    let store = Store::new(&node, "store");
+    soon(store.log::<u64>("log")).await.expect("created");
+    assert_yields("opening a log", async || store.log::<u64>("log").await.is_ok()).await;
 }
 
 #[tokio::test]
