@@ -100,7 +100,12 @@ fn streams_callers_and_eventual_collections_expire() {
     cluster.pass(3 * SECOND);
     assert_eq!(statuses(), [false; 3]);
     assert!(is_ready(producer.when().offline()) && !is_ready(caller.when().online()));
+    assert!(!is_ready(maps[0].when().synced()));
+    assert!(!is_ready(producer.when().subscribed()) && !is_ready(producer.when().unsubscribed()));
+    assert!(!caller.when().available().is_condition_met());
+    cluster.wait(producer.when().subscribed());
     cluster.wait(producer.when().online());
+    cluster.wait(maps[0].when().synced());
     cluster.wait_until(|| statuses() == [true; 3]);
 }
 

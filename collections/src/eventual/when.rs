@@ -61,14 +61,14 @@ impl When {
     pub fn synced(&self) -> GroupFuture<()> {
         // The first announcements are the goal, so that busy neighbors cannot postpone it forever.
         let mut goal: Vec<Neighbour> = Vec::new();
-        self.until(move |view| {
+        Box::pin(self.0.clone().until_current(move |view| {
             let neighbors = &view.status.neighbours;
             goal.retain(|it| neighbors.iter().any(|neighbor| neighbor.peer == it.peer));
             if goal.is_empty() {
                 goal.clone_from(neighbors);
             }
             view.status.joined && goal.iter().all(|it| view.content.seen().covers(&it.has))
-        })
+        }))
     }
 
     /// Resolves once this replica has seen a further write, local or remote, after this call.

@@ -135,6 +135,13 @@ impl Member {
         self.budget.until(&self.changed, |(), _| self.read(&mut ready)).await
     }
 
+    /// Like [`until`](Self::until), but does not resolve while the node is stalled.
+    pub(super) async fn until_current(&self, mut ready: impl FnMut(&View) -> bool) {
+        let is_ready =
+            |(): &(), is_stalled: bool| (!is_stalled && self.read(&mut ready)).then_some(());
+        self.budget.until(&self.changed, is_ready).await;
+    }
+
     pub(super) fn is_released(&self) -> bool {
         self.released.load(Ordering::SeqCst)
     }

@@ -131,6 +131,11 @@ impl Observer {
     pub async fn until(self, mut ready: impl FnMut(&View) -> bool) {
         self.0.until(|view| ready(view).then_some(())).await;
     }
+
+    /// Like [`until`](Self::until), but does not resolve while the node is stalled.
+    pub async fn until_current(self, ready: impl FnMut(&View) -> bool) {
+        self.0.until_current(ready).await;
+    }
 }
 
 impl Watch {

@@ -111,6 +111,8 @@ impl Peers for Watched<Status> {
 /// The future resolves at once if the condition is met when it is first polled. Polled again after
 /// that (`(&mut condition).await`), it resolves the next time the condition *becomes* met, which it
 /// notices if it was polled while the condition was not met. A clone starts afresh. Cancel safe.
+///
+/// While the node's event loop has not run for 3 s, its peers are unknown, and no condition is met.
 pub struct ChannelConditions {
     condition: Condition,
     /// The source of the current peers. It is `None` in `online_when`, where the core evaluates the
@@ -119,6 +121,8 @@ pub struct ChannelConditions {
     search: SearchTrigger,
     met: ConditionWaiter,
     budget: Option<Arc<Budget>>,
+    /// Waits for the end of a stall.
+    resumed: Option<EventListener>,
 }
 
 impl ChannelConditions {
@@ -133,7 +137,14 @@ impl ChannelConditions {
         peers: Option<Arc<dyn Peers>>,
         search: SearchTrigger,
     ) -> Self {
-        Self { condition, peers, search, met: ConditionWaiter::default(), budget: None }
+        Self {
+            condition,
+            peers,
+            search,
+            met: ConditionWaiter::default(),
+            budget: None,
+            resumed: None,
+        }
     }
 
     pub(crate) fn with_budget(self, budget: &Arc<Budget>) -> Self {
@@ -182,7 +193,7 @@ impl ChannelConditions {
         if !holds {
             self.search.start();
         }
-        holds
+        holds && !self.budget.as_ref().is_some_and(|budget| budget.monitor().is_stalled())
     }
 
     fn holds(&self) -> bool {
@@ -195,8 +206,11 @@ impl Future for ChannelConditions {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let Self { condition, peers, search, met, budget } = &mut *self;
+        let Self { condition, peers, search, met, budget, resumed } = &mut *self;
         let Some(peers) = peers else { return Poll::Pending };
+        if budget.as_ref().is_some_and(|budget| budget.monitor().poll_stalled(resumed, cx)) {
+            return Poll::Pending;
+        }
         if let Some(budget) = budget.as_ref().filter(|_| !met.is_waiting()) {
             ready!(budget.poll(cx));
         }
