@@ -2,7 +2,10 @@
 
 use std::{
     pin::pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll, Wake, Waker},
     thread::{self, Thread},
     time::{Duration, Instant},
@@ -12,6 +15,8 @@ use super::current_thread;
 
 /// The time after which a wait on a driver's own thread is reported as a likely deadlock.
 const WARN_AFTER: Duration = Duration::from_secs(2);
+/// The polls after the timeout that a future gets if it wakes itself, as a handle that yields does.
+const LATE_POLLS: u32 = 8;
 
 /// Blocks a thread until a future resolves, for code that is not async.
 ///
@@ -64,7 +69,9 @@ fn block_on<F: IntoFuture>(future: F, timeout: Duration) -> Option<F::Output> {
     );
     let started = Instant::now();
     let mut future = pin!(future.into_future());
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let unpark = Arc::new(Unpark { thread: thread::current(), is_woken: AtomicBool::new(false) });
+    let waker = Waker::from(Arc::clone(&unpark));
+    let mut late_polls = 0;
     let mut may_deadlock = current_thread::owns_driver();
     loop {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -72,7 +79,11 @@ fn block_on<F: IntoFuture>(future: F, timeout: Duration) -> Option<F::Output> {
         }
         let waited = started.elapsed();
         if waited >= timeout {
-            return None;
+            if late_polls == LATE_POLLS || !unpark.is_woken.swap(false, Relaxed) {
+                return None;
+            }
+            late_polls += 1;
+            continue;
         }
         if may_deadlock && waited >= WARN_AFTER {
             may_deadlock = false;
@@ -89,10 +100,39 @@ fn block_on<F: IntoFuture>(future: F, timeout: Duration) -> Option<F::Output> {
     }
 }
 
-struct Unpark(Thread);
+struct Unpark {
+    thread: Thread,
+    is_woken: AtomicBool,
+}
 
 impl Wake for Unpark {
     fn wake(self: Arc<Self>) {
-        self.0.unpark();
+        self.is_woken.store(true, Relaxed);
+        self.thread.unpark();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use super::*;
+
+    /// Returns a future that yields this many times.
+    fn yielding(mut times: u32) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            if times == 0 {
+                return Poll::Ready(());
+            }
+            times -= 1;
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+    }
+
+    #[test]
+    fn a_timeout_of_zero_outlasts_a_yield_but_not_a_future_that_spins() {
+        assert_eq!(yielding(2).wait_timeout(Duration::ZERO), Some(()));
+        assert_eq!(yielding(u32::MAX).wait_timeout(Duration::ZERO), None);
     }
 }
