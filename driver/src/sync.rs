@@ -6,6 +6,7 @@ pub(crate) mod broadcast;
 pub(crate) mod budget;
 pub(crate) mod buffer_pool;
 pub(crate) mod event_source;
+mod first_uses;
 pub(crate) mod framing;
 pub(crate) mod inbox;
 pub(crate) mod loop_monitor;

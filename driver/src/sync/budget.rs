@@ -151,7 +151,7 @@ impl Budget {
         let is_new = self.checked_at.load(Relaxed) == 0;
         self.plan_next_check(now);
         if replace(&self.round, round) != round {
-            let spent = if is_new { self.monitor.first_uses.count(round, now) } else { None };
+            let spent = if is_new { self.count_first_use(round, now) } else { None };
             self.began_at.store(spent.unwrap_or(now), Relaxed);
             self.checks.store(0, Relaxed);
             self.owed.store(0, Relaxed);
@@ -174,6 +174,16 @@ impl Budget {
         }
         self.unchecked.store(0, Relaxed);
         true
+    }
+
+    /// Counts a first use. If that spends the slice of new handles, returns when it began.
+    fn count_first_use(&self, round: u64, now: u64) -> Option<u64> {
+        let (earlier, began_at) = self.monitor.first_uses.count(round, now);
+        if earlier < SHARED_MIN_CHECKS || now.saturating_sub(began_at) < SLICE {
+            return None;
+        }
+        self.monitor.first_uses.end_slice();
+        Some(began_at)
     }
 
     /// Reads the clock less often while polls follow each other quickly.
@@ -201,33 +211,6 @@ impl Budget {
         self.round.store(NO_ROUND, Relaxed);
         self.interval.store(0, Relaxed);
         self.unchecked.store(0, Relaxed);
-    }
-}
-
-/// The time slice that the first uses of a node's handles share. Without it, a task that takes a new
-/// handle for each item, such as a clone of a producer, would never spend a budget.
-#[derive(Default)]
-pub(super) struct FirstUses {
-    round: AtomicU64,
-    began_at: AtomicU64,
-    checks: AtomicU32,
-}
-
-impl FirstUses {
-    /// Counts a first use. If that spends the slice, returns the time at which it began.
-    fn count(&self, round: u64, now: u64) -> Option<u64> {
-        if replace(&self.round, round) != round {
-            self.began_at.store(now, Relaxed);
-            self.checks.store(0, Relaxed);
-            return None;
-        }
-        let checks = self.checks.fetch_add(1, Relaxed).saturating_add(1);
-        let began_at = self.began_at.load(Relaxed);
-        if checks < SHARED_MIN_CHECKS || now.saturating_sub(began_at) < SLICE {
-            return None;
-        }
-        self.round.store(NO_ROUND, Relaxed);
-        Some(began_at)
     }
 }
 

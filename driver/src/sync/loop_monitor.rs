@@ -17,7 +17,7 @@ use event_listener::{Event, EventListener};
 use metrics::Counter;
 use mosaik_proto::time::Instant;
 
-use super::budget::FirstUses;
+use super::first_uses::FirstUses;
 
 /// The time without a round after which the node is stalled. An idle loop runs twice as often, and
 /// the other members of a group end its sessions after this long.
