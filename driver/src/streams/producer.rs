@@ -45,7 +45,8 @@ pub struct Producer<D: Datum> {
     state: Arc<ProducerState>,
     registry: Arc<Registry>,
     when: When,
-    budget: Budget,
+    /// Boxed, because a [`BuilderError`] holds a producer and should stay small.
+    budget: Box<Budget>,
     /// The listeners that `poll_ready` waits on: for room in the send queue, and for being online.
     parked: Option<EventListener>,
     parked_online: Option<EventListener>,
@@ -60,7 +61,7 @@ impl<D: Datum> Producer<D> {
     /// Creates a handle that [`try_add_handle`](ProducerState::try_add_handle) has already counted.
     pub(crate) fn of(state: Arc<ProducerState>, registry: Arc<Registry>) -> Self {
         let when = When::new(Arc::clone(&state.subscriptions.status), &registry.shared);
-        let budget = Budget::new(&registry.shared.monitor);
+        let budget = Box::new(Budget::new(&registry.shared.monitor));
         Self {
             state,
             registry,
