@@ -138,7 +138,7 @@ async fn kills(
 ) -> Result<()> {
     let count = |seeds: &[String]| -> Result<u64> {
         let output = get(seeds).output()?;
-        Ok(serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?)
+        serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))
     };
     for (role, victims) in [("leader", 0..1), ("follower", 1..3)] {
         let mut ours = Vec::new();

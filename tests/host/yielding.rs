@@ -90,7 +90,7 @@ async fn a_task_that_selects_among_consumers_yields() {
     let nodes = nodes().await;
     let (_first, mut a) = stream_with_backlog(&nodes, "first").await;
     let (_second, mut b) = stream_with_backlog(&nodes, "second").await;
-    assert_yields("select", async || drop(select(pin!(a.recv()), pin!(b.recv())).await)).await;
+    assert_yields("select", async || _ = select(pin!(a.recv()), pin!(b.recv())).await).await;
     let mut both = stream::select_all([a, b]);
     assert_yields("select_all", async || both.next().await).await;
 }

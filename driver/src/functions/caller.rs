@@ -229,7 +229,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     #[doc(hidden)]
     #[must_use]
     pub fn waiting_at_least(mut self, timeout: Duration) -> Self {
-        self.timeout.get_or_insert(timeout.max(TIMEOUT));
+        self.timeout.get_or_insert_with(|| timeout.max(TIMEOUT));
         self
     }
 
