@@ -179,14 +179,16 @@ impl Api {
         let tasks = Arc::new(Mutex::new(tasks));
         let clock = Clock::new(network.local());
         let table = Arc::default();
-        let directory = publisher::directory(&table);
+        let fixed = resources.iter().map(|(name, _)| name.clone()).collect();
+        let names = store.map(|store| Arc::new(Names::new(&network, store, zone.clone(), fixed)));
+        let directory = publisher::directory(&table, names.clone());
         let publisher = Publisher {
             node: network.local().id(),
             functions: network.functions().clone(),
             readers,
             writers,
             creators,
-            zone: zone.clone(),
+            zone,
             context: Context {
                 clock,
                 directory,
@@ -197,15 +199,13 @@ impl Api {
             streams: Arc::default(),
             table,
         };
-        let fixed = resources.iter().map(|(name, _)| name.clone()).collect();
         let mut served = Vec::new();
         for (name, resource) in resources {
             let resource = resource.kept_open(&publisher.context);
             served.push(publisher.publish(&name, resource).map_err(|why| not_served(&name, &why))?);
         }
         let listing = publisher.serve_listing().map_err(ServeError::TooMany)?;
-        let keeper =
-            store.map(|store| Keeper::new(Names::new(&network, store, zone, fixed), publisher));
+        let keeper = names.map(|names| Keeper::new(names, publisher));
         let mut keeper = keeper.transpose().map_err(|why| not_served(NAMES, &why))?;
         let tasks = spawned.for_each_concurrent(None, |task| task).boxed();
         Ok(async move {

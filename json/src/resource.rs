@@ -31,7 +31,7 @@ use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Versio
 use mosaik_driver::{Datum, groups::Groups};
 use mosaik_proto::{PeerId, ids::StreamId};
 
-pub(crate) use self::transaction::Directory;
+pub(crate) use self::transaction::{Directory, not_open};
 use self::{
     reopening::{Reopen, Successor},
     transaction::Participant,

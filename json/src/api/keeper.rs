@@ -48,8 +48,7 @@ struct Kept {
 
 impl Keeper {
     /// Serves the operations on names. The names themselves are served while [`run`](Self::run) runs.
-    pub(super) fn new(names: Names, publisher: Publisher) -> Result<Self, BuilderError> {
-        let names = Arc::new(names);
+    pub(super) fn new(names: Arc<Names>, publisher: Publisher) -> Result<Self, BuilderError> {
         let operations = publisher.publish(NAMES, Resource::names(Arc::clone(&names)))?;
         let asked = Arc::clone(&names);
         let exists = publisher.handler(wire::EXISTS.into()).serve(move |name: String, _| {

@@ -19,7 +19,7 @@ use crate::{
     audience::Audience,
     clock::lock,
     operations::Kind,
-    resource::{Context, Directory, Resource},
+    resource::{Context, Directory, Resource, names::Names, not_open},
     server::Server,
     wire::{self, Description, Function, LISTINGS},
 };
@@ -133,13 +133,20 @@ impl Drop for Published {
 }
 
 /// Returns the lookup by which a transaction finds the names that are served at that time.
-pub(super) fn directory(table: &Arc<Table>) -> Directory {
+pub(super) fn directory(table: &Arc<Table>, names: Option<Arc<Names>>) -> Directory {
     // Each server in the table has the result.
     let table = Arc::downgrade(table);
     Arc::new(move |name| {
         let find =
             |table: Arc<Table>| lock(&table).iter().find(|server| server.name == name).cloned();
-        let Some(server) = table.upgrade().and_then(find) else { return Ok(None) };
+        let Some(server) = table.upgrade().and_then(find) else {
+            if let Some(names) = &names
+                && names.is_listed(name)?
+            {
+                return Err(not_open(name));
+            }
+            return Ok(None);
+        };
         let successor = server.resource.successor()?;
         Ok(successor.as_deref().unwrap_or(&server.resource).participant.clone())
     })

@@ -139,7 +139,12 @@ impl Names {
     /// Returns whether a name exists, as a linearizable read.
     pub(crate) async fn exists(&self, name: &str) -> Result<bool> {
         self.replica().sync().await?;
-        Ok(name == NAMES || self.entries()?.get(name).is_some_and(|entry| !entry.is_dropping))
+        Ok(name == NAMES || self.is_listed(name)?)
+    }
+
+    /// Returns whether a name exists in the local replica. It may not be served yet.
+    pub(crate) fn is_listed(&self, name: &str) -> Result<bool> {
+        Ok(self.entries()?.get(name).is_some_and(|entry| !entry.is_dropping))
     }
 
     /// Finishes the drops of members that have crashed or lost their quorum. Never resolves.

@@ -53,6 +53,8 @@ struct Participants<'a> {
     addressed: Arc<dyn Participant>,
     others: BTreeMap<String, Arc<dyn Participant>>,
     directory: &'a Directory,
+    /// The name that was not found.
+    missing: Option<String>,
 }
 
 impl Resource {
@@ -87,17 +89,15 @@ fn convert(
         return Err(standalone());
     }
     let directory = &request.context.directory;
-    let mut participants = Participants { addressed, others: BTreeMap::new(), directory };
-    let mut terms = Vec::new();
-    for condition in conditions {
-        let condition = condition?;
-        terms.push(participants.find(&condition)?.condition(&condition)?);
-    }
-    let has_conditions = !terms.is_empty();
-    for step in steps {
-        let step = step?;
-        terms.push(participants.find(&step)?.step(&step.required::<String>("op")?, &step)?);
-    }
+    let mut participants =
+        Participants { addressed, others: BTreeMap::new(), directory, missing: None };
+    let has_conditions = conditions.len() > 0;
+    let terms = match (participants.terms(conditions, steps), participants.missing.take()) {
+        (Err(error), Some(name)) if !request.arguments.flag("dry_run")? => {
+            return Ok(confirm_missing(name, error, replica, Arc::clone(directory)).boxed());
+        }
+        (terms, _) => terms?,
+    };
     let Participants { addressed, others, .. } = participants;
     Ok(async move {
         addressed.prepare().await;
@@ -117,6 +117,24 @@ fn convert(
     .boxed())
 }
 
+/// Fails with `error` only if a current replica lacks the name too. One that is behind or cut off does
+/// not know of a name that was just created, and the client would not try another node.
+async fn confirm_missing(
+    name: String,
+    error: Error,
+    replica: Replica,
+    directory: Directory,
+) -> Result<String> {
+    replica.sync().await?;
+    Err(if directory(&name)?.is_some() { not_open(&name) } else { error })
+}
+
+pub(crate) fn not_open(name: &str) -> Error {
+    Error::unavailable(format_args!(
+        "the serving node has not opened `{name}` yet; nothing changed"
+    ))
+}
+
 fn standalone() -> Error {
     let why = "a transaction needs the collections of a `Store`, and this one is standalone; \
         nothing changed";
@@ -124,12 +142,30 @@ fn standalone() -> Error {
 }
 
 impl Participants<'_> {
+    fn terms<'a>(
+        &mut self,
+        conditions: impl Iterator<Item = Result<Arguments<'a>>>,
+        steps: impl Iterator<Item = Result<Arguments<'a>>>,
+    ) -> Result<Vec<Term>> {
+        let mut terms = Vec::new();
+        for condition in conditions {
+            let condition = condition?;
+            terms.push(self.find(&condition)?.condition(&condition)?);
+        }
+        for step in steps {
+            let step = step?;
+            terms.push(self.find(&step)?.step(&step.required::<String>("op")?, &step)?);
+        }
+        Ok(terms)
+    }
+
     /// Returns the participant that a condition or step names.
     fn find(&mut self, term: &Arguments<'_>) -> Result<Arc<dyn Participant>> {
         let Some(name) = term.optional::<String>("name")? else {
             return Ok(Arc::clone(&self.addressed));
         };
         let Some(participant) = (self.directory)(&name)? else {
+            self.missing = Some(name.clone());
             let why = format_args!(
                 "`{name}` is no map, set, vector, cell, counter, queue, log or lock that the same \
                  `Api` serves for writing"

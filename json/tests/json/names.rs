@@ -8,7 +8,7 @@ use mosaik::{
     collections::{Counter, Store},
     json::{Api, Audience, Client, Document, ErrorKind, Kind, MAX_NAMES},
 };
-use mosaik_sim::{Cluster, level2::World};
+use mosaik_sim::{Cluster, Fault, level2::World};
 use serde::{Deserialize, Serialize};
 
 use crate::support::{Node, SECOND, next, run, script, simulate, start};
@@ -230,6 +230,36 @@ fn json_30_a_lost_member_with_a_subscriber_does_not_stall_a_topic() {
     let begun = client.now();
     run(&mut cluster, script(&publisher, r#"topic pub {"value":2} => {}"#));
     assert!(client.now() - begun < SECOND, "{:?}", client.now() - begun);
+}
+
+#[test]
+fn json_24_a_name_that_the_serving_node_lacks_so_far_is_not_invalid() {
+    let mut cluster = Cluster::with_world(World::new(1));
+    let [a, b, c, client] = start(&mut cluster);
+    let members = [a, b, c];
+    let stores = run(&mut cluster, serve_all(&members));
+    let [a, b, c] = members.each_ref().map(|member| member.host.id());
+    let now = cluster.now();
+    cluster.world().schedule(now, Fault::Cut([(a, c), (c, a), (b, c), (c, b)].into()));
+    cluster.run_for(5 * SECOND).unwrap();
+    run(&mut cluster, async {
+        let [current, _, cut_off] =
+            members.each_ref().map(|member| through(&client, member).with_timeout(2 * SECOND));
+        current.create(Kind::Log, "new").await.unwrap();
+        let append = r#"first txn {"then":[{"name":"new","op":"append","value":1}]}"#;
+        script(&cut_off, &format!("{append} => Unavailable")).await;
+        script(&current, &format!(r#"{append} => {{"version":_}}"#)).await;
+
+        // A kind of a later version stays listed without being open.
+        let list = stores[0].cell::<Cbor<BTreeMap<String, Entry>>>("_names");
+        let mut entries = list.get().unwrap();
+        entries.insert("later".into(), Entry { kind: "tree".into(), stamp: 1, is_dropping: false });
+        list.write(entries).await.unwrap();
+        let steps = r#"
+            first txn {"then":[{"name":"later","op":"append","value":1}]} => Unavailable
+            first txn {"then":[{"name":"never","op":"append","value":1}]} => Invalid then[0].name"#;
+        script(&current, steps).await;
+    });
 }
 
 #[test]
