@@ -276,9 +276,7 @@ impl Lease {
             let sent = client.uptime();
             match client.write(name, request).await {
                 Ok(line) => Ok((parse::<Claimed>(&line)?.place(), sent)),
-                Err(error) if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound) => {
-                    Ok((Place::Gone, sent))
-                }
+                Err(error) if is_gone(&error) => Ok((Place::Gone, sent)),
                 Err(error) => Err(error),
             }
         };
@@ -337,6 +335,11 @@ impl fmt::Debug for Lease {
             .field("token", &self.token)
             .finish_non_exhaustive()
     }
+}
+
+/// A name that has been served is unknown only after a `drop` (JSON-32).
+fn is_gone(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound | ErrorKind::UnknownName)
 }
 
 fn unanswered(operation: &str, failure: Option<&Error>) -> Error {

@@ -263,6 +263,26 @@ fn json_24_a_name_that_the_serving_node_lacks_so_far_is_not_invalid() {
 }
 
 #[test]
+fn json_23_the_holder_and_the_waiter_of_a_dropped_lock_learn_of_it() {
+    simulate(|[member, tool]| async move {
+        serve(&member);
+        let client = tool.client();
+        client.create(Kind::Lock, "lock").await.unwrap();
+        let lock = client.lock("lock");
+        let lease = lock.acquire().await.unwrap();
+        let began = tool.now();
+        let dropping = async {
+            tool.host.sleep(SECOND).await;
+            client.drop_name("lock").await.unwrap();
+        };
+        let (lost, waited, ()) = futures::join!(lease.keep(), lock.acquire(), dropping);
+        assert_eq!(lost.kind(), ErrorKind::Conflict, "{lost}");
+        assert_eq!(waited.unwrap_err().kind(), ErrorKind::UnknownName);
+        assert!(tool.now() - began < 10 * SECOND, "{:?}", tool.now() - began);
+    });
+}
+
+#[test]
 fn json_32_without_a_quorum_no_name_is_unknown() {
     simulate(|[member, client]| async move {
         let config = CollectionConfig::default().with_founders(2);
