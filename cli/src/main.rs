@@ -134,7 +134,9 @@ fn with_environment(command: clap::Command, prefix: &str) -> clap::Command {
         let Some(long) = option.get_long() else { return option };
         let name = option.get_env().map_or_else(|| variable(long).into(), ToOwned::to_owned);
         // Service and container templates often define unused variables as empty.
-        if std::env::var_os(&name).is_some_and(|value| value.is_empty()) {
+        if std::env::var_os(&name).is_some_and(|value| value.is_empty())
+            && !serve::OPEN_BY_DEFAULT.contains(&long)
+        {
             return option.env(None);
         }
         // Values may be secrets, which help must not show.

@@ -14,6 +14,7 @@ use clap::{Arg, Args, builder::Resettable};
 use mosaik::{Network, NetworkBuilder, collections::Store, json::Api, network::RelayMode};
 
 use self::audiences::Audiences;
+pub(crate) use self::audiences::OPEN_BY_DEFAULT;
 use crate::{
     connect::DEFAULT_NETWORK,
     http::{self, Gateway},

@@ -7,6 +7,10 @@ use mosaik::{
     tickets::Jwt,
 };
 
+/// The options whose variables must not be empty: after a failed `$(cat writer.id)`, the default would
+/// admit anybody.
+pub(crate) const OPEN_BY_DEFAULT: [&str; 3] = ["readers", "writers", "creators"];
+
 #[derive(Args)]
 #[command(next_help_heading = "Audiences")]
 pub(super) struct Audiences {

@@ -1,7 +1,7 @@
 //! `mosaik serve`, `create` and `drop` on one host.
 
 use mosaik::{CollectionConfig, Network, collections::Store, json::Document};
-use mosaik_testkit::{Process, blocking::eventually, soon};
+use mosaik_testkit::{CommandOutput, Process, blocking::eventually, soon};
 
 use crate::host::{Host, next_json};
 
@@ -67,6 +67,16 @@ fn the_creators_are_the_writers_unless_they_are_named() {
     host.ok("drop stock --key creator.key");
     host.mosaik("serve other --creators claim:role=ops").fails(2, &["--require-ticket"]);
     host.mosaik("serve other --creators everybody").fails(2, &["anybody, nobody"]);
+}
+
+#[test]
+fn an_empty_variable_does_not_open_an_audience() {
+    let host = Host::new();
+    for option in ["readers", "writers", "creators"] {
+        let variable = format!("MOSAIK_SERVE_{}", option.to_uppercase());
+        let refused = CommandOutput::of(host.cli("serve data").env(variable, ""));
+        refused.fails(2, &[option, "anybody, nobody"]);
+    }
 }
 
 #[test]
