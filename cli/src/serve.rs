@@ -78,11 +78,12 @@ fn data_dir(option: Arg) -> Arg {
 }
 
 pub(crate) fn run(mut serve: Serve) -> Outcome {
-    if serve.node.reach.listen.is_empty() {
+    let has_listen = !serve.node.reach.listen.is_empty();
+    if !has_listen {
         let address = if serve.node.reach.bootstrap.is_empty() { "127.0.0.1:0" } else { "4400" };
         serve.node.reach.listen.push(node::listen(address)?);
     }
-    let configure = serve.node_settings()?;
+    let configure = serve.node_settings(has_listen)?;
     node::start_log(&serve.node)?;
     let credentials = Credentials::read(&serve.node)?;
     let audiences = serve.audiences.resolve(credentials.validator.as_ref())?;
@@ -124,8 +125,11 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
 
 impl Serve {
     /// Returns what this command adds to the settings of a node.
-    fn node_settings(&self) -> Fallible<impl FnOnce(NetworkBuilder) -> NetworkBuilder + use<'_>> {
-        let is_exposed = exposure::check(&self.node, self.gateway.http)?;
+    fn node_settings(
+        &self,
+        has_listen: bool,
+    ) -> Fallible<impl FnOnce(NetworkBuilder) -> NetworkBuilder + use<'_>> {
+        let is_exposed = exposure::check(&self.node, self.gateway.http, has_listen)?;
         let seeds = input::seeds(&self.node.reach.bootstrap).len();
         let founders = self.founders.map_or_else(|| default_founders(seeds), usize::from);
         Ok(move |builder: NetworkBuilder| {

@@ -5,11 +5,20 @@ use std::net::{IpAddr, SocketAddr};
 use crate::{input, node::Arguments};
 
 /// Returns true if other hosts may reach the member, or fails if it would admit any of them.
-pub(super) fn check(node: &Arguments, http: Option<SocketAddr>) -> Result<bool, String> {
+/// `has_listen` is false if `--listen` has its default.
+pub(super) fn check(
+    node: &Arguments,
+    http: Option<SocketAddr>,
+    has_listen: bool,
+) -> Result<bool, String> {
     let Some(option) = exposing_option(node, http) else { return Ok(false) };
     if node.access.secret.is_given() || node.access.require_ticket.is_some() {
         return Ok(true);
     }
+    let option = match option {
+        "--listen" if !has_listen => "--bootstrap without --listen 127.0.0.1:PORT",
+        option => option,
+    };
     Err(format!(
         "{option} goes beyond loopback, which needs a secret or tickets. Run `mosaik secret \
          generate FILE`, and pass --secret-file FILE to all members and clients; or pass \

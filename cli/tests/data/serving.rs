@@ -80,6 +80,11 @@ fn an_empty_variable_does_not_open_an_audience() {
 }
 
 #[test]
+fn the_refusal_of_the_default_address_names_the_option_that_caused_it() {
+    Host::new().mosaik("serve data -b 127.0.0.1:1").fails(2, &["--bootstrap without --listen"]);
+}
+
+#[test]
 fn a_claim_names_the_creators_among_the_holders_of_tickets() {
     let host = Host::new();
     host.ok("ticket keygen issuer.key");
