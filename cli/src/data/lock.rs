@@ -12,18 +12,22 @@ use std::{ffi::OsString, pin::pin, process::ExitCode, time::Duration};
 use clap::Args;
 use mosaik::json::{Kind, remote::Lease};
 use rustix::process::Signal;
+use tokio::sync::oneshot;
 
 pub(crate) use self::supervisor::Supervisor;
 use self::{
     signals::Signals,
     supervisor::{Order, Supervised},
 };
-use super::session::{Nodes, Target};
+use super::session::{Nodes, SLOW_TIMEOUT, Target};
 use crate::{
-    connect::Stay,
+    connect::{DEFAULT_TIMEOUT, Stay},
     input::DurationArg,
     process::{Failure, Fallible, Outcome, PROBLEM, UNKNOWN_OUTCOME},
 };
+
+/// How long a signal waits for the withdrawal of the request. An election takes less.
+const WITHDRAWAL_TIME: Duration = Duration::from_secs(3);
 
 const EXIT_CODES: &str = "The command gets the fencing token in MOSAIK_LOCK_TOKEN, and the name in MOSAIK_LOCK_NAME.
 
@@ -78,21 +82,40 @@ impl Lock {
         Target { session, .. }: &Target<'_>,
         signals: &mut Signals,
     ) -> Fallible<Result<Lease, Signal>> {
-        let lock = session.patient_client().lock(&self.name).with_ttl(self.ttl.0);
         let wait = self.wait.map_or(Duration::MAX, |wait| wait.0);
-        let mut interruption = None;
-        let lease = match wait.is_zero() {
-            true => session.runtime.block_on(lock.try_acquire()),
-            false => session.runtime.block_on(lock.acquire_until(async {
-                interruption = tokio::time::timeout(wait, signals.next()).await.ok();
-            })),
-        };
-        match (lease.map_err(|error| session.explain(&error))?, interruption) {
-            (Some(lease), _) => Ok(Ok(lease)),
-            (None, Some(signal)) => Ok(Err(signal)),
-            (None, None) => {
+        // An outage ends a short wait as soon as it ends other commands.
+        let timeout = self.nodes.options.timeout_or(wait.clamp(DEFAULT_TIMEOUT, SLOW_TIMEOUT));
+        let client = session.client.clone().with_timeout(timeout);
+        let lock = client.lock(&self.name).with_ttl(self.ttl.0);
+        let (interrupt, interrupted) = oneshot::channel::<()>();
+        let mut acquiring = pin!(async {
+            if wait.is_zero() {
+                return lock.try_acquire().await;
+            }
+            lock.acquire_until(tokio::time::timeout(wait, interrupted)).await
+        });
+        let outcome = session.runtime.block_on(async {
+            let signal = tokio::select! {
+                lease = &mut acquiring => return Ok(lease),
+                signal = signals.next() => signal,
+            };
+            drop(interrupt);
+            let withdrawal = async {
+                if let Ok(Some(lease)) = acquiring.await {
+                    let _ = lease.release().await;
+                }
+            };
+            // If this fails, the TTL ends the request.
+            let _ = tokio::time::timeout(WITHDRAWAL_TIME, withdrawal).await;
+            Err(signal)
+        });
+        match outcome {
+            Ok(Ok(Some(lease))) => Ok(Ok(lease)),
+            Ok(Ok(None)) => {
                 Err(Failure::new(PROBLEM, "the lock is taken; the command did not run").into())
             }
+            Ok(Err(error)) => Err(session.explain(&error).into()),
+            Err(signal) => Ok(Err(signal)),
         }
     }
 

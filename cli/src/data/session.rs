@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The default timeout for a call, for a batch of an import, and for resuming a stream.
-const SLOW_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const SLOW_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for listing the names that an error suggests.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -71,6 +71,18 @@ fn others_wait_until_a_signal_has_ended_the_command_and_its_children() {
 }
 
 #[test]
+fn a_signal_ends_the_wait_although_the_request_cannot_be_withdrawn() {
+    let host = Host::new();
+    let service = Service::start(&host, "a");
+    host.ok(r#"request till lock {"ttl_ms":3600000}"#);
+    let waiter = Process::start("waiter", &mut lock(&host, "--ttl 1h --timeout 1h", "echo ran"));
+    eventually(|| host.ok("get till").contains(r#""waiters":1"#));
+    drop(service);
+    waiter.signal("TERM");
+    assert_eq!(waiter.finish().code, 143);
+}
+
+#[test]
 fn the_command_of_a_killed_or_paused_client_ends_before_the_next_one_starts() {
     let host = Host::new();
     let _service = Service::start(&host, "a");

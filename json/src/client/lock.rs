@@ -159,7 +159,8 @@ impl Lock {
                     Some(Err(error)) => return Err(error),
                     None => {
                         // If this fails, the TTL ends the claim.
-                        let _ = lease.release().await;
+                        let expiry = self.client.router.clock.sleep(lease.remaining());
+                        before(expiry, lease.release()).await;
                         return Ok(None);
                     }
                 },
