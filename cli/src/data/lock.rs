@@ -4,6 +4,7 @@
 //! lease can expire, also if this process is killed or paused.
 
 mod descendants;
+mod keyboard;
 mod signals;
 mod supervisor;
 
@@ -16,6 +17,7 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::supervisor::Supervisor;
 use self::{
+    keyboard::Keyboard,
     signals::Signals,
     supervisor::{Order, Supervised},
 };
@@ -61,13 +63,14 @@ impl Lock {
             );
         }
         let runtime = &target.session.runtime;
+        let mut keyboard = Keyboard::listen()?;
         let mut signals = runtime.block_on(async { Signals::listen() })?;
         let lease = match self.acquire(&target, &mut signals)? {
             Ok(lease) => lease,
             Err(signal) => return Ok(ExitCode::from(signals::exit_code(signal.as_raw()))),
         };
         runtime.block_on(async {
-            let outcome = self.run_command(&lease, &mut signals).await;
+            let outcome = self.run_command(&lease, &mut signals, &mut keyboard).await;
             // A lease that is almost over is not worth the wait for a quorum.
             if let Ok(Err(error)) = tokio::time::timeout(lease.remaining(), lease.release()).await {
                 errln!("mosaik: the lock stays taken until its TTL is over: {error}");
@@ -119,7 +122,12 @@ impl Lock {
         }
     }
 
-    async fn run_command(&self, lease: &Lease, signals: &mut Signals) -> Outcome {
+    async fn run_command(
+        &self,
+        lease: &Lease,
+        signals: &mut Signals,
+        keyboard: &mut Keyboard,
+    ) -> Outcome {
         let ttl = self.ttl.0;
         if let Some(signal) = signals.pending() {
             return Ok(ExitCode::from(signals::exit_code(signal.as_raw())));
@@ -135,7 +143,10 @@ impl Lock {
                     loss = Some(error);
                     command.send(&Order::Stop);
                 }
-                signal = signals.next() => command.send(&Order::Signal(signal.as_raw())),
+                signal = signals.next() => {
+                    let was_typed = keyboard.has_sent(signal);
+                    command.send(&Order::Signal { number: signal.as_raw(), was_typed });
+                }
                 () = tokio::time::sleep(supervisor::period(ttl)) => {}
             }
             command.send(&Order::until_end_of(lease));

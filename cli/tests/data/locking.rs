@@ -6,11 +6,41 @@ use std::{env, path::Path};
 
 use mosaik_testkit::{CommandOutput, Process, blocking::eventually};
 
-use crate::{data::service::Service, host::Host};
+use crate::{
+    data::service::Service,
+    host::{Host, has_programs},
+};
 
 /// Prints the ids of itself, of a child in another session, and of an orphan. All ignore SIGTERM.
 const STUBBORN: &str =
     r#"trap "" TERM; setsid sleep 600 & echo $$ $! $(sleep 600 >/dev/null & echo $!); wait"#;
+
+/// Types Ctrl-C at the command of its arguments, and then sends that SIGUSR1.
+const TERMINAL: &str = r#"
+import os, pty, signal, sys
+child, terminal = pty.fork()
+if child == 0:
+    os.execv(sys.argv[1], sys.argv[1:])
+lines = open(terminal)
+lines.readline()
+os.write(terminal, b"\x03")
+lines.readline()
+os.kill(child, signal.SIGUSR1)
+print(lines.readline())
+os.waitpid(child, 0)
+"#;
+
+/// Prints the first two of SIGINT and SIGUSR1 that it gets. An argument gives it a process group.
+const RECORDER: &str = r#"
+import os, signal, sys
+if sys.argv[1:]:
+    os.setpgid(0, 0)
+wanted = {signal.SIGINT, signal.SIGUSR1}
+signal.pthread_sigmask(signal.SIG_BLOCK, wanted)
+print("ready", flush=True)
+for _ in range(2):
+    print(signal.sigwait(wanted).name, flush=True)
+"#;
 
 fn lock(host: &Host, options: &str, script: &str) -> std::process::Command {
     let mut command = host.cli(&format!("lock till {options} -- sh -c"));
@@ -80,6 +110,24 @@ fn a_signal_ends_the_wait_although_the_request_cannot_be_withdrawn() {
     drop(service);
     waiter.signal("TERM");
     assert_eq!(waiter.finish().code, 143);
+}
+
+#[test]
+fn ctrl_c_reaches_the_command_once() {
+    if !has_programs(&["python3"]) {
+        return;
+    }
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    for group in [None, Some("own")] {
+        let mosaik = host.cli("lock till -- python3 -c");
+        let mut terminal = std::process::Command::new("python3");
+        terminal.args(["-c", TERMINAL]).arg(mosaik.get_program()).args(mosaik.get_args());
+        terminal.arg(RECORDER).args(group).current_dir(&*host.0);
+        terminal.envs(mosaik.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        terminal.env("PATH", env::var_os("PATH").unwrap_or_default());
+        assert_eq!(CommandOutput::of(&mut terminal).success().trim(), "SIGUSR1", "{group:?}");
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use clap::Args;
 use mosaik::{driver::runtime::host_uptime, json::remote::Lease};
 use rustix::{
     io::{FdFlags, fcntl_setfd},
-    process::{Pid, Signal, WaitOptions, kill_process, setpgid, wait},
+    process::{Pid, Signal, WaitOptions, getpgid, getpgrp, kill_process, setpgid, wait},
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -50,7 +50,11 @@ pub(crate) struct Supervisor {
 pub(super) enum Order {
     /// The lease may expire at this uptime of the host.
     Until(Duration),
-    Signal(i32),
+    Signal {
+        number: i32,
+        /// True if the terminal has sent it to the process group of `mosaik lock`.
+        was_typed: bool,
+    },
     Stop,
 }
 
@@ -63,6 +67,8 @@ pub(super) struct Supervised {
 /// The command and its descendants, as the supervisor sees them.
 struct Family {
     command: Pid,
+    /// The process group of `mosaik lock`, in which the command starts.
+    group: Pid,
     /// The exit code of the command, once it has ended.
     code: Option<u8>,
     /// True once a signal has asked the command to end, or has ended it.
@@ -195,7 +201,15 @@ impl Supervisor {
             Failure::new(code, format!("cannot run {}: {error}", program.display()))
         })?;
         let command = Pid::from_child(&child);
-        Ok(Family { command, code: None, is_interrupted: false, ttl, until, stopped_at: None })
+        Ok(Family {
+            command,
+            group: getpgrp(),
+            code: None,
+            is_interrupted: false,
+            ttl,
+            until,
+            stopped_at: None,
+        })
     }
 }
 
@@ -203,10 +217,11 @@ impl Family {
     fn obey(&mut self, order: &Order) {
         match *order {
             Order::Until(until) => self.until = until,
-            Order::Signal(number) => {
+            Order::Signal { number, was_typed } => {
                 let Some(signal) = Signal::from_named_raw(number) else { return };
                 self.is_interrupted |= signal != Signal::USR1 && signal != Signal::USR2;
-                if self.code.is_none() {
+                let has_arrived = was_typed && getpgid(Some(self.command)) == Ok(self.group);
+                if self.code.is_none() && !has_arrived {
                     send_to(&[self.command], signal);
                 }
             }
