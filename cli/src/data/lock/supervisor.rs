@@ -14,7 +14,7 @@ use clap::Args;
 use mosaik::{driver::runtime::host_uptime, json::remote::Lease};
 use rustix::{
     io::{FdFlags, fcntl_setfd},
-    process::{Pid, Signal, WaitOptions, getpgid, getpgrp, kill_process, setpgid, wait},
+    process::{Pid, Signal, WaitOptions, kill_process, setpgid, test_kill_process_group, wait},
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -67,8 +67,6 @@ pub(super) struct Supervised {
 /// The command and its descendants, as the supervisor sees them.
 struct Family {
     command: Pid,
-    /// The process group of `mosaik lock`, in which the command starts.
-    group: Pid,
     /// The exit code of the command, once it has ended.
     code: Option<u8>,
     /// True once a signal has asked the command to end, or has ended it.
@@ -201,15 +199,7 @@ impl Supervisor {
             Failure::new(code, format!("cannot run {}: {error}", program.display()))
         })?;
         let command = Pid::from_child(&child);
-        Ok(Family {
-            command,
-            group: getpgrp(),
-            code: None,
-            is_interrupted: false,
-            ttl,
-            until,
-            stopped_at: None,
-        })
+        Ok(Family { command, code: None, is_interrupted: false, ttl, until, stopped_at: None })
     }
 }
 
@@ -220,7 +210,8 @@ impl Family {
             Order::Signal { number, was_typed } => {
                 let Some(signal) = Signal::from_named_raw(number) else { return };
                 self.is_interrupted |= signal != Signal::USR1 && signal != Signal::USR2;
-                let has_arrived = was_typed && getpgid(Some(self.command)) == Ok(self.group);
+                // The terminal misses a command that has started a process group of its own.
+                let has_arrived = was_typed && test_kill_process_group(self.command).is_err();
                 if self.code.is_none() && !has_arrived {
                     send_to(&[self.command], signal);
                 }
