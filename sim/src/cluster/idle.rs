@@ -7,6 +7,7 @@ use mosaik_proto::limits;
 use super::{
     action::Action,
     deployment::{Deployment, Flow},
+    environment::Factor,
     journal::Event,
     ledger::{Excuse, Rule, Violation},
 };
@@ -70,17 +71,9 @@ impl IdleCost {
             deployment.shared.lock().ledger.excuse(Excuse::Redial, 1);
         }
         let mut cost = *self;
-        for window in 0..=WINDOWS {
-            if window == WINDOWS {
-                if high.contains(&DIALS) {
-                    // The dials of each lost replica of an eventual collection add up, but they end.
-                    deployment.run_for(limits::EVENTUAL_REDIAL)?;
-                } else if high == [TASKS] && deployment.faults.enlarge_volumes(&deployment.world) {
-                    // Each store on a nearly full volume has a timer, until it finds room again.
-                    deployment.run_for(SETTLE)?;
-                } else {
-                    break;
-                }
+        for window in 0..2 * WINDOWS {
+            if window == WINDOWS && !outlast_cause(deployment, &high)? {
+                break;
             }
             cost = Self::measure(deployment)?;
             let dials = cost.0[DIALS];
@@ -131,6 +124,23 @@ impl Meter {
     const fn limit(&self, baseline: u64, dials: u64) -> u64 {
         baseline * self.percent / 100 + self.allowance + dials * self.allowance_per_dial
     }
+}
+
+/// Ends a documented cause of these high costs, or waits for it to subside. Returns false if there is
+/// none.
+fn outlast_cause(deployment: &mut Deployment, high: &[usize]) -> Flow<bool> {
+    let fails_udp =
+        [Factor::CutUdp, Factor::ThrottledUdp].map(|factor| deployment.factors.has(factor));
+    if high == [TASKS] && deployment.faults.enlarge_volumes(&deployment.world) {
+        // Each store on a nearly full volume has a timer, until it finds room again.
+        deployment.run_for(SETTLE)?;
+    } else if high.contains(&DIALS) || fails_udp.contains(&true) {
+        // The dials of lost replicas of eventual collections end, and the trials of UDP back off.
+        deployment.run_for(limits::EVENTUAL_REDIAL)?;
+    } else {
+        return Ok(false);
+    }
+    Ok(true)
 }
 
 fn stored_bytes(world: &World, host: HostId) -> u64 {
