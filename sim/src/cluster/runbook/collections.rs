@@ -95,9 +95,18 @@ pub(super) fn run_delete(
             operator.deployment.open(server, workload);
             operator.pause_up_to(Duration::from_secs(1))?;
         }
-        match operator.run(server, &command)? {
+        let is_repeated = attempts.have_failed();
+        let outcome = match operator.run(server, &command)? {
             // An earlier attempt has deleted it.
-            Err(failure) if attempts.have_failed() && failure.to_string().contains("no group") => {}
+            Err(failure) if is_repeated && failure.to_string().contains("no group") => {
+                Outcome::Acknowledged
+            }
+            // That, or nobody has written to it yet: a store adds a collection at its first write.
+            Err(failure)
+                if is_repeated && failure.to_string().contains("no collection of this") =>
+            {
+                Outcome::Unknown
+            }
             Err(failure) => {
                 // The refusal says to open the collection on the other servers too.
                 if failure.to_string().contains("is not open on") {
@@ -106,11 +115,11 @@ pub(super) fn run_delete(
                 operator.retry(&mut attempts, server, &command, &failure)?;
                 continue;
             }
-            Ok(_) => {}
-        }
+            Ok(_) => Outcome::Acknowledged,
+        };
         let now = operator.deployment.moment();
         let ledger = &mut operator.deployment.shared.lock().ledger;
-        ledger.histories[workload].deletion(deletion).finish(Outcome::Acknowledged, now);
+        ledger.histories[workload].deletion(deletion).finish(outcome, now);
         break;
     }
     Ok(())
