@@ -203,17 +203,18 @@ fn a_reader_of_an_empty_log_outlasts_disk_errors() {
     for log in &logs {
         nodes.wait(retry_sync(|| log.sync()));
     }
-    let leader = logs[0].admin().status().leader;
-    let follower = hosts.iter().position(|host| Some(nodes.start(*host).local().id()) != leader);
-    let follower = follower.expect("a follower");
-    let (host, log) = (hosts[follower], &logs[follower]);
+    let log = &logs[0];
     let mut entries = log.read_after(None);
-    nodes.world().inject(Fault::Disk(host, DiskFault::Fail(DiskError::Io)));
-    let append = nodes.spawn(logs[(follower + 1) % 3].append(7));
+    for host in hosts {
+        nodes.world().inject(Fault::Disk(host, DiskFault::Fail(DiskError::Io)));
+    }
+    let append = nodes.spawn(log.append(7));
     nodes.wait_until(|| matches!(log.admin().status().blocked, Some(Blocked::StoreFailed(_))));
     assert!(log.is_empty());
     nodes.assert_pending(Duration::from_millis(100), entries.next());
-    nodes.world().inject(Fault::Disk(host, DiskFault::Mend));
+    for host in hosts {
+        nodes.world().inject(Fault::Disk(host, DiskFault::Mend));
+    }
     let offset = nodes.wait(append).expect("committed");
     assert_eq!(nodes.wait(entries.next()), Some(Ok((offset, 7))));
 }
