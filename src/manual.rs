@@ -60,6 +60,9 @@ mod pages {
     struct OperatingGroups;
     #[doc = include_str!("../docs/operations/nat-traversal.md")]
     struct Reach;
+    #[cfg(feature = "json")]
+    #[doc = include_str!("../docs/operations/remote-administration.md")]
+    struct RemoteAdministration;
     #[doc = include_str!("../docs/operations/runbook.md")]
     struct Runbook;
     #[doc = include_str!("../docs/operations/running-a-node.md")]
