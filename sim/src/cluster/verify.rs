@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{rng::Rng, time::Instant};
+use mosaik_proto::{groups::Rejection, rng::Rng, time::Instant};
 
 use super::{
     command::Command,
@@ -236,9 +236,10 @@ fn run_checks(deployment: &mut Deployment) -> Flow {
         deployment
             .run_until(since + CHECK_TIMEOUT, |deployment| unfinished(deployment).is_empty())?;
         let checks = unfinished(deployment);
-        let progress = &deployment.shared.lock().ledger.progress;
+        let progress = deployment.shared.lock().ledger.progress.clone();
         match checks.iter().map(|check| progress.get(check).copied()).min().flatten() {
             Some(slowest) if slowest > since => since = slowest,
+            _ if make_room_for_checks(deployment, &checks) => since = deployment.now(),
             _ => break,
         }
     }
@@ -251,4 +252,14 @@ fn run_checks(deployment: &mut Deployment) -> Flow {
         deployment.raise(violation.of(Some(workload)).on(host))?;
     }
     Ok(())
+}
+
+/// Enlarges small volumes if every one of these checks has to add data, which a full volume refuses.
+fn make_room_for_checks(deployment: &mut Deployment, checks: &BTreeSet<(usize, HostId)>) -> bool {
+    let refusal = Rejection::DiskFull.to_string();
+    let errors = deployment.shared.lock().ledger.errors.clone();
+    let lacks_room = |check| errors.get(check).is_some_and(|error| error.contains(&refusal));
+    !checks.is_empty()
+        && checks.iter().all(lacks_room)
+        && deployment.faults.enlarge_volumes(&deployment.world)
 }
