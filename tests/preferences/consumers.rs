@@ -89,7 +89,9 @@ fn switches_that_undo_each_other_become_rare() {
 #[test]
 fn the_nearest_location_serves_as_nodes_move() {
     let mut star = Star::new(&[2, 30, 60, 2]);
-    let (berlin, tokyo, lima) = ((52.5, 13.4), (35.7, 139.7), (-12.0, -77.0));
+    let berlin = (52.5, 13.4);
+    let tokyo = (35.7, 139.7);
+    let lima = (-12.0, -77.0);
     for (server, (latitude, longitude)) in star.servers.iter().zip([lima, tokyo, berlin]) {
         locate(&server.network, latitude, longitude);
     }
