@@ -184,6 +184,8 @@ impl Network {
     /// Eventual collections use the rest of that time, and at least two seconds, to pass on the writes
     /// that no other member has. A warning counts those that are left.
     ///
+    /// The node's port is free once this resolves, unless the program still holds the transport.
+    ///
     /// # Cancel safety
     /// The shutdown starts when this method is called, and continues if the future is dropped.
     ///

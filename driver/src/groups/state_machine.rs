@@ -30,8 +30,11 @@ impl<T: Datum + Sync + Clone> Command for T {}
 /// maps. If it panics or a command cannot be decoded, that member is *fenced*: it stops applying
 /// commands and serving reads. The other members continue.
 ///
-/// The methods never run in the node's event loop. They run on a blocking thread until they have
-/// proved to be fast, and then in an async task.
+/// The methods never run in the node's event loop. They run on a blocking thread, so they may take
+/// as long as they need. After a thousand consecutive fast calls they move to an async task, which
+/// saves two wake-ups per command. The next slow call then blocks that task's thread once, and they
+/// move back. That has no effect on tokio's `multi_thread` runtime. It stalls a single-threaded
+/// runtime for the length of the call, and the other tasks of smol's shared pool for up to 0.4 s.
 ///
 /// # Example
 /// ```

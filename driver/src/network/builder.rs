@@ -274,8 +274,8 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// Adds one or more seed (bootstrap) peers: by id, by id and address, or by host name and port
     /// (`"seed.example:4400"`). A host name may resolve to several nodes. A string may list several
-    /// seeds, separated by commas, and the default port is 4400. A seed that is written
-    /// `tcp://host:port` is reached at its [TCP address](Self::with_tcp_address).
+    /// seeds, separated by commas, and the default port is 4400. An empty list is an error. A seed
+    /// that is written `tcp://host:port` is reached at its [TCP address](Self::with_tcp_address).
     ///
     /// Seeds are dialled from the start and are never forgotten. A host name is resolved again
     /// while one of its nodes is not connected.
@@ -485,9 +485,9 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Serves this process's metrics in the Prometheus text format at this address. All nodes of a
     /// process share one exporter, so one address is enough, and repeating it is not an error.
     ///
-    /// The path `/health` is a liveness probe, which always returns 200. `/ready` returns 200 if the
-    /// running nodes that were given this address are [ready](Network::readiness), and otherwise 503
-    /// with the reasons.
+    /// The path `/health` is a liveness probe, which returns 200 unless a node's event loop has not
+    /// run for 3 s. `/ready` returns 200 if the running nodes that were given this address are
+    /// [ready](Network::readiness), and otherwise 503 with the reasons.
     #[cfg(feature = "prometheus")]
     pub fn with_prometheus_addr(mut self, addr: impl Into<Option<SocketAddr>>) -> Self {
         self.config.prometheus = addr.into();
