@@ -1,5 +1,5 @@
 //! A complete driver without async. Two nodes, each with its own thread and event loop, stream over
-//! non-blocking TCP. `docs/guides/write-your-own-driver.md` explains the code.
+//! non-blocking TCP. `docs/internals/write-your-own-driver.md` explains the code.
 //!
 //! ```text
 //! cargo run --example custom_driver

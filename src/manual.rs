@@ -3,8 +3,8 @@
 //! # Other pages
 //!
 //! The concepts (`docs/concepts.md`), the pages on operations (security, the runbook, upgrades), the
-//! reference (guarantees, CLI, metrics) and the internals are in the repository. `docs/README.md` is
-//! their index.
+//! reference (guarantees, CLI, metrics) and the other internals are in the repository.
+//! `docs/README.md` is their index.
 
 /// Publishes a guide as a module. Its examples are tested if every `$feature` is enabled.
 ///
@@ -13,34 +13,34 @@
 macro_rules! guide {
     ($module:ident, $file:literal $(, $feature:literal)*) => {
         #[cfg(any(not(doctest), all(feature = "tokio" $(, feature = $feature)*)))]
-        #[doc = concat!(include_str!("manual/links.txt"), include_str!(concat!("../docs/guides/", $file)))]
+        #[doc = concat!(include_str!("manual/links.txt"), include_str!(concat!("../docs/", $file)))]
         pub mod $module {}
     };
 }
 
-guide!(tutorial, "tutorial.md", "json", "prometheus");
-guide!(cluster_without_rust, "cluster-without-rust.md", "json");
-guide!(streams, "streams.md");
-guide!(job_queues, "job-queues.md");
-guide!(event_logs, "event-logs.md");
-guide!(functions, "functions.md");
-guide!(collections, "collections.md");
-guide!(eventual_collections, "eventual-collections.md");
-guide!(groups, "groups.md");
-guide!(testing, "testing.md");
-guide!(changing_types, "changing-types.md");
-guide!(json_access, "json-access.md", "json");
-guide!(scripts, "scripts.md", "json");
-guide!(http, "http.md");
-guide!(tickets, "tickets.md");
-guide!(zones, "zones.md");
-guide!(attestation, "attestation.md", "tdx");
-guide!(own_loop, "own-loop.md", "smol");
-guide!(traces, "traces.md", "otel");
-guide!(runtimes, "runtimes.md", "smol");
-guide!(write_your_own_driver, "write-your-own-driver.md");
-guide!(cores, "cores.md");
-guide!(coming_from_0_4, "coming-from-0.4.md");
+guide!(tutorial, "guides/tutorial.md", "json", "prometheus");
+guide!(cluster_without_rust, "guides/cluster-without-rust.md", "json");
+guide!(streams, "guides/streams.md");
+guide!(job_queues, "guides/job-queues.md");
+guide!(event_logs, "guides/event-logs.md");
+guide!(functions, "guides/functions.md");
+guide!(collections, "guides/collections.md");
+guide!(eventual_collections, "guides/eventual-collections.md");
+guide!(groups, "guides/groups.md");
+guide!(testing, "guides/testing.md");
+guide!(changing_types, "guides/changing-types.md");
+guide!(json_access, "guides/json-access.md", "json");
+guide!(scripts, "guides/scripts.md", "json");
+guide!(http, "guides/http.md");
+guide!(tickets, "guides/tickets.md");
+guide!(zones, "guides/zones.md");
+guide!(attestation, "guides/attestation.md", "tdx");
+guide!(own_loop, "guides/own-loop.md", "smol");
+guide!(traces, "guides/traces.md", "otel");
+guide!(runtimes, "guides/runtimes.md", "smol");
+guide!(write_your_own_driver, "internals/write-your-own-driver.md");
+guide!(cores, "internals/cores.md");
+guide!(coming_from_0_4, "guides/coming-from-0.4.md");
 
 /// Compiles the examples of the other pages.
 #[cfg(all(doctest, feature = "tokio"))]

@@ -28,8 +28,8 @@
 //!
 //! The folder `support` has the small building blocks that several cores use.
 //!
-//! To run or benchmark one core, read `docs/guides/cores.md` in the repository.
-//! To run a node in a loop of your own, read `docs/guides/write-your-own-driver.md` and
+//! To run or benchmark one core, read `docs/internals/cores.md` in the repository.
+//! To run a node in a loop of your own, read `docs/internals/write-your-own-driver.md` and
 //! `examples/custom_driver.rs` in the repository.
 #![no_std]
 #![forbid(unsafe_code)]

@@ -6,7 +6,7 @@
 //! them, and commits an entry once a quorum of voters has stored it durably. Every decision of a
 //! step is returned as an action; the host delivers messages, writes to storage and applies
 //! committed entries. Members are identified by a replica id (`Seat`).
-//! To run a [`RaftCore`] alone, see `docs/guides/cores.md` in the repository.
+//! To run a [`RaftCore`] alone, see `docs/internals/cores.md` in the repository.
 //!
 //! ```text
 //!            election timeout            pre-vote granted          majority votes

@@ -132,7 +132,11 @@ fn every_rust_snippet_of_the_manual_is_a_doctest() {
 fn the_links_of_the_guides_work_in_the_repository_and_in_rustdoc() {
     let guides = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
     let rustdoc = include_str!("../../src/manual/links.txt");
-    for (name, text) in pages(&guides) {
+    // Rustdoc also has two pages of the internals. Their links start with `../`.
+    let mut published = pages(&guides.join("../internals"));
+    published.retain(|(name, _)| name == "cores.md" || name == "write-your-own-driver.md");
+    published.extend(pages(&guides));
+    for (name, text) in published {
         let mut inline = text.split("](").skip(1);
         assert!(
             inline.all(|to| to.starts_with('#') || to.starts_with("https:")),

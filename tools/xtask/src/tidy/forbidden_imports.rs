@@ -109,7 +109,7 @@ fn host_functions(file: &RustFile<'_>) -> Vec<String> {
 }
 
 /// Files that may match actions: one place for all our drivers, and the example of a driver that is
-/// none of ours (`docs/guides/write-your-own-driver.md`).
+/// none of ours (`docs/internals/write-your-own-driver.md`).
 const EXECUTORS: [&str; 3] = [
     "driver/src/event_loop/execute",
     // This recorder only writes actions down.
