@@ -21,6 +21,10 @@ macro_rules! collection {
             /// minute plus a second per MiB, and backups after that omit the collection. A member
             /// that was down shows the old data until it reaches a node that knows of the deletion.
             ///
+            /// The time until a store is rewritten counts while a member has it open, with a quorum
+            /// and room for a snapshot, and no member fetches one. Files that an operator or a
+            /// repair has set aside in the data directory are not rewritten.
+            ///
             /// A handle belongs to the collection that exists when it, or its store, is first
             /// online. A program that restarts and opens a deleted name therefore gets the new
             /// collection and no error. In a store that is already online, await `sync` before you
@@ -113,6 +117,9 @@ macro_rules! collection {
             /// [`Change::Reset`](crate::Change::Reset) if the replica no longer has them all. If
             /// you store versions to resume from, read the stream [by
             /// version](Changes::by_version).
+            ///
+            /// A replica keeps the last 16,384 changes or 4 MiB. A collection in a `Store` keeps
+            /// less.
             pub fn changes_since(&self, version: impl Into<Version>) -> Changes<$key, $value> {
                 $crate::change::watch(self.0.clone(), Some(version.into()))
             }
@@ -209,6 +216,11 @@ macro_rules! constructors {
             ///
             /// Returns immediately. The collection looks empty until it is [loaded](When::loaded),
             /// and lacks the writes of other members until it has caught up; see [`When`].
+            ///
+            /// All handles on a node share one replica, which votes if any of them does. A node
+            /// replicates up to 4,096 groups and Raft collections, or fewer if its tickets, streams
+            /// and functions fill its discovery entry. Writes to any further one fail with
+            /// `TooManyGroups`. A `Store` counts as one.
             pub fn writer(network: &Network, store: impl Into<StoreId>) -> $writer {
                 Self::writer_with_config(network, store, CollectionConfig::default())
             }

@@ -39,7 +39,8 @@ impl CollectionConfig {
         self
     }
 
-    /// Sets the name that logs, the data directory and the CLI show. It is not part of the collection's id.
+    /// Sets the name that logs, metrics, the data directory, backups and the CLI show. It is not part of
+    /// the collection's id.
     ///
     /// The default is the string that the collection is opened with. That string is also its key, so set
     /// a name if it is a secret. A collection that is opened by id has no default name.

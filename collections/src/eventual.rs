@@ -29,11 +29,32 @@
 //! Additions to a [`Counter`], and inserts of new keys or items, need not wait. To clear the
 //! concurrent values of an element of a [`Set`], insert it again.
 //!
+//! # Catch-up
+//!
+//! A member that is new or far behind gets what it lacks as one *catch-up*, and shows none of it
+//! until all has arrived. `status().catch_up` and `mosaik top` show the progress. An interrupted
+//! catch-up continues where it stopped, with a data directory also after a restart. It finishes if
+//! the link is faster on average than the writes, and each connection lasts long enough for the
+//! largest entry and for the list of removed entries (up to about 3 bytes for each entry that is
+//! left).
+//!
+//! # Failures
+//!
+//! If the disk fails, writes are still visible and reach peers, but end as `Error::Unknown`. A
+//! running node repairs corrupt files. Storage that is corrupt when it is opened is set aside and
+//! refilled by peers, which loses the writes that no peer had.
+//!
+//! If incompatible versions of a type have both written before they meet, each keeps its own data
+//! and refuses the other.
+//!
 //! # Memory
 //!
 //! Besides the content, a replica holds the version vector once for each neighbor and for the
 //! members with storage that have left. It also keeps up to 8 MiB of recent writes for neighbors
 //! that fall behind.
+//!
+//! Each opening of a collection that writes adds about 20 bytes to the version vector permanently,
+//! and one entry to a [`Counter`].
 //!
 //! # Operations that need agreement
 //!

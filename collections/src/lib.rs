@@ -13,6 +13,14 @@
 //! [`WriteFuture`] describes the order, cancellation and failure of writes.
 //!
 //! The types in [`eventual`] need no leader and no quorum, and merge concurrent writes.
+//!
+//! # Types that change
+//!
+//! `docs/guides/changing-types.md` lists the compatible changes. A node opens one version of a
+//! standalone collection's types at a time, so a second one waits until the first is dropped. A
+//! standalone collection whose types a peer has refused stays unavailable until it is opened again.
+//! For data without a recorded schema, appended enum variants are recognized for up to 128 earlier
+//! versions of the types.
 
 mod catalog;
 mod cell;

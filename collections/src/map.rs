@@ -294,6 +294,9 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// 0.5 s and grows with uptime to a quarter of the shortest TTL, at most 60 s. Entries that
     /// expire together are removed in batches of about 1,000.
     ///
+    /// A checkpoint advances the version without changing the content. After a loss of quorum, an
+    /// entry stays for the shorter of its TTL and the outage, so that its owner can renew it.
+    ///
     /// Resolves once the write is committed and applied on this node. Dropping the future does not
     /// cancel the write.
     ///
@@ -326,6 +329,9 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// On a LAN that is 2.5 to 3.6 s after the event, or with default timing within 4.5 s if this
     /// node was the leader. A pause of up to 2 s removes nothing. A node that restarts and opens
     /// the map as a writer removes its earlier entries as soon as it is online.
+    ///
+    /// The removal needs a quorum. If this node is one of only two voters and crashes, its entries
+    /// stay until it returns.
     ///
     /// Resolves once the write is committed and applied on this node. Dropping the future does not
     /// cancel the write.
@@ -445,6 +451,9 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ///
     /// Values are equal if this program encodes them identically, whichever version wrote the
     /// entry.
+    ///
+    /// Two equal values that contain a `HashMap` may therefore not match. Compare
+    /// [versions](Self::compare_exchange_version) instead.
     ///
     /// Resolves once the write is committed and applied on this node. Dropping the future does not
     /// cancel the write.

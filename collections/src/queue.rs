@@ -143,7 +143,7 @@ impl<T: Value> Queue<T, true> {
     /// 256 MiB. It applies to [`QueueStats::bytes`], which includes dead letters.
     ///
     /// A transaction that confirms a job of this queue may fill it to twice this size, so that a
-    /// full queue can drain.
+    /// full queue can drain. No limit applies if it pushes no more than it confirms.
     #[must_use]
     pub const fn with_max_bytes(mut self, bytes: u64) -> Self {
         self.1.max_bytes = bytes;

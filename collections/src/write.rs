@@ -24,6 +24,9 @@ use crate::{
 /// [`Error::Refused`], so it is enough to await the last of a series. Writes are refused while more
 /// than [`COMMANDS_QUEUED_BYTES`](mosaik_proto::limits::COMMANDS_QUEUED_BYTES) are queued.
 ///
+/// A write therefore also starts in a `select!` branch whose condition is false. Wrap it in an
+/// `async` block to start it when it is polled.
+///
 /// # Cancel safety
 /// Dropping the future does not cancel the write: it may still be committed, and its result is
 /// lost.

@@ -49,6 +49,16 @@ use crate::{
 /// last items may be lost. Producers, consumers and other handles may outlive the node; they then
 /// report that they are closed. They do not keep it running: a warning is logged if some are still
 /// open when the last clone has been dropped.
+///
+/// # Sharing threads with the node
+/// A handle that has stayed ready for 1 ms while the node's event loop has not run makes its task
+/// yield, before the operation takes effect. So `poll!`, `poll_once` and a `select!` with a default
+/// branch can find a handle pending that has room or items. The `try_` methods and `now_or_never`
+/// never yield.
+///
+/// A handle that was used in quick succession reads the clock only for every 64th item. If items
+/// that cost nothing are followed by items that take 10 ms or more, add a yield or move the work to
+/// another thread.
 #[derive(Clone)]
 pub struct Network {
     shared: Arc<Shared>,

@@ -7,6 +7,9 @@
 //! - [`MeasurementsCriteria`] selects the accepted software images.
 //! - [`Tdx`] is the ticket validator that combines these three.
 //! - [`TdxTicket`] is a quote bound to a peer, a network and a validity period.
+//!
+//! Event logs are not parsed; only the final register values are compared. SGX and AMD SEV-SNP
+//! quotes are rejected. To support them, implement [`QuoteProvider`] and `TicketValidator`.
 
 mod attestation;
 mod binding;

@@ -15,6 +15,8 @@
 //!
 //! ES512 is not supported. Tokens are compatible with the `jsonwebtoken` crate, but this crate does
 //! not use or install its process-wide crypto provider.
+//!
+//! The key decides the algorithm, never the token.
 
 mod claims;
 mod clock;

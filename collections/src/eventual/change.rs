@@ -33,6 +33,9 @@ pub enum Change<K, V> {
     ///
     /// `from` and `to` are equal if a conflict arose, changed or was resolved while the shown value
     /// stayed. Read the values with `conflicts`, such as [`Map::conflicts`](super::Map::conflicts).
+    ///
+    /// A watcher that resolves conflicts should write only if the values differ. Otherwise two
+    /// members that resolve the same conflict create the next one, without end.
     Updated {
         /// The key of the updated entry.
         key: K,

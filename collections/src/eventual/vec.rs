@@ -40,6 +40,8 @@ const END: u64 = u64::MAX;
 /// Each value carries a position of about 25 bytes or more, so this is a list of items, not a text
 /// buffer.
 ///
+/// For collaborative text, store the updates of a text CRDT in a [`Set`](super::Set).
+///
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {

@@ -20,7 +20,8 @@ impl Store<true> {
     ///
     /// From then on:
     ///
-    /// - a delivery that could make a job a dead letter counts only if the job was started;
+    /// - a delivery that could make a job a dead letter counts only if the job was started, whereas
+    ///   before, every assignment to a lost worker counts;
     /// - a job that [keeps crashing](crate::Worker::with_max_crashes) its workers is set aside;
     /// - a worker leaves jobs that it cannot decode to other workers;
     /// - a dead letter cannot be confirmed;

@@ -48,6 +48,9 @@ impl<T> NewJob<T> {
 
     /// Delays the first delivery by at least this time. Time during which all writers are down does
     /// not count.
+    ///
+    /// The delay is accurate to about a second through rolling restarts. A restart of all voters at
+    /// once can add a sixteenth of the time that had passed.
     pub const fn after(mut self, delay: Duration) -> Self {
         self.delay = delay;
         self
@@ -56,6 +59,9 @@ impl<T> NewJob<T> {
     /// Delivers the jobs with this key one at a time, in the order of their pushes. A job that is
     /// delayed or retried blocks the later ones; a dead letter does not. Keys are equal if their
     /// encodings are.
+    ///
+    /// A job that was removed, replaced or taken from a lost worker may still be running when the
+    /// next one starts.
     ///
     /// # Panics
     /// If the key fails to serialize.

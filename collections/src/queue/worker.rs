@@ -39,12 +39,23 @@ use crate::{
 ///
 /// The queue assigns jobs to the worker until its slots are full, whether or not
 /// [`next`](Self::next) is waiting. Dropping the worker returns the jobs that `next` has not
-/// returned, without counting a delivery. Those that it has returned can still be confirmed. If the
-/// process is unreachable or cannot apply the log for the
-/// [session timeout](Self::with_session_timeout), all its jobs are delivered again.
+/// returned, without counting a delivery. Those that it has returned can still be confirmed.
 ///
 /// A [shutdown](mosaik_driver::Network::shutdown) or a retirement ends the worker in the same way as
 /// a drop, and waits for its running jobs.
+///
+/// A job that the shutdown interrupts counts a delivery, but no crash. The node's streams accept
+/// the items of running jobs until the last second of the shutdown.
+///
+/// # Lost workers
+/// A worker is lost if its process has been replaced by a new one, is silent for the [session
+/// timeout](Self::with_session_timeout), or cannot apply the log for 3 s more than that. All its
+/// jobs are then delivered again. A job that has lost two workers is a *suspect*, of which each
+/// process runs one at a time. Each online member logs a warning with the job's id for every lost
+/// worker, suspect and dead letter.
+///
+/// An outage of the voters loses no worker. But [`Job::lost`] resolves, because a worker cannot
+/// tell an outage from being cut off.
 #[must_use = "a worker joins the queue at its first `next()`"]
 pub struct Worker<T: Value> {
     handle: Arc<Handle<Jobs<T>>>,
@@ -145,6 +156,9 @@ impl<T: Value> Worker<T> {
     /// A job that cannot be decoded is skipped. After
     /// [`enable_sessions`](super::Queue::enable_sessions) it is left to other workers; before, that
     /// counts as a failed delivery.
+    ///
+    /// Until another worker takes such a job, it is listed as ready with the cause `Undecodable`,
+    /// and blocks its order key.
     ///
     /// # Cancel safety
     /// Cancel safe: if the future is dropped, no job is lost.

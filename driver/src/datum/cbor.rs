@@ -30,6 +30,9 @@ thread_local! {
 /// and `untagged` work, as does `serde_json::Value`. The names cost some bytes and time per value.
 /// Both ends must use `Cbor<T>`, because its encoding differs from that of `T`.
 ///
+/// Inside a `tag`, `untagged` or `flatten` type, a field with separate text and binary forms, such
+/// as an `IpAddr`, works only in a collection's value.
+///
 /// ```
 /// use mosaik::Cbor;
 /// use serde::{Deserialize, Serialize};

@@ -42,6 +42,12 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(1);
 /// [`shutdown`](crate::Network::shutdown) or drop the last `Network`, and continue the loop until
 /// [`is_finished`](Self::is_finished).
 ///
+/// # The socket
+/// Use the socket for nothing else. The node has no TCP: `build` fails with a TCP address or seed,
+/// and a network that blocks UDP isolates the node. It sends packets of 1,200 bytes, one per system
+/// call, so bulk transfer is slower than on tokio. In a loop with a fixed tick, raise the socket's
+/// receive buffer (`SO_RCVBUF`) if more than about 100 kB arrive per tick.
+///
 /// # Examples
 /// A loop with a fixed tick:
 ///
@@ -87,6 +93,10 @@ impl Driver {
     ///
     /// With an unspecified IP address, the node advertises the addresses of the host's interfaces.
     /// `[::]` stands for a dual-stack socket, which also sends and receives IPv4.
+    ///
+    /// Windows needs `IPV6_V6ONLY` turned off for that. The operating system chooses the source
+    /// address of such a socket, so if peers dial a secondary address of the host, bind to that
+    /// one.
     #[must_use]
     pub fn new(local_addr: SocketAddr, threads: Threads) -> Self {
         let host = Arc::new(Host::new(local_addr, LoopRuntime::new(threads)));

@@ -56,6 +56,15 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// When all handlers are full, calls queue here, oldest first. One that is still queued at its
 /// timeout fails with [`CallError::Rejected`], and did not run. A streaming call has up to 512 KiB
 /// in flight, or more on a long path.
+///
+/// If a handler's node answers no probes for 0.6 s plus eight round trips, a plain call is also
+/// sent to another handler, and the first response wins. Other kinds of calls stay, and fail when
+/// the connection times out after about 5 s. The node answers probes, not the function.
+///
+/// # Limits
+/// A request, a response or an item has at most 8 MiB. A node waits for at most 65,536 calls, and
+/// further ones are rejected at once. Up to 16,384 calls of one node run at a handler's node, and
+/// further ones queue. A node advertises as many functions as fit its entry, at most 1,024.
 pub struct Caller<Req, Res, E = ()> {
     function: FunctionId,
     pub(super) state: Arc<CallerState>,
@@ -165,6 +174,18 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     ///
     /// A node remembers its last [`KEYS_KEPT`](limits::KEYS_KEPT) keys, in memory; a retry with an
     /// older key runs again.
+    ///
+    /// A retry goes to the handler that had the first call. That handler's node caches up to 65,536
+    /// responses or 16 MiB, and evicts the oldest. After the caller restarts, a retry may go to
+    /// another handler and run there.
+    ///
+    /// | state of the first call | the retry gets |
+    /// |---|---|
+    /// | running | its response, when it finishes |
+    /// | finished | the cached response |
+    /// | finished, response evicted | an error with `already_executed()` |
+    /// | stopped by the keyed timeout | `Rejected`, with `may_have_run()` |
+    /// | its handler is gone or has restarted | `Transport`, with `may_have_run()` |
     ///
     /// # Cancel safety
     /// The function continues if this future is dropped or times out, up to the handler's [keyed

@@ -31,6 +31,9 @@ use crate::{shared::Shared, sync::broadcast::Events};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Consistency {
     /// Reads this member's state without contacting other members. The result may be stale.
+    ///
+    /// A commit waits only for a majority, so under load the other voters receive commands a few
+    /// milliseconds later.
     Weak,
     /// A linearizable read, which sees every write that was committed before the query. It needs a
     /// round trip to a quorum.
@@ -52,6 +55,16 @@ pub enum Consistency {
 ///
 /// If a command fails and its future was dropped without being polled, the next awaited call fails
 /// with [`Rejection::EarlierWriteFailed`]. So it is enough to await the last of a series.
+///
+/// A warning is logged then, and commands that are already in flight end as `Unknown`. The error
+/// goes to the next task on this node that awaits a write to the group. Workers and locks cannot
+/// take it away: their next confirmation or claim fails too, but separately. After a refusal by a
+/// collection that one is still committed, and ends as `Unknown`, so that a full queue can drain.
+/// The failure of a future that was kept, or polled and then cancelled, is not passed on. Nor is
+/// the deletion of a collection, which every later write reports anyway.
+///
+/// Each queued command counts 160 bytes besides its own. Once the queue is full, calls fail until a
+/// caller has received that error, so the accepted commands have no gaps.
 ///
 /// [`limits::COMMANDS_QUEUED_BYTES`]: mosaik_proto::limits::COMMANDS_QUEUED_BYTES
 /// [`Rejection::QueueFull`]: mosaik_proto::groups::Rejection::QueueFull

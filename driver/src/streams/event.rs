@@ -50,6 +50,9 @@ pub enum StreamEvent {
     /// The consumer has lost a producer and cannot tell how many of its items are missing, which may
     /// be none. The producer crashed, is unreachable, or one end no longer allows the other.
     ///
+    /// It is reported at once if a predicate or ticket stops matching, and otherwise 2 s after the
+    /// connection has timed out.
+    ///
     /// If the subscription resumes without a [restart](Self::Restarted), a [`Gap`](Self::Gap)
     /// reports any items that are missing.
     UnknownGap {

@@ -29,6 +29,21 @@ pub use self::builder::WorkerBuilder as Builder;
 /// Create one with [`consumer::Builder::shared`](super::consumer::Builder::shared). It dereferences
 /// to a [`Consumer`] for status, events and statistics. Dropping it returns all its unconfirmed
 /// jobs for redelivery to other workers, including those that the application still holds.
+///
+/// # Failing and abandoned jobs
+/// After 5 s without a confirmation, the jobs that a worker has not started go to other workers.
+/// Failed jobs are retried with a backoff of up to 10 s, and block new ones once they fill the
+/// group's limit of 16 MiB or 65,536 jobs. If the producer crashes, its jobs are lost, and its
+/// workers report `StreamEvent::UnknownGap`.
+///
+/// When all workers have left, jobs wait for the next one, and block the producer once its replay
+/// buffer is full. After a minute without a worker the group is *abandoned*: it no longer holds up
+/// `send` or `flush`, and the items that it misses are reported as a gap.
+/// `disconnect_lagging(false)` on the producer prevents that.
+///
+/// An abandoned group keeps its unconfirmed jobs until the producer evicts it: to make room for a
+/// new group beyond the limit of 64, or because the jobs of abandoned groups take more than 32 MiB.
+/// Those jobs are reported as `StreamEvent::Undone`, and to the producer's undelivered sink.
 pub struct Worker<D: Datum> {
     consumer: Consumer<D>,
     finished: bool,

@@ -12,6 +12,14 @@ use crate::{discovery::PeerEntry, ids::UniqueId, time::UnixMillis};
 /// advertised only to members (TKT-10). Each node checks peers against its own definition of the
 /// zone, but the name must be the same everywhere. A zone is also a namespace: a stream in a zone
 /// is distinct from the stream with the same id outside it.
+///
+/// Outsiders that ask for something in a zone by its id get "not found". While a node has data of a
+/// zone that is closed or that it has no ticket for, they see that it stores something in some
+/// zone. Empty members wait up to `dead_voter_timeout` (60 s) for such a node, with
+/// `Blocked::AwaitingStores`.
+///
+/// A node that has met no other node needs no ticket to start a group in a zone. A node connects to
+/// up to 256 members of its zones, and sees further ones only if it is already connected to them.
 #[derive(Clone)]
 pub struct Zone {
     name: Arc<str>,

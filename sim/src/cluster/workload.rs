@@ -13,6 +13,16 @@ pub type CheckError = Box<dyn Error + Send + Sync>;
 ///
 /// The value outlives all processes, so its fields can hold what a client would keep elsewhere.
 /// Use only the [`Node`] for time, tasks and randomness.
+///
+/// # Testing through your own API
+/// To call your service's own handle, share an `Arc<Mutex<BTreeMap<HostId, Shop>>>` between the
+/// program and the workload. Create it inside the closure of `sweep`, and have the program remove
+/// its host's entry first. Look the handle up before each operation: `run` starts as soon as the
+/// node is built, when the handle may still be absent.
+///
+/// Pass the result of each write to `finish` as an `Outcome`, including `Outcome::DiskFull`. A
+/// workload without writes calls [`Node::expect_progress`] once, and [`Node::note_progress`] after
+/// each operation.
 pub trait Workload: Send + Sync + 'static {
     /// Runs in the process of each server and client, from the moment its node has started. It is
     /// dropped with the process, or when the operator closes the workload.

@@ -34,6 +34,9 @@ const WAIT: Duration = Duration::from_millis(20);
 /// configfs must be mounted. The files of a report directory belong to root, whoever creates it. A
 /// process that is not root therefore needs a [`report`](Self::report) directory whose `inblob` root
 /// has handed over.
+///
+/// An empty quote or an input/output error usually means that the host runs no quote generation
+/// service.
 #[derive(Clone, Debug)]
 pub struct ConfigFs {
     path: PathBuf,

@@ -19,6 +19,9 @@ pub const TICKET_CLASS: TicketClass = TicketClass::from_bytes([
 ///
 /// The quote's report data covers all four, so the ticket cannot be used by another peer, in
 /// another network or after it expires.
+///
+/// A quote can have up to 16 KiB. A typical ticket has about 5 KB, and a node's discovery entry has
+/// room for twelve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TdxTicket {
     quote: Quote,

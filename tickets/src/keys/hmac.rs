@@ -54,6 +54,8 @@ macro_rules! shared_secret {
         /// Anyone who can verify tickets with this secret can also issue them. To prevent that, use
         /// a key pair such as [`EdDsaSigningKey`](super::EdDsaSigningKey).
         ///
+        /// Choose the secret at random, because anyone who sees a ticket can test guesses offline.
+        ///
         /// `Debug` hides the secret. `Display` writes the secret in hex.
         #[derive(Clone)]
         pub struct $name(Secret);

@@ -82,6 +82,9 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// [`StreamEvent::Switched`](crate::streams::StreamEvent::Switched). A later preference replaces
     /// this one.
     ///
+    /// A crash is noticed after 5 to 7 s. A producer that returns starts with its next item, or
+    /// where it left off if the consumer has [`with_replay`](Self::with_replay).
+    ///
     /// `rank` is called again when a producer's entry changes and once a second, so it may depend on
     /// the application's state. If it depends on [`rtt`](PeerInfo::rtt), producers are measured as
     /// for [`prefer_lowest_rtt`](Self::prefer_lowest_rtt). To find that out and to apply the margin,
@@ -107,6 +110,9 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// [Prefers](Self::prefer) the producer with the lowest round-trip time. The best few are
     /// measured once a second, and the others in turn. Another one takes over when it has been
     /// faster by a fifth and 2 ms for some seconds.
+    ///
+    /// That is about 4 s after another producer has become faster, or 9 s after the current one has
+    /// become slower. The consumer waits longer after a switch that it had to undo.
     pub fn prefer_lowest_rtt(self) -> Self {
         self.with_ranking(Ranking::by_rtt())
     }
