@@ -1,4 +1,4 @@
-//! The publisher from the README. It waits for a consumer and sends one reading.
+//! The publisher from the guide to streams. It waits for a consumer and sends one reading.
 
 use mosaik::*;
 

@@ -1,4 +1,4 @@
-//! The subscriber from the README. It prints every reading that `measure` sends.
+//! The subscriber from the guide to streams. It prints every reading that `measure` sends.
 
 use mosaik::*;
 

@@ -1,4 +1,4 @@
-//! Tests that the README's programs behave as documented when they are run repeatedly.
+//! Tests that the programs of the README and the guides behave as documented.
 
 #![cfg(unix)]
 
@@ -50,10 +50,11 @@ fn without_comments(program: &str) -> String {
 fn the_examples_are_what_the_readme_shows() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let read = |path: &str| fs::read_to_string(here.join(path)).expect(path);
-    let readme = read("README.md") + &read("docs/guides/groups.md");
+    let readme =
+        ["README.md", "docs/guides/streams.md", "docs/guides/groups.md"].map(read).concat();
     let mut shown = readme.split("```rust,no_run\n").skip(1);
-    for program in ["measure", "show", "count"] {
-        let block = shown.next().expect("the pages have three programs");
+    for program in ["sensor", "measure", "show", "count"] {
+        let block = shown.next().expect("the pages have four programs");
         let (block, _) = block.split_once("```").expect("a program ends");
         assert_eq!(
             without_comments(&read(&format!("examples/{program}.rs"))),
@@ -62,6 +63,15 @@ fn the_examples_are_what_the_readme_shows() {
         );
     }
     assert_eq!(shown.next(), None, "a program without an example is never run");
+}
+
+#[test]
+fn one_sensor_shows_the_reading_of_another() {
+    let user = User::new();
+    let display = user.start("sensor");
+    finish(user.start_with("sensor", &["21.5"]));
+    let line = |lines: &[String]| lines.first().cloned();
+    assert_eq!(display.find("a reading", line), "21.5 degrees");
 }
 
 /// Every reading of a short-lived process arrives, including the first, also after both programs
