@@ -48,7 +48,7 @@ pub const MTU_DISCOVERY: bool = false;
 pub const LOOPBACK_MTU: u16 = MTU_MAX;
 
 /// The minimum MTU that QUIC requires of every path.
-const MTU_MIN: u16 = 1_200;
+pub(super) const MTU_MIN: u16 = 1_200;
 
 /// The delay before a link that fell back to small packets restarts MTU discovery. A full socket
 /// buffer can be mistaken for a reduced path MTU.

@@ -1,6 +1,6 @@
 //! The choice of congestion control, and the adapter that lets quinn use ours.
 
-use std::{any::Any, sync::Arc, time::Instant as StdInstant};
+use std::{any::Any, cell::Cell, sync::Arc, time::Instant as StdInstant};
 
 use mosaik_proto::{
     congestion::{self, Ack},
@@ -8,6 +8,23 @@ use mosaik_proto::{
 };
 use quinn::congestion::{BbrConfig, Controller, ControllerFactory, CubicConfig};
 use quinn_proto::RttEstimator;
+
+/// The packets by which a connection may exceed its window in order to acknowledge data.
+const ACK_ALLOWANCE_PACKETS: u64 = 4;
+
+thread_local! {
+    /// The bytes that [`with_ack_allowance`] adds. quinn gives no access to a connection's controller.
+    static ALLOWANCE: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Calls `send` with a slightly larger window. quinn holds back acknowledgements while it has data
+/// that the window blocks, so two ends with full windows would wait for a probe timeout.
+pub(super) fn with_ack_allowance<T>(mtu: u16, send: impl FnOnce() -> T) -> T {
+    ALLOWANCE.set(ACK_ALLOWANCE_PACKETS * u64::from(mtu));
+    let sent = send();
+    ALLOWANCE.set(0);
+    sent
+}
 
 /// The congestion control algorithm that a node uses for the data it sends to other hosts.
 ///
@@ -103,7 +120,7 @@ impl Controller for Adaptive {
     }
 
     fn window(&self) -> u64 {
-        self.inner.window()
+        self.inner.window() + ALLOWANCE.get()
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

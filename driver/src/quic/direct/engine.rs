@@ -66,7 +66,7 @@ use self::{
     stale_packets::StalePacketSources,
     tcp_ports::TcpPorts,
 };
-use crate::quic::{close_reason::var_int, socket::ResilientSocket};
+use crate::quic::{close_reason::var_int, config::MTU_MIN, socket::ResilientSocket};
 
 /// The number of consecutive busy receives after which timers run anyway. Until then they are
 /// deferred: if the loop is late, a packet waiting in a socket may be the one that prevents a
@@ -478,6 +478,7 @@ impl Engine {
         self.reply.clear();
         // Only established connections use short headers (RFC 9000, section 17.3).
         let short = packet.first().is_some_and(|byte| byte & 0x80 == 0);
+        let is_full = packet.len() >= usize::from(MTU_MIN);
         let event = port.endpoint.handle(std, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply);
         if short && !matches!(event, Some(DatagramEvent::ConnectionEvent(..))) {
             if self.tcp.is_outgoing(at) {
@@ -489,6 +490,7 @@ impl Engine {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(id) = port.link(handle) else { return };
                 if let Some(conn) = self.conns.get_mut(&id) {
+                    conn.owes_ack |= short && is_full;
                     if conn.on_received(now) {
                         self.silences.push_back((id, false));
                     }

@@ -9,10 +9,10 @@ use mosaik_proto::{
     time::Instant,
 };
 use quinn::VarInt;
-use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId};
+use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId, Transmit};
 
 use super::handshake_timeout;
-use crate::quic::{config::IDLE_OFFERED, relay_socket};
+use crate::quic::{config::IDLE_OFFERED, congestion::with_ack_allowance, relay_socket};
 
 /// The size from which a transfer counts as bulk. Encrypting and sending this many bytes takes
 /// about as long as waking another thread.
@@ -57,6 +57,8 @@ pub(super) struct Conn {
     pub(super) drained: bool,
     /// True if the connection's most recent send was large enough to count as bulk.
     pub(super) busy: bool,
+    /// True if a full packet has arrived since the last one was sent.
+    pub(super) owes_ack: bool,
     /// The stream that was last reported as readable, unless packets have arrived since.
     pub(super) readable: Option<StreamId>,
 }
@@ -86,6 +88,7 @@ impl Conn {
             unsent,
             drained,
             busy: false,
+            owes_ack: false,
             readable: None,
         }
     }
@@ -106,6 +109,22 @@ impl Conn {
         }
         self.eventful = event.is_some();
         event
+    }
+
+    /// Writes up to `segments` packets to `buffer`. If the window is full and the peer's may be too,
+    /// writes one nonetheless, which carries the acknowledgement (WIN-13).
+    pub(super) fn poll_transmit(
+        &mut self,
+        now: StdInstant,
+        segments: usize,
+        buffer: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        let owes_ack = std::mem::take(&mut self.owes_ack);
+        let transmit = self.inner.poll_transmit(now, segments, buffer);
+        if transmit.is_some() || !owes_ack {
+            return transmit;
+        }
+        with_ack_allowance(self.inner.current_mtu(), || self.inner.poll_transmit(now, 1, buffer))
     }
 
     /// Handles the handshake deadline and QUIC's timers, if they have expired.

@@ -174,7 +174,7 @@ pub(super) fn burst(
     let mut bytes = 0;
     for _ in 0..TURN_CALLS {
         packet.clear();
-        let Some(transmit) = conn.inner.poll_transmit(now, segments, packet) else {
+        let Some(transmit) = conn.poll_transmit(now, segments, packet) else {
             return Ok(Sent::All);
         };
         bytes += transmit.size;

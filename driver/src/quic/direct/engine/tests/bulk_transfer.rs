@@ -129,3 +129,31 @@ fn workers_process_handshakes_and_bulk_sends() {
     assert_ne!(sender.udp.refused(), 0, "the socket was full");
     assert_eq!(sender.udp.taken(), sender.engine.datagrams(), "each datagram is sent exactly once");
 }
+
+/// WIN-13: both ends fill their windows at the same moment, and then owe each other an acknowledgement.
+#[test]
+fn two_full_windows_do_not_wait_for_a_probe_timeout() {
+    const ROUND_TRIP: Duration = Duration::from_millis(22);
+    static BODY: [u8; 512 << 10] = [0; 512 << 10];
+    let mut net = Net::new(10);
+    net.jitter = false;
+    let links = connect(&mut net);
+    net.run(net.now + SECOND);
+    let streams = [0, 1].map(|at| {
+        let conn = net.nodes[at].engine.conn(links[at]).expect("the connection is open");
+        let stream = conn.streams().open(Dir::Bi).expect("a stream");
+        let written = stream_io::write(conn, stream, &mut [Bytes::from_static(&BODY)].into());
+        (stream, written.expect("the stream is not stopped"))
+    });
+    let mut missing = streams[0].1 + streams[1].1;
+    let mut last_arrival = net.now;
+    while missing > 0 {
+        let (at, link, _) = net.next(net.now + SECOND).expect("more bytes");
+        let conn = net.nodes[at].engine.conn(link).expect("the connection is open");
+        let mut chunks = Vec::new();
+        stream_io::read(conn, streams[1 - at].0, &mut chunks);
+        missing -= chunks.iter().map(Bytes::len).sum::<usize>();
+        let silence = net.now.since(std::mem::replace(&mut last_arrival, net.now));
+        assert!(silence <= ROUND_TRIP, "{silence:?} without data, {missing} bytes before the end");
+    }
+}
