@@ -6,6 +6,7 @@ mod cipher;
 mod control;
 mod incoming;
 mod outgoing;
+mod turns;
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -29,12 +30,12 @@ use mosaik_proto::{
 };
 
 pub(super) use self::channels::ChannelBulk;
-use self::{control::ControlStreams, incoming::Incoming, outgoing::Outgoing};
+use self::{control::ControlStreams, incoming::Incoming, outgoing::Outgoing, turns::Turns};
 use super::{PolledDriver, local_endpoint::LocalEndpoint};
 use crate::{runtime::tcp::Tcp, sync::ready_set::ReadySet};
 
-/// The bytes that a link reads or writes before other work has its turn.
-const TURN_BYTES: usize = 64 * 1024;
+/// The bytes that even a small record takes of a turn.
+const RECORD_COST: usize = 4 * 1024;
 
 /// What the links of a node share for their bulk data.
 pub(super) struct Bulk {
@@ -47,6 +48,7 @@ pub(super) struct Bulk {
     admission: Admission,
     /// True if a record was read or written since this was last taken.
     is_busy: bool,
+    turns: Turns,
     pub(super) timers: TimerQueue<LinkId>,
 }
 
@@ -72,6 +74,7 @@ impl Bulk {
             readable: BTreeSet::new(),
             writable: BTreeSet::new(),
             is_busy: false,
+            turns: Turns::default(),
             timers: TimerQueue::new(),
         }
     }
@@ -185,15 +188,16 @@ impl PolledDriver {
     }
 
     fn read_records(&mut self, id: LinkId) {
+        let turn = self.bulk.turns.bytes(self.now);
         let mut bytes = 0;
         while let Some(LinkBulk { incoming: Some(incoming), waker, .. }) = self.bulk_of(id) {
-            if bytes >= TURN_BYTES {
+            if bytes >= turn {
                 self.bulk.readable.insert(id);
                 return;
             }
             let event = match incoming.poll_record(waker) {
                 Poll::Ready(Ok(record)) => {
-                    bytes += record.len().max(TURN_BYTES / 16);
+                    bytes += record.len().max(RECORD_COST);
                     self.give_way(id);
                     Event::Received(record)
                 }
@@ -208,6 +212,7 @@ impl PolledDriver {
     }
 
     fn write_records(&mut self, id: LinkId) {
+        let turn = self.bulk.turns.bytes(self.now);
         let mut bytes = 0;
         while let Some(LinkBulk { outgoing: Some(outgoing), waker, core, .. }) = self.bulk_of(id) {
             match outgoing.poll_flush(waker) {
@@ -222,11 +227,11 @@ impl PolledDriver {
                 }
                 Poll::Pending => return,
             }
-            if bytes >= TURN_BYTES {
+            if bytes >= turn {
                 self.bulk.writable.insert(id);
                 return;
             }
-            match self.fill_records(id) {
+            match self.fill_records(id, turn) {
                 0 => return,
                 filled => bytes += filled,
             }

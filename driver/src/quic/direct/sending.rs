@@ -143,6 +143,7 @@ impl PolledDriver {
         self.shared.metrics.links.egress.increment(bytes as u64);
         if let Some(bytes) = channel.drain(bytes) {
             self.events.push_back(Event::Drained { channel: id, bytes });
+            self.bulk.on_written(&channel.bulk, self.now);
             if channel.bulk.kind == ChannelKind::Bulk {
                 let link = channel.link;
                 self.step_bulk(link, bulk::Event::Written(bytes));

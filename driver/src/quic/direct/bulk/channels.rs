@@ -8,6 +8,7 @@ use mosaik_proto::{
     limits,
     node::Event as NodeEvent,
     tcp::bulk::{ChannelKind, Event, Position},
+    time::Instant,
     wire::{CloseCode, Head},
 };
 use quinn::{StreamId, VarInt};
@@ -17,8 +18,6 @@ use crate::quic::direct::{PolledDriver, engine::stream_io, scheduler::QUANTUM};
 
 /// The size from which a record ends with its current frame.
 const RECORD_BYTES: usize = 40 * 1024;
-/// The bytes of records that are collected for one write to the socket.
-const WRITE_BYTES: usize = 120 * 1024;
 
 /// What a channel has sent and received on its QUIC stream, and as records.
 #[derive(Debug, Default)]
@@ -31,6 +30,8 @@ pub(in crate::quic::direct) struct ChannelBulk {
     unacked: u32,
     /// True while the channel is in the link's queue for TCP.
     is_queued: bool,
+    /// True once a record was sent or received. Small writes are then mostly flow control.
+    has_records: bool,
 }
 
 impl Bulk {
@@ -55,6 +56,13 @@ impl Bulk {
         }
         channel.is_queued || channel.unacked > 0
     }
+
+    /// Records that a channel has written to its QUIC stream.
+    pub(in crate::quic::direct) fn on_written(&mut self, channel: &ChannelBulk, now: Instant) {
+        if !channel.has_records {
+            self.turns.on_message(channel.kind, now);
+        }
+    }
 }
 
 impl LinkBulk {
@@ -65,10 +73,11 @@ impl LinkBulk {
 }
 
 impl PolledDriver {
-    /// Lets the queued channels of a link send a record each in turn. Returns the bytes sent.
-    pub(super) fn fill_records(&mut self, link: LinkId) -> usize {
+    /// Lets the queued channels of a link send a record each in turn, until they reach `limit` bytes.
+    /// Returns the bytes sent.
+    pub(super) fn fill_records(&mut self, link: LinkId, limit: usize) -> usize {
         let mut total = 0;
-        while total < WRITE_BYTES
+        while total < limit
             && let Some(bulk) = self.bulk_of(link).filter(|bulk| bulk.core.can_send())
             && let Some(id) = bulk.queue.pop_front()
         {
@@ -78,6 +87,8 @@ impl PolledDriver {
             if let Some(stream) = channel.stream.filter(|_| bytes > 0) {
                 let position = Position::new(stream.into(), channel.bulk.written);
                 channel.bulk.unacked += 1;
+                channel.bulk.has_records = true;
+                self.bulk.turns.on_sent(self.now);
                 total += bytes;
                 let drained = channel.drain(bytes);
                 self.events.extend(drained.map(|bytes| NodeEvent::Drained { channel: id, bytes }));
@@ -130,6 +141,8 @@ impl PolledDriver {
                     return self.close_for(id, CloseCode::PROTOCOL_VIOLATION);
                 }
                 self.shared.metrics.links.ingress.increment(data.len() as u64);
+                state.bulk.has_records = true;
+                self.bulk.turns.on_received(self.now);
                 self.channels.chunks.push(data.clone());
                 let chunks = state.arrived(&mut self.channels.chunks, false);
                 self.events.extend(chunks.map(|chunk| NodeEvent::Data { channel, chunk }));
