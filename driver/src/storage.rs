@@ -38,6 +38,7 @@
 //! 4. `wal.rs` and `active_segment.rs` write, `recovery.rs` reads, and [`disk`] abstracts the
 //!    files.
 //! 5. `thread.rs`, `queue.rs` and `worker.rs`: group commit and retries after failures.
+//!    `background_work.rs`, `pacer.rs` and `removed_files.rs`: what a store does between two syncs.
 //! 6. `commit_file.rs`, `copy_detection.rs` and `scan.rs`: the commit point, copies and backups.
 //! 7. `log_index.rs` and `log_reader.rs`: reading the entries that a member does not keep in memory.
 //! 8. `space.rs` and `reserve.rs`: full disks.
@@ -45,6 +46,7 @@
 //! 10. `quarantine.rs` and `salvage.rs`: what is left of a corrupt store.
 
 mod active_segment;
+mod background_work;
 mod commit_file;
 mod contents;
 mod copy_detection;
@@ -53,6 +55,7 @@ pub mod disk;
 mod disk_file;
 mod error;
 pub(crate) mod file_lock;
+mod file_sharing;
 mod hash_chain;
 mod hint_file;
 pub(crate) mod kept_files;
@@ -60,17 +63,18 @@ mod lock_holder;
 mod log_index;
 mod log_reader;
 mod memory;
+mod pacer;
 pub(crate) mod pinned_file;
 mod quarantine;
 mod queue;
 mod record;
 mod recovery;
+mod removed_files;
 mod reserve;
 pub(crate) mod salvage;
 pub(crate) mod scan;
 mod segment;
 mod snapshot_file;
-mod snapshot_turn;
 mod space;
 mod state;
 #[cfg(feature = "conformance")]
@@ -105,7 +109,7 @@ pub use self::{
     wal::Wal,
 };
 #[doc(hidden)]
-pub use self::{scan::ReadOnly, space::Space, wal::Reopened};
+pub use self::{removed_files::Freed, scan::ReadOnly, space::Space, wal::Reopened};
 
 /// The contents of a store at the time it was opened.
 #[derive(Clone, Debug)]
@@ -303,6 +307,12 @@ pub trait LogStore: Send + 'static {
     #[doc(hidden)]
     fn resume(&mut self) -> Result<Option<Reopened>, StoreError> {
         Ok(None)
+    }
+
+    /// Frees a part of the space that deleted files still take (STORE-89).
+    #[doc(hidden)]
+    fn free_step(&mut self) -> Freed {
+        Freed::Nothing
     }
 
     /// Performs deferred work, such as lazy syncs. Called when the store has been idle for a while.

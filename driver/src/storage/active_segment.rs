@@ -13,6 +13,7 @@ use super::{
     hash_chain::Chain,
     log_index::Place,
     record::Record,
+    removed_files::RemovedFiles,
     segment::{self, Header, RECORDS_AT, SyncMark},
     snapshot_file::Writer,
     state::State,
@@ -31,6 +32,7 @@ pub(super) struct Open {
     pub(super) writing: Option<Writer>,
     /// Files to delete after the next sync, when nothing durable refers to them.
     pub(super) stale: Vec<String>,
+    pub(super) removed: RemovedFiles,
 }
 
 impl Open {
@@ -63,7 +65,8 @@ impl Open {
     }
 
     /// STORE-11: deletes files that nothing durable refers to any more, oldest segments first.
-    pub(super) fn sweep(&mut self, disk: &dyn Disk) {
+    /// With a `step`, the space of larger files is freed later.
+    pub(super) fn sweep(&mut self, disk: &dyn Disk, step: Option<u64>) {
         debug_assert!(!self.active.dirty, "the records that make files obsolete are not durable");
         let base = self.state.base.last.index;
         // STORE-43: a member that catches up may still be sent entries that the snapshot covers.
@@ -71,7 +74,12 @@ impl Open {
         while let Some((number, _)) = self.sealed.pop_front_if(|(_, highest)| *highest <= base) {
             self.stale.push(segment::name(number));
         }
-        self.stale.drain(..).for_each(|name| disk::remove(disk, &name));
+        for name in self.stale.drain(..) {
+            match step {
+                Some(step) => self.removed.remove(disk, &name, step),
+                None => disk::remove(disk, &name),
+            }
+        }
     }
 
     /// STORE-40: fails unless the disk has room for the log to grow. The log's own writes succeed

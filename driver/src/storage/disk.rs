@@ -116,6 +116,12 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// # Errors
     /// Any I/O error.
     fn sync(&self) -> io::Result<()>;
+
+    /// Returns whether the file has a name or another open handle, or `None` if that is not known.
+    #[doc(hidden)]
+    fn is_shared(&self) -> Option<bool> {
+        None
+    }
 }
 
 /// Reads until `into` is full or the file ends. Returns the number of bytes.

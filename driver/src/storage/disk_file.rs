@@ -4,7 +4,7 @@ use std::io;
 
 use mosaik_proto::{Fsync, host::fs::File};
 
-use super::disk::DiskFile;
+use super::{disk::DiskFile, file_sharing};
 
 impl DiskFile for File {
     fn length(&self) -> io::Result<u64> {
@@ -26,6 +26,13 @@ impl DiskFile for File {
     fn sync(&self) -> io::Result<()> {
         // `fdatasync` also syncs the file's length if that changed.
         self.sync_data().map_err(explain_sync_error)
+    }
+
+    fn is_shared(&self) -> Option<bool> {
+        match self {
+            Self::Real(file) => file_sharing::is_shared(file),
+            Self::Simulated(_) => None,
+        }
     }
 }
 

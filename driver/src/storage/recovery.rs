@@ -15,6 +15,7 @@ use super::{
     memory::seat_of,
     quarantine,
     record::Record,
+    removed_files::RemovedFiles,
     segment::{self, Header, Segment, SyncMark, is_ours},
     snapshot_file::Reader,
     state::State,
@@ -75,11 +76,17 @@ pub(super) fn recover(
         cut,
     };
     sealed.shrink_to_fit();
-    let (writing, stale) = (None, Vec::new());
-    Ok((
-        Open { reader: reader.cloned(), state, active, sealed, next_snapshot, writing, stale },
-        loaded,
-    ))
+    let open = Open {
+        reader: reader.cloned(),
+        state,
+        active,
+        sealed,
+        next_snapshot,
+        writing: None,
+        stale: Vec::new(),
+        removed: RemovedFiles::default(),
+    };
+    Ok((open, loaded))
 }
 
 /// The segments and snapshots among these files that a log does not need.

@@ -262,6 +262,13 @@ impl Space {
         self.room.load(Relaxed) < needed.saturating_add(needed / 4)
     }
 
+    /// Returns true if the disk has room for what the log grows while background work is paced.
+    pub(super) fn has_slack(&self) -> bool {
+        let Budget { live, room, .. } = self.budget();
+        let slack = live / 2 + 2 * limits::COMMANDS_BYTES;
+        !self.spent.load(Relaxed) && room >= room_needed(live).saturating_add(slack)
+    }
+
     /// Returns true if the store has changed enough since the last measurement for another.
     pub(super) fn is_stale(&self, stored: u64) -> bool {
         let step = (self.room.load(Relaxed) / 32).min(limits::SEGMENT_STEP * 4);

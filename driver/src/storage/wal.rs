@@ -23,7 +23,7 @@ use mosaik_proto::{
 pub use self::resume::Reopened;
 use self::resume::Synced;
 use super::{
-    Loaded, LogReader, LogStore, SnapshotReader, StoreError,
+    Freed, Loaded, LogReader, LogStore, SnapshotReader, StoreError,
     active_segment::{Open, initialize},
     commit_file::CommitFile,
     copy_detection::{self, Copied},
@@ -42,6 +42,9 @@ use super::{
     space::Space,
     state::State,
 };
+
+/// The bytes of a deleted file that are freed between two syncs of the log.
+const FREE_STEP_BYTES: u64 = 4 * 1024 * 1024;
 
 /// A write-ahead log in its own directory. It survives crashes and detects corruption.
 ///
@@ -196,10 +199,25 @@ impl Wal {
             self.note_synced();
         }
         self.check_pinned()?;
-        if let Some(open) = self.open.as_mut().filter(|_| dirty) {
-            open.sweep(&*self.disk);
+        if dirty {
+            self.sweep();
         }
         Ok(())
+    }
+
+    fn sweep(&mut self) {
+        let step = self.step_bytes();
+        if let Some(open) = &mut self.open {
+            open.sweep(&*self.disk, step);
+        }
+    }
+
+    /// STORE-89: returns the bytes of deleted files to free at a time, or `None` for all at once.
+    /// Only the stores of a node have a worker that takes such steps.
+    fn step_bytes(&self) -> Option<u64> {
+        let space = &self.reserve.space;
+        let bytes = FREE_STEP_BYTES.min(self.segment_bytes / 4).max(1);
+        (space.is_subscribed() && space.has_slack()).then_some(bytes)
     }
 
     fn put(&mut self, records: impl Iterator<Item = Record>) -> Result<(), StoreError> {
@@ -305,7 +323,7 @@ impl LogStore for Wal {
         let (mut open, loaded) = recovered.inspect_err(|error| self.on_error(error))?;
         self.staged.take_if(|staged| open.state.file.as_ref() == Some(&staged.file));
         self.spent = false;
-        open.sweep(&*self.disk);
+        open.sweep(&*self.disk, None);
         self.disk.note_begun();
         self.keep_files();
         self.copied = self.detect_copy(&loaded);
@@ -452,14 +470,24 @@ impl LogStore for Wal {
         self.copied
     }
 
+    fn free_step(&mut self) -> Freed {
+        let step = self.step_bytes();
+        let Some(open) = &mut self.open else { return Freed::Nothing };
+        if let Some(step) = step {
+            return open.removed.free(&*self.disk, step);
+        }
+        if open.removed.close() {
+            self.reserve.space.measure(self.reserve.space.stored.load(Relaxed));
+        }
+        Freed::Nothing
+    }
+
     fn settle(&mut self) -> Result<(), StoreError> {
         self.sync_commit();
         self.sync_log()?;
-        self.run(|open, disk| {
-            // The reader may have released entries since the last write.
-            open.sweep(disk);
-            open.active.sync_mark()
-        })?;
+        // The reader may have released entries since the last write.
+        self.sweep();
+        self.run(|open, _| open.active.sync_mark())?;
         self.measure(true);
         Ok(())
     }

@@ -28,9 +28,9 @@ use mosaik_proto::{
 };
 
 use super::{
-    Damage, Loaded, LogStore, ReadOnly, Reopened, SnapshotReader, Space, StoreError,
-    queue::{Hints, Queue, Report, Request, StoreFn, Task},
-    snapshot_turn::SnapshotTurn,
+    Damage, Freed, Loaded, LogStore, ReadOnly, Reopened, SnapshotReader, Space, StoreError,
+    background_work::{BackgroundWork, Step},
+    queue::{Hints, Queue, Queued as _, Report, Request, StoreFn, Task},
 };
 use crate::{runtime::blocking::Background, sync::watch::lock};
 
@@ -110,7 +110,7 @@ pub(super) struct Worker {
     failure: Option<Failure>,
     unwritable: Option<Unwritable>,
     space: Arc<Space>,
-    turn: SnapshotTurn,
+    work: BackgroundWork,
     /// The last error message that was reported, to avoid repeating it.
     reported: Option<String>,
     /// The time until which a locked directory is retried without reporting an error.
@@ -128,7 +128,7 @@ impl Worker {
     ) -> Self {
         Self {
             space: store.space().unwrap_or_default(),
-            turn: SnapshotTurn::default(),
+            work: BackgroundWork::default(),
             unwritable: None,
             store,
             report,
@@ -150,7 +150,7 @@ impl Worker {
     /// Executes tasks until the worker is idle or the store is closed.
     pub(super) fn serve(&mut self) -> Next {
         match self.serve_queue() {
-            Next::Rest(until) => Next::Rest(self.turn.deadline(until, self.background.now())),
+            Next::Rest(until) => Next::Rest(until.into_iter().chain(self.work.deadline()).min()),
             Next::Over => Next::Over,
         }
     }
@@ -163,11 +163,13 @@ impl Worker {
         let mut tasks = Vec::new();
         loop {
             let goes_on = self.queue.take(&mut tasks);
-            self.turn.filter(&mut tasks, &self.space, self.background.now(), !goes_on);
-            if !tasks.is_empty() {
-                self.before = PendingWork::Settling(None);
+            let had_tasks = !tasks.is_empty();
+            if !goes_on {
+                self.work.flush(&mut tasks);
+            } else if self.space.is_subscribed() {
+                // The other users of a `StoreThread` get their reports in the order of the tasks.
+                self.work.divert(&mut tasks, self.background.now());
             }
-            let rests = tasks.is_empty();
             for request in tasks.drain(..) {
                 self.on_request(request);
                 self.check_invariants();
@@ -182,6 +184,10 @@ impl Worker {
                 }
                 return Next::Over;
             }
+            let rests = !self.run_background_work() && !had_tasks;
+            if !rests {
+                self.before = PendingWork::Settling(None);
+            }
             if let Some(failure) = &self.failure {
                 let again = failure.again;
                 let claimed = self.space.retry.swap(false, Relaxed);
@@ -194,6 +200,31 @@ impl Worker {
             } else if rests && let Some(rest) = self.rest() {
                 return rest;
             }
+        }
+    }
+
+    /// Takes the steps of background work that are due. Returns false if there was none.
+    fn run_background_work(&mut self) -> bool {
+        let mut is_first = true;
+        loop {
+            let started = self.background.now();
+            match self.work.next(&self.space, started, is_first) {
+                Some(Step::Request(request)) => {
+                    let bytes = request.bytes() as u64;
+                    self.on_request(request);
+                    self.check_invariants();
+                    self.work.on_written(bytes, started, self.background.now());
+                }
+                Some(Step::Free) => {
+                    let freed = self.call(|store| Ok(store.free_step())).unwrap_or(Freed::Nothing);
+                    self.work.on_freed(freed, started, self.background.now());
+                    if !matches!(freed, Freed::Bytes(_)) {
+                        return !is_first;
+                    }
+                }
+                None => return !is_first,
+            }
+            is_first = false;
         }
     }
 

@@ -4,6 +4,7 @@
 mod backups;
 mod corruption;
 mod crashes;
+mod deleted_files;
 mod files;
 mod log_reads;
 mod model;

@@ -42,6 +42,8 @@ struct Inner {
     name_changes: Vec<NameChange>,
     files: BTreeMap<u64, File>,
     next_file: u64,
+    /// The number of open handles of each file.
+    handles: BTreeMap<u64, usize>,
     lock: std::sync::Weak<()>,
     calls: u64,
     fault: Option<(u64, Fault)>,
@@ -227,6 +229,7 @@ impl SimDisk {
     }
 
     fn handle(&self, file: u64) -> Box<dyn DiskFile> {
+        *self.inner().handles.entry(file).or_default() += 1;
         Box::new(Handle { disk: self.view(), file })
     }
 }
@@ -410,5 +413,16 @@ impl DiskFile for Handle {
         let durable = Arc::make_mut(&mut file.durable);
         changes.iter().for_each(|change| change.apply(durable));
         Ok(())
+    }
+
+    fn is_shared(&self) -> Option<bool> {
+        let inner = self.disk.inner();
+        Some(inner.handles[&self.file] > 1 || inner.names.values().any(|file| *file == self.file))
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        *self.disk.inner().handles.get_mut(&self.file).unwrap() -= 1;
     }
 }

@@ -18,7 +18,7 @@ pub const STORE_QUEUE_BYTES: usize = 64 * 1024 * 1024;
 /// The size in bytes of the chunks in which a snapshot is read, checked and sent.
 pub const SNAPSHOT_CHUNK: usize = 256 * 1024;
 /// The bytes of a snapshot after which its file is synced, so that the log never waits for more.
-pub const SNAPSHOT_SYNC_BYTES: u64 = 8 * 1024 * 1024;
+pub const SNAPSHOT_SYNC_BYTES: u64 = 1024 * 1024;
 /// The maximum replicas whose boot number is remembered. The least recently updated one is evicted.
 pub const REMEMBERED_BOOTS: usize = 1_024;
 /// How long an idle store waits before it syncs its last marker to disk.

@@ -14,6 +14,7 @@ use crate::storage::{
     disk::{Disk, remove},
     hash_chain::Chain,
     recovery::{next_snapshot, unused_files},
+    removed_files::RemovedFiles,
     segment::{self, Header, SyncMark},
     state::State,
 };
@@ -91,6 +92,7 @@ impl Wal {
             next_snapshot: next_snapshot(&names).max(after_base),
             writing: None,
             stale: Vec::new(),
+            removed: RemovedFiles::default(),
         });
         self.pin()?;
         Ok(reopened)
