@@ -27,6 +27,8 @@ const VERSION: u32 = 1;
 const CHECK: usize = 16;
 /// The size of one read of a backup file.
 const READ_BYTES: usize = 64 * 1024;
+/// STORE-90: the bytes after which a backup is synced, so that no log on its disk waits for long.
+const SYNC_BYTES: usize = 2 * 1024 * 1024;
 /// The upper bound for log indexes in a backup. No real log reaches it, and sums below it cannot
 /// overflow.
 const INDEX_END: u64 = 1 << 62;
@@ -71,6 +73,7 @@ pub(crate) struct Writer<'a> {
     path: &'a Path,
     temporary: PathBuf,
     file: BufWriter<File>,
+    unsynced_bytes: usize,
 }
 
 impl<'a> Writer<'a> {
@@ -86,11 +89,18 @@ impl<'a> Writer<'a> {
             .mode(0o600)
             .open(&temporary)
             .map_err(Error::io(path))?;
-        Ok(Self { path, temporary, file: BufWriter::new(file) })
+        Ok(Self { path, temporary, file: BufWriter::new(file), unsynced_bytes: 0 })
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.file.write_all(bytes).map_err(Error::io(self.path))
+        let failed = Error::io(self.path);
+        self.file.write_all(bytes).map_err(failed)?;
+        self.unsynced_bytes += bytes.len();
+        if self.unsynced_bytes >= SYNC_BYTES {
+            self.file.get_ref().sync_data().map_err(failed)?;
+            self.unsynced_bytes = 0;
+        }
+        Ok(())
     }
 
     /// Makes the backup durable under its name.
