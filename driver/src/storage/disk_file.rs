@@ -31,7 +31,7 @@ impl DiskFile for File {
     fn is_shared(&self) -> Option<bool> {
         match self {
             Self::Real(file) => file_sharing::is_shared(file),
-            Self::Simulated(_) => None,
+            Self::Simulated(file) => file.is_shared(),
         }
     }
 }

@@ -69,6 +69,11 @@ pub trait OpenFile: Send + Sync + fmt::Debug {
     fn try_lock(&self) -> Result<(), TryLockError>;
     fn try_lock_shared(&self) -> Result<(), TryLockError>;
     fn unlock(&self) -> io::Result<()>;
+
+    /// Returns whether the file has a name or another open handle, or `None` if that is not known.
+    fn is_shared(&self) -> Option<bool> {
+        None
+    }
 }
 
 #[cfg(feature = "simulation")]

@@ -180,6 +180,11 @@ impl FileSystem {
         }
     }
 
+    /// Returns true if an open file has a name or a second handle.
+    pub(super) fn is_shared(&self, id: InodeId) -> bool {
+        self.handles.inodes().filter(|open| *open == id).count() > 1 || self.inodes.has_name(id)
+    }
+
     pub(super) fn set_mode(&mut self, id: InodeId, mode: u32) {
         self.inodes.get_mut(id).attributes.mode = mode;
     }

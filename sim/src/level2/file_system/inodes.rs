@@ -183,6 +183,10 @@ impl Inodes {
         on_device.map(Inode::allocated).sum()
     }
 
+    pub(super) fn has_name(&self, id: InodeId) -> bool {
+        self.reachable(vec![ROOT], false).contains(&id)
+    }
+
     /// Frees the inodes that are not `open`, have no name, and cannot get one back in a power loss.
     pub(super) fn collect_garbage(&mut self, open: impl Iterator<Item = InodeId>) {
         let mut roots: Vec<_> = open.chain([ROOT]).collect();

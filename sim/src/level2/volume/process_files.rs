@@ -166,6 +166,11 @@ impl simulation::OpenFile for OpenFile {
         self.volume.lock().handles.get(self.handle)?.lock = None;
         Ok(())
     }
+
+    fn is_shared(&self) -> Option<bool> {
+        let (files, inode) = self.lock(true).ok()?;
+        Some(files.is_shared(inode))
+    }
 }
 
 impl Drop for OpenFile {
