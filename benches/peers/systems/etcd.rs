@@ -1,6 +1,8 @@
 //! etcd through its gRPC API, with one process per member. A reader catches up with one range
 //! request. With TLS, the connections of both clients and peers are encrypted.
 
+mod protobuf;
+
 use std::{
     fs,
     net::SocketAddr,
@@ -9,9 +11,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
+use self::protobuf::{LENGTH_DELIMITED, field, varint};
 use super::{
     Store,
     setup::{CERTIFICATE, KEY, free_addresses, write_certificate},
@@ -138,26 +141,4 @@ fn url(end: &End, address: SocketAddr) -> String {
 
 fn put_request(key: &str, value: &[u8]) -> Vec<u8> {
     [field(1, key.as_bytes()), field(2, value)].concat()
-}
-
-/// The protobuf wire type of bytes and nested messages.
-const LENGTH_DELIMITED: usize = 2;
-
-/// Encodes a protobuf field that holds bytes or a nested message.
-fn field(number: u8, value: &[u8]) -> Vec<u8> {
-    let (mut encoded, mut length) = (vec![number << 3 | LENGTH_DELIMITED as u8], value.len());
-    while length >= 0x80 {
-        encoded.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    encoded.push(length as u8);
-    encoded.put_slice(value);
-    encoded
-}
-
-/// Removes a protobuf varint from the front of `bytes`.
-fn varint(bytes: &mut &[u8]) -> Result<usize> {
-    let last = bytes.iter().position(|byte| *byte < 0x80).context("truncated response")?;
-    let digits = bytes.split_off(..=last).expect("the position is in range");
-    Ok(digits.iter().rev().fold(0, |value, byte| value << 7 | usize::from(byte & 0x7f)))
 }
