@@ -1,7 +1,8 @@
-//! The server or client process of one measurement.
+//! The process on one host of a measurement. Those of a cluster execute one request per line.
 //!
-//! The server prints its address, and the parent passes that to the client. The client measures and
-//! prints its figures. The parent then sends the server a line, and the server prints its own.
+//! Between two hosts, the server prints its address, and the parent passes that to the client. The
+//! client measures and prints its figures. The parent then sends the server a line, and the server
+//! prints its own.
 
 use anyhow::{Context as _, Error, Result};
 use clap::ValueEnum as _;
@@ -9,7 +10,6 @@ use clap::ValueEnum as _;
 use crate::{
     end::{End, fail},
     options::Options,
-    role::Role,
     system::System,
     workloads::Workload,
 };
@@ -22,14 +22,15 @@ pub(crate) async fn run(options: &Options, role: &str, args: &[String]) -> Resul
     let workload =
         Workload::all().find(|it| it.to_string() == *workload).context("bad workload")?;
     let end = End {
-        role: if role == Role::Server.name() { Role::Server } else { Role::Client },
+        role: role.parse()?,
         link,
         system: System::from_str(system, false).map_err(Error::msg)?,
         server: server.clone(),
         memory_budget: u64::from(options.memory_budget) << 20,
         congestion_control: options.congestion_control(),
         bulk_over_tcp: !options.udp_only,
-        warm_up: options.warm_up(link),
+        warm_up: options.warm_up(link, workload),
+        megabytes: options.megabytes,
         time: options.time(link, workload),
     };
     workload.run(&end).await.map_err(fail)

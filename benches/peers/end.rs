@@ -13,10 +13,12 @@ pub(crate) struct End {
     pub(crate) role: Role,
     pub(crate) link: Link,
     pub(crate) system: System,
-    /// The address that the server printed. Empty in the server.
+    /// The address that the server printed. Empty except in the client.
     pub(crate) server: String,
     pub(crate) warm_up: Duration,
     pub(crate) time: Duration,
+    /// The size of the content in MB, if it is not the default.
+    pub(crate) megabytes: Option<u32>,
     /// The memory budget of each mosaik node, in bytes.
     pub(crate) memory_budget: u64,
     pub(crate) congestion_control: CongestionControl,
@@ -30,7 +32,12 @@ impl End {
 
     /// Returns this host's IP address with port 0, for binding.
     pub(crate) fn any_port(&self) -> SocketAddr {
-        (self.link.ip(self.role), 0).into()
+        self.address_of(self.role, 0)
+    }
+
+    /// Returns the address of a port on the host of `role`.
+    pub(crate) fn address_of(&self, role: Role, port: u16) -> SocketAddr {
+        (self.link.ip(role), port).into()
     }
 
     /// Reports the server's address, and waits until the client has finished.
@@ -42,9 +49,15 @@ impl End {
 
     /// Prints this end's figures and never returns, so that the other end sees no disconnect.
     pub(crate) async fn report(&self, figures: impl IntoIterator<Item = Figure>) -> Result<()> {
-        println!("{}", Vec::from_iter(figures.into_iter().map(|it| it.to_string())).join(" "));
+        print_figures(figures);
         std::future::pending().await
     }
+}
+
+/// Sends figures to the parent process, as one line.
+pub(crate) fn print_figures(figures: impl IntoIterator<Item = Figure>) {
+    let words = Vec::from_iter(figures.into_iter().map(|figure| figure.to_string()));
+    println!("{}", words.join(" "));
 }
 
 /// Spawns a task whose failure fails the measurement.

@@ -1,4 +1,4 @@
-//! Two hosts made of network namespaces, and the link between them.
+//! Hosts made of network namespaces, and the link between them.
 
 mod bottleneck;
 mod delay_line;
@@ -43,7 +43,7 @@ impl Link {
     pub(crate) fn ip(self, role: Role) -> Ipv4Addr {
         match self {
             Self::SameHost => Ipv4Addr::LOCALHOST,
-            _ => Ipv4Addr::new(10, 0, 0, 1 + role as u8),
+            _ => Ipv4Addr::new(10, 0, 0, 1 + role.host()),
         }
     }
 
@@ -91,17 +91,20 @@ impl fmt::Display for Link {
     }
 }
 
-/// The hosts of the server and the client, which can reach only each other.
+/// The hosts of one measurement, which can reach only each other.
 pub(crate) struct Hosts {
     /// One namespace per host. Empty if loopback is used without the privilege to create one.
     namespaces: Vec<Namespace>,
     _line: Option<DelayLine>,
+    _bridge: Option<Namespace>,
 }
 
 impl Hosts {
+    /// Creates the hosts of the server and the client.
     pub(crate) fn new(link: Link) -> Result<Self> {
         if link == Link::SameHost {
-            return Ok(Self { namespaces: Vec::from_iter(Namespace::new().ok()), _line: None });
+            let namespaces = Vec::from_iter(Namespace::new().ok());
+            return Ok(Self { namespaces, _line: None, _bridge: None });
         }
         let (server, client) = (Namespace::new()?, Namespace::new()?);
         let line = if let Some(shape) = link.shape() {
@@ -110,21 +113,32 @@ impl Hosts {
             };
             Some(DelayLine::start([tun(&server)?, tun(&client)?], shape))
         } else {
-            let peer = format!("/proc/{}/fd/{}", std::process::id(), client.0.as_raw_fd());
-            server.ip(&format!("link add {DEVICE} type veth peer name {DEVICE} netns {peer}"))?;
+            server.add_veth(DEVICE, &client)?;
             None
         };
-        for (host, role) in [(&server, Role::Server), (&client, Role::Client)] {
-            host.ip(&format!("address add {}/24 dev {DEVICE}", link.ip(role)))?;
-            // The long device queue leaves all drops to the delay line.
-            host.ip(&format!("link set {DEVICE} mtu 1500 txqueuelen 20000 up"))?;
+        server.bring_up(link.ip(Role::Server))?;
+        client.bring_up(link.ip(Role::Client))?;
+        Ok(Self { namespaces: vec![server, client], _line: line, _bridge: None })
+    }
+
+    /// Creates the hosts of `count` members on one LAN.
+    pub(crate) fn bridged(count: u8) -> Result<Self> {
+        let bridge = Namespace::new()?;
+        bridge.ip("link add lan up type bridge")?;
+        let mut namespaces = Vec::new();
+        for number in 0..count {
+            let host = Namespace::new()?;
+            bridge.add_veth(&format!("port{number}"), &host)?;
+            bridge.ip(&format!("link set port{number} master lan up"))?;
+            host.bring_up(Link::Lan.ip(Role::Member(number)))?;
+            namespaces.push(host);
         }
-        Ok(Self { namespaces: vec![server, client], _line: line })
+        Ok(Self { namespaces, _line: None, _bridge: Some(bridge) })
     }
 
     /// Returns a command that runs on the host of `role`.
     pub(crate) fn command(&self, role: Role, program: impl AsRef<OsStr>) -> Command {
-        match self.namespaces.get(role as usize).or(self.namespaces.first()) {
+        match self.namespaces.get(usize::from(role.host())).or(self.namespaces.first()) {
             Some(namespace) => namespace.command(program),
             None => Command::new(program),
         }
@@ -154,6 +168,18 @@ impl Namespace {
         );
         namespace.ip("link set lo up")?;
         Ok(namespace)
+    }
+
+    /// Creates a veth pair between the device `name` here and the only device of `host`.
+    fn add_veth(&self, name: &str, host: &Self) -> Result<()> {
+        let path = format!("/proc/{}/fd/{}", std::process::id(), host.0.as_raw_fd());
+        self.ip(&format!("link add {name} type veth peer name {DEVICE} netns {path}"))
+    }
+
+    fn bring_up(&self, address: Ipv4Addr) -> Result<()> {
+        self.ip(&format!("address add {address}/24 dev {DEVICE}"))?;
+        // The long device queue leaves all drops to the delay line.
+        self.ip(&format!("link set {DEVICE} mtu 1500 txqueuelen 20000 up"))
     }
 
     /// Runs `work` inside the namespace.

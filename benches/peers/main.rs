@@ -1,17 +1,20 @@
-//! Benchmarks between two hosts: mosaik compared with zenoh, NATS, iroh, tonic, etcd and openraft.
+//! Benchmarks between hosts: mosaik compared with zenoh, NATS, iroh, tonic, etcd and openraft.
 //!
 //! ```text
 //! cargo bench --manifest-path benches/peers/Cargo.toml
 //! cargo bench --manifest-path benches/peers/Cargo.toml -- --link 80/0.1/1000 --system mosaik,zenoh pubsub/1KiB/1:1
+//! cargo bench --manifest-path benches/peers/Cargo.toml -- tail/8KiB --megabytes 2000 --system mosaik
 //! cargo bench --manifest-path benches/peers/Cargo.toml --no-default-features    # builds only mosaik
 //! ```
 //!
 //! The hosts are network namespaces, so this needs Linux, `ip`, and either root or `unshare -r`.
-//! Each measurement starts a server process on one host and a client process on the other.
+//! Each measurement starts a server process on one host and a client process on the other, or the
+//! members of a cluster on a host each.
 //! `workloads.rs` describes the workloads, and `--help` lists the options.
 //!
-//! `nats-server` and `etcd` are taken from `PATH`, and skipped if they are missing. Debian packages
-//! them as `nats-server` and `etcd-server`. The versions of the other systems are in `Cargo.lock`.
+//! `nats-server` and `etcd` are taken from `PATH`, and skipped if they are missing. A backup of etcd
+//! also needs `etcdctl`. Debian packages them as `nats-server`, `etcd-server` and `etcd-client`. The
+//! versions of the other systems are in `Cargo.lock`.
 
 mod agent;
 mod end;
@@ -19,6 +22,7 @@ mod figure;
 mod link;
 mod measurement;
 mod meter;
+mod open_loop;
 mod options;
 mod process;
 mod report;
@@ -36,7 +40,7 @@ use crate::{
     link::{Hosts, Link},
     measurement::measure,
     options::Options,
-    report::{Report, Runs},
+    report::{Report, Runs, print_round},
     system::System,
     workloads::Workload,
 };
@@ -93,11 +97,16 @@ fn installed(options: &Options) -> Vec<System> {
 fn compare(options: &Options, link: Link, workload: Workload, systems: Vec<System>) -> Vec<Runs> {
     let mut all: Vec<_> = systems.into_iter().map(Runs::new).collect();
     let count = all.len();
-    for round in 0..options.rounds(link) {
+    for round in 0..options.rounds(link, workload) {
         for turn in 0..count {
             let runs = &mut all[(round + turn) % count];
             match measure(options, link, workload, runs.system) {
-                Ok(figures) => runs.figures.extend(figures),
+                Ok(figures) => {
+                    if let Workload::Cluster(_) = workload {
+                        print_round(workload, runs.system, &figures);
+                    }
+                    runs.figures.extend(figures);
+                }
                 Err(error) => {
                     println!("# FAILED {workload} link={link} system={}: {error:#}", runs.system);
                     runs.failed = true;

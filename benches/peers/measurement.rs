@@ -1,7 +1,10 @@
-//! One round of a workload on one system.
+//! One round of a workload on one system, as the parent process directs it.
+
+mod cluster;
 
 use std::{
-    fs,
+    fs::{self, File},
+    os::fd::AsRawFd as _,
     path::{Path, PathBuf},
 };
 
@@ -9,7 +12,7 @@ use anyhow::{Context as _, Result};
 
 use crate::{
     figure::Figure,
-    link::{Hosts, Link},
+    link::{Hosts, Link, check},
     options::Options,
     process::Agent,
     role::Role,
@@ -17,33 +20,62 @@ use crate::{
     workloads::Workload,
 };
 
-/// Runs a workload once, with new hosts and processes, and returns the figures of both ends.
+/// Runs a workload once, with new hosts and processes, and returns the figures of all of them.
 pub(crate) fn measure(
     options: &Options,
     link: Link,
     workload: Workload,
     system: System,
 ) -> Result<Vec<Figure>> {
-    let (hosts, scratch) = (Hosts::new(link)?, Scratch::new()?);
-    let start = |role: Role, address: &str| {
-        let mut command = hosts.command(role, std::env::current_exe()?);
-        command.args(std::env::args().skip(1)).arg("--agent").arg(role.name());
-        command.args([&link.to_string(), &workload.to_string(), &system.to_string(), address]);
-        command.current_dir(&scratch.0).env("MOSAIK_RUNTIME_DIR", scratch.0.join(role.name()));
-        Agent::start(command, options.timeout(link, workload))
+    let hosts = match workload {
+        Workload::Cluster(_) => Hosts::bridged(Role::FOUNDERS + 1)?,
+        _ => Hosts::new(link)?,
     };
-    let mut server = start(Role::Server, "")?;
-    let mut client = start(Role::Client, &server.read_line().context("server")?)?;
-    let mut figures = client.read_line().with_context(|| match server.error() {
-        Some(error) => format!("server: {error}; client"),
-        None => "client".to_owned(),
-    })?;
-    figures += " ";
-    figures += &server.finish().context("server")?;
-    figures.split_whitespace().map(str::parse).collect()
+    let round = Round { options, link, workload, system, hosts, scratch: Scratch::new()? };
+    match workload {
+        Workload::Cluster(load) => cluster::measure(&round, load),
+        _ => round.between_two_hosts(),
+    }
 }
 
-/// The working directory of one measurement, which is removed on drop.
+/// The settings, hosts and working directory of one round.
+struct Round<'a> {
+    options: &'a Options,
+    link: Link,
+    workload: Workload,
+    system: System,
+    hosts: Hosts,
+    scratch: Scratch,
+}
+
+impl Round<'_> {
+    fn between_two_hosts(&self) -> Result<Vec<Figure>> {
+        let mut server = self.start(Role::Server, "")?;
+        let mut client = self.start(Role::Client, &server.read_line().context("server")?)?;
+        let mut figures = client.read_line().with_context(|| match server.error() {
+            Some(error) => format!("server: {error}; client"),
+            None => "client".to_owned(),
+        })?;
+        server.send("");
+        figures += " ";
+        figures += &server.read_line().context("server")?;
+        figures.split_whitespace().map(str::parse).collect()
+    }
+
+    /// Starts the agent of `role` on its host. `address` is the one that the server has printed.
+    fn start(&self, role: Role, address: &str) -> Result<Agent> {
+        let Self { options, link, workload, system, .. } = self;
+        let role_name = role.to_string();
+        let mut command = self.hosts.command(role, std::env::current_exe()?);
+        command.args(std::env::args().skip(1)).arg("--agent").arg(&role_name);
+        command.args([&link.to_string(), &workload.to_string(), &system.to_string(), address]);
+        command.current_dir(&self.scratch.0);
+        command.env("MOSAIK_RUNTIME_DIR", self.scratch.0.join(role_name));
+        Agent::start(command, options.timeout(*link, *workload))
+    }
+}
+
+/// The working directory of one round, which is removed on drop.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -54,10 +86,18 @@ impl Scratch {
         fs::create_dir_all(&path)?;
         Ok(Self(path))
     }
+
+    /// Finishes the file system's pending writes and deletions, which would delay a measurement.
+    fn sync(&self) -> Result<()> {
+        let directory = File::open(&self.0)?;
+        // SAFETY: the call takes no pointers, and the descriptor is open.
+        Ok(check(unsafe { libc::syncfs(directory.as_raw_fd()) })?)
+    }
 }
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        // A server ends shortly after its agent, and may create a file during the first attempt.
+        let _ = fs::remove_dir_all(&self.0).or_else(|_| fs::remove_dir_all(&self.0));
     }
 }

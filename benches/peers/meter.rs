@@ -17,7 +17,7 @@ use crate::{
     figure::Figure,
 };
 
-/// A counter with a single writer, on its own cache line.
+/// A counter on its own cache line.
 #[derive(Default)]
 #[repr(align(64))]
 pub(crate) struct Counter(AtomicU64);
@@ -27,8 +27,14 @@ impl Counter {
         (0..count).map(|_| Arc::default()).collect()
     }
 
+    /// Adds to a counter that has no other writer.
     pub(crate) fn add(&self, amount: usize) {
         self.0.store(self.get() + amount as u64, Relaxed);
+    }
+
+    /// Adds one to a counter that several tasks share.
+    pub(crate) fn increment(&self) {
+        self.0.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn get(&self) -> u64 {

@@ -5,11 +5,18 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum as _};
 use mosaik::{network::CongestionControl, proto::limits::MEMORY_BUDGET};
 
-use crate::{link::Link, system::System, workloads::Workload};
+use crate::{
+    link::Link,
+    system::System,
+    workloads::{
+        Workload,
+        cluster::{Load, Phase},
+    },
+};
 
 /// The default links, each with filters that select its workloads.
 const PLAN: [(&str, &[&str]); 8] = [
-    ("lan", &["pubsub", "roundtrip", "calls", "echo", "commits", "catch-up"]),
+    ("lan", &["pubsub", "roundtrip", "calls", "echo", "catch-up", "durable", "tail"]),
     ("20/0/1000", &["1KiB/1:1", "commits"]),
     ("80/0/1000", &["1KiB/1:1", "32B/1:1", "catch-up", "stalled"]),
     ("80/0.1/1000", &["1KiB/1:1"]),
@@ -19,12 +26,13 @@ const PLAN: [(&str, &[&str]); 8] = [
     ("same-host", &["1:1", "roundtrip", "groups"]),
 ];
 
-/// Benchmarks of mosaik and other systems between two hosts.
+/// Benchmarks of mosaik and other systems between hosts.
 #[derive(Clone, Parser)]
 pub(crate) struct Options {
     /// Run only workloads whose name contains one of these words: pubsub/{32B,1KiB,64KiB}/1:{1,4},
     /// roundtrip, calls, echo, commits, catch-up, fairness, leader, cubic, stalled/{streams,nodes},
-    /// groups/{memory,fsync}
+    /// groups/{memory,fsync}, durable/put/{256B/1,256B/64,64KiB/16}, durable/cas/64,
+    /// durable/jobs/{1,64}, tail/{8KiB,256B,jobs}/{steady,backup,compact,join}
     pub(crate) workloads: Vec<String>,
     /// Links to use: `lan`, `same-host`, or RTT_MS/LOSS_PERCENT/MBIT such as 80/0.1/1000
     #[arg(long, value_delimiter = ',')]
@@ -32,17 +40,22 @@ pub(crate) struct Options {
     /// Systems to measure [default: all]
     #[arg(long, value_delimiter = ',')]
     system: Vec<System>,
-    /// Runs of each workload; the median is reported [default: 3, or 1 on links with delay]
+    /// Runs of each workload; the median is reported [default: 3; 1 for tail and on links with
+    /// delay]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: Option<u16>,
     /// Length of each measurement [default: 0.5, or 2 on links with delay; 10 for fairness, cubic
-    /// and stalled; 30 for leader]
+    /// and stalled; 30 for leader; 3 for durable; 40 for the steady phase of tail, and 80 per 200 MB
+    /// for that of tail/8KiB]
     #[arg(long, value_parser = seconds)]
     seconds: Option<Duration>,
     /// Seconds of load before each measurement [default: 0.2, or 25 round trips and at least 1 on
-    /// links with delay]
+    /// links with delay; 1 for durable and tail]
     #[arg(long, value_parser = seconds)]
     warm_up: Option<Duration>,
+    /// Size of the map in tail/8KiB and tail/256B, in MB [default: 200; 256, a million keys]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) megabytes: Option<u32>,
     /// Congestion controller of mosaik: adaptive, cubic or bbr [default: the library's default]
     #[arg(long, value_parser = congestion_control)]
     congestion: Option<CongestionControl>,
@@ -72,8 +85,8 @@ impl Options {
             let planned = defaults.iter().find(|(other, _)| *other == link);
             let planned = planned.map_or(&["1KiB/1:1"][..], |(_, names)| names);
             let wanted = |workload: &Workload| {
-                let name = format!("peers/{workload}");
-                let named = self.workloads.iter().any(|word| name.contains(word));
+                let name = workload.to_string();
+                let named = workload.rows().iter().any(|row| self.selects(row));
                 let default = planned.iter().any(|word| name.contains(word));
                 match (self.workloads.is_empty(), self.link.is_empty()) {
                     (true, _) => default,
@@ -87,6 +100,18 @@ impl Options {
         links.into_iter().map(select).filter(|(_, workloads)| !workloads.is_empty()).collect()
     }
 
+    /// Returns the selected phases of a workload.
+    pub(crate) fn phases(&self, load: Load) -> Vec<Phase> {
+        let selected = |phase: &Phase| self.selects(&format!("{load}/{phase}"));
+        load.phases().iter().copied().filter(selected).collect()
+    }
+
+    /// True if the name filters select a row, or there are none.
+    fn selects(&self, row: &str) -> bool {
+        let name = format!("peers/{row}");
+        self.workloads.is_empty() || self.workloads.iter().any(|word| name.contains(word))
+    }
+
     /// Returns the selected systems, with mosaik first.
     pub(crate) fn systems(&self) -> Vec<System> {
         let selected = |system: &System| self.system.is_empty() || self.system.contains(system);
@@ -98,12 +123,19 @@ impl Options {
         self.congestion.unwrap_or_default()
     }
 
-    pub(crate) fn rounds(&self, link: Link) -> usize {
-        self.rounds.map_or(if link.shape().is_some() { 1 } else { 3 }, usize::from)
+    pub(crate) fn rounds(&self, link: Link, workload: Workload) -> usize {
+        let is_tail = matches!(workload, Workload::Cluster(load) if !load.phases().is_empty());
+        self.rounds.map_or(if is_tail || link.shape().is_some() { 1 } else { 3 }, usize::from)
     }
 
     pub(crate) fn time(&self, link: Link, workload: Workload) -> Duration {
         self.seconds.unwrap_or(Duration::from_millis(match workload {
+            // This overwrites the content 3.3 times, and so spans three snapshots.
+            Workload::Cluster(load) if load.outgrows_content() => {
+                400 * u64::from(load.megabytes(self.megabytes))
+            }
+            Workload::Cluster(load) if load.phases().is_empty() => 3_000,
+            Workload::Cluster(_) => 40_000,
             Workload::Leader => 30_000,
             Workload::Fairness | Workload::Cubic | Workload::Stalled { .. } => 10_000,
             _ if link.shape().is_some() => 2_000,
@@ -111,16 +143,23 @@ impl Options {
         }))
     }
 
-    pub(crate) fn warm_up(&self, link: Link) -> Duration {
+    pub(crate) fn warm_up(&self, link: Link, workload: Workload) -> Duration {
         self.warm_up.unwrap_or(match link.shape() {
             Some(shape) => (shape.rtt * 25).max(Duration::from_secs(1)),
+            None if matches!(workload, Workload::Cluster(_)) => Duration::from_secs(1),
             None => Duration::from_millis(200),
         })
     }
 
     /// Returns the time after which a measurement counts as hung.
     pub(crate) fn timeout(&self, link: Link, workload: Workload) -> Duration {
-        (self.time(link, workload) + self.warm_up(link)) * 3 + Duration::from_secs(60)
+        // Content is loaded and copied at more than 1 MB/s.
+        let megabytes = match workload {
+            Workload::Cluster(load) => load.megabytes(self.megabytes),
+            _ => 0,
+        };
+        let measuring = self.time(link, workload) + self.warm_up(link, workload);
+        measuring * 3 + Duration::from_secs(60 + u64::from(megabytes))
     }
 }
 

@@ -28,7 +28,7 @@ impl Process {
     }
 }
 
-/// The parent's handle to the server or client process of a measurement.
+/// The parent's handle to the process on one host.
 pub(crate) struct Agent {
     process: Process,
     lines: Receiver<String>,
@@ -61,10 +61,9 @@ impl Agent {
         self.lines.try_iter().find_map(|line| line.strip_prefix(ERROR).map(str::to_owned))
     }
 
-    /// Tells the server that the client is done, and returns the server's figures.
-    pub(crate) fn finish(&mut self) -> Result<String> {
-        // If the server has exited, reading reports why.
-        let _ = writeln!(self.process.0.stdin.as_mut().expect("stdin is piped"));
-        self.read_line()
+    /// Sends the process a line.
+    pub(crate) fn send(&mut self, line: &str) {
+        // If the process has exited, the next read reports why.
+        let _ = writeln!(self.process.0.stdin.as_mut().expect("stdin is piped"), "{line}");
     }
 }

@@ -123,6 +123,16 @@ impl fmt::Display for Report {
     }
 }
 
+/// Prints the figures of a single round, which shows the progress of a long workload.
+pub(crate) fn print_round(workload: Workload, system: System, figures: &[Figure]) {
+    let mut line = format!("# round of {workload} on {system}:");
+    for Figure { name, value, unit } in figures {
+        let label = if name.is_empty() { unit } else { name };
+        line += &format!(" {label}={}", number(*value));
+    }
+    println!("{line}");
+}
+
 /// Formats a value with a precision that suits its size.
 fn number(value: f64) -> String {
     let digits = match value {

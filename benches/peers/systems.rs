@@ -14,7 +14,7 @@ pub(crate) mod tonic;
 #[cfg(feature = "peers")]
 pub(crate) mod zenoh;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use bytes::Bytes;
 
 use crate::{end::End, meter::Latencies};
@@ -78,3 +78,61 @@ pub(crate) trait Store: Sized + Send + Sync + 'static {
     /// Fetches all pairs, and returns their number.
     async fn read_all(&self) -> Result<usize>;
 }
+
+/// A member of a durable cluster, with a client of it. A system implements the methods of maps, of
+/// queues, or both.
+pub(crate) trait Member: Sized + Send + Sync + 'static {
+    /// Starts this host's member. For the one that joins later, waits until it has caught up.
+    async fn start(end: &End) -> Result<Self>;
+
+    /// Waits until the founders form a cluster, and this one is up to date.
+    async fn settle(&self) -> Result<()>;
+
+    /// Writes a backup to a file, and syncs it.
+    async fn back_up(&self) -> Result<()>;
+
+    /// Returns the number of snapshots that this member has taken, if that is known.
+    fn snapshots(&self) -> Result<Option<u64>> {
+        Ok(None)
+    }
+
+    /// Has all members discard overwritten values, and waits until this one has.
+    async fn compact(&self) -> Result<()> {
+        bail!(NO_MAP)
+    }
+
+    /// Shrinks this member's files to the content, in a system that never does so by itself.
+    async fn drop_history(&self) -> Result<()> {
+        Ok(())
+    }
+
+    fn put(&self, _key: String, _value: Bytes) -> impl Future<Output = Result<()>> + Send {
+        async { bail!(NO_MAP) }
+    }
+
+    /// Writes several pairs atomically.
+    async fn put_all(&self, _pairs: Vec<(String, Bytes)>) -> Result<()> {
+        bail!(NO_MAP)
+    }
+
+    /// Reads a counter from this member, and increments it unless it has changed meanwhile.
+    fn try_increment(&self) -> impl Future<Output = Result<bool>> + Send {
+        async { bail!(NO_MAP) }
+    }
+
+    fn push(&self, _job: Bytes) -> impl Future<Output = Result<()>> + Send {
+        async { bail!(NO_QUEUE) }
+    }
+
+    /// Holds up to `slots` jobs at a time, and confirms each at once. Runs until it fails.
+    fn work(
+        &self,
+        _slots: usize,
+        _on_confirmed: impl Fn(&[u8]) + Clone + Send + 'static,
+    ) -> impl Future<Output = Result<()>> + Send {
+        async { bail!(NO_QUEUE) }
+    }
+}
+
+const NO_MAP: &str = "this system is not measured as a map";
+const NO_QUEUE: &str = "this system is not measured as a queue";

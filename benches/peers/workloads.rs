@@ -1,5 +1,6 @@
 //! The workloads, and the systems and links that each can run on.
 
+pub(crate) mod cluster;
 mod contention;
 mod groups;
 mod messaging;
@@ -9,15 +10,22 @@ use std::fmt;
 
 use anyhow::Result;
 
+use self::cluster::{Load, member};
 #[cfg(feature = "peers")]
-use crate::systems::{etcd::Etcd, iroh::Iroh, nats::Nats, tonic::Tonic, zenoh::Zenoh};
+use crate::systems::{
+    etcd::{Etcd, member::EtcdMember},
+    iroh::Iroh,
+    nats::{Nats, jetstream::JetStream},
+    tonic::Tonic,
+    zenoh::Zenoh,
+};
 use crate::{
     end::End,
     link::Link,
     system::System,
     systems::{
         Messaging, Store,
-        mosaik::{Mosaik, MosaikMap},
+        mosaik::{Mosaik, MosaikMap, member::MosaikMember},
     },
 };
 
@@ -33,8 +41,8 @@ pub(crate) enum Workload {
     Calls,
     /// The rate of eight concurrent callers whose requests and responses have 256 KiB.
     LargeCalls,
-    /// Durable writes per second to three replicas. The leader is on the client's host and both
-    /// followers are on the server's, so every commit crosses the link.
+    /// Durable writes per second across a link with delay. The leader is on the client's host and
+    /// both followers are on the server's, so every commit crosses the link.
     Commits,
     /// The time that a new reader needs to fetch 20,000 values of 1 KiB.
     CatchUp,
@@ -48,31 +56,48 @@ pub(crate) enum Workload {
     Stalled { nodes: usize },
     /// Commits per second of a three-member Raft group in one process, with commands of 16 bytes.
     Groups { fsync: bool },
+    /// Rates and latencies of durable work on three hosts.
+    Cluster(Load),
 }
 
 impl Workload {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let sizes =
             |subscribers| [32, 1 << 10, 64 << 10].map(|size| Self::PubSub { size, subscribers });
-        [1, 4].into_iter().flat_map(sizes).chain([
-            Self::RoundTrip,
-            Self::Calls,
-            Self::LargeCalls,
-            Self::Commits,
-            Self::CatchUp,
-            Self::Fairness,
-            Self::Leader,
-            Self::Cubic,
-            Self::Stalled { nodes: 1 },
-            Self::Stalled { nodes: contention::STALLED },
-            Self::Groups { fsync: false },
-            Self::Groups { fsync: true },
-        ])
+        [1, 4]
+            .into_iter()
+            .flat_map(sizes)
+            .chain([
+                Self::RoundTrip,
+                Self::Calls,
+                Self::LargeCalls,
+                Self::Commits,
+                Self::CatchUp,
+                Self::Fairness,
+                Self::Leader,
+                Self::Cubic,
+                Self::Stalled { nodes: 1 },
+                Self::Stalled { nodes: contention::STALLED },
+                Self::Groups { fsync: false },
+                Self::Groups { fsync: true },
+            ])
+            .chain(Load::ALL.map(Self::Cluster))
+    }
+
+    /// Returns the names of this workload's rows: one for each phase, or else its own.
+    pub(crate) fn rows(self) -> Vec<String> {
+        match self {
+            Self::Cluster(load) if !load.phases().is_empty() => {
+                load.phases().iter().map(|phase| format!("{load}/{phase}")).collect()
+            }
+            _ => vec![self.to_string()],
+        }
     }
 
     pub(crate) fn runs_on(self, link: Link) -> bool {
         match self {
             Self::Groups { .. } => link == Link::SameHost,
+            Self::Cluster(_) => link == Link::Lan,
             Self::Cubic => link.shape().is_some(),
             _ => true,
         }
@@ -80,6 +105,10 @@ impl Workload {
 
     #[cfg(feature = "peers")]
     pub(crate) fn supports(self, system: System) -> bool {
+        if let Self::Cluster(load) = self {
+            let peer = if load.uses_queue() { System::Nats } else { System::Etcd };
+            return system == System::Mosaik || system == peer;
+        }
         let messages =
             matches!(self, Self::PubSub { .. } | Self::RoundTrip | Self::Calls | Self::LargeCalls);
         match system {
@@ -105,6 +134,11 @@ impl Workload {
             (Self::Leader, _) => contention::leader(end).await,
             (Self::Stalled { nodes }, _) => contention::stalled(end, nodes).await,
             (Self::Groups { fsync }, _) => groups::run(end, fsync).await,
+            (Self::Cluster(load), System::Mosaik) => member::run::<MosaikMember>(end, load).await,
+            #[cfg(feature = "peers")]
+            (Self::Cluster(load), System::Nats) => member::run::<JetStream>(end, load).await,
+            #[cfg(feature = "peers")]
+            (Self::Cluster(load), _) => member::run::<EtcdMember>(end, load).await,
             (Self::Commits | Self::CatchUp, System::Mosaik) => self.store::<MosaikMap>(end).await,
             (_, System::Mosaik) => self.message::<Mosaik>(end).await,
             #[cfg(feature = "peers")]
@@ -141,11 +175,9 @@ impl Workload {
 impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::PubSub { size: size @ ..1024, subscribers } => {
-                return write!(f, "pubsub/{size}B/1:{subscribers}");
-            }
+            Self::Cluster(load) => return load.fmt(f),
             Self::PubSub { size, subscribers } => {
-                return write!(f, "pubsub/{}KiB/1:{subscribers}", size >> 10);
+                return write!(f, "pubsub/{}/1:{subscribers}", size_name(*size));
             }
             Self::RoundTrip => "roundtrip",
             Self::Calls => "calls",
@@ -161,4 +193,9 @@ impl fmt::Display for Workload {
             Self::Groups { fsync: true } => "groups/fsync",
         })
     }
+}
+
+/// Returns a size in bytes as it appears in the name of a workload.
+fn size_name(size: usize) -> String {
+    if size < 1024 { format!("{size}B") } else { format!("{}KiB", size >> 10) }
 }

@@ -1,6 +1,7 @@
 //! etcd through its gRPC API, with one process per member. A reader catches up with one range
 //! request. With TLS, the connections of both clients and peers are encrypted.
 
+pub(crate) mod member;
 mod protobuf;
 
 use std::{
@@ -14,7 +15,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
-use self::protobuf::{LENGTH_DELIMITED, field, varint};
+use self::protobuf::{Message, field};
 use super::{
     Store,
     setup::{CERTIFICATE, KEY, free_addresses, write_certificate},
@@ -100,16 +101,8 @@ impl Store for Etcd {
         // A zero byte as both `key` and `range_end` selects all keys.
         let request = [field(1, &[0]), field(2, &[0])].concat();
         let response = self.call("/etcdserverpb.KV/Range", request).await?;
-        let (mut rest, mut pairs) = (&response[..], 0);
-        while !rest.is_empty() {
-            let (tag, value) = (varint(&mut rest)?, varint(&mut rest)?);
-            if tag & 7 == LENGTH_DELIMITED {
-                rest = rest.get(value..).context("truncated response")?;
-                // `RangeResponse.kvs` is field 2.
-                pairs += usize::from(tag >> 3 == 2);
-            }
-        }
-        Ok(pairs)
+        // `RangeResponse.kvs` is field 2.
+        Ok(Message::decode(&response)?.repeated(2).count())
     }
 }
 

@@ -1,5 +1,7 @@
 //! mosaik with its default settings, except that nodes do not look for peers by themselves.
 
+pub(crate) mod member;
+
 use std::{
     future::pending,
     time::{Duration, Instant},

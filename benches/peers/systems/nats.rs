@@ -3,6 +3,8 @@
 //! NATS disconnects a slow subscriber instead of applying backpressure, so only the items that
 //! arrive are counted. With TLS, the publisher's connection to the local server is encrypted too.
 
+pub(crate) mod jetstream;
+
 use std::{
     process::{Command, Stdio},
     time::{Duration, Instant},

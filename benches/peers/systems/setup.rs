@@ -1,11 +1,13 @@
-//! A TLS certificate and free ports for the servers of other systems.
+//! A TLS certificate, free ports and retries for the servers of other systems.
 
 use std::{
     fs,
     net::{SocketAddr, TcpListener},
+    time::{Duration, Instant},
 };
 
 use anyhow::Result;
+use tokio::time::sleep;
 
 use crate::{end::End, role::Role};
 
@@ -14,6 +16,10 @@ use crate::{end::End, role::Role};
 pub(super) const CERTIFICATE: &str = "certificate.pem";
 /// The private key of [`CERTIFICATE`].
 pub(super) const KEY: &str = "key.pem";
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The time after which [`retry`] gives up. A new member may need minutes for gigabytes of content.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Writes a certificate for the IP addresses of both hosts.
 pub(super) fn write_certificate(end: &End) -> Result<()> {
@@ -32,4 +38,20 @@ pub(super) fn free_addresses<const N: usize>(end: &End) -> Result<[SocketAddr; N
         reserved.push(listener);
     }
     Ok(addresses)
+}
+
+/// Repeats a request that fails while a cluster starts or changes. Returns the last error if it
+/// never succeeds.
+pub(super) async fn retry<T, F>(request: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    let start = Instant::now();
+    loop {
+        let result = request().await;
+        if result.is_ok() || start.elapsed() > RETRY_TIMEOUT {
+            return result;
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
 }
