@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! cargo bench --manifest-path benches/peers/Cargo.toml
+//! cargo bench --manifest-path benches/peers/Cargo.toml -- --headline    # rewrites the tables and chart in docs
 //! cargo bench --manifest-path benches/peers/Cargo.toml -- --link 80/0.1/1000 --system mosaik,zenoh pubsub/1KiB/1:1
 //! cargo bench --manifest-path benches/peers/Cargo.toml -- tail/8KiB --megabytes 2000 --system mosaik
 //! cargo bench --manifest-path benches/peers/Cargo.toml --no-default-features    # builds only mosaik
@@ -19,6 +20,7 @@
 mod agent;
 mod end;
 mod figure;
+mod headline;
 mod link;
 mod measurement;
 mod meter;
@@ -37,9 +39,10 @@ use anyhow::{Result, ensure};
 use clap::Parser as _;
 
 use crate::{
-    link::{Hosts, Link},
+    headline::Headline,
+    link::Hosts,
     measurement::measure,
-    options::Options,
+    options::{Case, Options},
     report::{Report, Runs, print_round},
     system::System,
     workloads::Workload,
@@ -53,10 +56,11 @@ fn main() -> Result<()> {
     let (plan, systems) = (options.plan(), installed(&options));
     ensure!(!plan.is_empty(), "no workload matches {:?}; see --help", options.workloads);
     let (mut report, mut failures) = (Report::default(), 0);
-    for (link, workloads) in plan {
+    let headline = options.headline.then(Headline::new).transpose()?;
+    for (link, cases) in plan {
         // Without `--link`, an unprivileged user still gets the rows that need no namespaces.
         let hosts = match Hosts::new(link) {
-            Err(error) if options.link.is_empty() => {
+            Err(error) if options.link.is_empty() && !options.headline => {
                 println!("# SKIPPED link {link}: {error:#}");
                 continue;
             }
@@ -64,14 +68,22 @@ fn main() -> Result<()> {
         };
         report.begin(link, &hosts.tcp_congestion_control()?, &options);
         drop(hosts);
-        for workload in workloads {
-            let systems = systems.iter().copied().filter(|system| workload.supports(*system));
-            let runs = compare(&options, link, workload, systems.collect());
+        for case in cases {
+            let systems = systems.iter().copied().filter(|system| {
+                case.workload.supports(*system) && (!case.udp_only || *system == System::Mosaik)
+            });
+            let runs = compare(&options, case, systems.collect());
             failures += runs.iter().filter(|it| it.system == System::Mosaik && it.failed).count();
-            report.add(workload, &runs);
+            report.add(case, &runs);
+            if let Some(headline) = &headline {
+                headline.store(&options, case, &runs)?;
+            }
         }
     }
     print!("{report}");
+    if options.headline {
+        Headline::publish()?;
+    }
     ensure!(failures == 0, "mosaik failed in {failures} workloads; see the FAILED lines");
     Ok(())
 }
@@ -94,13 +106,14 @@ fn installed(options: &Options) -> Vec<System> {
 }
 
 /// Runs a workload on each system, in an order that rotates with every round.
-fn compare(options: &Options, link: Link, workload: Workload, systems: Vec<System>) -> Vec<Runs> {
+fn compare(options: &Options, case: Case, systems: Vec<System>) -> Vec<Runs> {
+    let Case { link, workload, .. } = case;
     let mut all: Vec<_> = systems.into_iter().map(Runs::new).collect();
     let count = all.len();
     for round in 0..options.rounds(link, workload) {
         for turn in 0..count {
             let runs = &mut all[(round + turn) % count];
-            match measure(options, link, workload, runs.system) {
+            match measure(options, case, runs.system) {
                 Ok(figures) => {
                     if let Workload::Cluster(_) = workload {
                         print_round(workload, runs.system, &figures);

@@ -12,8 +12,8 @@ use anyhow::{Context as _, Result};
 
 use crate::{
     figure::Figure,
-    link::{Hosts, Link, check},
-    options::Options,
+    link::{Hosts, check},
+    options::{Case, Options},
     process::Agent,
     role::Role,
     system::System,
@@ -21,18 +21,13 @@ use crate::{
 };
 
 /// Runs a workload once, with new hosts and processes, and returns the figures of all of them.
-pub(crate) fn measure(
-    options: &Options,
-    link: Link,
-    workload: Workload,
-    system: System,
-) -> Result<Vec<Figure>> {
-    let hosts = match workload {
+pub(crate) fn measure(options: &Options, case: Case, system: System) -> Result<Vec<Figure>> {
+    let hosts = match case.workload {
         Workload::Cluster(_) => Hosts::bridged(Role::FOUNDERS + 1)?,
-        _ => Hosts::new(link)?,
+        _ => Hosts::new(case.link)?,
     };
-    let round = Round { options, link, workload, system, hosts, scratch: Scratch::new()? };
-    match workload {
+    let round = Round { options, case, system, hosts, scratch: Scratch::new()? };
+    match case.workload {
         Workload::Cluster(load) => cluster::measure(&round, load),
         _ => round.between_two_hosts(),
     }
@@ -41,8 +36,7 @@ pub(crate) fn measure(
 /// The settings, hosts and working directory of one round.
 struct Round<'a> {
     options: &'a Options,
-    link: Link,
-    workload: Workload,
+    case: Case,
     system: System,
     hosts: Hosts,
     scratch: Scratch,
@@ -64,14 +58,15 @@ impl Round<'_> {
 
     /// Starts the agent of `role` on its host. `address` is the one that the server has printed.
     fn start(&self, role: Role, address: &str) -> Result<Agent> {
-        let Self { options, link, workload, system, .. } = self;
+        let Case { link, workload, udp_only } = self.case;
         let role_name = role.to_string();
         let mut command = self.hosts.command(role, std::env::current_exe()?);
-        command.args(std::env::args().skip(1)).arg("--agent").arg(&role_name);
-        command.args([&link.to_string(), &workload.to_string(), &system.to_string(), address]);
+        command.args(std::env::args().skip(1)).args(udp_only.then_some("--udp-only"));
+        command.arg("--agent").arg(&role_name);
+        command.args([&link.to_string(), &workload.to_string(), &self.system.to_string(), address]);
         command.current_dir(&self.scratch.0);
         command.env("MOSAIK_RUNTIME_DIR", self.scratch.0.join(role_name));
-        Agent::start(command, options.timeout(*link, *workload))
+        Agent::start(command, self.options.timeout(link, workload))
     }
 }
 

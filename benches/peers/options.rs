@@ -26,14 +26,29 @@ const PLAN: [(&str, &[&str]); 8] = [
     ("same-host", &["1:1", "roundtrip", "groups"]),
 ];
 
+/// The links and workloads of `--headline`, whose rows are laid out in `benches/results`.
+const HEADLINE: [(&str, &[&str]); 3] = [
+    ("lan", &["1:1", "64KiB/1:4", "roundtrip", "echo", "durable", "tail"]),
+    ("80/0/1000", &["1KiB/1:1"]),
+    ("80/1/1000", &["1KiB/1:1"]),
+];
+/// The workloads that `--headline` repeats with the bulk data of mosaik on UDP.
+const HEADLINE_UDP_ONLY: [&str; 2] = ["pubsub/64KiB/1:1", "echo/256KiB"];
+const HEADLINE_SYSTEMS: [&str; 4] = ["mosaik", "zenoh", "nats", "etcd"];
+
 /// Benchmarks of mosaik and other systems between hosts.
 #[derive(Clone, Parser)]
+#[command(args_override_self = true)]
 pub(crate) struct Options {
     /// Run only workloads whose name contains one of these words: pubsub/{32B,1KiB,64KiB}/1:{1,4},
     /// roundtrip, calls, echo, commits, catch-up, fairness, leader, cubic, stalled/{streams,nodes},
     /// groups/{memory,fsync}, durable/put/{256B/1,256B/64,64KiB/16}, durable/cas/64,
     /// durable/jobs/{1,64}, tail/{8KiB,256B,jobs}/{steady,backup,compact,join}
     pub(crate) workloads: Vec<String>,
+    /// Measure the headline rows, store them, and rewrite their tables and chart in `docs`. With
+    /// filters, the other rows keep their figures
+    #[arg(long, conflicts_with_all = ["congestion", "udp_only", "memory_budget", "warm_up"])]
+    pub(crate) headline: bool,
     /// Links to use: `lan`, `same-host`, or RTT_MS/LOSS_PERCENT/MBIT such as 80/0.1/1000
     #[arg(long, value_delimiter = ',')]
     pub(crate) link: Vec<Link>,
@@ -41,7 +56,7 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',')]
     system: Vec<System>,
     /// Runs of each workload; the median is reported [default: 3; 1 for tail and on links with
-    /// delay]
+    /// delay; 5 with --headline]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: Option<u16>,
     /// Length of each measurement [default: 0.5, or 2 on links with delay; 10 for fairness, cubic
@@ -74,30 +89,38 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Returns the links to run, each with its workloads.
-    pub(crate) fn plan(&self) -> Vec<(Link, Vec<Workload>)> {
-        let defaults = PLAN.map(|(link, names)| (link.parse::<Link>().expect("valid"), names));
+    /// Returns the links to run, each with its cases.
+    pub(crate) fn plan(&self) -> Vec<(Link, Vec<Case>)> {
+        let table = if self.headline { &HEADLINE[..] } else { &PLAN };
+        let defaults = table.iter().map(|(link, names)| (link.parse().expect("valid"), *names));
         let links = match &self.link[..] {
-            [] => defaults.map(|(link, _)| link).to_vec(),
+            [] => defaults.clone().map(|(link, _)| link).collect(),
             links => links.to_vec(),
         };
         let select = |link: Link| {
-            let planned = defaults.iter().find(|(other, _)| *other == link);
-            let planned = planned.map_or(&["1KiB/1:1"][..], |(_, names)| names);
-            let wanted = |workload: &Workload| {
-                let name = workload.to_string();
-                let named = workload.rows().iter().any(|row| self.selects(row));
-                let default = planned.iter().any(|word| name.contains(word));
-                match (self.workloads.is_empty(), self.link.is_empty()) {
-                    (true, _) => default,
-                    (false, true) => named && default,
-                    (false, false) => named,
-                }
-            };
-            let possible = Workload::all().filter(|workload| workload.runs_on(link));
-            (link, Vec::from_iter(possible.filter(wanted)))
+            let planned = defaults.clone().find(|(other, _)| *other == link);
+            let fallback: &[&str] = if self.headline { &[] } else { &["1KiB/1:1"] };
+            (link, self.cases(link, planned.map_or(fallback, |(_, names)| names)))
         };
-        links.into_iter().map(select).filter(|(_, workloads)| !workloads.is_empty()).collect()
+        links.into_iter().map(select).filter(|(_, cases)| !cases.is_empty()).collect()
+    }
+
+    /// Returns the selected cases of a link, on which the workloads `planned` run by default.
+    fn cases(&self, link: Link, planned: &[&str]) -> Vec<Case> {
+        // A named workload runs on a named link, even if it does not by default.
+        let is_explicit = !self.headline && !self.workloads.is_empty() && !self.link.is_empty();
+        let mut cases = Vec::new();
+        for workload in Workload::all().filter(|workload| workload.runs_on(link)) {
+            let name = workload.to_string();
+            let is_planned = is_explicit || planned.iter().any(|word| name.contains(word));
+            if is_planned && workload.rows().iter().any(|row| self.selects(row)) {
+                cases.push(Case { link, workload, udp_only: false });
+                if self.headline && HEADLINE_UDP_ONLY.contains(&&*name) {
+                    cases.push(Case { link, workload, udp_only: true });
+                }
+            }
+        }
+        cases
     }
 
     /// Returns the selected phases of a workload.
@@ -107,7 +130,7 @@ impl Options {
     }
 
     /// True if the name filters select a row, or there are none.
-    fn selects(&self, row: &str) -> bool {
+    pub(crate) fn selects(&self, row: &str) -> bool {
         let name = format!("peers/{row}");
         self.workloads.is_empty() || self.workloads.iter().any(|word| name.contains(word))
     }
@@ -115,7 +138,9 @@ impl Options {
     /// Returns the selected systems, with mosaik first.
     pub(crate) fn systems(&self) -> Vec<System> {
         let selected = |system: &System| self.system.is_empty() || self.system.contains(system);
-        System::value_variants().iter().copied().filter(selected).collect()
+        let shown =
+            |system: &System| !self.headline || HEADLINE_SYSTEMS.contains(&&*system.to_string());
+        System::value_variants().iter().copied().filter(selected).filter(shown).collect()
     }
 
     /// Returns the congestion controller that mosaik uses.
@@ -125,7 +150,12 @@ impl Options {
 
     pub(crate) fn rounds(&self, link: Link, workload: Workload) -> usize {
         let is_tail = matches!(workload, Workload::Cluster(load) if !load.phases().is_empty());
-        self.rounds.map_or(if is_tail || link.shape().is_some() { 1 } else { 3 }, usize::from)
+        match self.rounds {
+            Some(rounds) => rounds.into(),
+            None if self.headline => 5,
+            None if is_tail || link.shape().is_some() => 1,
+            None => 3,
+        }
     }
 
     pub(crate) fn time(&self, link: Link, workload: Workload) -> Duration {
@@ -161,6 +191,15 @@ impl Options {
         let measuring = self.time(link, workload) + self.warm_up(link, workload);
         measuring * 3 + Duration::from_secs(60 + u64::from(megabytes))
     }
+}
+
+/// A workload on a link.
+#[derive(Clone, Copy)]
+pub(crate) struct Case {
+    pub(crate) link: Link,
+    pub(crate) workload: Workload,
+    /// True for a repetition in which only mosaik runs, with its bulk data on UDP.
+    pub(crate) udp_only: bool,
 }
 
 fn congestion_control(name: &str) -> anyhow::Result<CongestionControl> {

@@ -2,7 +2,13 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use crate::{figure::Figure, link::Link, options::Options, system::System, workloads::Workload};
+use crate::{
+    figure::Figure,
+    link::Link,
+    options::{Case, Options},
+    system::System,
+    workloads::Workload,
+};
 
 /// The figures of one system in all rounds of one workload.
 pub(crate) struct Runs {
@@ -49,7 +55,8 @@ impl Report {
     }
 
     /// Prints the `RESULT` lines of a workload, and adds its rows to the current table.
-    pub(crate) fn add(&mut self, workload: Workload, all: &[Runs]) {
+    pub(crate) fn add(&mut self, case: Case, all: &[Runs]) {
+        let workload = format!("{}{}", case.workload, if case.udp_only { "/udp-only" } else { "" });
         let table = self.0.last_mut().expect("`begin` was called");
         let mut seen = Vec::new();
         for figure in all.iter().flat_map(|runs| &runs.figures) {

@@ -29,7 +29,7 @@ pub(super) fn measure(round: &Round<'_>, load: Load) -> Result<Vec<Figure>> {
     if load.phases().is_empty() {
         return cluster.ask(Role::CALLER, Request::Saturate);
     }
-    let time = round.options.time(round.link, round.workload);
+    let time = round.options.time(round.case.link, round.case.workload);
     let mut figures = Vec::new();
     let mut phases = round.options.phases(load).into_iter().peekable();
     while let Some(phase) = phases.next() {
