@@ -61,7 +61,9 @@ impl Round<'_> {
         let Case { link, workload, udp_only } = self.case;
         let role_name = role.to_string();
         let mut command = self.hosts.command(role, std::env::current_exe()?);
-        command.args(std::env::args().skip(1)).args(udp_only.then_some("--udp-only"));
+        // `--headline` concerns only this process, and excludes `--udp-only`.
+        command.args(std::env::args().skip(1).filter(|arg| arg != "--headline"));
+        command.args(udp_only.then_some("--udp-only"));
         command.arg("--agent").arg(&role_name);
         command.args([&link.to_string(), &workload.to_string(), &self.system.to_string(), address]);
         command.current_dir(&self.scratch.0);

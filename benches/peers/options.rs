@@ -38,7 +38,6 @@ const HEADLINE_SYSTEMS: [&str; 4] = ["mosaik", "zenoh", "nats", "etcd"];
 
 /// Benchmarks of mosaik and other systems between hosts.
 #[derive(Clone, Parser)]
-#[command(args_override_self = true)]
 pub(crate) struct Options {
     /// Run only workloads whose name contains one of these words: pubsub/{32B,1KiB,64KiB}/1:{1,4},
     /// roundtrip, calls, echo, commits, catch-up, fairness, leader, cubic, stalled/{streams,nodes},
