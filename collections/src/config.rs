@@ -4,7 +4,9 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use mosaik_driver::groups::FoundersArg;
 use mosaik_proto::{
+    discovery::PeerInfo,
     ids::StoreId,
+    streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
 
@@ -13,6 +15,7 @@ use crate::types::bare_name;
 /// Options for opening a collection: founders, voting, access control and names.
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
+    pub(crate) require: Option<Predicate>,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) zone: Option<Zone>,
     pub(crate) founders: Option<FoundersArg>,
@@ -89,6 +92,16 @@ impl CollectionConfig {
         self
     }
 
+    /// Shares the collection only with peers that satisfy this predicate and all earlier ones. It is not
+    /// part of the collection's id. Each member applies its own, so give all the same.
+    ///
+    /// The predicate is evaluated again once a second, and must not block. If it panics, the peer is refused.
+    #[must_use]
+    pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
+        self.require = Some(self.require.unwrap_or_else(Predicate::everybody).and(test));
+        self
+    }
+
     /// Shares the collection only with peers that have a ticket which this validator accepts. May be repeated:
     /// all must accept.
     #[must_use]
@@ -108,6 +121,7 @@ impl CollectionConfig {
 impl fmt::Debug for CollectionConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CollectionConfig")
+            .field("require", &self.require)
             .field("tickets", &self.validators.len())
             .field("zone", &self.zone)
             .field("founders", &self.founders)

@@ -23,7 +23,7 @@ pub(crate) struct Origin {
     /// The id of the local node.
     pub(crate) peer: PeerId,
     id: StoreId,
-    config: CollectionConfig,
+    pub(crate) config: CollectionConfig,
     pub(crate) writes: bool,
 }
 
@@ -54,6 +54,10 @@ impl Origin {
         let config = self.config.clone();
         let builder =
             self.groups.with_key(GroupKey::from_secret(self.id)).with_state_machine(machine);
+        let builder = match config.require {
+            Some(predicate) => builder.require(move |peer| predicate.accepts(peer)),
+            None => builder,
+        };
         let builder = config.validators.into_iter().fold(builder, GroupBuilder::require_ticket);
         let builder = config.zone.iter().fold(builder, GroupBuilder::in_zone);
         let builder = config.founders.into_iter().fold(builder, GroupBuilder::with_founders);

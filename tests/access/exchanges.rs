@@ -338,7 +338,7 @@ impl Part {
             Rule::None => CollectionConfig::default(),
             Rule::Ticket(validator) => CollectionConfig::default().require_ticket(validator),
             Rule::Zone(zone) => CollectionConfig::default().in_zone(&zone),
-            Rule::Predicate(_) => panic!("collections take no predicate"),
+            Rule::Predicate(test) => CollectionConfig::default().require(move |peer| test(peer)),
         }
     }
 

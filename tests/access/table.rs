@@ -80,9 +80,6 @@ impl Cell {
         Some(match (self.exchange, self.loss, self.enforcer) {
             (_, L::NodeExpiry | L::Denied | L::RemovedSecret, _) => "it concerns connections",
             (E::Relaying, ..) => "a relay serves the peers that its node admits",
-            (E::RaftCollection | E::EventualCollection, L::Tag | L::AllowList, _) => {
-                "`CollectionConfig` takes no predicate"
-            }
             (E::Administration, _, Enforcer::User) => "the CLI requires nothing of a node",
             (E::Administration, L::Zone | L::Tag | L::AllowList, _) => {
                 "administrators are named by key or by ticket"

@@ -66,9 +66,9 @@ impl Handle {
         config: CollectionConfig,
         types: Types,
     ) -> Self {
-        let CollectionConfig { validators, zone, name, renames, max_bytes, .. } = config;
+        let CollectionConfig { require, validators, zone, name, renames, max_bytes, .. } = config;
         let (key, types) = (GroupKey::from_secret(id), Arc::new(types.renamed(&renames)));
-        let options = Options { key, types, name, validators, zone, max_bytes };
+        let options = Options { key, types, name, require, validators, zone, max_bytes };
         let replica = network.eventual().open(options);
         Self { when: When(replica.observer()), replica }
     }

@@ -12,6 +12,7 @@ use mosaik_proto::{
     ids::GroupId,
     inspect::{Cause, Membership, Role, Topic},
     limits,
+    streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
 
@@ -30,7 +31,7 @@ use crate::{
     },
     shared::{
         Lifecycle, Shared,
-        catch_panics::{Guarded, guarded_zone},
+        catch_panics::{Guarded, guarded, guarded_zone},
         zones::ZoneResource,
     },
     storage::LogStore,
@@ -46,6 +47,8 @@ pub struct Options {
     pub types: Arc<dyn Versioned>,
     /// The name for logs and reports.
     pub name: Option<String>,
+    /// The predicate that peers must satisfy.
+    pub require: Option<Predicate>,
     /// The validators that must all accept a peer's tickets.
     pub validators: Vec<Arc<dyn TicketValidator>>,
     /// The zone in which the collection is advertised.
@@ -148,6 +151,9 @@ impl Registry {
         });
         config.durable = log.is_some();
         config.max_bytes = options.max_bytes.unwrap_or(config.max_bytes);
+        if let Some(predicate) = options.require {
+            config.require = Predicate::new(guarded(shared, move |peer| predicate.accepts(peer)));
+        }
         config.validators = validators;
         config.schema = types.can_change().then(|| Arc::clone(types.schema()));
         (Settings { id, config, name, types, zone }, log)
