@@ -1,6 +1,6 @@
 //! [`Administration`], which lets the `mosaik` CLI operate a node over the network.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use mosaik_driver::{
     Network,
@@ -53,6 +53,8 @@ pub enum AdministrationError {
 impl Administration {
     /// The remote backups that a node sends at a time. It refuses further ones.
     pub const MAX_BACKUPS: usize = remote::BACKUPS;
+    /// The time after which a node cancels a backup whose client does not read.
+    pub const MAX_IDLE: Duration = remote::IDLE;
 
     /// Starts serving. With [`Audience::nobody`] it serves nothing. The handle does not keep the node running.
     ///

@@ -13,5 +13,6 @@ mod wire;
 pub use self::{
     client::{Error, Remote},
     gate::Administrators,
+    relay::IDLE,
     server::{BACKUPS, Service, serve},
 };

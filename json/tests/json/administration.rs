@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt, TryStreamExt, future::BoxFuture};
+use futures::{
+    FutureExt, TryStreamExt,
+    future::{BoxFuture, try_join_all},
+};
 use mosaik::{
     Bytes,
     backup::Progress,
@@ -153,6 +156,48 @@ fn adm_06_backups_have_a_limit_and_a_lost_client_frees_its_place() {
     assert_eq!(manifest.bytes, bytes.len() as u64);
     assert!(bytes.len() > VALUES as usize * VALUE_BYTES);
     assert!(terminal.take_lines().ends_with("to standard output."));
+}
+
+#[test]
+fn adm_09_a_backup_that_is_not_read_frees_its_place() {
+    let (mut cluster, [server, client]) = start(1);
+    let _served =
+        Administration::serve(&server.network, Audience::only(client.host.peer_id())).unwrap();
+    let _map = fill(&mut cluster, &server);
+    let terminal = Terminal::on(&client);
+    let back_up = async || terminal.remote(&server).backup_to_pipe(&mut io::sink(), false).await;
+    run(&mut cluster, async {
+        let mut stalled = [(); Administration::MAX_BACKUPS].map(|()| Box::pin(back_up()));
+        for backup in &mut stalled {
+            assert!(futures::poll!(backup).is_pending());
+        }
+        client.host.sleep(Administration::MAX_IDLE - 5 * SECOND).await;
+        assert!(back_up().await.unwrap_err().to_string().contains("its limit"));
+        let [resumed, cancelled @ ..] = &mut stalled;
+        resumed.await.unwrap();
+
+        client.host.sleep(10 * SECOND).await;
+        try_join_all([back_up(), back_up()]).await.unwrap();
+        for backup in cancelled {
+            let error = backup.await.unwrap_err();
+            assert!(error.to_string().contains("was not read for 60s"), "{error}");
+        }
+    });
+}
+
+#[test]
+fn adm_09_a_command_that_waits_silently_is_not_cancelled() {
+    let (mut cluster, [server, client]) = start(1);
+    let _served =
+        Administration::serve(&server.network, Audience::only(client.host.peer_id())).unwrap();
+    let _map = fill(&mut cluster, &server);
+    let terminal = Terminal::on(&client);
+    let timeout = 2 * Administration::MAX_IDLE;
+    let mut remote = Remote { timeout, ..terminal.remote(&server) };
+    let begun = client.now();
+    // A single member is never redundant.
+    let error = run(&mut cluster, remote.groups(Some(Goal::Redundant))).unwrap_err();
+    assert!(client.now() - begun >= timeout - SECOND, "{error}");
 }
 
 #[test]

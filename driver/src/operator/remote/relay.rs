@@ -3,8 +3,8 @@
 use std::{
     collections::VecDeque,
     future::{poll_fn, ready},
-    sync::{Arc, Mutex},
-    task::Poll,
+    sync::{Arc, Mutex, Weak},
+    task::{Poll, Waker},
     time::Duration,
 };
 
@@ -20,6 +20,11 @@ use crate::{
     backup::Progress, groups::control::Responder, operator::console::Console, sync::watch::lock,
 };
 
+/// The time without room for a frame after which a command is cancelled.
+pub const IDLE: Duration = Duration::from_secs(60);
+/// The interval at which a response is checked for [`IDLE`].
+const IDLE_CHECK: Duration = Duration::from_secs(1);
+
 /// Turns what a command prints into the frames of its response.
 pub(super) struct Relay {
     pub(super) node: Arc<Responder>,
@@ -27,6 +32,16 @@ pub(super) struct Relay {
     approved: Option<Vec<String>>,
     /// The frames of one step of the command, which does not continue until they are sent.
     frames: Mutex<VecDeque<Frame>>,
+}
+
+/// A command, which runs only while its response is polled.
+struct Running {
+    /// `None` once it has ended.
+    command: Option<BoxFuture<'static, ()>>,
+    /// The time since the response was last polled.
+    idle: Duration,
+    /// The task that polls the response.
+    task: Waker,
 }
 
 /// Ends the announcement of a wait when it is dropped.
@@ -42,16 +57,46 @@ impl Relay {
         self: Arc<Self>,
         command: BoxFuture<'static, ()>,
     ) -> impl Stream<Item = Frame> + Send {
-        let mut command = Some(command);
+        let running =
+            Running { command: Some(command), idle: Duration::ZERO, task: Waker::noop().clone() };
+        let running = Arc::new(Mutex::new(running));
+        let watchdog = Arc::clone(&self).cancel_when_idle(Arc::downgrade(&running));
+        self.node.shared().background.spawn(watchdog);
         stream::poll_fn(move |cx| {
+            let mut running = lock(&running);
+            running.idle = Duration::ZERO;
+            running.task.clone_from(cx.waker());
             if lock(&self.frames).is_empty() {
-                command.take_if(|command| command.poll_unpin(cx).is_ready());
+                running.command.take_if(|command| command.poll_unpin(cx).is_ready());
             }
             match lock(&self.frames).pop_front() {
-                None if command.is_some() => Poll::Pending,
+                None if running.command.is_some() => Poll::Pending,
                 frame => Poll::Ready(frame),
             }
         })
+    }
+
+    /// ADM-09: a response that is not read is not polled, so another task has to release what its command holds.
+    async fn cancel_when_idle(self: Arc<Self>, running: Weak<Mutex<Running>>) {
+        loop {
+            self.node.sleep(IDLE_CHECK).await;
+            let Some(running) = running.upgrade() else { return };
+            let mut running = lock(&running);
+            running.idle += IDLE_CHECK;
+            if running.idle >= IDLE {
+                if running.command.take().is_some() {
+                    let why = format!(
+                        "the node has cancelled the command, because its output was not read for {IDLE:?}"
+                    );
+                    self.send(Frame::Done(Err(why.into())));
+                }
+                return;
+            }
+            // This polls a response that waits for its command, but not one that waits for room.
+            let task = running.task.clone();
+            drop(running);
+            task.wake();
+        }
     }
 
     pub(super) fn send(&self, frame: Frame) {

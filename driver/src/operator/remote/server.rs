@@ -94,7 +94,9 @@ fn respond(
         administrator,
         relay: Arc::clone(&relay),
         backups: Arc::clone(backups),
-        failure: Some("the administrator has left or lost access, or the node stops".into()),
+        failure: Some(
+            "the administrator has left, stopped reading or lost access, or the node stops".into(),
+        ),
     };
     relay.respond(Box::pin(run.complete(request)))
 }
