@@ -1,11 +1,13 @@
-//! Joins a network as a guest: the connection options, the guest's identity, and its node.
+//! Joins a network as a guest: the connection options, the guest's identity, its node, and the members that it trusts.
 
 mod guest;
 mod key_pool;
+mod members;
 mod options;
 
 pub(crate) use self::{
     guest::Guest,
     key_pool::Stay,
+    members::Members,
     options::{DEFAULT_NETWORK, DEFAULT_TIMEOUT, Identity, Options},
 };

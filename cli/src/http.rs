@@ -44,6 +44,8 @@ pub(crate) struct Arguments {
     options: Options,
     #[command(flatten)]
     connection: connect::Options,
+    #[command(flatten)]
+    members: connect::Members,
 }
 
 /// The options that `mosaik serve --http` has too.
@@ -76,8 +78,10 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     let gateway = runtime
         .block_on(async { Gateway::bind(arguments.listen, &arguments.options, "--listen") })?;
     let guest = Guest::join(runtime.handle(), &arguments.connection, Stay::Long)?;
+    let client = arguments.members.client(&guest)?;
     runtime.block_on(async {
-        gateway.run(&guest.network, arguments.connection.timeout, process::stop_signal()?).await
+        let stop = process::stop_signal()?;
+        gateway.run(&guest.network, client, arguments.connection.timeout, stop).await
     })?;
     Ok(ExitCode::SUCCESS)
 }
@@ -103,12 +107,13 @@ impl<'a> Gateway<'a> {
     pub(crate) async fn run(
         self,
         network: &Network,
+        client: Client,
         timeout: Option<DurationArg>,
         stop: impl Future<Output = ()>,
     ) -> Fallible<()> {
         let Self { listener, token, token_file, options } = self;
         let timeout_or = |default| timeout.map_or(default, |timeout| timeout.0);
-        let client = Client::new(network).with_timeout(timeout_or(connect::DEFAULT_TIMEOUT));
+        let client = client.with_timeout(timeout_or(connect::DEFAULT_TIMEOUT));
         let routes = Routes {
             caller: client.clone().with_timeout(timeout_or(CALL_TIMEOUT)),
             client,

@@ -5,6 +5,7 @@ mod credentials;
 mod list_variables;
 mod secret;
 mod units;
+mod who;
 
 use std::{
     fs,
@@ -17,11 +18,12 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 pub(crate) use self::{
     addresses::{dht, listen_addr, listen_addr_or, seed, seeds, with_port},
     credentials::{
-        SecretEncoding, algorithm, node_key, signing_key, ticket, tickets, verifying_keys,
+        SecretEncoding, algorithm, issuer, node_key, signing_key, ticket, tickets, verifying_keys,
     },
     list_variables::with_lists_split,
     secret::SecretOption,
     units::{DurationArg, Timestamp, byte_rate, bytes},
+    who::{Who, members, who},
 };
 use crate::process::Fallible;
 

@@ -17,7 +17,7 @@ use mosaik::{
     inspect::Inspection,
     network::{Error as StartError, RelayMode},
     proto::address::Address,
-    tickets::{Jwt, KeySet, Ticket, WatchedFile},
+    tickets::{Jwt, Ticket, WatchedFile},
 };
 use serde_json::json;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
@@ -267,10 +267,8 @@ fn validator(access: &AccessOptions) -> Fallible<(Option<Jwt>, Option<WatchedFil
             false => Err("--alg, --claim, --peer-claim and --leeway need --require-ticket".into()),
         };
     };
-    let (keys, algorithm) = (KeySet::new("--require-ticket"), access.rules.algorithm());
-    keys.replace(input::verifying_keys(file, algorithm)?);
-    let watched = file.is_file().then(|| WatchedFile::keys(file, &keys, algorithm)).transpose()?;
-    let validator = access.issuer.iter().fold(Jwt::with_keys(&keys), Jwt::allow_issuer);
+    let (validator, watched) = input::issuer(file, access.rules.algorithm())?;
+    let validator = access.issuer.iter().fold(validator, Jwt::allow_issuer);
     let validator = access.audience.iter().fold(validator, Jwt::allow_audience);
     Ok((Some(access.rules.apply(validator)?), watched))
 }

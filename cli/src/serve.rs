@@ -11,10 +11,15 @@ use std::{
 };
 
 use clap::{Arg, Args, builder::Resettable};
-use mosaik::{Network, NetworkBuilder, collections::Store, json::Api, network::RelayMode};
+use mosaik::{
+    Network, NetworkBuilder,
+    collections::Store,
+    json::{Api, Client, LIMITED_MEMBERS},
+    network::RelayMode,
+};
 
-use self::audiences::Audiences;
 pub(crate) use self::audiences::OPEN_BY_DEFAULT;
+use self::audiences::{Audiences, Resolved};
 use crate::{
     connect::DEFAULT_NETWORK,
     http::{self, Gateway},
@@ -93,12 +98,16 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
         let GatewayOptions { http, options, timeout } = &serve.gateway;
         let gateway = http.map(|addr| Gateway::bind(addr, options, "--http")).transpose()?;
         let network = node::start(&serve.node, credentials, configure).await?;
+        serve.audiences.check_member(network.local().id())?;
         let _administration = audiences.serve_administration(&network)?;
-        let mut serving = pin!(serve_store(&network, || audiences.apply(Api::new(&network))));
+        let mut serving = pin!(serve_store(&network, &audiences));
         let until_stopped = async {
             node::announce(&network, &serve.node);
             match gateway {
-                Some(gateway) => gateway.run(&network, *timeout, stop).await,
+                Some(gateway) => {
+                    let client = Client::new(&network).with_members(audiences.members.clone());
+                    gateway.run(&network, client, *timeout, stop).await
+                }
                 None => {
                     stop.await;
                     Ok(())
@@ -133,7 +142,10 @@ impl Serve {
         let seeds = input::seeds(&self.node.reach.bootstrap).len();
         let founders = self.founders.map_or_else(|| default_founders(seeds), usize::from);
         Ok(move |builder: NetworkBuilder| {
-            let builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
+            let mut builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
+            if self.audiences.limits_members() {
+                builder = builder.with_tags(LIMITED_MEMBERS);
+            }
             if is_exposed {
                 return builder.with_strict_access();
             }
@@ -148,10 +160,10 @@ fn default_founders(seeds: usize) -> usize {
 }
 
 /// Serves the store until the node has stopped. After `mosaik delete`, it serves an empty one.
-async fn serve_store(network: &Network, api: impl Fn() -> Api) -> Fallible<()> {
+async fn serve_store(network: &Network, audiences: &Resolved) -> Fallible<()> {
     loop {
-        let store = Store::new(network, STORE);
-        let serving = api().with_store(&store).serve()?;
+        let store = <Store>::writer_with_config(network, STORE, audiences.store.clone());
+        let serving = audiences.apply(Api::new(network)).with_store(&store).serve()?;
         tokio::select! {
             () = serving => return Ok(()),
             () = store.when().deleted() => tracing::warn!("the store was deleted with all its names"),

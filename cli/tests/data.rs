@@ -8,6 +8,7 @@ mod following;
 mod http;
 mod importing;
 mod locking;
+mod members;
 mod scripting;
 mod service;
 mod serving;

@@ -11,7 +11,11 @@ use mosaik_driver::{
     Network,
     groups::{Admin, Group, GroupFuture, SyncError},
 };
-use mosaik_proto::ids::{GroupId, StoreId};
+use mosaik_proto::{
+    ids::{GroupId, StoreId},
+    streams::Predicate,
+    tickets::{TicketValidator, Zone},
+};
 
 use crate::{
     Cell, CollectionConfig, CollectionFromDef, Counter, DeleteError, Key, Lock, Log, Map, Once,
@@ -319,6 +323,20 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     #[must_use]
     pub fn group_id(&self) -> &GroupId {
         self.group.id()
+    }
+
+    /// Returns the predicate that the other members must satisfy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn member_predicate(&self) -> Option<&Predicate> {
+        self.origin.config.require.as_ref()
+    }
+
+    /// Returns the validators of the other members' tickets, including those of the zone.
+    #[doc(hidden)]
+    pub fn member_validators(&self) -> impl Iterator<Item = &Arc<dyn TicketValidator>> {
+        let config = &self.origin.config;
+        config.validators.iter().chain(config.zone.iter().flat_map(Zone::validators))
     }
 
     fn open(network: &Network, store: StoreId, config: CollectionConfig) -> Self {

@@ -141,6 +141,10 @@ impl Api {
     /// that name, or the stream of [`Document`](crate::Document)s with the id `mosaik.json/topic/NAME`.
     /// A network, or each of its zones, can have one such store.
     ///
+    /// **A peer that may join the store needs no audience.** If the audiences are narrow, limit the
+    /// members with [`CollectionConfig::require`](mosaik_collections::CollectionConfig::require) or
+    /// tickets. The same limit applies to the streams of topics, and this node must be within it.
+    ///
     /// # Examples
     /// ```no_run
     /// use mosaik::{collections::Store, json::{Api, Audience}};

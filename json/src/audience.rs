@@ -3,12 +3,14 @@
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use mosaik_driver::{
-    Datum, OneOrMany, functions::handler::Builder, operator::remote::Administrators,
+    Datum, OneOrMany,
+    functions::{caller, handler::Builder},
+    operator::remote::Administrators,
 };
 use mosaik_proto::{PeerId, discovery::PeerEntry, tickets::TicketValidator};
 
 /// The peers that may read or write through an [`Api`](crate::Api), or use
-/// [`Administration`](crate::Administration). The default is nobody.
+/// [`Administration`](crate::Administration), or that a [`Client`](crate::Client::with_members) trusts. The default is nobody.
 #[derive(Clone, Default)]
 pub struct Audience(Rule);
 
@@ -57,8 +59,9 @@ impl Audience {
         }
     }
 
-    /// Decides what a listing shows. Access is checked by the handlers.
-    pub(crate) fn includes(&self, peer: &PeerEntry) -> bool {
+    /// Checks a peer's record once, as for a listing. Access is checked by the handlers and callers.
+    #[doc(hidden)]
+    pub fn includes(&self, peer: &PeerEntry) -> bool {
         match &self.0 {
             Rule::Nobody => false,
             Rule::Anybody => true,
@@ -76,6 +79,18 @@ impl Audience {
             Rule::Anybody => handler,
             Rule::Peers(peers) => handler.require(move |peer| peers.contains(&peer.id())),
             Rule::Ticket(validator) => handler.require_ticket(validator),
+        }
+    }
+
+    pub(crate) fn restrict_caller<'a, Req: Datum, Res: Datum, E: Datum>(
+        &self,
+        caller: caller::Builder<'a, Req, Res, E>,
+    ) -> caller::Builder<'a, Req, Res, E> {
+        match self.0.clone() {
+            Rule::Nobody => caller.require(|_| false),
+            Rule::Anybody => caller,
+            Rule::Peers(peers) => caller.require(move |peer| peers.contains(&peer.id())),
+            Rule::Ticket(validator) => caller.require_ticket(validator),
         }
     }
 }

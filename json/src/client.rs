@@ -5,6 +5,7 @@ mod listing;
 pub(crate) mod lock;
 mod names;
 mod router;
+pub(crate) mod scope;
 
 use std::{
     collections::BTreeSet,
@@ -27,9 +28,13 @@ use mosaik_proto::{PeerId, tickets::Zone};
 use serde::Deserialize;
 
 pub use self::lines::Lines;
-use self::router::{Route, Router, Setback};
+use self::{
+    router::{Route, Router, Setback},
+    scope::Scope,
+};
 use crate::{
     arguments::Arguments,
+    audience::Audience,
     clock::{before, lock, yield_now},
     error::{Error, ErrorKind, Result},
     operations::{Kind, Operation},
@@ -57,7 +62,8 @@ pub struct Client {
 impl Client {
     /// Creates a client. It looks for nodes at its first request.
     pub fn new(network: &Network) -> Self {
-        Self { router: Arc::new(Router::new(network, None, None)), timeout: TIMEOUT }
+        let scope = Scope { network: network.clone(), zone: None, members: None, node: None };
+        Self { router: Arc::new(Router::new(scope)), timeout: TIMEOUT }
     }
 
     /// Sets how long a request may take, including the search for a node. The default is 30 s. For a
@@ -72,16 +78,25 @@ impl Client {
     /// Sends all requests to this node. With `stale`, that reads the node's own replica.
     #[must_use]
     pub fn with_node(mut self, node: PeerId) -> Self {
-        let Router { network, zone, .. } = &*self.router;
-        self.router = Arc::new(Router::new(network, zone.clone(), Some(node)));
+        let scope = Scope { node: Some(node), ..self.router.scope.clone() };
+        self.router = Arc::new(Router::new(scope));
+        self
+    }
+
+    /// Uses only these nodes. Otherwise any peer of the network can serve a name, and so see this
+    /// client's writes and forge its reads. The clients of `mosaik serve --members` must call this.
+    #[must_use]
+    pub fn with_members(mut self, members: Audience) -> Self {
+        let scope = Scope { members: Some(members), ..self.router.scope.clone() };
+        self.router = Arc::new(Router::new(scope));
         self
     }
 
     /// Uses the `Api`s that are [in this zone](crate::Api::in_zone), and no others.
     #[must_use]
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        let Router { network, node, .. } = &*self.router;
-        self.router = Arc::new(Router::new(network, Some(zone.clone()), *node));
+        let scope = Scope { zone: Some(zone.clone()), ..self.router.scope.clone() };
+        self.router = Arc::new(Router::new(scope));
         self
     }
 
@@ -231,6 +246,12 @@ impl Client {
             self.router.retry(name, Function::Write, once.as_deref(), &mut last, attempt);
         let result = before(limit, attempts).await;
         match result {
+            // The check of JSON-35 can interrupt an attempt.
+            Some(Err(error))
+                if error.kind() == ErrorKind::NotPermitted && is_sent.load(Ordering::Relaxed) =>
+            {
+                Err(unknown_outcome("the cluster has begun to limit its members"))
+            }
             Some(result) => result,
             None if is_sent.load(Ordering::Relaxed) => {
                 Err(unknown_outcome("the request timed out"))

@@ -43,8 +43,6 @@ mod resource;
 mod server;
 mod wire;
 
-#[doc(hidden)]
-pub use self::wire::MAX_BATCH_BYTES;
 pub use self::{
     administration::{Administration, AdministrationError},
     api::{Api, ServeError},
@@ -55,4 +53,9 @@ pub use self::{
     operations::{Argument, ArgumentType, Kind, Operation},
     resource::Resource,
     wire::{Description, MAX_NAMES, MAX_REQUEST_BYTES, is_valid_name},
+};
+#[doc(hidden)]
+pub use self::{
+    client::scope::{LIMITED_MEMBERS, members_are_limited},
+    wire::MAX_BATCH_BYTES,
 };

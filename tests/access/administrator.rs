@@ -12,7 +12,7 @@ use mosaik::{
             remote::{Error, Remote},
         },
     },
-    proto::time::Instant,
+    proto::{streams::Predicate, time::Instant},
 };
 use mosaik_sim::level2::Host;
 
@@ -27,7 +27,9 @@ impl Administrator {
         number: usize,
         timeout: Duration,
     ) -> Result<(), Error> {
-        let mut remote = Remote { console: self, network, node: None, group: None, timeout };
+        let members = Predicate::everybody();
+        let mut remote =
+            Remote { console: self, network, node: None, members, group: None, timeout };
         let result = match number % 4 {
             0 => remote.groups(None).await.map(drop),
             1 => remote.members().await.map(drop),

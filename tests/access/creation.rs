@@ -21,7 +21,11 @@ pub(super) async fn serve(network: &Network, rule: Rule) {
 
 pub(super) fn client(network: &Network, rule: &Rule, timeout: Duration) -> Client {
     let client = Client::new(network).with_timeout(timeout);
-    if let Rule::Zone(zone) = rule { client.in_zone(zone) } else { client }
+    match rule {
+        Rule::Zone(zone) => client.in_zone(zone),
+        Rule::Ticket(validator) => client.with_members(Audience::with_ticket(validator.clone())),
+        _ => client,
+    }
 }
 
 pub(super) async fn create_and_drop(client: &Client) -> Result<(), Error> {

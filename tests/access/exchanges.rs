@@ -19,12 +19,14 @@ use mosaik::{
     groups::{ApplyContext, Image, SnapshotMachine, StateMachine},
     *,
 };
+use mosaik_json::Document;
 use mosaik_sim::level2::Host;
 
 use super::{
     administrator::Administrator,
     creation,
     nodes::{Node, Rule, key},
+    topics,
 };
 use crate::common::counter::{fast_elections, machine};
 
@@ -58,6 +60,10 @@ pub(super) enum Exchange {
     Administration,
     /// `create` and `drop`, in turn.
     Creation,
+    /// The user consumes the stream of a topic, and so bypasses the readers' audience.
+    TopicConsumer,
+    /// The user produces it, and so bypasses the writers'.
+    TopicProducer,
 }
 
 /// What the programs of one exchange observe.
@@ -133,6 +139,8 @@ impl Part {
                 Exchange::Inspection => {}
                 Exchange::Administration => self.serve_administration().await,
                 Exchange::Creation => creation::serve(&self.network, self.rule).await,
+                Exchange::TopicConsumer => self.publish().await,
+                Exchange::TopicProducer => self.tail().await,
                 _ => self.serve(exchange).await,
             }
         });
@@ -149,6 +157,8 @@ impl Part {
                 Exchange::Inspection => self.inspect().await,
                 Exchange::Administration => self.administer().await,
                 Exchange::Creation => self.create_and_drop().await,
+                Exchange::TopicConsumer => self.consume_topic().await,
+                Exchange::TopicProducer => self.produce_topic().await,
                 _ => self.call(exchange).await,
             }
         });
@@ -300,6 +310,45 @@ impl Part {
                 Err(error) => *self.probe.error.lock().expect("no panic") = Some(error.to_string()),
             }
             self.host.sleep(TICK).await;
+        }
+    }
+
+    async fn publish(&self) {
+        topics::serve(&self.network, &self.rule, self.config(), |client| async move {
+            loop {
+                client.request_one(NAME, "pub", r#"{"value":1}"#).await.expect("published");
+                self.host.sleep(TICK).await;
+            }
+        })
+        .await;
+    }
+
+    async fn consume_topic(&self) {
+        let builder = self.network.streams().consumer::<Document>().with_stream_id(topics::STREAM);
+        let mut consumer = restrict!(builder, self.rule).build();
+        while consumer.recv().await.is_some() {
+            self.probe.count();
+        }
+    }
+
+    async fn tail(&self) {
+        topics::serve(&self.network, &self.rule, self.config(), |client| async move {
+            let mut lines = client.request(NAME, "tail", "").await.expect("open");
+            while let Some(line) = lines.next().await {
+                if line.is_ok_and(|line| line.contains("value")) {
+                    self.probe.count();
+                }
+            }
+        })
+        .await;
+    }
+
+    async fn produce_topic(&self) {
+        let builder = self.network.streams().producer::<Document>().with_stream_id(topics::STREAM);
+        let producer = restrict!(builder, self.rule).build().expect("a producer");
+        let mut ticks = self.ticks();
+        while let Some(item) = ticks.next().await {
+            producer.send(Document::new(&item).expect("JSON")).await.expect("the node runs");
         }
     }
 

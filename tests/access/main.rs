@@ -9,3 +9,4 @@ mod nodes;
 mod parties;
 mod queues_and_locks;
 mod table;
+mod topics;

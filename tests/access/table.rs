@@ -15,6 +15,7 @@ use mosaik_testkit::size;
 use super::{
     exchanges::{CALL_TIMEOUT, Exchange, NAME, Part, Probe},
     nodes::{Loss, NEW_SECRET, Node, OLD_SECRET, Rule, Trust, key},
+    topics,
 };
 use crate::common::simulated_nodes::modelled;
 
@@ -24,7 +25,7 @@ const BOUND: Duration = Duration::from_secs(2);
 /// Short enough to see a refusal before a retry replaces it.
 const POLL: Duration = Duration::from_millis(40);
 
-const EXCHANGES: [Exchange; 16] = [
+const EXCHANGES: [Exchange; 18] = [
     Exchange::Stream,
     Exchange::JobQueue,
     Exchange::UnaryCall,
@@ -41,6 +42,8 @@ const EXCHANGES: [Exchange; 16] = [
     Exchange::Relaying,
     Exchange::Administration,
     Exchange::Creation,
+    Exchange::TopicConsumer,
+    Exchange::TopicProducer,
 ];
 
 /// Each way to lose access, and the words with which the other side is told.
@@ -80,11 +83,10 @@ impl Cell {
         Some(match (self.exchange, self.loss, self.enforcer) {
             (_, L::NodeExpiry | L::Denied | L::RemovedSecret, _) => "it concerns connections",
             (E::Relaying, ..) => "a relay serves the peers that its node admits",
-            (E::Administration, _, Enforcer::User) => "the CLI requires nothing of a node",
+            (E::Administration, _, Enforcer::User) => "`Remote` takes no validator",
             (E::Administration, L::Zone | L::Tag | L::AllowList, _) => {
                 "administrators are named by key or by ticket"
             }
-            (E::Creation, _, Enforcer::User) => "a `Client` requires nothing of a node",
             (E::Creation, L::Tag | L::AllowList, _) => "an `Audience` takes no predicate",
             (E::Inspection, L::Zone, _) => "inspection is in no zone",
             (E::Inspection, L::Tag | L::AllowList, Enforcer::Provider) => {
@@ -99,7 +101,7 @@ impl Cell {
         use self::Exchange as E;
         Some(match (self.exchange, self.loss, self.enforcer) {
             _ if self.only_on_the_node().is_some() => return None,
-            (E::CachedResponse | E::Inspection, _, Enforcer::User) => {
+            (E::CachedResponse | E::Inspection | E::Creation, _, Enforcer::User) => {
                 "the user stops calling, so the provider has no call to end"
             }
             (E::QueuedCall | E::Creation, Loss::Zone, Enforcer::Provider) => {
@@ -188,9 +190,11 @@ impl Run {
         };
         let join_user = join.clone();
         let user = Node::start(&mut cluster, 1, trust, move |it| join_user(it, node_rule.clone()));
-        let mut names = vec![NAME.to_owned()];
+        let is_topic = matches!(exchange, Exchange::TopicConsumer | Exchange::TopicProducer);
+        let name = if is_topic { topics::STREAM } else { NAME };
+        let mut names = vec![name.to_owned()];
         if let Rule::Zone(zone) = &provider_rule {
-            names.push(zone.id_of(&NAME.into()).to_string());
+            names.push(zone.id_of(&name.into()).to_string());
         }
         if exchange == Exchange::Relaying {
             let third = Node::start(&mut cluster, 2, Trust::new(), move |builder| {

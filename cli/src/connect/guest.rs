@@ -32,7 +32,7 @@ const LEAVE_TIME: Duration = Duration::from_millis(10);
 /// A node that has joined a network as a guest. Dropping it blocks while the node leaves.
 pub(crate) struct Guest {
     pub(crate) network: Network,
-    runtime: Handle,
+    pub(super) runtime: Handle,
     _identity: Identity,
 }
 

@@ -28,6 +28,8 @@ pub(crate) struct Nodes {
     node: Option<String>,
     #[command(flatten)]
     pub(crate) options: connect::Options,
+    #[command(flatten)]
+    pub(crate) members: connect::Members,
 }
 
 /// A connection to the nodes that serve JSON access.
@@ -50,7 +52,7 @@ impl Nodes {
     pub(super) fn connect(&self, stay: Stay) -> Fallible<Session> {
         let runtime = process::runtime(1)?;
         let guest = Guest::join(runtime.handle(), &self.options, stay)?;
-        let mut client = Client::new(&guest.network).with_timeout(self.options.timeout());
+        let mut client = self.members.client(&guest)?.with_timeout(self.options.timeout());
         if let Some(prefix) = &self.node {
             client = client.with_node(runtime.block_on(self.find_node(&guest.network, prefix))?);
         }
@@ -135,6 +137,7 @@ impl Session {
     pub(super) fn explain(&self, error: &json::Error) -> Failure {
         let advice = match error.kind() {
             ErrorKind::UnknownName => self.suggest_names(),
+            ErrorKind::NotPermitted if error.message().contains("--members") => None,
             ErrorKind::NotPermitted => Some(format!(
                 "`mosaik ls` shows what is permitted. This client's id is {}; pass --key and \
                  --ticket to use another identity",

@@ -4,7 +4,10 @@ use std::{fs, io, path::Path};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::ValueEnum;
-use mosaik::{PeerId, SecretKey};
+use mosaik::{
+    PeerId, SecretKey,
+    tickets::{KeySet, WatchedFile},
+};
 use mosaik_proto::tickets::Ticket;
 use mosaik_tickets::{EdDsaSigningKey, Jwt, KeyError, SigningKey, VerifyingKey};
 use serde_json::{Map, Value};
@@ -58,6 +61,14 @@ pub(crate) fn algorithm(text: &str) -> Result<String, &'static str> {
 pub(crate) fn verifying_keys(file: &Path, algorithm: Option<&str>) -> Fallible<Vec<VerifyingKey>> {
     Ok(VerifyingKey::read_all(&read(file)?, algorithm)
         .map_err(|error| issuer_key_error(file, error))?)
+}
+
+/// Returns the validator for the file of `--require-ticket`, and that file unless it is a pipe.
+pub(crate) fn issuer(file: &Path, algorithm: Option<&str>) -> Fallible<(Jwt, Option<WatchedFile>)> {
+    let keys = KeySet::new("--require-ticket");
+    keys.replace(verifying_keys(file, algorithm)?);
+    let watched = file.is_file().then(|| WatchedFile::keys(file, &keys, algorithm)).transpose()?;
+    Ok((Jwt::with_keys(&keys), watched))
 }
 
 /// How a shared secret that is valid hex or base64 is used for signing.

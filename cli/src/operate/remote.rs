@@ -7,8 +7,10 @@ use mosaik::{
     PeerId,
     driver::operator::{
         self,
-        remote::{Error, Remote},
+        remote::{Error, FUNCTION, Remote},
     },
+    json::members_are_limited,
+    proto::streams::Predicate,
 };
 
 use super::{console::Terminal, target::Target};
@@ -83,10 +85,23 @@ impl Access {
         let guest = Guest::join(runtime.handle(), options, Stay::Brief)?;
         let network = &guest.network;
         let node = runtime.block_on(self.nodes.chosen(network))?;
+        let named = self.nodes.members.resolve(&guest)?;
+        let lacks_members = named.is_none();
+        let members =
+            Predicate::new(move |peer| named.as_ref().is_none_or(|named| named.includes(peer)));
         let mut remote =
-            Remote { console: terminal, network, node, group, timeout: self.timeout() };
+            Remote { console: terminal, network, node, members, group, timeout: self.timeout() };
+        let checked = async {
+            tokio::select! {
+                biased;
+                error = members_are_limited(network, FUNCTION.into()), if lacks_members => {
+                    Err(Error::Refused(error.message().into()))
+                }
+                result = command(&mut remote) => result,
+            }
+        };
         // The terminal blocks only this thread, on which the guest does not run.
-        let result = match runtime.block_on(command(&mut remote)) {
+        let result = match runtime.block_on(checked) {
             Ok(value) => Ok(value),
             Err(Error::Failed(failure)) => Err(failure),
             Err(Error::Refused(why) | Error::Lost(why)) => {

@@ -1,19 +1,26 @@
-//! The options that say who may read, write, create and administer.
+//! The options that say who may be a member, read, write, create and administer.
 
 use clap::Args;
 use mosaik::{
-    Network, PeerId,
+    CollectionConfig, Network, PeerId,
     json::{Administration, AdministrationError, Api, Audience},
     tickets::Jwt,
 };
 
+use crate::input::{self, Who, who};
+
 /// The options whose variables must not be empty: after a failed `$(cat writer.id)`, the default would
 /// admit anybody.
-pub(crate) const OPEN_BY_DEFAULT: [&str; 3] = ["readers", "writers", "creators"];
+pub(crate) const OPEN_BY_DEFAULT: [&str; 4] = ["members", "readers", "writers", "creators"];
 
 #[derive(Args)]
 #[command(next_help_heading = "Audiences")]
 pub(super) struct Audiences {
+    /// Who may be a member, and so has all data and a vote: peer ids, or claim:NAME=VALUE. Required
+    /// if --readers, --writers or --creators is narrowed. Clients pass the same value
+    #[arg(long, env = "MOSAIK_MEMBERS", value_name = "WHO", default_value = "anybody")]
+    #[arg(value_parser = input::members)]
+    members: Who,
     /// Who may read: anybody (that the member admits), nobody, a comma-separated list of peer ids, or
     /// claim:NAME=VALUE for the holders of a ticket with that claim
     #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = who)]
@@ -33,29 +40,49 @@ pub(super) struct Audiences {
 
 /// The audiences, with their validators.
 pub(super) struct Resolved {
+    pub(super) members: Audience,
+    /// Admits only the members.
+    pub(super) store: CollectionConfig,
     readers: Audience,
     writers: Audience,
     creators: Audience,
     administrators: Audience,
 }
 
-#[derive(Clone)]
-enum Who {
-    Anybody,
-    Nobody,
-    Peers(Vec<PeerId>),
-    Claim { name: String, value: String },
-}
-
 impl Audiences {
+    pub(super) const fn limits_members(&self) -> bool {
+        !matches!(self.members, Who::Anybody)
+    }
+
+    /// Fails if the members are listed by id, and this node is not among them.
+    pub(super) fn check_member(&self, node: PeerId) -> Result<(), String> {
+        match &self.members {
+            Who::Peers(peers) if !peers.contains(&node) => Err(format!(
+                "--members does not list this member, whose id is {node}. Add it on all members and clients"
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// `validator` is that of `--require-ticket`.
     pub(super) fn resolve(&self, validator: Option<&Jwt>) -> Result<Resolved, &'static str> {
-        Ok(Resolved {
+        let resolved = Resolved {
+            members: self.members.resolve(validator)?,
+            store: self.members.restrict(CollectionConfig::default(), validator)?,
             readers: self.readers.resolve(validator)?,
             writers: self.writers.resolve(validator)?,
             creators: self.creators.as_ref().unwrap_or(&self.writers).resolve(validator)?,
             administrators: self.admins.resolve(validator)?,
-        })
+        };
+        let mut audiences = [&self.readers, &self.writers].into_iter().chain(&self.creators);
+        if self.limits_members() || audiences.all(|who| matches!(who, Who::Anybody)) {
+            return Ok(resolved);
+        }
+        Err(
+            "--readers, --writers and --creators need --members, because any other peer could become a \
+             member and bypass them. Pass the ids of all members (`mosaik key id DIR`; for a new one, \
+             `mosaik key generate DIR/key`), or claim:NAME=VALUE",
+        )
     }
 }
 
@@ -74,40 +101,7 @@ impl Resolved {
     }
 }
 
-impl Who {
-    fn resolve(&self, validator: Option<&Jwt>) -> Result<Audience, &'static str> {
-        Ok(match self {
-            Self::Anybody => Audience::anybody(),
-            Self::Nobody => Audience::nobody(),
-            Self::Peers(peers) => Audience::only(peers.clone()),
-            Self::Claim { name, value } => {
-                let validator =
-                    validator.ok_or("an audience with a claim needs --require-ticket")?;
-                Audience::with_ticket(validator.clone().require_claim_text(name, value))
-            }
-        })
-    }
-}
-
 fn administrators(text: &str) -> Result<Who, &'static str> {
     let named = who(text).ok().filter(|who| !matches!(who, Who::Anybody));
     named.ok_or("expected nobody, peer ids, or claim:NAME=VALUE; administrators must be named")
-}
-
-fn who(text: &str) -> Result<Who, &'static str> {
-    const EXPECTED: &str = "expected anybody, nobody, peer ids, or claim:NAME=VALUE";
-    let text = text.trim();
-    if let Some(claim) = text.strip_prefix("claim:") {
-        let claim = claim.split_once('=').filter(|(name, value)| ![name, value].contains(&&""));
-        let (name, value) = claim.ok_or(EXPECTED)?;
-        return Ok(Who::Claim { name: name.into(), value: value.into() });
-    }
-    match text {
-        "anybody" => Ok(Who::Anybody),
-        "nobody" => Ok(Who::Nobody),
-        _ => {
-            let peers = text.split(',').map(|peer| peer.trim().parse());
-            peers.collect::<Result<_, _>>().map(Who::Peers).map_err(|_| EXPECTED)
-        }
-    }
 }

@@ -8,13 +8,13 @@ use crate::host::{Host, next_json};
 const EXACT: &str = r#"{"z":123456789012345678901234567890123456789012,"a":[1.10,1e400,-0]}"#;
 
 /// Starts a member, and returns it with its addresses.
-fn serve(host: &Host, arguments: &str) -> (Process, Vec<String>) {
+pub(super) fn serve(host: &Host, arguments: &str) -> (Process, Vec<String>) {
     let member = host.spawn(&format!("serve --json {arguments}"));
     let started = next_json(&member, |event| event["event"] == "started");
     (member, serde_json::from_value(started["bootstrap"].clone()).expect("addresses"))
 }
 
-fn stop(mut member: Process) {
+pub(super) fn stop(mut member: Process) {
     member.signal("TERM");
     assert!(member.exited().success());
 }
@@ -57,14 +57,16 @@ fn the_creators_are_the_writers_unless_they_are_named() {
         host.ok(&format!("key generate {name}.key"));
         host.ok(&format!("key id {name}.key"))
     });
-    let (member, _) = serve(&host, &format!("data --writers {writer}"));
-    host.mosaik("create map stock").fails(2, &["not permitted"]);
-    host.ok("create map stock --key writer.key");
+    let members = format!("--members {}", host.ok("key generate data/key"));
+    let (member, _) = serve(&host, &format!("data {members} --writers {writer}"));
+    host.mosaik(&format!("create map stock {members}")).fails(2, &["not permitted"]);
+    host.ok(&format!("create map stock {members} --key writer.key"));
     stop(member);
-    let (_member, _) = serve(&host, &format!("data --writers {writer} --creators {creator}"));
-    host.ok("put stock pears 1 --key writer.key");
-    host.mosaik("drop stock --key writer.key").fails(2, &["creators"]);
-    host.ok("drop stock --key creator.key");
+    let (_member, _) =
+        serve(&host, &format!("data {members} --writers {writer} --creators {creator}"));
+    host.ok(&format!("put stock pears 1 {members} --key writer.key"));
+    host.mosaik(&format!("drop stock {members} --key writer.key")).fails(2, &["creators"]);
+    host.ok(&format!("drop stock {members} --key creator.key"));
     host.mosaik("serve other --creators claim:role=ops").fails(2, &["--require-ticket"]);
     host.mosaik("serve other --creators everybody").fails(2, &["anybody, nobody"]);
 }
@@ -76,6 +78,9 @@ fn an_empty_variable_does_not_open_an_audience() {
         let variable = format!("MOSAIK_SERVE_{}", option.to_uppercase());
         let refused = CommandOutput::of(host.cli("serve data").env(variable, ""));
         refused.fails(2, &[option, "anybody, nobody"]);
+    }
+    for command in ["serve data", "ls"] {
+        CommandOutput::of(host.cli(command).env("MOSAIK_MEMBERS", "")).fails(2, &["--members"]);
     }
 }
 
@@ -96,9 +101,11 @@ fn a_claim_names_the_creators_among_the_holders_of_tickets() {
         );
         host.0.write(&format!("{name}.jwt"), host.ok(&issue));
     }
-    let tickets = "--key member.key --ticket member.jwt --require-ticket issuer.key";
+    let members = "--members claim:role=member --require-ticket issuer.key";
+    let tickets = format!("--key member.key --ticket member.jwt {members}");
     let (_member, _) = serve(&host, &format!("data {tickets} --creators claim:role=ops"));
-    let [ops, app] = ["ops", "app"].map(|name| format!("--key {name}.key --ticket {name}.jwt"));
+    let [ops, app] =
+        ["ops", "app"].map(|name| format!("--key {name}.key --ticket {name}.jwt {members}"));
     host.mosaik(&format!("create map stock {app}")).fails(2, &["creators"]);
     host.ok(&format!("create map stock {ops}"));
     host.ok(&format!("put stock pears 1 {app}"));

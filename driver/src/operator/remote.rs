@@ -15,4 +15,5 @@ pub use self::{
     gate::Administrators,
     relay::IDLE,
     server::{BACKUPS, Service, serve},
+    wire::FUNCTION,
 };

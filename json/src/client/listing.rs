@@ -24,9 +24,8 @@ pub(super) async fn list(router: &Router, timeout: Duration) -> Result<Vec<Descr
                 return names;
             }
             // Waiting for a handler makes the node search for peers.
-            let target = (wire::listing_name(0), router.node);
-            let caller =
-                builder::<(), String, ()>(&router.network, router.zone.as_ref(), &target).build();
+            let target = (wire::listing_name(0), router.scope.node);
+            let caller = builder::<(), String, ()>(&router.scope, &target).build();
             if !caller.when().is_online() {
                 before(router.clock.second(), caller.when().online()).await;
             } else {
@@ -34,17 +33,17 @@ pub(super) async fn list(router: &Router, timeout: Duration) -> Result<Vec<Descr
             }
         }
     };
-    before(router.clock.sleep(timeout), attempts).await.ok_or_else(|| router.no_api())
+    let attempts = router.checking_members(wire::EXISTS, attempts);
+    before(router.clock.sleep(timeout), attempts).await.unwrap_or_else(|| Err(router.no_api()))
 }
 
 /// Returns the merged answers, or `None` if there is none.
 async fn ask_all(router: &Router) -> Option<Vec<Description>> {
     let calls = FuturesUnordered::new();
     for function in (0..LISTINGS).map(wire::listing_name) {
-        for node in router.nodes(&function) {
+        for node in router.scope.nodes(&function) {
             let target = (function.clone(), Some(node));
-            let caller =
-                builder::<(), String, ()>(&router.network, router.zone.as_ref(), &target).build();
+            let caller = builder::<(), String, ()>(&router.scope, &target).build();
             calls.push(async move { parse::<Vec<Description>>(&caller.call(()).await.ok()?).ok() });
         }
     }

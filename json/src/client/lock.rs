@@ -88,7 +88,7 @@ impl Client {
     }
 
     fn uptime(&self) -> Duration {
-        self.router.network.local().uptime()
+        self.router.scope.network.local().uptime()
     }
 }
 

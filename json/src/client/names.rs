@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Client, parse};
+use super::{Client, parse, scope::NAME_THE_MEMBERS};
 use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
@@ -51,7 +51,7 @@ impl Client {
                 ErrorKind::UnknownName,
                 "no node can create or drop names, as `mosaik serve` does; nothing changed",
             ),
-            ErrorKind::NotPermitted => Error::new(
+            ErrorKind::NotPermitted if error.message() != NAME_THE_MEMBERS => Error::new(
                 ErrorKind::NotPermitted,
                 format_args!("{error}. Only its `creators` may create and drop names"),
             ),

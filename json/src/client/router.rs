@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    pin::pin,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU32, Ordering},
@@ -9,20 +10,18 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{
+    StreamExt,
+    future::{Either, select},
+    stream::FuturesUnordered,
+};
 use mosaik_driver::{
-    Datum, Network,
+    Datum,
     functions::{CallError, Caller, caller::Builder},
 };
-use mosaik_proto::{
-    Digest, PeerId,
-    functions::Ranking,
-    ids::FunctionId,
-    tickets::{Refusal, Zone},
-    wire::CloseCode,
-};
+use mosaik_proto::{Digest, PeerId, functions::Ranking, tickets::Refusal, wire::CloseCode};
 
-use super::unknown_outcome;
+use super::{scope::Scope, unknown_outcome};
 use crate::{
     clock::{Clock, SECOND, before, lock},
     error::{Error, ErrorKind, Result},
@@ -37,11 +36,8 @@ const ROUTES: usize = 2_048;
 const FORGIVE_AFTER: u32 = 1_024;
 
 pub(super) struct Router {
-    pub(super) network: Network,
+    pub(super) scope: Scope,
     pub(super) clock: Clock,
-    pub(super) zone: Option<Zone>,
-    /// The only node to use.
-    pub(super) node: Option<PeerId>,
     routes: Mutex<BTreeMap<Target, Arc<Route>>>,
 }
 
@@ -50,8 +46,7 @@ type Target = (String, Option<PeerId>);
 
 /// The way to the reads or the writes of one name.
 pub(super) struct Route {
-    network: Network,
-    zone: Option<Zone>,
+    scope: Scope,
     target: Target,
     /// True once a node was known to serve the name, so that its absence is an outage.
     was_served: AtomicBool,
@@ -85,9 +80,9 @@ impl From<Error> for Setback {
 }
 
 impl Router {
-    pub(super) fn new(network: &Network, zone: Option<Zone>, node: Option<PeerId>) -> Self {
-        let clock = Clock::new(network.local());
-        Self { network: network.clone(), clock, zone, node, routes: Mutex::default() }
+    pub(super) fn new(scope: Scope) -> Self {
+        let clock = Clock::new(scope.network.local());
+        Self { scope, clock, routes: Mutex::default() }
     }
 
     /// Repeats `attempt` until its result is final. `last` has the reason of the last failure.
@@ -103,16 +98,20 @@ impl Router {
         loop {
             let id = function.of(name);
             // JSON-12: only the node that has seen a key remembers it.
-            let home = once.filter(|_| self.node.is_none()).map(|key| {
+            let home = once.filter(|_| self.scope.node.is_none()).map(|key| {
                 let weight = |node: &PeerId| Digest::from_parts(&[key, &node.to_string()]);
-                self.nodes(&id).into_iter().max_by_key(weight)
+                self.scope.nodes(&id).into_iter().max_by_key(weight)
             });
             if home == Some(None) {
                 self.clock.tick().await;
                 continue;
             }
-            let route = self.route((id, home.flatten().or(self.node)));
-            let result = attempt(Arc::clone(&route)).await;
+            let route = self.route((id, home.flatten().or(self.scope.node)));
+            let attempt = attempt(Arc::clone(&route));
+            let result = match route.was_served.load(Ordering::Relaxed) {
+                true => attempt.await,
+                false => self.checking_members(&route.target.0, attempt).await?,
+            };
             if !matches!(result, Err(Setback::NoNode))
                 && !route.was_served.swap(true, Ordering::Relaxed)
             {
@@ -134,6 +133,18 @@ impl Router {
             if !self.clock.tick().await {
                 return Err(Error::unavailable("this node has shut down; nothing changed"));
             }
+        }
+    }
+
+    /// JSON-35: the check is polled first, so that no write is completed once it fails.
+    pub(super) async fn checking_members<T>(
+        &self,
+        function: &str,
+        work: impl Future<Output = T>,
+    ) -> Result<T> {
+        match select(pin!(self.scope.lacks_members(function)), pin!(work)).await {
+            Either::Left((error, _)) => Err(error),
+            Either::Right((output, _)) => Ok(output),
         }
     }
 
@@ -163,20 +174,20 @@ impl Router {
 
     /// Returns true if a node with created names serves this function.
     fn has_created(&self, function: &str) -> bool {
-        let members = self.nodes(wire::EXISTS);
-        self.nodes(function).iter().any(|node| members.contains(node))
+        let members = self.scope.nodes(wire::EXISTS);
+        self.scope.nodes(function).iter().any(|node| members.contains(node))
     }
 
     /// Asks the nodes with created names whether one exists. Returns `None` if there are no such nodes.
     async fn exists(&self, name: &str) -> Option<Result<bool>> {
         let ask = |node| {
             let target = (wire::EXISTS.to_owned(), Some(node));
-            let caller = builder::<_, bool, String>(&self.network, self.zone.as_ref(), &target);
+            let caller = builder::<_, bool, String>(&self.scope, &target);
             let caller = caller.build();
             async move { caller.call(name.to_owned()).await }
         };
         let mut answers: FuturesUnordered<_> =
-            self.nodes(wire::EXISTS).into_iter().map(ask).collect();
+            self.scope.nodes(wire::EXISTS).into_iter().map(ask).collect();
         let mut failure = (!answers.is_empty()).then(|| Err(self.unreachable(name)));
         while let Some(answer) = answers.next().await {
             match answer {
@@ -190,21 +201,21 @@ impl Router {
 
     pub(super) async fn is_connected(&self) -> bool {
         let mut listings = (0..LISTINGS).map(wire::listing_name);
-        let served = listings.find(|function| !self.nodes(function).is_empty());
-        let route = self.route((served.unwrap_or_else(|| wire::listing_name(0)), self.node));
+        let served = listings.find(|function| !self.scope.nodes(function).is_empty());
+        let route = self.route((served.unwrap_or_else(|| wire::listing_name(0)), self.scope.node));
         let online = route.caller().when().online();
         before(self.clock.sleep(SECOND), online).await.is_some()
     }
 
     /// Explains why no node has served a request.
     pub(super) fn timed_out(&self, name: &str, function: Function, last: Option<Error>) -> Error {
-        let target = (function.of(name), self.node);
+        let target = (function.of(name), self.scope.node);
         let (other, access) = match function {
             Function::Read => (Function::Write, "writing"),
             _ => (Function::Read, "reading"),
         };
         let route = lock(&self.routes).get(&target).cloned();
-        let is_served = |function: String| !self.nodes(&function).is_empty();
+        let is_served = |function: String| !self.scope.nodes(&function).is_empty();
         let place = self.place();
         if let Some(error) = last {
             error
@@ -235,12 +246,14 @@ impl Router {
     }
 
     fn place(&self) -> String {
-        self.node.map_or_else(String::new, |node| format!(" on the node {node}"))
+        self.scope.node.map_or_else(String::new, |node| format!(" on the node {node}"))
     }
 
     pub(super) fn no_api(&self) -> Error {
-        let who = self.node.map_or_else(
-            || "no node serves".into(),
+        let none =
+            if self.scope.members.is_some() { "none of the named members" } else { "no node" };
+        let who = self.scope.node.map_or_else(
+            || format!("{none} serves"),
             |node| format!("the node {node} is down or does not serve"),
         );
         Error::unavailable(format_args!(
@@ -248,24 +261,14 @@ impl Router {
         ))
     }
 
-    /// Returns the usable nodes that advertise a function.
-    pub(super) fn nodes(&self, function: &str) -> Vec<PeerId> {
-        let id = FunctionId::from(function);
-        let id = self.zone.as_ref().map_or(id, |zone| zone.id_of(&id));
-        let catalog = self.network.discovery().catalog();
-        let nodes = catalog.iter().filter(|peer| peer.serves(&id)).map(|peer| peer.id());
-        nodes.filter(|id| self.node.is_none_or(|node| node == *id)).collect()
-    }
-
     fn route(&self, target: Target) -> Arc<Route> {
         if let Some(route) = lock(&self.routes).get(&target) {
             return Arc::clone(route);
         }
         // Building and dropping a route can run the zone's validators, so neither holds the lock.
-        let caller = builder(&self.network, self.zone.as_ref(), &target).build();
+        let caller = builder(&self.scope, &target).build();
         let route = Arc::new(Route {
-            network: self.network.clone(),
-            zone: self.zone.clone(),
+            scope: self.scope.clone(),
             target: target.clone(),
             was_served: AtomicBool::new(false),
             is_created: AtomicBool::new(false),
@@ -333,24 +336,16 @@ impl Route {
         let ranking = Ranking::by_record(move |peer| {
             (1..).zip(&failed).find(|(_, id)| **id == peer.id()).map_or(0, |(rank, _)| rank)
         });
-        let builder =
-            builder(&self.network, self.zone.as_ref(), &self.target).with_ranking(ranking);
+        let builder = builder(&self.scope, &self.target).with_ranking(ranking);
         state.caller = builder.build();
     }
 }
 
 pub(super) fn builder<'a, Req: Datum, Res: Datum, E: Datum>(
-    network: &'a Network,
-    zone: Option<&Zone>,
+    scope: &'a Scope,
     (function, node): &Target,
 ) -> Builder<'a, Req, Res, E> {
-    let builder = network.functions().caller().with_function_id(function.as_str());
-    let builder = zone.into_iter().fold(builder.with_own(true), Builder::in_zone);
-    let builder = builder.with_call_timeout(ATTEMPT);
-    match *node {
-        Some(node) => builder.require(move |peer| peer.id() == node),
-        None => builder,
-    }
+    scope.caller(function, *node).with_call_timeout(ATTEMPT)
 }
 
 fn is_denial(code: CloseCode) -> bool {

@@ -20,6 +20,7 @@ use mosaik::{
         remote::{Error, Remote},
     },
     json::{Administration, Audience},
+    proto::streams::Predicate,
     tickets::{Hs256, Jwt, JwtTicketBuilder, Revocation, Revocations},
 };
 use mosaik_sim::{
@@ -52,6 +53,7 @@ impl Terminal {
             console: self,
             network: &self.node.network,
             node,
+            members: Predicate::everybody(),
             group: None,
             timeout: 30 * SECOND,
         }

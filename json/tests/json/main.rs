@@ -12,6 +12,7 @@ mod input;
 mod keys;
 mod locks;
 mod lost_members;
+mod members;
 mod names;
 mod queues;
 mod runtimes;

@@ -17,7 +17,7 @@ use mosaik_driver::{
         remote::{self, Remote},
     },
 };
-use mosaik_proto::{PeerId, rng::Rng, time::Instant};
+use mosaik_proto::{PeerId, rng::Rng, streams::Predicate, time::Instant};
 
 use super::{settings::DATA_DIR, shared::lock, workload::Collection};
 use crate::level2::Host;
@@ -111,7 +111,8 @@ impl Command {
     ) -> (Output, Option<PeerId>) {
         let console = &Terminal { host, rng: Mutex::new(rng) };
         let Route { network, node, timeout } = route;
-        let mut remote = Remote { console, network: &network, node, group: None, timeout };
+        let members = Predicate::everybody();
+        let mut remote = Remote { console, network: &network, node, members, group: None, timeout };
         let result = match self {
             Self::Groups(None) => remote.members().await.map(|listing| listing.groups),
             Self::Groups(goal) => remote.groups(goal).await,

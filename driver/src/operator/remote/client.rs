@@ -4,7 +4,9 @@ use std::{fmt, io::Write, path::Path, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use mosaik_proto::{PeerId, ids::FunctionId, tickets::Refusal, wire::CloseCode};
+use mosaik_proto::{
+    PeerId, ids::FunctionId, streams::Predicate, tickets::Refusal, wire::CloseCode,
+};
 
 use super::wire::{self, Command, FUNCTION, Frame, Request};
 use crate::{
@@ -41,6 +43,8 @@ pub struct Remote<'a> {
     pub network: &'a Network,
     /// The node to administer. If it is `None`, the first node that accepts a command is put here.
     pub node: Option<PeerId>,
+    /// The nodes to trust, because any peer can claim to have administrators.
+    pub members: Predicate,
     /// The name of one group, or a prefix of its id. `None` selects all groups.
     pub group: Option<String>,
     /// The timeout for reaching the node, and for each step that waits for the cluster.
@@ -203,7 +207,8 @@ impl<'a> Remote<'a> {
         let node = self.node;
         let caller = self.network.functions().caller().with_function_id(FUNCTION);
         let caller = caller.require(move |peer| node.is_none_or(|node| node == peer.id()));
-        caller.with_call_timeout(ATTEMPT).build()
+        let members = self.members.clone();
+        caller.require(move |peer| members.accepts(peer)).with_call_timeout(ATTEMPT).build()
     }
 
     /// Returns the error for a refusal that lasts until an operator acts.

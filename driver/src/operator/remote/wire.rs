@@ -13,7 +13,7 @@ use crate::operator::{
 };
 
 /// The name of the function.
-pub(super) const FUNCTION: &str = "mosaik.admin";
+pub const FUNCTION: &str = "mosaik.admin";
 
 /// ADM-03: a request has no path, and `Command` is all that an administrator can do.
 #[derive(Debug, Serialize, Deserialize)]

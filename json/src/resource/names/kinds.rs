@@ -1,13 +1,10 @@
 //! The collection or stream behind each kind of created name.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{DeleteError, When};
-use mosaik_driver::streams::{
-    consumer,
-    producer::{self, BuilderError},
-};
+use mosaik_driver::streams::producer::BuilderError;
 
 use super::{Entry, Names};
 use crate::{
@@ -20,6 +17,24 @@ use crate::{
 /// How long a `pub` waits for the members with subscribers. One that has crashed would stall every
 /// publisher until its connection times out, and its subscribers are told of a gap anyway.
 const PUB_TIME: Duration = Duration::from_millis(300);
+
+/// Limits a producer or a consumer to the peers that may join the store (JSON-34). Any other peer
+/// could otherwise use a topic without being in an audience.
+macro_rules! among_members {
+    ($builder:expr, $store:expr, $zone:expr) => {{
+        let mut builder = $builder;
+        if let Some(predicate) = $store.member_predicate().cloned() {
+            builder = builder.require(move |peer| predicate.accepts(peer));
+        }
+        for validator in $store.member_validators() {
+            builder = builder.require_ticket(Arc::clone(validator));
+        }
+        match &$zone {
+            Some(zone) => builder.in_zone(zone),
+            None => builder,
+        }
+    }};
+}
 
 /// The handles of a name.
 pub(crate) struct Opened {
@@ -92,12 +107,13 @@ impl Names {
         // As in a broker, publishing does not depend on a subscriber.
         let builder = builder.online_when(|consumers| consumers.minimum_of(0));
         let (Ok(producer) | Err(BuilderError::AlreadyExists(producer))) =
-            self.zone.iter().fold(builder, producer::Builder::in_zone).build();
+            among_members!(builder, self.store, self.zone).build();
         let streams = self.streams.clone();
+        let store = self.store.clone();
         let zone = self.zone.clone();
         let tail = Resource::tail(move || {
             let builder = streams.consumer::<Document>().with_stream_id(id.as_str());
-            zone.iter().fold(builder.with_own(true), consumer::Builder::in_zone).build()
+            among_members!(builder.with_own(true), store, zone).build()
         });
         Opened {
             resources: vec![Resource::producer(producer, Some(PUB_TIME)), tail],

@@ -1,0 +1,44 @@
+//! The options that say which nodes a client trusts.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use mosaik::json::{Audience, Client};
+
+use super::Guest;
+use crate::{
+    input::{self, Who},
+    process::Fallible,
+};
+
+#[derive(Args)]
+#[group(id = "member_options")]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct Members {
+    /// Use only these nodes, as in `mosaik serve --members`: peer ids, claim:NAME=VALUE or anybody
+    #[arg(long, env = "MOSAIK_MEMBERS", value_name = "WHO", value_parser = input::members)]
+    members: Option<Who>,
+    /// The key or JWKS that verifies the tickets of --members claim:NAME=VALUE
+    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
+    require_ticket: Option<PathBuf>,
+}
+
+impl Members {
+    /// Returns the members, if they are named. The guest reloads the keys of their tickets.
+    pub(crate) fn resolve(&self, guest: &Guest) -> Fallible<Option<Audience>> {
+        let Some(members) = &self.members else { return Ok(None) };
+        let (Who::Claim { .. }, Some(file)) = (members, &self.require_ticket) else {
+            return Ok(Some(members.resolve(None)?));
+        };
+        let (validator, key_file) = input::issuer(file, None)?;
+        if let Some(key_file) = key_file {
+            guest.runtime.spawn(key_file.watch(&guest.network));
+        }
+        Ok(Some(members.resolve(Some(&validator))?))
+    }
+
+    pub(crate) fn client(&self, guest: &Guest) -> Fallible<Client> {
+        let members = self.resolve(guest)?;
+        Ok(members.into_iter().fold(Client::new(&guest.network), Client::with_members))
+    }
+}
