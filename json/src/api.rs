@@ -6,7 +6,7 @@ mod publisher;
 use std::{
     collections::BTreeSet,
     fmt,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
 };
 
 use futures::{
@@ -202,6 +202,7 @@ impl Api {
             },
             streams: Arc::default(),
             table,
+            is_complete: Arc::new(AtomicBool::new(names.is_none())),
         };
         let mut served = Vec::new();
         for (name, resource) in resources {

@@ -103,7 +103,7 @@ impl Client {
     /// Lists the names that this node may use, in order. Cancel safe.
     ///
     /// # Errors
-    /// [`ErrorKind::Unavailable`] if no node serves an `Api`.
+    /// [`ErrorKind::Unavailable`] if no node serves an `Api`, or no node with a store has caught up.
     pub async fn list(&self) -> Result<Vec<Description>> {
         listing::list(&self.router, self.timeout).await
     }

@@ -102,12 +102,17 @@ impl Keeper {
             (name, entry, opened)
         };
         let mut opening: FuturesUnordered<_> = entries.into_iter().map(open).collect();
+        let has_caught_up = self.has_caught_up.load(Ordering::Acquire);
         let mut has_failed = false;
         while let Some((name, entry, opened)) = opening.next().await {
             if let Err(error) = opened.and_then(|opened| self.serve(&name, entry, opened)) {
                 tracing::warn!(name, %error, "cannot serve a created name yet");
                 has_failed = true;
             }
+        }
+        // JSON-36: a name that fails despite a quorum may never be served, and must not block listings.
+        if has_caught_up && (!has_failed || names.store().is_online()) {
+            self.publisher.is_complete.store(true, Ordering::Release);
         }
         let clock = self.publisher.context.clock.clone();
         if has_failed {

@@ -3,7 +3,10 @@
 use std::{
     any::Any,
     future::ready,
-    sync::{Arc, Mutex, atomic::AtomicUsize},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
 };
 
 use mosaik_driver::{
@@ -41,6 +44,8 @@ pub(super) struct Publisher {
     /// The number of open streams of all names.
     pub(super) streams: Arc<AtomicUsize>,
     pub(super) table: Arc<Table>,
+    /// False while the table may lack names that were created before this node started.
+    pub(super) is_complete: Arc<AtomicBool>,
 }
 
 /// A resource that is served until this is dropped.
@@ -97,8 +102,12 @@ impl Publisher {
     pub(super) fn serve_listing(&self) -> Result<Served, String> {
         for slot in 0..LISTINGS {
             let table = Arc::clone(&self.table);
+            let is_complete = Arc::clone(&self.is_complete);
             let audiences = [&self.readers, &self.writers, &self.creators].map(Audience::clone);
             let list = move |(): (), call: CallContext| {
+                if !is_complete.load(Ordering::Acquire) {
+                    return ready(Err(()));
+                }
                 let [reads, writes, creates] =
                     audiences.each_ref().map(|audience| audience.includes(call.caller()));
                 let servers = lock(&table).clone();

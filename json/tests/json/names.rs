@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use futures::{StreamExt, future::join_all};
+use futures::{
+    StreamExt,
+    future::{Either, join_all, select},
+};
 use mosaik::{
     Cbor, CollectionConfig,
     collections::{Counter, Store},
@@ -296,6 +299,29 @@ fn json_32_without_a_quorum_no_name_is_unknown() {
             assert!(error.message().contains("founder"), "{error}");
         }
     });
+}
+
+#[test]
+fn json_36_a_listing_waits_for_a_member_that_has_caught_up() {
+    let mut cluster = Cluster::with_world(World::new(1));
+    let [old, new, service, client] = start(&mut cluster);
+    service.serve(service.api().with("foreign", Counter::new(&service.network, "foreign")));
+    let store = Store::new(&old.network, "data");
+    run(&mut cluster, async {
+        let serving = old.api().creators(Audience::anybody()).with_store(&store).serve().unwrap();
+        let client = client.client();
+        let created = Box::pin(client.create(Kind::Queue, "first"));
+        assert!(matches!(select(Box::pin(serving), created).await, Either::Right((Ok(true), _))));
+    });
+    let [a, b] = [&old, &new].map(|member| member.host.id());
+    cluster.world().inject(Fault::Cut([(a, b), (b, a)].into()));
+    serve(&new);
+    cluster.run_for(SECOND).unwrap();
+    let impatient = client.client().with_timeout(2 * SECOND);
+    let error = run(&mut cluster, impatient.list()).unwrap_err();
+    assert!(error.message().contains("not known yet"), "{error}");
+    serve(&old);
+    assert_eq!(run(&mut cluster, names(&client.client())), ["_names", "first", "foreign"]);
 }
 
 #[test]
