@@ -301,7 +301,7 @@ operations! {
     PUB = Write pub(value: Json, values: Values, dry_run: Bool) "Sends items, and waits until the consumers have them.";
     CALL = Write call(value: Json, once: String) "Calls the function.";
 
-    CREATE = Write create(name: String = required, kind: String = required)
-        "Creates a map, queue, log, lock or topic, unless it exists.";
+    CREATE = Write create(name: String = required, kind: String = required, max_bytes: Unsigned)
+        "Creates a map, queue, log, lock or topic, unless it exists. A log keeps `max_bytes`.";
     DROP = Write drop(name: String = required) "Removes a name that was created, with all its data.";
 }

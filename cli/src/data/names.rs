@@ -5,7 +5,7 @@ use mosaik::json::Kind;
 use serde_json::json;
 
 use super::{print, session::Nodes};
-use crate::{connect::Stay, process::Fallible};
+use crate::{connect::Stay, input, process::Fallible};
 
 #[derive(Args)]
 pub(crate) struct Create {
@@ -13,6 +13,10 @@ pub(crate) struct Create {
     kind: Creatable,
     /// The name: up to 128 ASCII letters, digits, `_`, `-`, `.` or `:`
     name: String,
+    /// The size beyond which a log removes its oldest events; also changes that of an existing log
+    /// [default: 256MiB]
+    #[arg(long, value_name = "BYTES", value_parser = input::bytes)]
+    max_bytes: Option<u64>,
     #[command(flatten)]
     nodes: Nodes,
 }
@@ -49,8 +53,14 @@ impl Create {
             Creatable::Lock => Kind::Lock,
             Creatable::Topic => Kind::Stream,
         };
+        if self.max_bytes.is_some() && kind != Kind::Log {
+            return Err("only a log has --max-bytes".into());
+        }
         let session = self.nodes.connect(Stay::Brief)?;
-        let created = session.runtime.block_on(session.client.create(kind, &self.name));
+        let created = match self.max_bytes {
+            Some(bytes) => session.runtime.block_on(session.client.create_log(&self.name, bytes)),
+            None => session.runtime.block_on(session.client.create(kind, &self.name)),
+        };
         let created = created.map_err(|error| session.explain_first(&error))?;
         print::result(&json!({ "created": created }).to_string());
         Ok(())

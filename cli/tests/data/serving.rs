@@ -51,6 +51,29 @@ fn a_member_without_options_works_on_loopback_and_keeps_its_data() {
 }
 
 #[test]
+fn a_log_keeps_its_newest_events_within_its_limit() {
+    let host = Host::new();
+    let (member, _) = serve(&host, "data");
+    let event = format!(r#""{}""#, "x".repeat(1_000));
+    let push = || host.ok(&format!("push events '{event}'"));
+    let count = || host.ok("get events").matches(&event).count();
+    host.mosaik("create map events --max-bytes 1k").fails(2, &["only a log"]);
+    assert_eq!(host.ok("create log events --max-bytes 2.5k"), r#"{"created":true}"#);
+    for _ in 0..3 {
+        push();
+    }
+    assert_eq!(count(), 2);
+    stop(member);
+
+    let (_member, _) = serve(&host, "data");
+    host.ok("create log events");
+    push();
+    assert_eq!(count(), 2);
+    assert_eq!(host.ok("create log events --max-bytes 1.5k"), r#"{"created":false}"#);
+    assert_eq!(count(), 1);
+}
+
+#[test]
 fn the_creators_are_the_writers_unless_they_are_named() {
     let host = Host::new();
     let [writer, creator] = ["writer", "creator"].map(|name| {

@@ -24,13 +24,17 @@ impl Client {
     /// [`ErrorKind::Conflict`] if the name has another kind, [`ErrorKind::Full`] beyond
     /// [`MAX_NAMES`](crate::MAX_NAMES), and those of [`request`](Self::request). It is always safe to repeat.
     pub async fn create(&self, kind: Kind, name: &str) -> Result<bool> {
-        #[derive(Deserialize)]
-        struct Response {
-            created: bool,
-        }
-        let line =
-            self.change_names("create", Object::of("name", name).with("kind", &kind)).await?;
-        Ok(parse::<Response>(&line)?.created)
+        self.create_with(Object::of("name", name).with("kind", &kind)).await
+    }
+
+    /// [Creates](Self::create) a log that removes its oldest entries beyond `max_bytes`, instead of
+    /// 256 MiB. If the log exists, this changes its limit.
+    ///
+    /// # Errors
+    /// As for `create`.
+    pub async fn create_log(&self, name: &str, max_bytes: u64) -> Result<bool> {
+        let arguments = Object::of("name", name).with("kind", &Kind::Log);
+        self.create_with(arguments.with("max_bytes", &max_bytes)).await
     }
 
     /// Removes a name that was [created](Self::create), **with all its data**.
@@ -42,6 +46,15 @@ impl Client {
     /// [`ErrorKind::NotFound`] if no such name was created, and those of [`request`](Self::request).
     pub async fn drop_name(&self, name: &str) -> Result<()> {
         self.change_names("drop", Object::of("name", name)).await.map(drop)
+    }
+
+    async fn create_with(&self, arguments: Object) -> Result<bool> {
+        #[derive(Deserialize)]
+        struct Response {
+            created: bool,
+        }
+        let line = self.change_names("create", arguments).await?;
+        Ok(parse::<Response>(&line)?.created)
     }
 
     async fn change_names(&self, operation: &str, arguments: Object) -> Result<String> {

@@ -99,7 +99,14 @@ fn create_or_drop(names: Arc<Names>, request: &Request<'_>) -> Result<Write> {
     }
     let kind = kinds::parse(&arguments.required::<String>("kind")?)
         .ok_or_else(|| arguments.invalid("kind", "expected map, queue, log, lock or topic"))?;
-    Ok(async move { names.create(&name, kind).await }.boxed())
+    let max_bytes = arguments.optional("max_bytes")?;
+    if max_bytes.is_some() && kind != Kind::Log {
+        return Err(arguments.invalid("max_bytes", "only a log has this limit"));
+    }
+    if max_bytes == Some(0) {
+        return Err(arguments.invalid("max_bytes", "expected at least 1"));
+    }
+    Ok(async move { names.create(&name, kind, max_bytes).await }.boxed())
 }
 
 impl Names {
@@ -174,7 +181,7 @@ impl Names {
     }
 
     /// JSON-30
-    async fn create(&self, name: &str, kind: Kind) -> Result<String> {
+    async fn create(&self, name: &str, kind: Kind, max_bytes: Option<u64>) -> Result<String> {
         self.replica().sync().await?;
         let turn = self.turn.lock().await;
         let is_new = loop {
@@ -199,6 +206,12 @@ impl Names {
         if !self.members.wait_until_served(name, true).await {
             let why = format_args!("`{name}` exists, but is not served yet; repeat the request");
             return Err(Error::new(ErrorKind::UnknownOutcome, why));
+        }
+        if let Some(bytes) = max_bytes {
+            self.limit_log(name, bytes).await.map_err(|error| {
+                let why = format_args!("`{name}` may lack its limit: {error}; repeat the request");
+                Error::new(ErrorKind::UnknownOutcome, why)
+            })?;
         }
         Object::of("created", &is_new).finish()
     }

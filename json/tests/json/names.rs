@@ -97,6 +97,8 @@ fn json_30_bad_input_and_names_of_services_are_refused() {
             _names create {"name":"","kind":"map"} => Invalid name
             _names create {"name":"x","kind":"set"} => Invalid kind
             _names create {"name":"x"} => Invalid kind
+            _names create {"name":"x","kind":"map","max_bytes":1} => Invalid max_bytes
+            _names create {"name":"x","kind":"log","max_bytes":0} => Invalid max_bytes
             _names drop {"name":"_names"} => Invalid name
             _names drop {"name":"own"} => NotFound
             x get {"key":"k"} => UnknownName"#;

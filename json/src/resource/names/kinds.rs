@@ -11,7 +11,7 @@ use crate::{
     document::Document,
     error::{Error, Result},
     operations::Kind,
-    resource::Resource,
+    resource::{Resource, write_error},
 };
 
 /// How long a `pub` waits for the members with subscribers. One that has crashed would stall every
@@ -98,6 +98,16 @@ impl Names {
             Kind::Lock => store.lock(name).delete(),
             _ => async { Ok(()) }.boxed(),
         })
+    }
+
+    /// Sets the size beyond which a log removes its oldest entries.
+    pub(super) async fn limit_log(&self, name: &str, bytes: u64) -> Result<()> {
+        // Opening the log of a name that was dropped meanwhile would create it again.
+        if !self.is_listed(name)? {
+            return Err(Error::unavailable("it was dropped"));
+        }
+        let log = self.store.log::<Document>(name).await.map_err(Error::unavailable)?;
+        log.set_max_bytes(bytes).await.map(drop).map_err(write_error)
     }
 
     fn open_topic(&self, name: &str) -> Opened {
