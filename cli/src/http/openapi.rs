@@ -48,6 +48,16 @@ pub(super) fn describe(names: &[Description]) -> Value {
         "responses": responses(content(JSON, "The names", "Names"), None),
     });
     paths.insert("/v1".into(), json!({ "get": list }));
+    let health = json!({
+        "operationId": "health",
+        "summary": "Succeeds while the server is connected to a serving node; needs no token",
+        "security": [],
+        "responses": {
+            "200": content(JSON, "A serving node is connected", "Health"),
+            "503": { "$ref": "#/components/responses/503" },
+        },
+    });
+    paths.insert("/health".into(), json!({ "get": health }));
     for name in names {
         for operation in name.operations.iter().filter_map(|op| name.kind.operation(op)) {
             let path = format!("/v1/{}/{}", name.name, operation.name);

@@ -52,6 +52,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     ("Appended", "offset?:integer"),
     ("StreamLine", "value?:any missed?:integer|null"),
     ("Created", "created:boolean"),
+    ("Health", "healthy:boolean"),
 ];
 
 /// Returns the name of the schema of a result. With `dry_run` it is `{}`, so such operations have no

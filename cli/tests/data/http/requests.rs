@@ -57,6 +57,7 @@ fn each_outcome_has_its_status() {
         }
     }
     let paths = &description["paths"];
+    assert_eq!(paths["/health"]["get"]["security"], serde_json::json!([]));
     assert!(paths["/v1/guarded/get"].is_object() && paths["/v1/guarded/put"].is_null());
     let watch = &paths["/v1/stock/watch"]["post"]["responses"];
     assert!(watch["200"]["content"]["application/x-ndjson"].is_object() && watch["504"].is_null());
