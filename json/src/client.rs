@@ -46,7 +46,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// node refuses would have an unknown outcome whenever its last attempt is in flight.
 const RETRY_GRACE: Duration = Duration::from_secs(2);
 /// The size up to which a write gives up on a silent node. Converting a larger one can keep a node silent.
-const QUICK_WRITE_BYTES: usize = 64 * 1024;
+const QUICK_WRITE_BYTES: usize = 2 << 20;
 
 /// A client of the [`Api`](crate::Api)s of a network. It replicates nothing.
 ///

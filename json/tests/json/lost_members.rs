@@ -70,6 +70,29 @@ fn json_14_fun_22_requests_continue_within_a_second_whichever_member_is_killed()
     }
 }
 
+#[test]
+fn json_14_a_large_write_does_not_wait_for_a_member_that_was_killed_while_it_had_it() {
+    let put = format!(r#"{{"key":1,"value":"{}"}}"#, "x".repeat(1 << 20));
+    for victim in MEMBERS {
+        let (mut cluster, tool) = deploy(1);
+        let client = tool.client();
+        run(&mut cluster, client.request_one("map", "put", &put)).unwrap();
+        cluster.run_for(2 * SECOND).unwrap();
+        let at = cluster.now() + SECOND / 100;
+        cluster.world().schedule(at, Fault::Crash(victim));
+        run(&mut cluster, async {
+            let end = tool.now() + SECOND / 10;
+            while tool.now() < end {
+                let begun = tool.now();
+                if let Err(error) = client.request_one("map", "put", &put).await {
+                    assert_eq!(error.kind(), ErrorKind::UnknownOutcome, "{error}");
+                }
+                assert!(tool.now() - begun < SECOND, "{:?}", tool.now() - begun);
+            }
+        });
+    }
+}
+
 async fn tail(client: Client) -> Lines {
     client.request("numbers", "tail", "").await.unwrap()
 }

@@ -235,6 +235,14 @@ fn json_30_a_lost_member_with_a_subscriber_does_not_stall_a_topic() {
     let begun = client.now();
     run(&mut cluster, script(&publisher, r#"topic pub {"value":2} => {}"#));
     assert!(client.now() - begun < SECOND, "{:?}", client.now() - begun);
+    // These fill the window of the lost member.
+    let values = vec!["x".repeat(500_000); 14];
+    let large = serde_json::json!({ "values": values }).to_string();
+    for _ in 0..5 {
+        let begun = client.now();
+        run(&mut cluster, publisher.request_one("topic", "pub", &large)).unwrap();
+        assert!(client.now() - begun < SECOND, "{:?}", client.now() - begun);
+    }
 }
 
 #[test]

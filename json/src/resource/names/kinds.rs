@@ -14,7 +14,7 @@ use crate::{
     resource::{Resource, write_error},
 };
 
-/// How long a `pub` waits for the members with subscribers. One that has crashed would stall every
+/// How long a `pub` waits for a member with subscribers, for room and then for its confirmation. One that has crashed would stall every
 /// publisher until its connection times out, and its subscribers are told of a gap anyway.
 const PUB_TIME: Duration = Duration::from_millis(300);
 
@@ -116,6 +116,7 @@ impl Names {
         let builder = self.streams.producer::<Document>().with_stream_id(id.as_str());
         // As in a broker, publishing does not depend on a subscriber.
         let builder = builder.online_when(|consumers| consumers.minimum_of(0));
+        let builder = builder.with_lag_timeout(PUB_TIME);
         let (Ok(producer) | Err(BuilderError::AlreadyExists(producer))) =
             among_members!(builder, self.store, self.zone).build();
         let streams = self.streams.clone();
