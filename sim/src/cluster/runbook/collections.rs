@@ -95,18 +95,8 @@ pub(super) fn run_delete(
             operator.deployment.open(server, workload);
             operator.pause_up_to(Duration::from_secs(1))?;
         }
-        let is_repeated = attempts.have_failed();
-        let outcome = match operator.run(server, &command)? {
-            // An earlier attempt has deleted it.
-            Err(failure) if is_repeated && failure.to_string().contains("no group") => {
-                Outcome::Acknowledged
-            }
-            // That, or nobody has written to it yet: a store adds a collection at its first write.
-            Err(failure)
-                if is_repeated && failure.to_string().contains("no collection of this") =>
-            {
-                Outcome::Unknown
-            }
+        match operator.run(server, &command)? {
+            Err(failure) if attempts.have_failed() && is_absent(&failure.to_string()) => {}
             Err(failure) => {
                 // The refusal says to open the collection on the other servers too.
                 if failure.to_string().contains("is not open on") {
@@ -115,12 +105,18 @@ pub(super) fn run_delete(
                 operator.retry(&mut attempts, server, &command, &failure)?;
                 continue;
             }
-            Ok(_) => Outcome::Acknowledged,
-        };
+            Ok(_) => {}
+        }
         let now = operator.deployment.moment();
         let ledger = &mut operator.deployment.shared.lock().ledger;
-        ledger.histories[workload].deletion(deletion).finish(outcome, now);
+        ledger.histories[workload].deletion(deletion).finish(Outcome::Acknowledged, now);
         break;
     }
     Ok(())
+}
+
+/// Returns true if a deletion has found no collection: an earlier attempt has deleted it, or nobody has
+/// written to it yet. Either way, no earlier write may be found from now on, and every later one must.
+fn is_absent(failure: &str) -> bool {
+    failure.contains("no group") || failure.contains("no collection of this")
 }
