@@ -25,11 +25,12 @@ const STRICT_PERCENT: u64 = 125;
 /// and drift apart later.
 const LOOSE_PERCENT: u64 = 300;
 
-/// The positions of two costs in [`METERS`].
+/// The positions of three costs in [`METERS`].
 const DIALS: usize = 0;
 const TASKS: usize = 6;
+const TRIALS: usize = 7;
 /// The costs that are compared. An unanswered dial also asks each peer for an introduction.
-const METERS: [Meter; 7] = [
+const METERS: [Meter; 8] = [
     Meter::new("dials", World::dials_of, STRICT_PERCENT).allow(40),
     Meter::new("bytes of frames", World::frame_bytes_of, STRICT_PERCENT).allow(1_000).per_dial(800),
     Meter::new("new channels", World::channels_of, STRICT_PERCENT).allow(4).per_dial(8),
@@ -37,6 +38,7 @@ const METERS: [Meter; 7] = [
     Meter::new("bytes sent", sent_bytes, LOOSE_PERCENT).per_dial(20_000),
     Meter::new("polls", World::polls_of, LOOSE_PERCENT).per_dial(100),
     Meter { is_rate: false, ..Meter::new("tasks", tasks, STRICT_PERCENT).allow(4).per_dial(2) },
+    Meter::new("frames of trials", World::trial_frames_of, STRICT_PERCENT),
 ];
 
 /// The sum of each meter over all members, during one [`WINDOW`].
@@ -129,12 +131,12 @@ impl Meter {
 /// Ends a documented cause of these high costs, or waits for it to subside. Returns false if there is
 /// none.
 fn outlast_cause(deployment: &mut Deployment, high: &[usize]) -> Flow<bool> {
-    let fails_udp =
-        [Factor::CutUdp, Factor::ThrottledUdp].map(|factor| deployment.factors.has(factor));
+    let factors = &deployment.factors;
+    let udp_fails = factors.has(Factor::CutUdp) || factors.has(Factor::ThrottledUdp);
     if high == [TASKS] && deployment.faults.enlarge_volumes(&deployment.world) {
         // Each store on a nearly full volume has a timer, until it finds room again.
         deployment.run_for(SETTLE)?;
-    } else if high.contains(&DIALS) || fails_udp.contains(&true) {
+    } else if high.contains(&DIALS) || udp_fails && high.contains(&TRIALS) {
         // The dials of lost replicas of eventual collections end, and the trials of UDP back off.
         deployment.run_for(limits::EVENTUAL_REDIAL)?;
     } else {

@@ -14,6 +14,8 @@ use crate::{failure::Failure, net::Process};
 
 /// A bond's ping and pong. Their number depends on how many hosts lead a group (GRP-61).
 const PINGS: [&[u8]; 2] = [&[11, 0, 0, 0, 1, 0], &[11, 0, 0, 0, 1, 1]];
+/// The header of a full frame of a path's trial (LINK-40).
+const TRIAL: &[u8] = &[4, 0, 0, 0x40, 0];
 
 /// A tap that traces and checks the events and actions of one node.
 pub(super) struct Recorder {
@@ -58,6 +60,7 @@ impl Tap for Recorder {
             let (now, process) = (state.now, self.process);
             let host = &mut state.hosts[process.host.0];
             match action {
+                Action::Write { head, .. } if head.as_slice() == TRIAL => host.trial_frames += 1,
                 Action::Write { head, body, .. } if !PINGS.contains(&head.as_slice()) => {
                     host.frame_bytes += (head.len() + body.len()) as u64
                 }

@@ -115,6 +115,7 @@ pub(super) struct HostState {
     pub(super) polls: u64,
     /// The bytes of the frames that these nodes have written on any transport, except pings.
     pub(super) frame_bytes: u64,
+    pub(super) trial_frames: u64,
     /// The channels that they have opened.
     pub(super) channels: u64,
     /// The dials that they have begun.
@@ -240,6 +241,7 @@ impl Kernel {
                 paused_until: Instant::ZERO,
                 polls: 0,
                 frame_bytes: 0,
+                trial_frames: 0,
                 channels: 0,
                 dials: 0,
                 launch_hook: None,

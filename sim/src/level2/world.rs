@@ -567,6 +567,11 @@ impl World {
         self.kernel.with(|state| state.hosts[host.0].channels)
     }
 
+    /// The frames of trials that a host's nodes have sent so far.
+    pub(crate) fn trial_frames_of(&self, host: HostId) -> u64 {
+        self.kernel.with(|state| state.hosts[host.0].trial_frames)
+    }
+
     /// The dials that a host's nodes have begun so far.
     pub(crate) fn dials_of(&self, host: HostId) -> u64 {
         self.kernel.with(|state| state.hosts[host.0].dials)
