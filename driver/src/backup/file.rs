@@ -27,7 +27,7 @@ const VERSION: u32 = 1;
 const CHECK: usize = 16;
 /// The size of one read of a backup file.
 const READ_BYTES: usize = 64 * 1024;
-/// STORE-90: the bytes after which a backup is synced, so that no log on its disk waits for long.
+/// The bytes after which a backup is synced, so that no log on its disk waits for long.
 const SYNC_BYTES: usize = 2 * 1024 * 1024;
 /// The upper bound for log indexes in a backup. No real log reaches it, and sums below it cannot
 /// overflow.

@@ -113,8 +113,9 @@ pub(super) struct HostState {
     pub(super) paused_until: Instant,
     /// The polls of the tasks of all nodes that have run here.
     pub(super) polls: u64,
-    /// The bytes of the frames that these nodes have written on any transport, except pings.
+    /// The bytes of the frames that these nodes have written on any transport, except pings and trials.
     pub(super) frame_bytes: u64,
+    /// The frames that they have written to try a path.
     pub(super) trial_frames: u64,
     /// The channels that they have opened.
     pub(super) channels: u64,
