@@ -5,6 +5,7 @@ mod common;
 mod data;
 mod deploy;
 mod host;
+mod manual;
 mod network;
 mod tdx;
 mod ticket;
