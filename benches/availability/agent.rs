@@ -30,7 +30,7 @@ pub(crate) async fn run(role: &[&str]) -> Result<()> {
             Agent::Mosaik(network, map)
         }
         ["etcd", addr] => Agent::Etcd(addr.parse()?),
-        [snippet] => return timeout(TIMEOUT, readme(snippet)).await?,
+        [snippet] => return timeout(TIMEOUT, first_result(snippet)).await?,
         _ => bail!("unknown role {role:?}"),
     };
     for request in io::stdin().lines() {
@@ -105,8 +105,8 @@ impl Agent {
     }
 }
 
-/// Runs a snippet of the README, and exits as soon as it has its result.
-async fn readme(snippet: &str) -> Result<()> {
+/// Runs a first program, and exits as soon as it has its result.
+async fn first_result(snippet: &str) -> Result<()> {
     let (network, other) = (Network::new("my-app").await?, Network::new("my-app").await?);
     if snippet == "map" {
         let map = Map::<String, u64>::new(&network, "scores");

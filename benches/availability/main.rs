@@ -66,10 +66,10 @@ enum Row {
     HealHalves,
     /// From starting a new single node to its first write
     Lone,
-    /// Run time of the README's map snippet
-    ReadmeMap,
-    /// Run time of the README's function snippet
-    ReadmeFunction,
+    /// Run time of a program that starts two nodes and writes to a map
+    FirstWrite,
+    /// The same for one that calls a function
+    FirstCall,
     /// Most bytes that one node writes to disk during a bulk load
     Load,
     /// Elections while all cores are busy and a client writes
@@ -110,7 +110,7 @@ fn main() -> Result<()> {
             println!("# {name} {system:?} {values:.digits$?}");
             Ok(values[values.len() / 2])
         };
-        let compared = etcd.is_ok() && !matches!(row, Row::ReadmeMap | Row::ReadmeFunction);
+        let compared = etcd.is_ok() && !matches!(row, Row::FirstWrite | Row::FirstCall);
         let theirs = || compared.then(|| median(System::Etcd)).transpose();
         let (ours, theirs) = thread::scope(|scope| {
             // Both systems are idle during a long partition, so they can run at the same time.
@@ -131,7 +131,7 @@ fn main() -> Result<()> {
 /// Measures one run of a row on a new cluster.
 fn measure(row: Row, system: System, isolated: bool, args: &Args) -> Result<f64> {
     let size = match row {
-        Row::Lone | Row::ReadmeMap | Row::ReadmeFunction => 1,
+        Row::Lone | Row::FirstWrite | Row::FirstCall => 1,
         Row::HealHalves => 4,
         _ => 3,
     };
@@ -153,8 +153,8 @@ fn measure(row: Row, system: System, isolated: bool, args: &Args) -> Result<f64>
             cluster.kill_all();
             return seconds(|| cluster.start().and_then(|()| cluster.ask(0, "write")));
         }
-        Row::ReadmeMap => return seconds(|| cluster.run("map")),
-        Row::ReadmeFunction => return seconds(|| cluster.run("function")),
+        Row::FirstWrite => return seconds(|| cluster.run("map")),
+        Row::FirstCall => return seconds(|| cluster.run("function")),
         Row::Load => return load(&mut cluster, leader, args.megabytes),
         Row::Busy => return busy(&mut cluster, follower, args),
     }
