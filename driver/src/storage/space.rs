@@ -262,10 +262,21 @@ impl Space {
         self.room.load(Relaxed) < needed.saturating_add(needed / 4)
     }
 
-    /// Returns true if the disk has room for what the log grows while background work is paced.
+    /// Returns true if background work may take its time: the disk has room for the log to grow, and
+    /// for another store's snapshot beside this one's (STORE-78).
     pub(super) fn has_slack(&self) -> bool {
+        self.has_slack_without(0)
+    }
+
+    /// Returns true if there is slack even if a new snapshot gives nothing back, because the files that
+    /// it replaces are freed later.
+    pub(super) fn can_free_later(&self) -> bool {
+        self.has_slack_without(self.staged.load(Relaxed))
+    }
+
+    fn has_slack_without(&self, bytes: u64) -> bool {
         let Budget { live, room, .. } = self.budget();
-        let slack = live / 2 + 2 * limits::COMMANDS_BYTES;
+        let slack = live.saturating_add(bytes).saturating_add(2 * limits::COMMANDS_BYTES);
         !self.spent.load(Relaxed) && room >= room_needed(live).saturating_add(slack)
     }
 
@@ -360,5 +371,33 @@ impl Space {
 impl fmt::Debug for Space {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Space").field("room", &self.room).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIVE: u64 = 1 << 30;
+
+    fn with_free_space(free: u64) -> Space {
+        let space = Space::default();
+        space.share.get_or_init(|| Share::join(None, free, None));
+        space.set_live(LIVE);
+        space
+    }
+
+    #[test]
+    fn store_88_slack_leaves_room_for_a_second_snapshot() {
+        assert!(!with_free_space(2 * LIVE).has_slack());
+        assert!(with_free_space(LIVE / 2 * 5).has_slack());
+    }
+
+    #[test]
+    fn store_89_files_are_not_held_in_the_room_that_their_removal_gives_back() {
+        let space = with_free_space(LIVE / 2 * 5);
+        assert!(space.can_free_later());
+        space.on_staged(LIVE);
+        assert!(space.has_slack() && !space.can_free_later());
     }
 }

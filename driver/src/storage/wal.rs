@@ -217,7 +217,7 @@ impl Wal {
     fn step_bytes(&self) -> Option<u64> {
         let space = &self.reserve.space;
         let bytes = FREE_STEP_BYTES.min(self.segment_bytes / 4).max(1);
-        (space.is_subscribed() && space.has_slack()).then_some(bytes)
+        (space.is_subscribed() && space.can_free_later()).then_some(bytes)
     }
 
     fn put(&mut self, records: impl Iterator<Item = Record>) -> Result<(), StoreError> {
