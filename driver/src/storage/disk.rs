@@ -117,7 +117,8 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Any I/O error.
     fn sync(&self) -> io::Result<()>;
 
-    /// Returns whether the file has a name or another open handle, or `None` if that is not known.
+    /// Returns false once this handle is the only way to a deleted file, or `None` if the disk could
+    /// never tell that.
     #[doc(hidden)]
     fn is_shared(&self) -> Option<bool> {
         None

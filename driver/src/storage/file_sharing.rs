@@ -20,8 +20,9 @@ pub(super) fn is_shared(file: &File) -> Option<bool> {
             _ => Ok(()),
         }
     };
+    // A hard link, or the name under which NFS hides an open file, would outlast any wait.
     if file.metadata().ok()?.nlink() > 0 {
-        return Some(true);
+        return None;
     }
     // Opening the file through `/proc` during the lease sends a signal. Unlike SIGIO, this one is
     // ignored by default.

@@ -34,11 +34,10 @@ pub(super) struct RemovedFiles {
 impl RemovedFiles {
     /// Removes an obsolete file, and keeps it open if it is larger than one step.
     pub(super) fn remove(&mut self, disk: &dyn Disk, name: &str, step: u64) {
-        let file = disk.open(name).ok().filter(|file| {
-            file.is_shared().is_some() && file.length().is_ok_and(|length| length > step)
-        });
+        let is_large = |file: &dyn DiskFile| file.length().is_ok_and(|length| length > step);
+        let file = disk.open(name).ok().filter(|file| is_large(&**file));
         disk::remove(disk, name);
-        if let Some(file) = file {
+        if let Some(file) = file.filter(|file| file.is_shared().is_some()) {
             self.files.push_back(file);
             self.has_unsynced_names = true;
         }

@@ -107,7 +107,7 @@ fn a_file_with_a_second_name_is_not_shortened() {
     std::fs::hard_link(dir.join("log").join("0000000000000001.snap"), &link).unwrap();
     let before = std::fs::read(&link).unwrap();
     model.run([&APPEND, &COMPACT], &mut store);
-    free(&mut store);
+    assert_eq!(free(&mut store).1, Freed::Nothing, "the store waits for the other name");
     drop(store);
     assert!(std::fs::read(&link).unwrap() == before);
 }
