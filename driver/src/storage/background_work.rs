@@ -29,6 +29,8 @@ pub(super) enum Step {
 pub(super) struct BackgroundWork {
     /// The requests of a snapshot. Its writer sends only a few chunks until one is reported.
     snapshot: VecDeque<Request>,
+    /// True between the chunks of a snapshot, also while none is waiting.
+    expects_chunks: bool,
     turn: Option<TurnWait>,
     /// When to try again to free files that were in use.
     free_at: Option<Instant>,
@@ -47,8 +49,11 @@ impl BackgroundWork {
     /// Takes the requests of a snapshot out of `requests`, so that appends to the log overtake them.
     pub(super) fn divert(&mut self, requests: &mut Vec<Request>, now: Instant) {
         for request in requests.iter() {
-            if matches!(request, Request::Task(Task::Write(..))) {
-                self.pacer.on_logged(request.bytes() as u64, now);
+            match request {
+                Request::Task(Task::Write(..)) => self.pacer.on_logged(request.bytes() as u64, now),
+                // An eventual collection writes nothing during its snapshot, and waits for it.
+                Request::Task(Task::BeginSnapshot(_)) => self.pacer = Pacer::default(),
+                _ => {}
             }
         }
         if self.snapshot.is_empty() && requests.iter().all(is_independent) {
@@ -69,6 +74,7 @@ impl BackgroundWork {
     /// Appends the waiting requests to `requests`.
     pub(super) fn flush(&mut self, requests: &mut Vec<Request>) {
         requests.extend(self.snapshot.drain(..));
+        self.expects_chunks = false;
         self.turn = None;
     }
 
@@ -85,6 +91,7 @@ impl BackgroundWork {
         if self.has_turn(space, now)
             && let Some(request) = self.snapshot.pop_front()
         {
+            self.expects_chunks = matches!(request, Request::Task(Task::SnapshotChunk(_)));
             return Some(Step::Request(request));
         }
         self.free_at.is_none().then_some(Step::Free)
@@ -95,13 +102,11 @@ impl BackgroundWork {
     }
 
     pub(super) fn on_freed(&mut self, freed: Freed, started: Instant, now: Instant) {
-        match freed {
-            Freed::Bytes(bytes) => self.pacer.on_step(bytes / FREED_PER_WRITTEN, started, now),
-            Freed::InUse => {
-                self.free_at = Some(now + POLL);
-                self.pacer.on_idle();
-            }
-            Freed::Nothing => self.pacer.on_idle(),
+        self.free_at = (freed == Freed::InUse).then(|| now + POLL);
+        if let Freed::Bytes(bytes) = freed {
+            self.pacer.on_step(bytes / FREED_PER_WRITTEN, started, now);
+        } else if !self.expects_chunks {
+            self.pacer.on_idle();
         }
     }
 
@@ -143,7 +148,7 @@ const fn is_independent(request: &Request) -> bool {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mosaik_proto::raft::{Kind, LogIndex, Position, Run, Term, Ticket, Write};
+    use mosaik_proto::raft::{Kind, LogIndex, Position, Run, Snapshot, Term, Ticket, Write};
 
     use super::*;
 
@@ -156,10 +161,14 @@ mod tests {
         Task::Write(Ticket(1), Write { runs: vec![run], ..Write::default() }).into()
     }
 
+    fn eight_chunks() -> Vec<Request> {
+        let chunk = || Request::from(Task::SnapshotChunk(Bytes::from(vec![0; CHUNK])));
+        std::iter::repeat_with(chunk).take(8).collect()
+    }
+
     /// Returns work with eight chunks, which a write of `logged` bytes has overtaken.
     fn beside_write(logged: usize) -> BackgroundWork {
-        let chunk = || Request::from(Task::SnapshotChunk(Bytes::from(vec![0; CHUNK])));
-        let mut requests: Vec<_> = std::iter::repeat_with(chunk).take(8).collect();
+        let mut requests = eight_chunks();
         requests.push(write(logged));
         let mut work = BackgroundWork::default();
         work.divert(&mut requests, Instant::ZERO);
@@ -205,6 +214,26 @@ mod tests {
         let mut work = beside_write(2 * CHUNK);
         let mut now = Instant::ZERO;
         assert_eq!(write_chunks(&mut work, &Space::default(), &mut now), 6);
+    }
+
+    #[test]
+    fn store_88_a_snapshot_catches_up_when_its_next_chunks_arrive() {
+        let mut work = beside_write(4 * CHUNK);
+        let mut now = Instant::ZERO;
+        assert_eq!(write_chunks(&mut work, &Space::default(), &mut now), 8);
+        work.on_freed(Freed::Nothing, now, now);
+        work.divert(&mut eight_chunks(), now);
+        assert_eq!(write_chunks(&mut work, &Space::default(), &mut now), 4);
+    }
+
+    #[test]
+    fn store_88_writes_before_a_snapshot_cause_no_pause() {
+        let mut work = BackgroundWork::default();
+        let mut requests = vec![write(100), Task::BeginSnapshot(Snapshot::default()).into()];
+        let mut now = Instant::ZERO;
+        work.divert(&mut requests, now);
+        assert_eq!(write_chunks(&mut work, &Space::default(), &mut now), 1);
+        assert_eq!(work.deadline(), None);
     }
 
     #[test]

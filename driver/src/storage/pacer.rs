@@ -10,8 +10,8 @@ const PAUSE_FACTOR: u32 = 7;
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// How long after a write the log counts as busy.
 const BUSY: Duration = Duration::from_millis(50);
-/// The bytes of work that are done for each byte of the log, without a pause if need be. The log
-/// therefore grows by at most a third of a snapshot while that is written.
+/// The bytes of work that are done for each byte of the log, without a pause if need be. Pauses
+/// therefore let the log grow by at most a third of a snapshot while that is written.
 const WORK_PER_LOG_BYTE: u64 = 3;
 
 /// Leaves most of the disk's time to a busy log, unless the work would fall behind it.
