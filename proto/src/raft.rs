@@ -300,6 +300,11 @@ impl RaftCore {
         self.memberships.latest()
     }
 
+    /// Returns `true` while the effective membership is joint, or not known to be committed.
+    pub(crate) fn is_changing_voters(&self) -> bool {
+        self.membership().is_joint() || !self.memberships.is_settled(self.commit.0)
+    }
+
     /// Returns the index of the entry that holds the effective membership.
     pub(crate) fn membership_index(&self) -> LogIndex {
         LogIndex(self.memberships.latest_at())

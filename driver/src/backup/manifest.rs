@@ -50,6 +50,8 @@ pub struct GroupInfo {
     /// True for an eventual collection. It has no cluster and no voters, and its indexes count
     /// local log records.
     pub eventual: bool,
+    /// True if the latest configuration is joint, or not known to be committed.
+    pub(crate) is_changing_voters: bool,
 }
 
 impl GroupInfo {
@@ -67,6 +69,7 @@ impl GroupInfo {
             committed: Index(base.commands),
             bytes: 0,
             eventual,
+            is_changing_voters: base.membership.is_joint(),
         }
     }
 
@@ -84,6 +87,7 @@ impl GroupInfo {
             && let Ok(membership) = wire::decode(&run.data)
         {
             self.voters = peers(&membership);
+            self.is_changing_voters = membership.is_joint() || run.first > committed;
         }
     }
 }

@@ -301,9 +301,12 @@ impl<'a> Audit<'a> {
         let voters = store.summary.voters.len();
         let mut missing = self.other_voters(store);
         missing.retain(|id| !peers.iter().any(|peer| peer.id() == *id && may_hold(peer, store)));
+        if missing.is_empty() && voters < 3 {
+            return Some(format!("it is on {voters} of the 3 voters that it needs"));
+        }
         if missing.is_empty() {
-            return (voters < 3)
-                .then(|| format!("it is on {voters} of the 3 voters that it needs"));
+            let why = "its storage does not show the end of the last change of its voters";
+            return store.summary.is_changing.then(|| why.into());
         }
         let quorum = if 2 * missing.len() >= voters {
             " (if they are permanently lost, it needs `mosaik recover` once it is open)"

@@ -235,6 +235,7 @@ impl<R: Runtime> LoopHandler<R> {
     // --- actions ---------------------------------------------------------------------------
 
     pub(crate) fn report(&self, report: Report) {
+        self.update_view(&report);
         if let Report::SchemaMismatch { group, why, withdrawn } = &report
             && let Some(member) = self.groups.get(group)
         {
@@ -266,15 +267,6 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             member.out.barrier(barrier);
-        } else if let Report::Health { group, usable_voters, lag } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.published.view.change(|view| view.health = Health { usable_voters, lag });
-        } else if let Report::Founders { group, are_awaited, follows_deletion } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            let wait = are_awaited.then_some(FoundersWait { follows_deletion });
-            member.published.view.change(|view| view.founders_wait = wait);
         } else if let Report::OutsideZone { group, has_data } = report {
             self.registry.set_outside_zone(group, has_data);
         } else if let Report::QuorumRoom { group, bytes } = report
@@ -302,6 +294,24 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             member.callers.tracer.arrived(0, spans);
+        }
+    }
+
+    /// Handles the reports that only change a member's published view.
+    fn update_view(&self, report: &Report) {
+        if let Report::Health { group, usable_voters, lag } = *report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.published.view.change(|view| view.health = Health { usable_voters, lag });
+        } else if let Report::Founders { group, are_awaited, follows_deletion } = *report
+            && let Some(member) = self.groups.get(&group)
+        {
+            let wait = are_awaited.then_some(FoundersWait { follows_deletion });
+            member.published.view.change(|view| view.founders_wait = wait);
+        } else if let Report::MembershipChange { group, is_pending } = *report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.published.view.change(|view| view.is_changing_voters = is_pending);
         }
     }
 

@@ -335,7 +335,8 @@ fn remains(member: &LocalMember) -> Remains {
     } else if votes && !member.settings.retires_on_leave {
         let mut voters: Vec<_> = status.voters.iter().map(|voter| voter.seat.peer).collect();
         voters.dedup();
-        Remains::Data(voters)
+        let is_changing = member.published.view.read(|view| view.is_changing_voters);
+        Remains::Data { voters, is_changing }
     } else {
         Remains::Released
     }

@@ -393,6 +393,14 @@ pub enum Report {
         /// True if the founders are awaited, and an earlier group of this name was deleted.
         follows_deletion: bool,
     },
+    /// A change of the voters has begun or ended in this member's log. Needs
+    /// [`MemberOptions::reports_health`] (GRP-120).
+    MembershipChange {
+        /// The id of the group.
+        group: GroupId,
+        /// True while the latest configuration is joint, or not known to be committed.
+        is_pending: bool,
+    },
     /// This member has begun or ceased to hold commands that its zone's members cannot get, because it
     /// has no valid ticket. Meanwhile a driver advertises a store in a zone (GRP-125).
     OutsideZone {
@@ -462,7 +470,7 @@ pub struct MemberOptions {
     /// The driver responds to [`Report::Barrier`]. Otherwise the member is online however long its
     /// state machine takes for the commands that it has been given (GRP-71).
     pub confirms_barriers: bool,
-    /// The driver gets [`Report::Health`].
+    /// The driver gets [`Report::Health`], [`Report::Founders`] and [`Report::MembershipChange`].
     pub reports_health: bool,
 }
 

@@ -33,6 +33,8 @@ pub(super) struct Published {
     health: (usize, u64),
     /// The fields of the last [`Report::Founders`].
     founders: (bool, bool),
+    /// The value of the last [`Report::MembershipChange`].
+    is_changing_voters: bool,
     /// When the next rate-limited update of the log positions is due.
     due: Option<Instant>,
 }
@@ -65,10 +67,16 @@ pub(super) struct View<'a> {
 impl Published {
     /// Creates the state before any status is published.
     pub(super) const fn new() -> Self {
-        let log = Cursor::new(Term(0), Index::ZERO);
-        let progress = [LogIndex(0); 4];
-        let founders = (false, false);
-        Self { status: None, log, progress, voters: None, health: (0, 0), founders, due: None }
+        Self {
+            status: None,
+            log: Cursor::new(Term(0), Index::ZERO),
+            progress: [LogIndex(0); 4],
+            voters: None,
+            health: (0, 0),
+            founders: (false, false),
+            is_changing_voters: false,
+            due: None,
+        }
     }
 
     /// Returns when the next rate-limited update of the log positions is due.
@@ -98,6 +106,11 @@ impl Published {
         // Voters change when their entry is appended, which sets no dirty flag.
         let voters = view.cluster.raft().map(RaftCore::membership_index);
         changed |= core::mem::replace(&mut self.voters, voters) != voters;
+        let is_pending =
+            view.reports_health && view.cluster.raft().is_some_and(RaftCore::is_changing_voters);
+        if core::mem::replace(&mut self.is_changing_voters, is_pending) != is_pending {
+            cx.shared.reports.push(Report::MembershipChange { group, is_pending });
+        }
         let cause = RootCause { config: view.config, bonds: view.bonds, cluster: view.cluster };
         if view.reports_health && (view.cluster.is_blank() || self.founders.0) {
             self.report_founders(view, &cause, cx);

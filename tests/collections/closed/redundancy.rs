@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mosaik_sim::HostId;
+use mosaik_sim::{DiskFault, Fault, HostId, disk::Habits};
 
-use super::hosts::{Command, SETTLE, Site};
+use super::hosts::{Command, Numbers, SETTLE, Site};
 use crate::common::simulated_nodes::Nodes;
 
 #[test]
@@ -36,6 +36,43 @@ fn grp_120_a_dead_host_is_not_replaced_until_a_closed_map_has_moved() {
     site.close(november);
     let output = site.expect(0, Command::WaitRedundant, 0, &["\"november\" is Closed"]);
     assert!(!output.text.contains("warning"), "{output:?}");
+}
+
+/// The log names all three hosts from the start of the change, but the first two still need a quorum.
+#[test]
+fn grp_120_a_map_that_is_closed_while_a_voter_is_added_is_not_redundant() {
+    const WHY: &str = "the end of the last change of its voters";
+    let mut site = Site::new(4);
+    let _december = site.filled("december");
+    let mut november = site.open("november", &[0, 1]);
+    site.cluster.wait(november[0].when().online());
+    site.cluster.wait(november[0].insert(1, 100)).expect("committed");
+    site.cluster.pass(SETTLE);
+    // Slow disks make the change last until the test has seen it.
+    let delay = (Duration::from_millis(200), Duration::from_millis(200));
+    for host in [HostId(0), HostId(1)] {
+        let habits = Habits { delay, ..Habits::default() };
+        site.cluster.world().inject(Fault::Disk(host, DiskFault::Habits(habits)));
+    }
+    november.extend(site.open("november", &[2]));
+    let lists_all = |map: &Numbers| map.admin().status().voters.len() == 3;
+    site.cluster.wait_until(|| november.iter().any(lists_all));
+    let leader = november.iter().position(lists_all).expect("the leader appends first");
+    site.close(november);
+    for host in [HostId(0), HostId(1)] {
+        site.cluster.world().inject(Fault::Disk(host, DiskFault::Habits(Habits::default())));
+    }
+    site.expect(leader, Command::WaitRedundant, 1, &["november#", WHY]);
+
+    site.restart(leader);
+    let _december = site.open("december", &[leader]);
+    site.expect(leader, Command::WaitRedundant, 1, &["november#", WHY]);
+
+    let november = site.open("november", &[0, 1, 2]);
+    site.expect(leader, Command::WaitRedundant, 0, &["\"november\" is Redundant"]);
+    site.assert_filled(&november[leader]);
+    site.close(november);
+    site.expect(leader, Command::WaitRedundant, 0, &["\"november\" is Closed"]);
 }
 
 #[test]

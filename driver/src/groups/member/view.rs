@@ -173,6 +173,8 @@ pub(crate) struct View {
     /// True if this member may submit writes although it is not a voter.
     pub(crate) writes_without_vote: bool,
     pub(crate) health: Health,
+    /// True while the latest configuration is joint, or not known to be committed.
+    pub(crate) is_changing_voters: bool,
     /// Set while the group has no commands, and lacks only its founders.
     pub(crate) founders_wait: Option<FoundersWait>,
     /// The end of the event loop's last stall, until the status is known to hold after it.
@@ -233,6 +235,7 @@ impl View {
             load: Load::Unknown,
             writes_without_vote: false,
             health: Health::default(),
+            is_changing_voters: false,
             founders_wait: None,
             resumed_at: None,
         }

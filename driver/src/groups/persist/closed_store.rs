@@ -51,13 +51,16 @@ impl ClosedStore {
             is_zoned: matches!(about.kind(), Some(StoreKind::Zoned | StoreKind::Eventual)),
             is_in_data_dir: true,
             voters: Vec::new(),
+            is_changing: false,
         };
         let content = if about.is_eventual() {
             has_commands(path).then_some(Content::Eventual)?
         } else {
             match backup::describe(id, path) {
                 Ok(group) => {
-                    summary.voters = group.filter(|group| !group.last.is_zero())?.voters;
+                    let group = group.filter(|group| !group.last.is_zero())?;
+                    summary.voters = group.voters;
+                    summary.is_changing = group.is_changing_voters;
                     Content::Raft
                 }
                 Err(error) => Content::Unreadable(error.to_string()),

@@ -75,6 +75,8 @@ pub(crate) struct Summary {
     /// False if the program has chosen another place for the store.
     pub(crate) is_in_data_dir: bool,
     pub(crate) voters: Vec<PeerId>,
+    /// True if a change of the voters may not have ended, so that an earlier set needs a quorum too.
+    pub(crate) is_changing: bool,
 }
 
 /// What a durable member leaves on the disk when it closes.
@@ -84,7 +86,7 @@ pub(crate) enum Remains {
     /// A store without commands.
     Blank,
     /// The commands of a group with these voters, which include this node.
-    Data(Vec<PeerId>),
+    Data { voters: Vec<PeerId>, is_changing: bool },
     /// Nothing that the group needs.
     Released,
 }
@@ -187,7 +189,7 @@ impl StoredGroups {
             Remains::Unchanged if was_listed => {
                 before.map(|store| Store { state: State::Closed, ..store })
             }
-            Remains::Data(voters) => {
+            Remains::Data { voters, is_changing } => {
                 let name = group.name.as_deref().map(str::to_owned);
                 let summary = Summary {
                     name,
@@ -195,6 +197,7 @@ impl StoredGroups {
                     is_zoned: group.is_zoned(),
                     is_in_data_dir: group.store_dir.is_some(),
                     voters,
+                    is_changing,
                 };
                 let summary = Some(Arc::new(summary));
                 Some(Store { item: item(group), state: State::Closed, summary })

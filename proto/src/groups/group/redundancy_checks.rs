@@ -146,7 +146,7 @@ impl RedundancyChecks {
         let redundant = match raft.log().commands() {
             0 => candidates.iter().filter(|seat| counts(seat)).count() >= 3,
             // The status lists the voters of both sets, and one of them is about to end.
-            _ if raft.membership().is_joint() => false,
+            _ if raft.is_changing_voters() => false,
             _ => spare(raft.membership(), counts) > 0,
         };
         if redundant && readiness.is_online() {
