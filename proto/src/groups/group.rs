@@ -136,7 +136,8 @@ impl Group {
             Input::Frozen { snapshot, bytes, digest } => {
                 if !self.recovery.on_frozen(member, &snapshot, bytes, digest, cx) {
                     let unreadable = self.log_on_disk.unreadable_entry(member, cx);
-                    member.on_frozen(&snapshot, bytes, digest, unreadable, cx);
+                    let is_tight = self.reclaim.is_tight();
+                    member.on_frozen(&snapshot, bytes, digest, is_tight, unreadable, cx);
                 }
             }
             Input::FreezeFailed(at) => {

@@ -250,14 +250,22 @@ impl Snapshots {
         snapshot: &Snapshot,
         bytes: u64,
         digest: Digest,
+        is_tight: bool,
         raft: &RaftCore,
         now: Instant,
     ) {
         let log = raft.log();
-        if let Some(floor) = self.local.on_frozen(snapshot, bytes, digest, log, &mut self.effects) {
-            let others = raft.lags().filter(|lag| lag.seat != raft.seat());
-            self.retention.on_snapshot(floor, self.local.bounds(), log, others, now);
+        if self.local.on_frozen(snapshot, bytes, digest, log, &mut self.effects).is_none() {
+            return;
         }
+        let others = || raft.lags().filter(|lag| lag.seat != raft.seat());
+        // GRP-111: an absent member's volume is probably as small. On its return, it would have to
+        // store the tails of all its groups at once, which no other member has on its disk.
+        if is_tight {
+            let stored = others().filter(|lag| lag.linked).map(|lag| lag.durable);
+            self.local.raise_floor(stored.fold(snapshot.last.index, LogIndex::min));
+        }
+        self.retention.on_snapshot(self.local.floor(), self.local.bounds(), log, others(), now);
     }
 
     /// Records that the host failed to take a snapshot.

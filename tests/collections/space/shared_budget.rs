@@ -6,6 +6,7 @@ use futures::future::join_all;
 use mosaik::{
     Bytes,
     collections::{CollectionConfig, Map, eventual},
+    driver::Network,
 };
 use mosaik_sim::{DiskFault, Fault, HostId, disk::Habits};
 
@@ -65,6 +66,44 @@ fn snapshots_take_turns() {
     let files = volume.files.files();
     let snapshots = files.iter().filter(|path| path.extension().is_some_and(|end| end == "snap"));
     assert_eq!(snapshots.count(), maps.len());
+}
+
+/// GRP-111: the others have compacted again and again, so the history of all maps together is larger
+/// than a volume.
+#[test]
+fn a_member_that_returns_does_not_store_the_history_of_every_collection() {
+    let mut nodes = modelled(4);
+    let servers = [(); 3].map(|()| start(&mut nodes, 3 * MB));
+    let open_all = |node: &Network| {
+        let config = || CollectionConfig::default().with_founders(3);
+        ["a", "b", "c", "d"].map(|name| Map::<u32, Bytes>::new_with_config(node, name, config()))
+    };
+    let [maps, _second, absent] = servers.each_ref().map(|(node, _)| open_all(node));
+    for map in &maps {
+        nodes.wait(map.when().online());
+        nodes.wait(map.insert(0, value(1))).expect("committed");
+        nodes.wait(map.admin().redundant());
+    }
+    drop(absent);
+    pass(&mut nodes, 3);
+    for map in &maps {
+        for _ in 0..60 {
+            nodes.wait(map.insert(0, value(50 * KB))).expect("the others have room");
+        }
+        nodes.wait(map.compact()).expect("compacted");
+    }
+
+    let (node, volume) = &servers[2];
+    let returned = open_all(node);
+    let mut peak = 0;
+    nodes.wait_until(|| {
+        peak = peak.max(volume.used());
+        returned.iter().zip(&maps).all(|(late, map)| late.version() == map.version())
+    });
+    for map in &maps {
+        nodes.wait(map.admin().redundant());
+    }
+    assert!(peak < 1_500 * KB, "{peak} bytes for 200 kB of content");
 }
 
 /// The client has no disk, and the servers have not written to its collection for a while.

@@ -87,6 +87,10 @@ impl Reclaim {
         self.garbage.is_short()
     }
 
+    pub(super) fn is_tight(&self) -> bool {
+        self.garbage.is_tight()
+    }
+
     pub(super) fn on_asked(&mut self, operator: bool) {
         self.asked = self.asked.max(Some(operator));
     }

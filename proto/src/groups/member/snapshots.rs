@@ -80,11 +80,12 @@ impl LocalMember {
         snapshot: &Snapshot,
         bytes: u64,
         digest: Digest,
+        is_tight: bool,
         unreadable: Option<LogIndex>,
         cx: &mut Cx<'_>,
     ) {
         let Some(raft) = self.cluster.raft() else { return };
-        self.snapshots.on_frozen(snapshot, bytes, digest, raft, cx.now());
+        self.snapshots.on_frozen(snapshot, bytes, digest, is_tight, raft, cx.now());
         self.compact_log(unreadable, cx);
         let (_, snapshots, mut step) = self.parts(cx);
         snapshots.serve(&mut step);
