@@ -156,10 +156,19 @@ impl Garbage {
     /// GRP-113: returns the room if it may be too small for what other members write, or for the log
     /// that a leader keeps during a fetch.
     pub(crate) fn scarce_room(&self) -> Option<u64> {
-        let kept = limits::SNAPSHOT_PATIENCE * limits::SNAPSHOT_AFTER_BYTES;
-        let is_scarce = self.lacks(|live| live.saturating_mul(4).saturating_add(kept));
-        let (live, room) = self.live.zip(self.room).filter(|_| is_scarce)?;
+        let (live, room) = self.live.zip(self.room).filter(|_| self.is_scarce())?;
         (!will_compact(live, self.base.saturating_add(self.logged), room)).then_some(room)
+    }
+
+    /// GRP-40: returns true if the log is short enough, and the disk large enough, for a snapshot to wait.
+    pub(crate) fn can_wait(&self) -> bool {
+        let is_measured = self.live.is_some() && self.room.is_some();
+        is_measured && !self.is_scarce() && self.logged < limits::SNAPSHOT_INTERVAL_BYTES
+    }
+
+    fn is_scarce(&self) -> bool {
+        let kept = limits::SNAPSHOT_PATIENCE * limits::SNAPSHOT_AFTER_BYTES;
+        self.lacks(|live| live.saturating_mul(4).saturating_add(kept))
     }
 
     fn lacks(&self, needed: impl FnOnce(u64) -> u64) -> bool {

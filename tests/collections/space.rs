@@ -282,6 +282,34 @@ fn three(nodes: &mut Cluster) -> [(Map<u32, Bytes>, Network, Volume); 3] {
     members
 }
 
+/// Overwrites 1 MB a hundred times without a pause. Returns the number of snapshots, and the peak use
+/// of the volume.
+fn overwrite_quickly(size: usize) -> (u64, usize) {
+    let mut nodes = modelled(6);
+    let (node, volume) = start(&mut nodes, size);
+    let map = Map::<u32, Bytes>::new(&node, "map");
+    nodes.wait(map.when().online());
+    let mut peak = 0;
+    for _ in 0..100 {
+        nodes.wait(map.extend((0..10).map(|key| (key, value(100 * KB))))).expect("there is room");
+        peak = peak.max(volume.used());
+    }
+    pass(&mut nodes, 1);
+    assert!(volume.used() < 10 * MB, "{} bytes at rest", volume.used());
+    let files = volume.files.files();
+    let name = files.iter().find_map(|path| path.file_name()?.to_str()?.strip_suffix(".snap"));
+    (u64::from_str_radix(name.expect("a snapshot"), 16).expect("its number"), peak)
+}
+
+/// GRP-40
+#[test]
+fn a_small_busy_map_takes_fewer_snapshots_if_the_disk_has_plenty_of_room() {
+    let (snapshots, peak) = overwrite_quickly(1_000 * MB);
+    assert!(snapshots <= 10 && peak < 40 * MB, "{snapshots} snapshots, {peak} bytes");
+    let (snapshots, peak) = overwrite_quickly(100 * MB);
+    assert!(snapshots > 10 && peak < 20 * MB, "{snapshots} snapshots, {peak} bytes");
+}
+
 /// GRP-109, GRP-110
 #[test]
 fn every_member_gives_its_space_back() {

@@ -253,7 +253,8 @@ impl Group {
         member.compact_log(unreadable, cx);
         let reclaims = self.reclaim.reclaim_space(member, cx);
         let unreadable = self.log_on_disk.unreadable_entry(member, cx);
-        member.append_markers(reclaims, unreadable, cx);
+        let is_too_soon = self.reclaim.is_too_soon(member);
+        member.append_markers(reclaims, is_too_soon, unreadable, cx);
         // Dispatching opens sessions and frees the window for further commands, which a sole
         // in-memory voter commits at once.
         self.dispatch_committed(cx);

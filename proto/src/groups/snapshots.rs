@@ -189,10 +189,11 @@ impl Snapshots {
 
     /// GRP-40: returns `true` if this leader should append a snapshot marker to the log. `urgent`
     /// asks for one whatever the size of the log.
-    pub(super) fn wants_marker(&self, raft: &RaftCore, urgent: bool) -> bool {
+    pub(super) fn wants_marker(&self, raft: &RaftCore, urgent: bool, is_too_soon: bool) -> bool {
         let fetched = || self.retention.is_fetched();
         let urgent = urgent || self.retention.wants_refresh();
-        urgent && self.local.is_ready() || self.local.wants_marker(raft.log(), fetched)
+        urgent && self.local.is_ready()
+            || !is_too_soon && self.local.wants_marker(raft.log(), fetched)
     }
 
     /// GRP-101: returns the index up to which Raft may compact the log, if that has advanced.

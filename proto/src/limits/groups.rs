@@ -44,6 +44,11 @@ pub const SNAPSHOT_AFTER_BYTES: u64 = 32 * 1024 * 1024;
 /// The minimum log size in bytes that triggers a snapshot of a small state. A joining member
 /// replays it: a few hundred thousand commands.
 pub const SNAPSHOT_AFTER_LEAST_BYTES: u64 = 4 * 1024 * 1024;
+/// How long after a snapshot the length of the log does not trigger the next, if the disk has plenty
+/// of room. Each costs several syncs, however small the state is.
+pub(crate) const SNAPSHOT_INTERVAL: Duration = Duration::from_millis(250);
+/// The bytes of log that end [`SNAPSHOT_INTERVAL`] early.
+pub(crate) const SNAPSHOT_INTERVAL_BYTES: u64 = 4 * SNAPSHOT_AFTER_LEAST_BYTES;
 /// The multiple of `snapshot_after` to which the log of a small state may grow while a member
 /// catches up. A new snapshot would restart its fetch.
 pub const SNAPSHOT_PATIENCE: u64 = 4;

@@ -29,6 +29,8 @@ pub(super) struct Reclaim {
     held: Option<LogIndex>,
     /// The marker of the snapshot that is being taken, and the bytes of the log before it.
     taking: Option<(LogIndex, u64)>,
+    /// The end of the interval after the last snapshot, until it has passed.
+    interval_ends: Option<Instant>,
     /// The live size when the state machine last took or restored a snapshot.
     snapshot_live: u64,
     /// The operator's requests, oldest first. The driver limits their number.
@@ -52,7 +54,7 @@ struct Request {
 impl Reclaim {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let ask = (!self.requests.is_empty()).then_some(self.next_ask);
-        earliest([self.garbage.deadline(), self.erasure.deadline(), ask])
+        earliest([self.garbage.deadline(), self.erasure.deadline(), self.interval_ends, ask])
     }
 
     pub(super) const fn on_dispatched(&mut self, run: &Run) {
@@ -91,6 +93,14 @@ impl Reclaim {
         self.garbage.is_tight()
     }
 
+    /// GRP-40: returns true if the last snapshot is too recent for the log's length to cause another.
+    pub(super) fn is_too_soon(&self, member: &LocalMember) -> bool {
+        self.interval_ends.is_some()
+            && member.config.snapshot_after == limits::SNAPSHOT_AFTER_BYTES
+            && self.garbage.can_wait()
+            && member.bonds.peers().all(|(peer, _)| member.bonds.room(&peer).is_none())
+    }
+
     pub(super) fn on_asked(&mut self, operator: bool) {
         self.asked = self.asked.max(Some(operator));
     }
@@ -101,7 +111,10 @@ impl Reclaim {
     }
 
     /// Follows this member's snapshots. Returns the marker at which one has just failed.
-    fn observe(&mut self, tenure: u64, held: Option<LogIndex>, busy: bool) -> Option<LogIndex> {
+    fn observe(&mut self, member: &LocalMember, now: Instant) -> Option<LogIndex> {
+        let tenure = member.cluster.tenure();
+        let held = member.snapshots.last();
+        self.interval_ends.take_if(|end| *end <= now);
         if replace(&mut self.tenure, tenure) != tenure {
             (self.held, self.taking) = (None, None);
             self.requests.iter_mut().for_each(|request| request.after = LogIndex(0));
@@ -110,8 +123,10 @@ impl Reclaim {
         if replace(&mut self.held, held) != held && held.is_some() {
             let taken = self.taking.take().filter(|(at, _)| Some(*at) == held);
             self.garbage.on_snapshot(self.snapshot_live, taken.map_or(u64::MAX, |it| it.1));
+            let waits = taken.is_some() && self.garbage.can_wait();
+            self.interval_ends = waits.then(|| now + limits::SNAPSHOT_INTERVAL);
         }
-        self.taking.take_if(|_| !busy).map(|(at, _)| at)
+        self.taking.take_if(|_| !member.snapshots.is_busy()).map(|(at, _)| at)
     }
 
     /// GRP-110: starts an operator's request for a snapshot.
@@ -167,8 +182,8 @@ impl Reclaim {
     /// Ends requests, and asks the leader for the snapshots that are due. Returns true if this
     /// member is the leader, and should append a marker.
     pub(super) fn reclaim_space(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) -> bool {
-        let (held, busy) = (member.snapshots.last(), member.snapshots.is_busy());
-        let failed = self.observe(member.cluster.tenure(), held, busy);
+        let busy = member.snapshots.is_busy();
+        let failed = self.observe(member, cx.now());
         self.answer_requests(member, failed, cx);
         let (now, leads) = (cx.now(), member.cluster.leads());
         let may_ask = self.next_ask <= now;
@@ -186,6 +201,7 @@ impl Reclaim {
         let erases = self.erasure.poll(member, self.garbage.live(), cx) && self.garbage.fits();
         let current = member.cluster.replica().is_some_and(|it| leads || !it.is_catching_up());
         let able = member.config.snapshots && current && !member.faults.is_fenced();
+        let is_prompt = !self.is_too_soon(member);
         let garbage = &mut self.garbage;
         if !able || busy || member.snapshots.is_marked() {
             garbage.pause();
@@ -193,7 +209,7 @@ impl Reclaim {
         }
         if leads {
             let pressing = garbage.has_shrunk() || garbage.is_tight();
-            let (due, asked) = (garbage.poll(now, 1, true), self.asked.take());
+            let (due, asked) = (garbage.poll(now, 1, is_prompt), self.asked.take());
             let wanted = due || erases || asked.is_some();
             return requested
                 || asked == Some(true)

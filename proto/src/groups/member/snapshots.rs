@@ -45,9 +45,11 @@ impl LocalMember {
 
     /// Appends the markers for snapshots and state comparisons that are due, if this member leads.
     /// `reclaims` asks for a snapshot to free space, and `unreadable` is an entry that one must replace.
+    /// While it `is_too_soon`, a long log is no reason for one.
     pub(in crate::groups) fn append_markers(
         &mut self,
         reclaims: bool,
+        is_too_soon: bool,
         unreadable: Option<LogIndex>,
         cx: &mut Cx<'_>,
     ) {
@@ -57,7 +59,7 @@ impl LocalMember {
         }
         // An entry that the current snapshot covers is still there if that ends within its run.
         let urgent = unreadable.is_some() || self.cluster.gap_excludes_member;
-        if reclaims || self.snapshots.wants_marker(raft, urgent) {
+        if reclaims || self.snapshots.wants_marker(raft, urgent, is_too_soon) {
             // A full log must not refuse the entry that compacts it.
             self.limit_log(u64::MAX, cx);
             if let Some(at) = self.append_control(&Control::Mark, cx) {
