@@ -8,7 +8,7 @@ use mosaik_proto::{limits, time::Instant};
 use super::{
     Freed, Space,
     pacer::Pacer,
-    queue::{Queued as _, Request, Task},
+    queue::{Queue, Queued as _, Request, Task},
 };
 
 /// The interval at which waiting work checks the volume, or the users of a deleted file.
@@ -48,13 +48,22 @@ struct TurnWait {
 impl BackgroundWork {
     /// Takes the requests of a snapshot out of `requests`, so that appends to the log overtake them.
     pub(super) fn divert(&mut self, requests: &mut Vec<Request>, now: Instant) {
+        let mut logged = None;
         for request in requests.iter() {
             match request {
-                Request::Task(Task::Write(..)) => self.pacer.on_logged(request.bytes() as u64, now),
+                Request::Task(Task::Write(..)) => {
+                    *logged.get_or_insert(0) += request.bytes() as u64
+                }
                 // An eventual collection writes nothing during its snapshot, and waits for it.
-                Request::Task(Task::BeginSnapshot(_)) => self.pacer = Pacer::default(),
+                Request::Task(Task::BeginSnapshot(_)) => {
+                    self.pacer = Pacer::default();
+                    logged = None;
+                }
                 _ => {}
             }
+        }
+        if let Some(bytes) = logged {
+            self.pacer.on_logged(bytes, now);
         }
         if self.snapshot.is_empty() && requests.iter().all(is_independent) {
             return;
@@ -78,11 +87,19 @@ impl BackgroundWork {
         self.turn = None;
     }
 
+    /// Lets a snapshot that is behind overtake the writes in `queue`. Its writer has only a few chunks in
+    /// flight, so a bulk load would otherwise outrun it until the log is full.
+    pub(super) fn catch_up<W>(&mut self, queue: &Queue<W>) {
+        if self.expects_chunks && self.snapshot.is_empty() && self.is_behind() {
+            self.snapshot.extend(queue.take_chunk(is_independent));
+        }
+    }
+
     /// Returns the step that is due. Unless it `is_first` since the last sync, only one that cannot
     /// wait for the next.
     pub(super) fn next(&mut self, space: &Space, now: Instant, is_first: bool) -> Option<Step> {
         // The log must not grow into the room that the snapshot needs.
-        let is_urgent = self.pacer.is_behind(limits::SNAPSHOT_CHUNK as u64) || !space.has_slack();
+        let is_urgent = self.is_behind() || !space.has_slack();
         let is_paused = self.pacer.is_paused(now);
         if !is_urgent && (is_paused || !is_first) {
             return None;
@@ -114,6 +131,10 @@ impl BackgroundWork {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let poll = self.turn.map(|turn| turn.poll_at).into_iter().chain(self.free_at).min();
         self.pacer.resumes().or(poll)
+    }
+
+    const fn is_behind(&self) -> bool {
+        self.pacer.is_behind(limits::SNAPSHOT_CHUNK as u64)
     }
 
     /// STORE-78: returns false if a snapshot is about to begin, and has to wait for other stores.
@@ -224,6 +245,38 @@ mod tests {
         work.on_freed(Freed::Nothing, now, now);
         work.divert(&mut eight_chunks(), now);
         assert_eq!(write_chunks(&mut work, &Space::default(), &mut now), 4);
+    }
+
+    #[test]
+    fn store_88_a_snapshot_that_is_behind_overtakes_queued_writes() {
+        let mut work = beside_write(4 * CHUNK);
+        let mut now = Instant::ZERO;
+        assert_eq!(write_chunks(&mut work, &Space::default(), &mut now), 8);
+        let queue = Queue::<()>::new();
+        for request in [write(100)].into_iter().chain(eight_chunks()) {
+            queue.submit(request).unwrap();
+        }
+        for expected in [1, 1, 1, 1, 0] {
+            work.catch_up(&queue);
+            assert_eq!(write_chunks(&mut work, &Space::default(), &mut now), expected);
+        }
+        let mut rest = Vec::new();
+        queue.take(&mut rest);
+        assert!(matches!(rest[..], [Request::Task(Task::Write(..)), _, _, _, _]), "{rest:?}");
+    }
+
+    #[test]
+    fn store_88_no_chunk_overtakes_the_start_of_its_snapshot() {
+        let mut work = beside_write(4 * CHUNK);
+        let mut now = Instant::ZERO;
+        write_chunks(&mut work, &Space::default(), &mut now);
+        let queue = Queue::<()>::new();
+        let begin = Request::from(Task::BeginSnapshot(Snapshot::default()));
+        for request in [begin].into_iter().chain(eight_chunks()) {
+            queue.submit(request).unwrap();
+        }
+        work.catch_up(&queue);
+        assert_eq!(write_chunks(&mut work, &Space::default(), &mut now), 0);
     }
 
     #[test]

@@ -11,8 +11,11 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// How long after a write the log counts as busy.
 const BUSY: Duration = Duration::from_millis(50);
 /// The bytes of work that are done for each byte of the log, without a pause if need be. Pauses
-/// therefore let the log grow by at most a third of a snapshot while that is written.
+/// therefore let the log grow by about a third of a snapshot while that is written.
 const WORK_PER_LOG_BYTE: u64 = 3;
+/// The most work that remains due from earlier syncs. If a snapshot's writer was slow for a while,
+/// one write would otherwise wait for all that it has missed.
+const MAX_CARRIED_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Leaves most of the disk's time to a busy log, unless the work would fall behind it.
 #[derive(Debug, Default)]
@@ -25,9 +28,10 @@ pub(super) struct Pacer {
 }
 
 impl Pacer {
+    /// Records the writes that one sync covers.
     pub(super) fn on_logged(&mut self, bytes: u64, now: Instant) {
         self.busy_until = now + BUSY;
-        self.owed = self.owed.saturating_add(bytes * WORK_PER_LOG_BYTE);
+        self.owed = self.owed.min(MAX_CARRIED_BYTES) + bytes * WORK_PER_LOG_BYTE;
     }
 
     pub(super) fn on_step(&mut self, bytes: u64, started: Instant, now: Instant) {

@@ -196,6 +196,17 @@ impl<W> Queue<W> {
         !waiting.closed || !into.is_empty()
     }
 
+    /// Takes the next chunk of a snapshot, if it `may_overtake` all requests before it.
+    pub(super) fn take_chunk(&self, may_overtake: impl Fn(&Request) -> bool) -> Option<Request> {
+        let mut waiting = lock(&self.waiting);
+        let at = waiting.tasks.iter().position(|request| !may_overtake(request))?;
+        if !matches!(waiting.tasks[at], Request::Task(Task::SnapshotChunk(_))) {
+            return None;
+        }
+        waiting.bytes -= waiting.tasks[at].bytes();
+        waiting.tasks.remove(at)
+    }
+
     /// Parks an idle worker until the next task or `until`, and returns the deadline of a timer to
     /// set, if one is needed. Returns the worker as an error if tasks have arrived meanwhile.
     pub(super) fn rest(

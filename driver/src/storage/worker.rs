@@ -207,6 +207,7 @@ impl Worker {
     fn run_background_work(&mut self) -> bool {
         let mut is_first = true;
         loop {
+            self.work.catch_up(&self.queue);
             let started = self.background.now();
             match self.work.next(&self.space, started, is_first) {
                 Some(Step::Request(request)) => {
