@@ -3,7 +3,7 @@
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
     node::Event,
-    tcp::bulk::{self, ChannelKind},
+    tcp::bulk,
 };
 use quinn::VarInt;
 use quinn_proto::Connection;
@@ -144,7 +144,7 @@ impl PolledDriver {
         if let Some(bytes) = channel.drain(bytes) {
             self.events.push_back(Event::Drained { channel: id, bytes });
             self.bulk.on_written(&channel.bulk, self.now);
-            if channel.bulk.kind == ChannelKind::Bulk {
+            if channel.bulk.kind.may_use_tcp() {
                 let link = channel.link;
                 self.step_bulk(link, bulk::Event::Written(bytes));
             }

@@ -5,7 +5,7 @@ use crate::wire::{HEADER_LEN, Protocol};
 /// The position of the class in a group's channel: after the protocol, the header of `OPEN` and the
 /// group id.
 const CLASS_AT: usize = 1 + HEADER_LEN + 32;
-/// The class of a bond, which carries heartbeats and votes.
+/// The class of a bond, which carries heartbeats, votes and log entries.
 const BOND: u8 = 0;
 
 /// What is known about a channel from the bytes that its opener has sent.
@@ -19,11 +19,19 @@ pub enum ChannelKind {
     Group(usize),
     /// Stream items, calls, eventual collections, forwarded commands or snapshots.
     Bulk,
-    /// Discovery, relayed packets or Raft messages, which a stall of TCP must not delay.
+    /// Discovery or relayed packets, which a stall of TCP must not delay.
     Urgent,
+    /// Raft messages. Only large log entries use TCP, and what follows them before they are acknowledged.
+    Raft,
 }
 
 impl ChannelKind {
+    /// Returns true if large writes of the channel may use TCP.
+    #[must_use]
+    pub const fn may_use_tcp(self) -> bool {
+        matches!(self, Self::Bulk | Self::Raft)
+    }
+
     /// Takes note of the opener's next bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         *self = match (*self, bytes.first()) {
@@ -39,7 +47,7 @@ impl ChannelKind {
 
     fn of_class(bytes: &[u8], at: usize) -> Self {
         match bytes.get(at) {
-            Some(&BOND) => Self::Urgent,
+            Some(&BOND) => Self::Raft,
             Some(_) => Self::Bulk,
             None => Self::Group(at - bytes.len()),
         }

@@ -148,6 +148,34 @@ fn faults_of_tcp_lose_nothing() -> Result<(), Failure> {
     Ok(())
 }
 
+/// TCP-09: heartbeats wait behind the entries of a stalled connection, but not long enough for an election.
+#[test]
+fn large_log_entries_use_tcp_and_its_faults_cause_no_election() -> Result<(), Failure> {
+    for seed in seeds::sweep(1..2, 30) {
+        let mut stage = Stage::new(seed, LAN_US);
+        for _ in 0..3 {
+            stage.add(node(&[Replicates]));
+        }
+        limit_links(&mut stage);
+        stage.grows(10_000, |notes| notes.writes)?;
+        stage.wait(3_000)?;
+        let elections = stage.notes().leader_changes;
+        for fault in [TcpFault::Stall, TcpFault::Reset, TcpFault::Corrupt] {
+            stage.notes().is_busy = true;
+            stage.within(1_000, |stage| stage.world().tcp_sockets() == 4)?;
+            stage.wait(20)?;
+            assert!(stage.world().tcp_bytes() > 0);
+            stage.world().inject_tcp(fault);
+            stage.within(250, |stage| stage.world().tcp_sockets() == 0)?;
+            stage.grows(100, |notes| notes.writes)?;
+            stage.notes().is_busy = false;
+            stage.wait(4_000)?;
+        }
+        assert_eq!(stage.notes().leader_changes, elections, "seed {seed}");
+    }
+    Ok(())
+}
+
 #[test]
 fn a_producer_that_shuts_down_delivers_what_a_stalled_connection_holds() -> Result<(), Failure> {
     let mut stage = busy_stream(5, LAN_US, [true; 2])?;

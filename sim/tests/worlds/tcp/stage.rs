@@ -29,6 +29,8 @@ pub(super) enum Role {
     Calls,
     /// Is a voter of a map, and writes to it.
     Votes,
+    /// Is a voter of a map, and writes values of the load's sizes while it leads.
+    Replicates,
     /// Is a voter of a map, and writes to it only once.
     Idles,
     /// Serves calls that take 3 s, and starts five of them per second at another node.
@@ -278,6 +280,7 @@ async fn play(host: Host, network: Network, role: Role, board: Board) {
             }
         }
         Role::Votes => vote(host, network, board).await,
+        Role::Replicates => replicate(host, network, board).await,
         Role::Idles => idle(host, network, board).await,
         Role::CallsSlowly => call_slowly(host, network, board).await,
         Role::SendsJobs => send_jobs(host, network).await,
@@ -348,6 +351,24 @@ async fn idle(host: Host, network: Network, board: Board) {
             let _ = map.admin().transfer(host.endpoint_of(next).id).await;
         }
         host.sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// No command is forwarded, so only the bonds carry large messages.
+async fn replicate(host: Host, network: Network, board: Board) {
+    let map = Map::<u8, (u64, Bytes)>::new(&network, "large");
+    let mut term = None;
+    for number in 0.. {
+        let data = board.next(&host, number).await;
+        let status = map.admin().status();
+        board.notes().leader_changes += u32::from(term.replace(status.term) != Some(status.term));
+        if status.leader == Some(network.local().id()) {
+            let entries = [0, 1].map(|key| (key, (number, data.clone())));
+            let is_written = map.extend(entries).await.is_ok();
+            board.notes().writes += u64::from(is_written);
+        } else if let Some((number, data)) = map.get(&0) {
+            assert!(data == vec![number as u8; data.len()], "value {number}");
+        }
     }
 }
 

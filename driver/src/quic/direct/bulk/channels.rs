@@ -47,7 +47,7 @@ impl Bulk {
     ) -> bool {
         // The peer learns of a channel from its QUIC stream, so that has the first bytes.
         let is_wanted = bulk.core.is_sending()
-            && channel.kind == ChannelKind::Bulk
+            && channel.kind.may_use_tcp()
             && channel.written > 0
             && (channel.unacked > 0 && !writes.is_empty() || !stream_io::fits(writes, QUANTUM));
         if is_wanted && !std::mem::replace(&mut channel.is_queued, true) {

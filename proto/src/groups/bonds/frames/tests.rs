@@ -432,10 +432,10 @@ fn grp_08_frame_kinds_are_valid_only_on_their_channels() {
 }
 
 #[test]
-fn tcp_09_only_request_channels_may_use_tcp() {
+fn tcp_09_bonds_are_told_from_request_channels() {
     use crate::tcp::bulk::ChannelKind;
     for (class, expected) in [
-        (Class::Bond, ChannelKind::Urgent),
+        (Class::Bond, ChannelKind::Raft),
         (Class::Commands, ChannelKind::Bulk),
         (Class::Snapshot, ChannelKind::Bulk),
     ] {
