@@ -89,7 +89,7 @@ impl Command {
                 let options = RestoreOptions::default().with_group(group).with_replace(replace);
                 operator::restore(console, &file, dir, &options).await?;
             }
-            Self::Delete(Collection { group, part }) => {
+            Self::Delete(Collection { group, part, .. }) => {
                 target.group = Some(group);
                 operator::delete(console, &target, part.as_deref()).await?;
             }
@@ -145,8 +145,8 @@ impl fmt::Display for Command {
             Self::Restore(_) => f.write_str("restore"),
             Self::CheckGroup { group, .. } => write!(f, "restore --check --group {group:?}"),
             Self::RestoreGroup { group, .. } => write!(f, "restore --group {group:?}"),
-            Self::Delete(Collection { group, part: None }) => write!(f, "delete {group:?}"),
-            Self::Delete(Collection { group, part: Some(part) }) => {
+            Self::Delete(Collection { group, part: None, .. }) => write!(f, "delete {group:?}"),
+            Self::Delete(Collection { group, part: Some(part), .. }) => {
                 write!(f, "delete {group:?} --collection {part}")
             }
         }?;

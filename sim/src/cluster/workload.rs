@@ -56,17 +56,24 @@ pub trait Workload: Send + Sync + 'static {
 pub struct Collection {
     pub(crate) group: String,
     pub(crate) part: Option<String>,
+    /// True if a store with writes may exist after the deletion.
+    pub(crate) leaves_store: bool,
 }
 
 impl Collection {
     /// A standalone collection, or a whole store.
     pub fn named(name: impl Into<String>) -> Self {
-        Self { group: name.into(), part: None }
+        Self { group: name.into(), part: None, leaves_store: false }
+    }
+
+    /// A whole store that an `Api` serves, and so creates again as soon as it is deleted.
+    pub(crate) fn served(store: impl Into<String>) -> Self {
+        Self { leaves_store: true, ..Self::named(store) }
     }
 
     /// One collection of a store.
     pub fn in_store(store: impl Into<String>, name: impl Into<String>) -> Self {
-        Self { group: store.into(), part: Some(name.into()) }
+        Self { group: store.into(), part: Some(name.into()), leaves_store: true }
     }
 }
 
@@ -103,6 +110,12 @@ impl Slot {
         let kind = workload.kind();
         let collection = workload.collection();
         Self { workload: Arc::new(workload), kind, collection, state }
+    }
+
+    /// Returns true if the hosts may have a store of this workload that is not open.
+    pub(crate) fn has_closed_store(&self) -> bool {
+        let leaves_store = self.collection.as_ref().is_some_and(|deleted| deleted.leaves_store);
+        self.state == State::Closed || self.state == State::Deleted && leaves_store
     }
 
     pub(crate) fn group(&self) -> Option<&str> {

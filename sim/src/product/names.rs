@@ -83,7 +83,7 @@ impl Workload for NameUsers {
     }
 
     fn collection(&self) -> Option<Collection> {
-        Some(Collection::named(&self.store))
+        Some(Collection::served(&self.store))
     }
 }
 

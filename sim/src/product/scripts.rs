@@ -108,7 +108,7 @@ impl Workload for Scripts {
     }
 
     fn collection(&self) -> Option<Collection> {
-        Some(Collection::named(&self.store))
+        Some(Collection::served(&self.store))
     }
 }
 

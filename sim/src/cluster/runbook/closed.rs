@@ -7,13 +7,7 @@ use crate::cluster::{deployment::Flow, operator::Operator, workload::State};
 pub(super) fn open_all(operator: &mut Operator<'_>) -> Flow<Vec<usize>> {
     let deployment = &*operator.deployment;
     let mut closed = deployment.workloads_in(&[State::Closed, State::Deleted]);
-    // The deletion of a collection leaves its store behind.
-    closed.retain(|number| {
-        let slot = &deployment.workloads[*number];
-        let is_in_store =
-            slot.collection.as_ref().is_some_and(|collection| collection.part.is_some());
-        slot.state == State::Closed || is_in_store
-    });
+    closed.retain(|number| deployment.workloads[*number].has_closed_store());
     if !closed.is_empty() {
         open_everywhere(operator, &closed)?;
         wait_for_servers(operator)?;

@@ -30,9 +30,7 @@ pub(super) fn add(operator: &mut Operator<'_>, workload: usize) -> Flow {
 
 /// Readiness cannot pace every addition (`docs/operations/runbook.md#add-or-remove-a-collection`).
 fn pace_of_addition(deployment: &Deployment, workload: usize) -> Pace {
-    let slot = &deployment.workloads[workload];
-    let is_in_store = slot.collection.as_ref().is_some_and(|collection| collection.part.is_some());
-    let is_stored = slot.state == State::Closed || slot.state == State::Deleted && is_in_store;
+    let is_stored = deployment.workloads[workload].has_closed_store();
     let mut slots = deployment.workloads.iter();
     let is_first = !slots.any(|other| other.state == State::Open && other.collection.is_some());
     if is_stored || is_first { Pace::Redundancy } else { Pace::Readiness }
