@@ -25,6 +25,7 @@ use mosaik_proto::{
         BulkCore, Event, Operation, Reason,
         admission::{Admission, Invitation, Request},
     },
+    time::Instant,
     time::TimerQueue,
     wire::CloseCode,
 };
@@ -61,6 +62,8 @@ pub(super) struct LinkBulk {
     incoming: Option<Incoming>,
     /// The channels that have data for TCP, in the order of their turns.
     queue: VecDeque<ChannelId>,
+    /// The time until which the connection counts as used by channels other than bonds.
+    shared_until: Instant,
     /// Whether the node was last told that TCP carries data.
     is_active: bool,
 }

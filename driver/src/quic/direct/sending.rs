@@ -36,7 +36,14 @@ impl PolledDriver {
             return;
         }
         if let Some(bulk) = &mut link.bulk
-            && self.bulk.divert(channel.link, bulk, id, &mut channel.bulk, &channel.writes)
+            && self.bulk.divert(
+                channel.link,
+                bulk,
+                id,
+                &mut channel.bulk,
+                &channel.writes,
+                self.now,
+            )
         {
             return;
         }
@@ -90,7 +97,7 @@ impl PolledDriver {
         let id = link.scheduler.queue.pop_front()?;
         let Some(channel) = self.channels.by_id.get_mut(&id) else { return Some(Turn::Next) };
         if let Some(bulk) = &mut link.bulk
-            && self.bulk.divert(link_id, bulk, id, &mut channel.bulk, &channel.writes)
+            && self.bulk.divert(link_id, bulk, id, &mut channel.bulk, &channel.writes, self.now)
         {
             (channel.share.state, channel.share.deficit) = (State::Idle, 0);
             return Some(Turn::Next);

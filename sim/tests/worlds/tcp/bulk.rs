@@ -163,8 +163,9 @@ fn large_log_entries_use_tcp_and_its_faults_cause_no_election() -> Result<(), Fa
         for fault in [TcpFault::Stall, TcpFault::Reset, TcpFault::Corrupt] {
             stage.notes().is_busy = true;
             stage.within(1_000, |stage| stage.world().tcp_sockets() == 4)?;
-            stage.wait(20)?;
-            assert!(stage.world().tcp_bytes() > 0);
+            let before = stage.world().tcp_bytes();
+            stage.wait(30)?;
+            assert!(stage.world().tcp_bytes() - before > 100_000);
             stage.world().inject_tcp(fault);
             stage.within(250, |stage| stage.world().tcp_sockets() == 0)?;
             stage.grows(100, |notes| notes.writes)?;
@@ -174,6 +175,23 @@ fn large_log_entries_use_tcp_and_its_faults_cause_no_election() -> Result<(), Fa
         assert_eq!(stage.notes().leader_changes, elections, "seed {seed}");
     }
     Ok(())
+}
+
+/// TCP-09: the members stream to each other, so the link carries a stream whichever of them leads.
+#[test]
+fn log_entries_do_not_wait_behind_the_records_of_a_stream() -> Result<(), Failure> {
+    let mut stage = Stage::new(3, LAN_US);
+    for _ in 0..2 {
+        stage.add(node(&[Replicates, Floods]));
+    }
+    limit_links(&mut stage);
+    stage.grows(10_000, |notes| notes.writes)?;
+    stage.wait(3_000)?;
+    stage.notes().is_busy = true;
+    stage.within(1_000, |stage| stage.world().tcp_sockets() == 4)?;
+    stage.wait(50)?;
+    stage.world().inject_tcp(TcpFault::Stall);
+    stage.grows(100, |notes| notes.writes)
 }
 
 #[test]

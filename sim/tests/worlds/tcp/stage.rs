@@ -25,6 +25,8 @@ use mosaik_sim::{
 pub(super) enum Role {
     Produces,
     Consumes,
+    /// Produces and consumes a stream whose items are not checked.
+    Floods,
     Serves,
     Calls,
     /// Is a voter of a map, and writes to it.
@@ -280,11 +282,23 @@ async fn play(host: Host, network: Network, role: Role, board: Board) {
             }
         }
         Role::Votes => vote(host, network, board).await,
+        Role::Floods => flood(host, network, board).await,
         Role::Replicates => replicate(host, network, board).await,
         Role::Idles => idle(host, network, board).await,
         Role::CallsSlowly => call_slowly(host, network, board).await,
         Role::SendsJobs => send_jobs(host, network).await,
         Role::Works => work(host, network, board).await,
+    }
+}
+
+async fn flood(host: Host, network: Network, board: Board) {
+    let mut consumer = network.streams().consume::<Bytes>();
+    host.spawn(async move { while consumer.recv().await.is_some() {} });
+    let producer = network.streams().produce::<Bytes>();
+    for number in 0.. {
+        if producer.send(board.next(&host, number).await).await.is_err() {
+            return;
+        }
     }
 }
 

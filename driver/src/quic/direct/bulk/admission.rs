@@ -88,6 +88,7 @@ impl PolledDriver {
             outgoing: None,
             incoming: None,
             queue: VecDeque::new(),
+            shared_until: self.now,
             is_active: false,
         }));
     }

@@ -1,6 +1,6 @@
 //! Cuts the bytes of channels into records, and merges received records back into them (TCP-10).
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -18,6 +18,8 @@ use crate::quic::direct::{PolledDriver, engine::stream_io, scheduler::QUANTUM};
 
 /// The size from which a record ends with its current frame.
 const RECORD_BYTES: usize = 40 * 1024;
+/// How long after another channel's record bonds keep off TCP. It outlasts the detection of a stall.
+const SHARED_TIME: Duration = Duration::from_millis(250);
 
 /// What a channel has sent and received on its QUIC stream, and as records.
 #[derive(Debug, Default)]
@@ -28,10 +30,20 @@ pub(in crate::quic::direct) struct ChannelBulk {
     pub(in crate::quic::direct) read: u64,
     /// The number of records that the peer has not acknowledged.
     unacked: u32,
+    /// The number of small records that were sent after the last large one.
+    small_run: u32,
     /// True while the channel is in the link's queue for TCP.
     is_queued: bool,
     /// True once a record was sent or received. Small writes are then mostly flow control.
     has_records: bool,
+}
+
+impl ChannelBulk {
+    const fn on_record_sent(&mut self, bytes: usize) {
+        self.unacked += 1;
+        self.small_run = if bytes > QUANTUM { 0 } else { self.small_run.saturating_add(1) };
+        self.has_records = true;
+    }
 }
 
 impl Bulk {
@@ -44,12 +56,19 @@ impl Bulk {
         id: ChannelId,
         channel: &mut ChannelBulk,
         writes: &VecDeque<Bytes>,
+        now: Instant,
     ) -> bool {
+        // TCP-09: on UDP, a bond has priority over streams. Its small messages follow only large
+        // records, or one of those would keep a steadily written group on TCP.
+        let (is_allowed, follows_record) = match channel.kind {
+            ChannelKind::Raft => (bulk.shared_until <= now, channel.unacked > channel.small_run),
+            kind => (kind.may_use_tcp(), channel.unacked > 0),
+        };
         // The peer learns of a channel from its QUIC stream, so that has the first bytes.
         let is_wanted = bulk.core.is_sending()
-            && channel.kind.may_use_tcp()
+            && is_allowed
             && channel.written > 0
-            && (channel.unacked > 0 && !writes.is_empty() || !stream_io::fits(writes, QUANTUM));
+            && (follows_record && !writes.is_empty() || !stream_io::fits(writes, QUANTUM));
         if is_wanted && !std::mem::replace(&mut channel.is_queued, true) {
             bulk.queue.push_back(id);
             self.writable.insert(link);
@@ -59,7 +78,7 @@ impl Bulk {
 
     /// Records that a channel has written to its QUIC stream.
     pub(in crate::quic::direct) fn on_written(&mut self, channel: &ChannelBulk, now: Instant) {
-        if !channel.has_records {
+        if !channel.has_records || channel.kind == ChannelKind::Raft {
             self.turns.on_message(channel.kind, now);
         }
     }
@@ -86,14 +105,18 @@ impl PolledDriver {
             let (chunks, bytes) = take_record(&mut channel.writes);
             if let Some(stream) = channel.stream.filter(|_| bytes > 0) {
                 let position = Position::new(stream.into(), channel.bulk.written);
-                channel.bulk.unacked += 1;
-                channel.bulk.has_records = true;
+                channel.bulk.on_record_sent(bytes);
+                let is_bond = channel.bulk.kind == ChannelKind::Raft;
                 self.bulk.turns.on_sent(self.now);
                 total += bytes;
                 let drained = channel.drain(bytes);
                 self.events.extend(drained.map(|bytes| NodeEvent::Drained { channel: id, bytes }));
                 self.shared.metrics.links.egress.increment(bytes as u64);
                 self.shared.metrics.links.bulk_bytes.increment(bytes as u64);
+                let now = self.now;
+                if let Some(bulk) = self.bulk_of(link).filter(|_| !is_bond) {
+                    bulk.shared_until = now + SHARED_TIME;
+                }
                 self.step_bulk(link, Event::Send(position, chunks));
             }
             self.send(id);
@@ -143,7 +166,10 @@ impl PolledDriver {
                 self.shared.metrics.links.ingress.increment(data.len() as u64);
                 state.bulk.has_records = true;
                 self.bulk.turns.on_received(self.now);
-                self.channels.chunks.push(data.clone());
+                // A log keeps its entries, and each would keep a whole receive buffer alive.
+                let is_kept = state.bulk.kind == ChannelKind::Raft;
+                let data = if is_kept { Bytes::copy_from_slice(data) } else { data.clone() };
+                self.channels.chunks.push(data);
                 let chunks = state.arrived(&mut self.channels.chunks, false);
                 self.events.extend(chunks.map(|chunk| NodeEvent::Data { channel, chunk }));
             }
