@@ -2,11 +2,15 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::Mutex,
     time::Duration,
 };
 
-use futures_util::{TryStreamExt, future::join};
+use futures_util::{
+    TryStreamExt,
+    future::{Either, join, select},
+};
 use mosaik_collections::Store;
 use mosaik_json::{Api, Audience, Client, Error, ErrorKind, Kind};
 use mosaik_proto::rng::Rng;
@@ -88,7 +92,13 @@ impl Workload for NameUsers {
 }
 
 impl NameUsers {
+    /// Serves the store until the node has stopped, and an empty one after each deletion.
     async fn serve(&self, node: &Node) {
+        while self.serve_until_deleted(node).await {}
+    }
+
+    /// Returns false if the `Api` has ended for another reason.
+    async fn serve_until_deleted(&self, node: &Node) -> bool {
         let store = <Store>::writer_with_config(node.network(), self.store.as_str(), node.config());
         let api = Api::new(node.network())
             .readers(Audience::anybody())
@@ -98,8 +108,16 @@ impl NameUsers {
         // A run that was closed at this instant has yet to drop its `Api`, which has the names.
         node.host().sleep(Duration::from_millis(1)).await;
         match api.serve() {
-            Ok(serving) => serving.await,
-            Err(error) => node.fail(Rule::Progress, format_args!("cannot serve a store: {error}")),
+            Ok(serving) => {
+                matches!(
+                    select(pin!(serving), pin!(store.when().deleted())).await,
+                    Either::Right(_)
+                )
+            }
+            Err(error) => {
+                node.fail(Rule::Progress, format_args!("cannot serve a store: {error}"));
+                false
+            }
         }
     }
 
