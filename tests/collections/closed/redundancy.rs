@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mosaik::proto::raft::Role;
 use mosaik_sim::{DiskFault, Fault, HostId, disk::Habits};
 
 use super::hosts::{Command, Numbers, SETTLE, Site};
@@ -56,8 +57,9 @@ fn grp_120_a_map_that_is_closed_while_a_voter_is_added_is_not_redundant() {
     }
     november.extend(site.open("november", &[2]));
     let lists_all = |map: &Numbers| map.admin().status().voters.len() == 3;
-    site.cluster.wait_until(|| november.iter().any(lists_all));
-    let leader = november.iter().position(lists_all).expect("the leader appends first");
+    site.cluster.wait_until(|| november.iter().all(lists_all));
+    let leads = |map: &Numbers| map.admin().status().role == Role::Leader;
+    let leader = november.iter().position(leads).expect("a leader");
     site.close(november);
     for host in [HostId(0), HostId(1)] {
         site.cluster.world().inject(Fault::Disk(host, DiskFault::Habits(Habits::default())));
