@@ -282,7 +282,7 @@ fn three(nodes: &mut Cluster) -> [(Map<u32, Bytes>, Network, Volume); 3] {
     members
 }
 
-/// Overwrites 1 MB a hundred times without a pause. Returns the number of snapshots, and the peak use
+/// Overwrites 1 MB a hundred times, at nearly 100 MB/s. Returns the number of snapshots, and the peak use
 /// of the volume.
 fn overwrite_quickly(size: usize) -> (u64, usize) {
     let mut nodes = modelled(6);
@@ -293,6 +293,7 @@ fn overwrite_quickly(size: usize) -> (u64, usize) {
     for _ in 0..100 {
         nodes.wait(map.extend((0..10).map(|key| (key, value(100 * KB))))).expect("there is room");
         peak = peak.max(volume.used());
+        nodes.pass(Duration::from_millis(10));
     }
     pass(&mut nodes, 1);
     assert!(volume.used() < 10 * MB, "{} bytes at rest", volume.used());
