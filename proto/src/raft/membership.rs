@@ -64,12 +64,14 @@ impl RaftCore {
                 && !other(seat).is_some_and(|member| member.evicted)
         };
         let mut wanted: alloc::vec::Vec<Seat> = current.iter().filter(stays).copied().collect();
+        // RAFT-14: a sole voter promotes every learner that it has counted for the first command, even
+        // one that has been silent for too long by now. It would otherwise commit that command alone.
+        let is_alone = current.len() == 1;
         let mut ready: alloc::vec::Vec<Seat> = leader
             .members
             .iter()
-            .filter(|member| {
-                !member.voter && member.can_vote && !member.is_unreachable(timeout, now)
-            })
+            .filter(|member| !member.voter && member.can_vote && member.linked)
+            .filter(|member| is_alone || !member.is_unreachable(timeout, now))
             .filter(|member| member.caught_up)
             .map(|member| member.seat)
             .collect();
@@ -106,7 +108,9 @@ impl RaftCore {
         {
             wanted.push(new);
         }
-        self.drop_silent(&mut wanted, leader, now);
+        if !is_alone {
+            self.drop_silent(&mut wanted, leader, now);
+        }
         let wanted = Voters::new(wanted);
         (!wanted.is_empty() && wanted != *current).then_some(wanted)
     }

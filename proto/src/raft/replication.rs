@@ -492,6 +492,9 @@ impl RaftCore {
             return self.step_down(ack.term, now);
         }
         let last = self.log.last().index;
+        // RAFT-12: no learner can be promoted before an entry of this term is committed, so none may
+        // count for the first command either.
+        let has_committed = self.log.term_at(self.commit) == Some(self.hard.term);
         let State::Leader(leader) = &mut self.state else { return };
         if ack.term < self.hard.term {
             return;
@@ -515,6 +518,7 @@ impl RaftCore {
                 member.matched(received, durable);
                 let caught_up = member.caught_up;
                 if !member.voter
+                    && has_committed
                     && member.update_caught_up(self.commit, self.config.election_timeout, now)
                         != caught_up
                 {

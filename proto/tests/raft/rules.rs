@@ -199,12 +199,18 @@ fn raft_12_a_learner_that_is_silent_gets_no_seat() {
     assert_eq!(lists(&cluster, learner), (true, 5));
 }
 
-/// Checks that the first command waits until all initial members can be made voters.
-fn first_command_waits_for_the_third(founders: Founders) {
-    let mut cluster = Cluster::new(1, 3, |_| true);
+/// Returns durable hosts, the first of which has just bootstrapped with these initial members.
+fn with_founders(hosts: usize, founders: Founders) -> Cluster {
+    let mut cluster = Cluster::new(1, hosts, |_| true);
     cluster.hosts[0].config.founders = founders;
     let config = cluster.hosts[0].config.clone();
     cluster.hosts[0].raft = Some(RaftCore::found(config, Rng::new([9; 32]), cluster.now));
+    cluster
+}
+
+/// Checks that the first command waits until all initial members can be made voters.
+fn first_command_waits_for_the_third(founders: Founders) {
+    let mut cluster = with_founders(3, founders);
     cluster.island(&[0, 1]);
     cluster.run(5 * SECOND);
     assert!(!cluster.propose(0), "one is missing");
@@ -220,6 +226,55 @@ fn raft_14_founders_come_first() {
     first_command_waits_for_the_third(Founders::Count(3));
     let named = BTreeSet::from([seat(2, 0).peer]);
     first_command_waits_for_the_third(Founders::Named(named));
+}
+
+/// The founders stay connected. A learner's silence is noticed only at the next heartbeat.
+#[test]
+fn raft_14_a_leader_whose_founders_fall_silent_never_commits_without_them() {
+    for hosts in [3, 4] {
+        let mut accepted = 0;
+        for tenths in 0..40 {
+            let mut cluster = with_founders(hosts, Founders::Count(hosts));
+            cluster.island(&Vec::from_iter(0..hosts));
+            cluster.run(5 * SECOND);
+            cluster.deaf.extend(1..hosts);
+            cluster.run(SECOND * tenths / 10);
+            if cluster.propose(0) {
+                accepted += 1;
+                let voters = cluster.hosts[0].raft().membership().voters.len();
+                assert_eq!(voters, hosts, "after {tenths} tenths of a second");
+            }
+            cluster.run(SECOND);
+            assert!(cluster.hosts[0].commands().is_empty());
+        }
+        assert!((1..40).contains(&accepted), "{accepted}");
+    }
+}
+
+#[test]
+fn raft_14_founders_count_only_once_the_leader_can_promote_them() {
+    let mut cluster = with_founders(3, Founders::Count(3));
+    cluster.island(&[0, 1, 2]);
+    cluster.run(5 * SECOND);
+    cluster.reboot(0);
+    cluster.heal();
+    cluster.campaign(0);
+    // The vote becomes durable, but the first entry of the term does not.
+    for _ in 0..10 {
+        if cluster.leader().is_none() {
+            cluster.write_one(0);
+        }
+        for learner in [1, 2] {
+            cluster.deliver_one(0, learner);
+            cluster.write_of(learner);
+            cluster.deliver_one(learner, 0);
+        }
+    }
+    assert_eq!(cluster.leader(), Some(0));
+    assert!(!cluster.propose(0));
+    cluster.run(SECOND);
+    assert!(cluster.propose(0));
+    assert_eq!(cluster.hosts[0].raft().membership().voters.len(), 3);
 }
 
 /// A long conflicting log suffix is replaced in a few round trips, by skipping whole terms.
