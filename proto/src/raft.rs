@@ -71,6 +71,7 @@ mod read_index;
 mod replication;
 mod store;
 mod stored;
+mod throttle;
 mod voters;
 
 use alloc::{
@@ -391,6 +392,9 @@ impl RaftCore {
         self.leader = None;
         self.heard = None;
         self.verified = self.commit;
+        if let Some(throttle) = &mut self.store.throttle {
+            throttle.discarded = None;
+        }
         self.reads.requeue();
     }
 
@@ -542,10 +546,7 @@ impl Core for RaftCore {
             Input::RewriteState => self.set_hard(self.hard),
             Input::VoteFloor(floor) => self.vote_floor = floor,
             Input::Channel { peer, room, rtt } => self.on_channel(peer, room, rtt),
-            Input::Throttle(throttle) => {
-                self.store.ack_limit = throttle.then_some(self.verified);
-                self.schedule_ack();
-            }
+            Input::Throttle(throttle) => self.on_throttle(throttle, out),
             Input::Page(runs) => self.log.add_page(runs),
             // These make nothing ready to send or store, so the step needs no `settle`.
             Input::Heartbeat(seat, interval) => return self.on_heartbeat(&seat, interval),

@@ -259,14 +259,13 @@ impl Snapshots {
         if self.local.on_frozen(snapshot, bytes, digest, log, &mut self.effects).is_none() {
             return;
         }
-        let others = || raft.lags().filter(|lag| lag.seat != raft.seat());
-        // GRP-111: an absent member's volume is probably as small. On its return, it would have to
-        // store the tails of all its groups at once, which no other member has on its disk.
+        // GRP-111: the volume of a member that lags is probably as small. It would have to store the
+        // tails of all its groups at once, which no other member has on its disk.
         if is_tight {
-            let stored = others().filter(|lag| lag.linked).map(|lag| lag.durable);
-            self.local.raise_floor(stored.fold(snapshot.last.index, LogIndex::min));
+            self.local.raise_floor(snapshot.last.index);
         }
-        self.retention.on_snapshot(self.local.floor(), self.local.bounds(), log, others(), now);
+        let others = raft.lags().filter(|lag| lag.seat != raft.seat());
+        self.retention.on_snapshot(self.local.floor(), self.local.bounds(), log, others, now);
     }
 
     /// Records that the host failed to take a snapshot.

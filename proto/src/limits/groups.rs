@@ -22,6 +22,9 @@ pub const APPEND_WINDOW: usize = 4 * 1024 * 1024;
 /// The default append messages in flight to one follower. Later entries are batched into the next
 /// one.
 pub const APPENDS_IN_FLIGHT: usize = 64;
+/// The bytes of entries that a follower still stores once it is throttled for lack of room. Small
+/// writes are thus applied without delay, and not sent twice.
+pub(crate) const THROTTLED_BYTES: usize = 64 * 1024;
 /// How long a leader waits to piggyback the commit index on an append before it sends it
 /// separately.
 pub const COMMIT_WORD: Duration = Duration::from_millis(1);

@@ -378,6 +378,7 @@ pub enum Input {
     /// a high-latency path.
     Channel { peer: PeerId, room: usize, rtt: Option<Duration> },
     /// Whether to keep the leader's window closed, because the disk has no room for entries (GRP-111).
+    /// Entries beyond 64 KiB are then discarded, and requested again afterwards (RAFT-20).
     Throttle(bool),
     /// Drop the payloads of old, durable commands from memory (RAFT-32).
     Unload { tail: u64, applied: LogIndex },

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::{
     Ack, Action, Append, Fault, Log, LogIndex, MembershipLog, Message, Outcome, Position, RaftCore,
-    Run, Seat, Snapshot, State, Term, min_leader_timeout,
+    Run, Seat, Snapshot, State, Term, min_leader_timeout, throttle::Throttle,
 };
 use crate::{core::Outbox, time::Instant};
 
@@ -83,26 +83,51 @@ impl RaftCore {
         if !self.follow(from, append.term, append.round, now, out) {
             return;
         }
-        let Append { prev, runs, commit, round, .. } = append;
-        let last = runs.last().map_or(prev.index, |run| run.end().index);
+        let Append { prev, mut runs, commit, round, .. } = append;
         self.pending_ack.round = round;
-        match self.matching(prev, &runs) {
-            Match::Missing => {
-                let hint = self.log.last_within(prev.index, prev.term);
-                let outcome = Outcome::Conflict { at: prev.index, hint };
-                let ack = Ack { term: self.hard.term, round, outcome };
-                return self.send(from, Message::Ack(ack), out);
+        let known = match self.matching(prev, &runs) {
+            // RAFT-20: a conflict would make the leader send the discarded entries again at once.
+            Match::Missing if self.store.throttle.is_some_and(|it| it.discarded.is_some()) => {
+                self.commit_to(commit.min(self.verified), out);
+                return self.schedule_ack();
             }
+            Match::Missing => return self.report_missing(from, prev, out),
             Match::Contradiction => {
                 let fault = Fault::ContradictsCommit;
                 return out.push(Action::Faulty { seat: from, fault });
             }
-            Match::UpTo(known) => self.take(known, runs, out),
+            Match::UpTo(known) => known,
+        };
+        if let Some(throttle) = &mut self.store.throttle {
+            throttle.admit(known, &mut runs);
         }
+        let last = runs.last().map_or(prev.index, |run| run.end().index);
+        self.take(known, runs, out);
         self.verified = self.verified.max(last);
         self.commit_to(commit.min(self.verified), out);
         // The acknowledgement of entries waits for their write; that of a heartbeat does not.
         self.pending_ack.now = last == prev.index || self.durable() >= last;
+    }
+
+    /// Tells the leader that the log lacks `entry`, so that it goes back.
+    fn report_missing(&mut self, leader: Seat, entry: Position, out: &mut Outbox<Action>) {
+        let hint = self.log.last_within(entry.index, entry.term);
+        let outcome = Outcome::Conflict { at: entry.index, hint };
+        let ack = Ack { term: self.hard.term, round: self.pending_ack.round, outcome };
+        self.send(leader, Message::Ack(ack), out);
+    }
+
+    /// RAFT-20: begins or ends a throttle. What it has discarded is requested without waiting for a
+    /// heartbeat.
+    pub(super) fn on_throttle(&mut self, throttle: bool, out: &mut Outbox<Action>) {
+        let discarded = self.store.throttle.and_then(|ended| ended.discarded);
+        self.store.throttle = throttle.then(|| Throttle::new(self.verified));
+        if let Some((leader, entry)) = self.leader.zip(discarded)
+            && matches!(self.matching(entry, &[]), Match::Missing)
+        {
+            self.report_missing(leader, entry, out);
+        }
+        self.schedule_ack();
     }
 
     /// §5.3: finds how far the leader's entries match the log. Entries with the same index and term
@@ -206,9 +231,7 @@ impl RaftCore {
         self.pending_ack.round = round;
         if base.index <= self.commit || self.log.term_at(base.index) == Some(base.term) {
             // The entry is here already, or a snapshot with it was installed meanwhile.
-            self.verified = self.verified.max(base.index);
-            self.pending_ack.now = true;
-            return;
+            return self.acknowledge_base(base.index);
         }
         let outcome = Outcome::Conflict { at: base.index, hint: self.log.last() };
         let ack = Ack { term: self.hard.term, round, outcome };
@@ -239,7 +262,16 @@ impl RaftCore {
             self.commit = last.index;
             self.reset_store(snapshot);
         }
-        self.verified = self.verified.max(last.index);
+        self.acknowledge_base(last.index);
+    }
+
+    /// Acknowledges the last entry of a snapshot, even when throttled. A leader that is told less would
+    /// point to the snapshot again at once.
+    fn acknowledge_base(&mut self, index: LogIndex) {
+        self.verified = self.verified.max(index);
+        if let Some(throttle) = &mut self.store.throttle {
+            throttle.ack_limit = throttle.ack_limit.max(index);
+        }
         self.schedule_ack();
     }
 
@@ -256,7 +288,7 @@ impl RaftCore {
         // RAFT-20: the leader's window stays closed until the store has caught up.
         let (verified, durable) = (self.verified, self.durable());
         let received = if self.store.is_behind() { verified.min(durable) } else { verified };
-        let received = self.store.ack_limit.map_or(received, |limit| received.min(limit));
+        let received = self.store.throttle.map_or(received, |it| received.min(it.ack_limit));
         let outcome = Outcome::Matched { received, durable: durable.min(received) };
         let ack = Ack { term: self.hard.term, round: self.pending_ack.round, outcome };
         self.send(leader, Message::Ack(ack), out);
@@ -370,6 +402,65 @@ mod tests {
         });
         let all = Outcome::Matched { received: LogIndex(6), durable: LogIndex(6) };
         assert_eq!(last.last(), Some(all));
+    }
+
+    /// Returns a durable follower of term 1 that is throttled before its first entry.
+    fn throttled_follower() -> RaftCore {
+        let mut raft = follower_with(true);
+        outcomes(&mut raft, Input::Throttle(true));
+        raft
+    }
+
+    fn position(index: u64) -> Position {
+        Position { term: Term(index.min(1)), index: LogIndex(index) }
+    }
+
+    /// Returns an append of one entry. The commit index is two entries behind it.
+    fn entry(index: u64, bytes: usize) -> Input {
+        let (term, prev) = (Term(1), position(index - 1));
+        let run = Run::empty(term, LogIndex(index), crate::raft::Kind::Control);
+        let runs = alloc::vec![Run { data: alloc::vec![0; bytes].into(), ..run }];
+        let commit = LogIndex(index.saturating_sub(2));
+        let message = Message::Append(Append { term, prev, runs, commit, round: 1 });
+        Input::Message { from: seat(2), message }
+    }
+
+    fn outcomes(raft: &mut RaftCore, input: Input) -> Vec<Outcome> {
+        let mut out = Outbox::new();
+        raft.handle(Instant::ZERO, input, &mut out);
+        let outcome = |action| match action {
+            Action::Send { message: Message::Ack(ack), .. } => Some(ack.outcome),
+            _ => None,
+        };
+        out.drain().filter_map(outcome).collect()
+    }
+
+    const fn received(index: u64) -> Outcome {
+        Outcome::Matched { received: LogIndex(index), durable: LogIndex(0) }
+    }
+
+    #[test]
+    fn raft_20_a_throttled_follower_discards_entries_and_asks_for_them_afterwards() {
+        let mut raft = throttled_follower();
+        let half = crate::limits::THROTTLED_BYTES / 2;
+        outcomes(&mut raft, entry(1, half + 1));
+        assert_eq!(outcomes(&mut raft, entry(2, half)), [received(0)]);
+        assert_eq!(outcomes(&mut raft, entry(3, 1)), [received(0)]);
+        assert_eq!((raft.log().last(), raft.commit), (position(1), LogIndex(1)));
+
+        let conflict = Outcome::Conflict { at: LogIndex(2), hint: position(1) };
+        assert_eq!(outcomes(&mut raft, Input::Throttle(false)), [conflict, received(1)]);
+        outcomes(&mut raft, entry(2, 4 * half));
+        assert_eq!(raft.log().last(), position(2));
+    }
+
+    #[test]
+    fn raft_20_a_throttled_follower_acknowledges_the_base_of_its_leader() {
+        let mut raft = throttled_follower();
+        outcomes(&mut raft, entry(1, 1));
+        outcomes(&mut raft, entry(2, 1));
+        let message = Message::Behind { term: Term(1), round: 1, base: position(1) };
+        assert_eq!(outcomes(&mut raft, Input::Message { from: seat(2), message }), [received(1)]);
     }
 
     /// RAFT-04: a large message on a slow path does not trigger an election, however long it takes.

@@ -3,7 +3,10 @@
 use alloc::{boxed::Box, collections::VecDeque};
 use core::mem::take;
 
-use super::{Action, HardState, LogIndex, Message, RaftCore, Seat, State, Term, Ticket, Write};
+use super::{
+    Action, HardState, LogIndex, Message, RaftCore, Seat, State, Term, Ticket, Write,
+    throttle::Throttle,
+};
 use crate::{
     core::Outbox,
     limits,
@@ -45,8 +48,7 @@ pub(super) struct Store {
     durable: LogIndex,
     /// The bytes of entries in pending writes.
     unwritten: usize,
-    /// RAFT-20: the index beyond which a follower acknowledges nothing for now.
-    pub(super) ack_limit: Option<LogIndex>,
+    pub(super) throttle: Option<Throttle>,
 }
 
 impl Store {
@@ -59,7 +61,7 @@ impl Store {
             last_ticket: Ticket(0),
             durable,
             unwritten: 0,
-            ack_limit: None,
+            throttle: None,
         }
     }
 
@@ -107,7 +109,7 @@ impl RaftCore {
 
     /// Returns `true` while this member holds back new entries (RAFT-20).
     pub(crate) const fn is_throttled(&self) -> bool {
-        self.store.ack_limit.is_some()
+        self.store.throttle.is_some()
     }
 
     /// Returns the id of the last write that was issued.

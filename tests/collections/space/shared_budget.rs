@@ -8,9 +8,12 @@ use mosaik::{
     collections::{CollectionConfig, Map, eventual},
     driver::Network,
 };
-use mosaik_sim::{DiskFault, Fault, HostId, disk::Habits};
+use mosaik_sim::{
+    Cluster, DiskFault, Fault, HostId,
+    disk::{DiskError, Habits},
+};
 
-use super::{KB, MB, fill, is_disk_full, pass, start, value};
+use super::{KB, MB, Volume, fill, is_disk_full, pass, start, value};
 use crate::common::simulated_nodes::{Nodes, modelled};
 
 #[test]
@@ -68,42 +71,83 @@ fn snapshots_take_turns() {
     assert_eq!(snapshots.count(), maps.len());
 }
 
-/// GRP-111: the others have compacted again and again, so the history of all maps together is larger
-/// than a volume.
-#[test]
-fn a_member_that_returns_does_not_store_the_history_of_every_collection() {
-    let mut nodes = modelled(4);
-    let servers = [(); 3].map(|()| start(&mut nodes, 3 * MB));
-    let open_all = |node: &Network| {
-        let config = || CollectionConfig::default().with_founders(3);
-        ["a", "b", "c", "d"].map(|name| Map::<u32, Bytes>::new_with_config(node, name, config()))
-    };
-    let [maps, _second, absent] = servers.each_ref().map(|(node, _)| open_all(node));
-    for map in &maps {
+/// The four maps of one member.
+type Maps = [Map<u32, Bytes>; 4];
+
+fn open_all(node: &Network) -> Maps {
+    let config = || CollectionConfig::default().with_founders(3);
+    ["a", "b", "c", "d"].map(|name| Map::new_with_config(node, name, config()))
+}
+
+fn make_redundant(nodes: &mut Cluster, maps: &Maps) {
+    for map in maps {
         nodes.wait(map.when().online());
         nodes.wait(map.insert(0, value(1))).expect("committed");
         nodes.wait(map.admin().redundant());
     }
-    drop(absent);
-    pass(&mut nodes, 3);
-    for map in &maps {
+}
+
+/// Overwrites the maps until their history together is larger than a volume.
+fn write_history(nodes: &mut Cluster, maps: &Maps) {
+    for map in maps {
         for _ in 0..60 {
             nodes.wait(map.insert(0, value(50 * KB))).expect("the others have room");
         }
         nodes.wait(map.compact()).expect("compacted");
     }
+}
 
-    let (node, volume) = &servers[2];
-    let returned = open_all(node);
+fn assert_catches_up_within_its_volume(
+    nodes: &mut Cluster,
+    late: &Maps,
+    volume: &Volume,
+    maps: &Maps,
+) {
     let mut peak = 0;
     nodes.wait_until(|| {
         peak = peak.max(volume.used());
-        returned.iter().zip(&maps).all(|(late, map)| late.version() == map.version())
+        assert!(peak < 1_500 * KB, "{peak} bytes for 200 kB of content");
+        let is_current = |(late, map): (&Map<_, _>, &Map<_, _>)| {
+            late.is_online() && late.version() == map.version()
+        };
+        late.iter().zip(maps).all(is_current)
     });
-    for map in &maps {
+    for map in maps {
         nodes.wait(map.admin().redundant());
     }
-    assert!(peak < 1_500 * KB, "{peak} bytes for 200 kB of content");
+}
+
+/// GRP-111
+#[test]
+fn a_member_that_returns_does_not_store_the_history_of_every_collection() {
+    let mut nodes = modelled(4);
+    let servers = [(); 3].map(|()| start(&mut nodes, 3 * MB));
+    let [maps, _second, absent] = servers.each_ref().map(|(node, _)| open_all(node));
+    make_redundant(&mut nodes, &maps);
+    drop(absent);
+    pass(&mut nodes, 3);
+    write_history(&mut nodes, &maps);
+
+    let (node, volume) = &servers[2];
+    assert_catches_up_within_its_volume(&mut nodes, &open_all(node), volume, &maps);
+}
+
+/// GRP-111, RAFT-20: the member stays connected, so its leaders go on sending entries.
+#[test]
+fn a_member_whose_disk_failed_does_not_store_the_history_of_every_collection() {
+    let mut nodes = modelled(4);
+    let servers = [(); 3].map(|()| start(&mut nodes, 3 * MB));
+    let [maps, _second, late] = servers.each_ref().map(|(node, _)| open_all(node));
+    make_redundant(&mut nodes, &maps);
+    nodes.world().inject(Fault::Disk(HostId(2), DiskFault::Fail(DiskError::Io)));
+    for map in &maps {
+        nodes.wait(map.insert(0, value(2))).expect("the others have a quorum");
+    }
+    pass(&mut nodes, 3);
+    write_history(&mut nodes, &maps);
+
+    nodes.world().inject(Fault::Disk(HostId(2), DiskFault::Mend));
+    assert_catches_up_within_its_volume(&mut nodes, &late, &servers[2].1, &maps);
 }
 
 /// The client has no disk, and the servers have not written to its collection for a while.

@@ -148,13 +148,14 @@ impl Reclaim {
     }
 
     /// GRP-111: keeps a follower's log from taking the room of its snapshot. Entries that pile up behind
-    /// a failed write would do so as soon as space is freed.
+    /// a failed or stalled write would do so as soon as the disk works again.
     pub(super) fn throttle_entries(&self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         let Some(raft) = member.cluster.raft() else { return };
         let unwritten = raft.unwritten_bytes();
         let throttle = self.garbage.is_contended(unwritten)
             && (member.snapshots.is_under_way()
                 || member.faults.store().is_some()
+                || member.faults.is_store_stalled()
                 || unwritten > limits::COMMANDS_BYTES);
         if raft.is_throttled() != throttle {
             member.raft(raft::Input::Throttle(throttle), cx);
