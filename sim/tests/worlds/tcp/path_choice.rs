@@ -1,6 +1,8 @@
 //! Links choose between UDP, TCP and relays by how those work, and change between them without
 //! harm. The programs check that no item is lost and that no call fails or repeats.
 
+use std::time::Duration;
+
 use mosaik_proto::reach::Way;
 use mosaik_sim::{
     Failure, Fault, HostId,
@@ -155,6 +157,21 @@ fn connections_that_go_silent_or_are_reset_cause_no_election() -> Result<(), Fai
                 assert_eq!(stage.notes().leader_changes, changes, "{fault:?} at {rtt_us} µs");
             }
         }
+    }
+    Ok(())
+}
+
+/// The listener resumes at various times around the timeout, when both connections are still open.
+#[test]
+fn tcp_22_a_new_link_does_not_keep_the_spare_of_one_that_timed_out() -> Result<(), Failure> {
+    for stall_ms in (4_500..7_000).step_by(100) {
+        let mut stage = Stage::new(stall_ms, RTT_US);
+        let seed = stage.add_blocked(listening(&[]));
+        stage.add_blocked(dialling(&[]));
+        stage.wait(5_000)?;
+        stage.world().stall_node(seed, Duration::from_millis(stall_ms));
+        stage.wait(stall_ms + 20_000)?;
+        assert_eq!(stage.world().tcp_sockets(), 3, "after a stall of {stall_ms} ms");
     }
     Ok(())
 }

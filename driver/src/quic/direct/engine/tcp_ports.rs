@@ -87,6 +87,8 @@ impl Engine {
             && self.tcp.is_outgoing(conn.port)
         {
             conn.watchdog = Some(Watchdog::new(id));
+            // TCP-22: an earlier link to this address may have timed out while it had a spare.
+            self.tcp.actions.push_back((id, WatchdogAction::Settle));
         }
     }
 
