@@ -1,5 +1,7 @@
 //! Members as `mosaik serve` runs them, and clients that create, fill and drop names.
 
+mod members;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
@@ -17,8 +19,10 @@ use mosaik_proto::rng::Rng;
 use serde::Deserialize;
 use serde_json::json;
 
+use self::members::Membership;
 use super::{
     Draw,
+    home::watch_outsider,
     json::{client, outcome},
     retry,
 };
@@ -26,11 +30,15 @@ use crate::{CheckError, Collection, Node, Outcome, Role, Rule, Workload, cluster
 
 /// The first three hold items.
 const KINDS: [Kind; 5] = [Kind::Map, Kind::Queue, Kind::Log, Kind::Lock, Kind::Stream];
+/// The longest time for which a client tries to become a member.
+const LONGEST_ATTEMPT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct NameUsers {
     store: String,
     pause: Duration,
+    /// True if only the servers may be members, as with `--members`.
+    limits_members: bool,
     /// The ids of all writes to each name, whatever kind it had. A restore can bring any of them back.
     items: Mutex<BTreeMap<String, Vec<u64>>>,
 }
@@ -47,8 +55,8 @@ impl Draw for NameUsers {
     const KIND: &str = "names";
     const IS_SINGLE: bool = true;
 
-    fn draw(name: String, pause: Duration, _: &mut Rng) -> Self {
-        Self { store: name, pause, items: Mutex::default() }
+    fn draw(name: String, pause: Duration, rng: &mut Rng) -> Self {
+        Self { store: name, pause, limits_members: rng.chance(500_000), items: Mutex::default() }
     }
 }
 
@@ -59,12 +67,13 @@ impl Workload for NameUsers {
         } else {
             node.expect_progress();
             // One name lives long, and the other briefly.
-            join(self.use_names(&node, 40), self.use_names(&node, 4)).await;
+            let names = join(self.use_names(&node, 40), self.use_names(&node, 4));
+            join(names, self.try_to_join(&node)).await;
         }
     }
 
     async fn check(&self, node: Node) -> Result<(), CheckError> {
-        let client = client(&node);
+        let client = self.client(&node);
         let names: Vec<_> = lock(&self.items).keys().cloned().collect();
         for name in names {
             retry(&node, || self.read(&node, &client, &name)).await;
@@ -94,12 +103,20 @@ impl Workload for NameUsers {
 impl NameUsers {
     /// Serves the store until the node has stopped, and an empty one after each deletion.
     async fn serve(&self, node: &Node) {
+        if self.limits_members {
+            // This fails only if the node has stopped.
+            let _ = node.network().discovery().replace_ticket(Membership::ticket());
+        }
         while self.serve_until_deleted(node).await {}
     }
 
     /// Returns false if the `Api` has ended for another reason.
     async fn serve_until_deleted(&self, node: &Node) -> bool {
-        let store = <Store>::writer_with_config(node.network(), self.store.as_str(), node.config());
+        let mut config = node.config();
+        if self.limits_members {
+            config = config.require_ticket(Membership);
+        }
+        let store = <Store>::writer_with_config(node.network(), self.store.as_str(), config);
         let api = Api::new(node.network())
             .readers(Audience::anybody())
             .writers(Audience::anybody())
@@ -121,9 +138,31 @@ impl NameUsers {
         }
     }
 
+    fn client(&self, node: &Node) -> Client {
+        if self.limits_members {
+            client(node).with_members(Audience::with_ticket(Membership))
+        } else {
+            client(node)
+        }
+    }
+
+    /// Opens the store again and again on a client, which the network admits. It must get no replica.
+    async fn try_to_join(&self, node: &Node) {
+        if !self.limits_members {
+            return;
+        }
+        loop {
+            node.next_operation(self.pause).await;
+            let name = self.store.as_str();
+            let store = <Store>::reader_with_config(node.network(), name, node.config());
+            let watch = watch_outsider(node, || store.is_online());
+            select(pin!(watch), pin!(node.sleep_up_to(LONGEST_ATTEMPT))).await;
+        }
+    }
+
     /// Creates a name, uses it for about `lifetime` operations, drops it, and starts over.
     async fn use_names(&self, node: &Node, lifetime: u64) {
-        let client = client(node);
+        let client = self.client(node);
         let mut rng = node.rng();
         let mut name = self.new_name();
         loop {
