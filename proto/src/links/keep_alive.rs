@@ -8,6 +8,9 @@ use crate::{limits, time::Instant};
 const STALL_THRESHOLD: Duration = Duration::from_millis(500);
 /// The round trips that every timeout lasts at least, which covers three QUIC probe timeouts.
 const ROUND_TRIPS: u32 = 6;
+/// The most that a round trip counts for. Acknowledgements that have waited for a suspended process
+/// inflate the estimate without bound, and a dead peer never corrects it.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(1_500);
 
 /// How closely a transport monitors a connection. Each end chooses for itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -140,7 +143,7 @@ impl KeepAliveTimer {
             let unanswered = self.written.map_or(idle, |at| at + limits::PING_INTERVAL);
             return (idle.min(unanswered), KeepAliveAction::Ping);
         };
-        let least = rtt * ROUND_TRIPS;
+        let least = rtt.min(ROUND_TRIP_MAX) * ROUND_TRIPS;
         if !self.silent && !matches!(mode, KeepAlive::Default | KeepAlive::Challenged) {
             return (pinged + limits::SILENT_AFTER.max(least), KeepAliveAction::Silent);
         }
@@ -191,6 +194,12 @@ mod tests {
         assert_eq!(of(KeepAlive::Quiet), [(20_000, Ping), (20_700, Silent), (23_500, TimedOut)]);
         let far = unanswered(timer(KeepAlive::Watched), 0, Duration::from_secs(1));
         assert_eq!(far, [(1_500, Ping), (7_500, Silent), (7_500, TimedOut)]);
+    }
+
+    #[test]
+    fn link_26_a_round_trip_time_from_a_suspension_does_not_keep_a_dead_link() {
+        let inflated = unanswered(timer(KeepAlive::Default), 0, Duration::from_secs(450));
+        assert_eq!(inflated, [(1_500, Ping), (10_500, TimedOut)]);
     }
 
     #[test]
