@@ -524,7 +524,7 @@ impl Core for RaftCore {
             Input::Receiving(from) => self.on_receiving(from, now),
             Input::Persisted(ticket) => self.on_persisted(ticket, now, out),
             Input::Propose { kind, count, origin, data, asker } => {
-                self.propose(kind, count, origin, data, out);
+                self.propose(kind, count, origin, data, now, out);
                 self.notify_on_commit(asker);
             }
             Input::Read { id } => self.on_read(id, out),

@@ -9,13 +9,21 @@ use crate::{core::Outbox, time::Instant};
 /// The voter count at or below which an unresponsive voter is only replaced, never just removed.
 const MIN_VOTERS_KEPT: usize = 3;
 
+/// The moment at which a leader considers a change of voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// The log has just got its first command.
+    FirstCommand,
+    EndOfStep,
+}
+
 impl RaftCore {
     /// Starts or completes a membership change if one is needed. Returns `true` if an entry was
     /// appended.
     ///
     /// RAFT-10: only one change runs at a time, and none before an entry of this term is committed.
     /// Otherwise two leaders could have disjoint quorums (dissertation §4.1).
-    pub(super) fn change_voters(&mut self, now: Instant) -> bool {
+    pub(super) fn change_voters(&mut self, occasion: Occasion, now: Instant) -> bool {
         let State::Leader(leader) = &mut self.state else { return false };
         // A successor must have the whole log, so the log does not grow now (RAFT-17).
         if !leader.membership_dirty || leader.transfer.is_some() {
@@ -34,7 +42,7 @@ impl RaftCore {
         }
         let membership = match self.memberships.latest().final_set() {
             Some(last) => last,
-            None => match self.next_voters(now) {
+            None => match self.next_voters(occasion, now) {
                 Some(voters) => Membership::change(&self.memberships.latest().voters, voters),
                 None => return false,
             },
@@ -47,7 +55,7 @@ impl RaftCore {
     }
 
     /// The voter set to change to, if it differs from the present one.
-    fn next_voters(&self, now: Instant) -> Option<Voters> {
+    fn next_voters(&self, occasion: Occasion, now: Instant) -> Option<Voters> {
         // The second voter is added with the first command. Until then the sole voter may abandon
         // the cluster on its own.
         if self.log.commands() == 0 {
@@ -64,14 +72,14 @@ impl RaftCore {
                 && !other(seat).is_some_and(|member| member.evicted)
         };
         let mut wanted: alloc::vec::Vec<Seat> = current.iter().filter(stays).copied().collect();
-        // RAFT-14: a sole voter promotes every learner that it has counted for the first command, even
-        // one that has been silent for too long by now. It would otherwise commit that command alone.
-        let is_alone = current.len() == 1;
+        // RAFT-14: every learner that has counted for the first command is promoted, even one that has
+        // been silent for too long by now. The leader would otherwise commit that command alone.
+        let is_first = occasion == Occasion::FirstCommand;
         let mut ready: alloc::vec::Vec<Seat> = leader
             .members
             .iter()
             .filter(|member| !member.voter && member.can_vote && member.linked)
-            .filter(|member| is_alone || !member.is_unreachable(timeout, now))
+            .filter(|member| is_first || !member.is_unreachable(timeout, now))
             .filter(|member| member.caught_up)
             .map(|member| member.seat)
             .collect();
@@ -108,7 +116,7 @@ impl RaftCore {
         {
             wanted.push(new);
         }
-        if !is_alone {
+        if !is_first {
             self.drop_silent(&mut wanted, leader, now);
         }
         let wanted = Voters::new(wanted);

@@ -10,6 +10,7 @@ use super::{
     RaftCore, Refused, Run, Seat, State, Voters,
     deferred_replication::Streak,
     events::encode,
+    membership::Occasion,
     progress::{Progress, ReplicationMode},
     voters::agreed,
 };
@@ -166,6 +167,7 @@ impl RaftCore {
         count: u32,
         origin: Origin,
         data: Bytes,
+        now: Instant,
         out: &mut Outbox<Action>,
     ) {
         if let Some(refused) = self.refusal(kind) {
@@ -176,13 +178,14 @@ impl RaftCore {
         if !matches!(kind, Kind::Commands | Kind::Control) || !run.is_valid() {
             return self.reject_malformed(&run, out);
         }
-        if self.log.commands() == 0
-            && let State::Leader(leader) = &mut self.state
-        {
-            leader.membership_dirty = true;
-        }
+        let is_first = self.log.commands() == 0;
         self.append(run);
         out.push(Action::Accepted { first: Position { term, index }, count });
+        if is_first && let State::Leader(leader) = &mut self.state {
+            leader.membership_dirty = true;
+            // RAFT-12: both entries are in one write, so that no crash keeps the command alone.
+            self.change_voters(Occasion::FirstCommand, now);
+        }
     }
 
     /// RAFT-36: reports the host's own mistake. [`Refused`] is exhaustive, and has no reason for it.
@@ -224,7 +227,7 @@ impl RaftCore {
     /// Runs the leader's work at the end of each step: membership changes, commits and replication.
     pub(super) fn lead(&mut self, now: Instant, out: &mut Outbox<Action>) {
         loop {
-            let changed = self.change_voters(now);
+            let changed = self.change_voters(Occasion::EndOfStep, now);
             let advanced = self.advance(now, out);
             if !changed && !advanced {
                 break;

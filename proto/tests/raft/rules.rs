@@ -252,6 +252,29 @@ fn raft_14_a_leader_whose_founders_fall_silent_never_commits_without_them() {
 }
 
 #[test]
+fn raft_12_a_crash_never_keeps_the_first_command_without_its_voters() {
+    let mut cluster = with_founders(3, Founders::Count(3));
+    cluster.island(&[0, 1, 2]);
+    cluster.run(5 * SECOND);
+    cluster.write_all();
+    assert!(cluster.propose(0));
+    cluster.crash_after(0, 1);
+    cluster.restart(0);
+    let raft = cluster.hosts[0].raft();
+    assert_eq!((raft.log().commands(), raft.membership().voters.len()), (1, 3));
+}
+
+#[test]
+fn raft_19_a_sole_voter_does_not_promote_the_silent_voter_that_it_has_dropped() {
+    let mut cluster = formed(3, false);
+    cluster.deaf.insert(1);
+    cluster.run(3 * SECOND);
+    cluster.can_vote(2, false);
+    cluster.run(3 * SECOND);
+    assert_eq!(cluster.hosts[0].raft().membership().seats(), [cluster.hosts[0].config.seat]);
+}
+
+#[test]
 fn raft_14_founders_count_only_once_the_leader_can_promote_them() {
     let mut cluster = with_founders(3, Founders::Count(3));
     cluster.island(&[0, 1, 2]);
