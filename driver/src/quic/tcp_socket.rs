@@ -126,6 +126,15 @@ impl TcpSocket {
         std::mem::take(&mut lock(&self.state).broken)
     }
 
+    /// Returns the addresses that have a spare, and a packet from either of their connections.
+    pub(super) fn answered_pairs(&self) -> BTreeSet<SocketAddr> {
+        let State { connections, spares, .. } = &*lock(&self.state);
+        let is_answered = |(addr, spare): &(&SocketAddr, &Connection)| {
+            spare.has_delivered || connections.get(*addr).is_some_and(|first| first.has_delivered)
+        };
+        spares.iter().filter(is_answered).map(|(addr, _)| *addr).collect()
+    }
+
     /// Executes an action of the watchdog of a link to this address.
     pub(super) fn execute(&self, now: Instant, addr: SocketAddr, action: WatchdogAction) {
         let State { connections, spares, last_sent, broken, .. } = &mut *lock(&self.state);

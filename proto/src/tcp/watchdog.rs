@@ -125,6 +125,13 @@ impl Watchdog {
         }
     }
 
+    /// Returns true while a new connection has not brought a response, and so awaits
+    /// [`WatchdogAction::Settle`].
+    #[must_use]
+    pub const fn is_recovering(&self) -> bool {
+        matches!(self.state, State::Recovering { .. })
+    }
+
     /// Returns true for a quarter of the strays in a long run. Links that take turns at a
     /// round-robin balancer could otherwise reach the same wrong backends every time.
     const fn skips_turn(&mut self) -> bool {

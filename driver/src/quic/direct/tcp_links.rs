@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
-use mosaik_proto::{limits::TCP_CHECK, tcp::watchdog::Event, time::Instant};
+use mosaik_proto::{
+    limits::TCP_CHECK,
+    tcp::watchdog::{Event, WatchdogAction},
+    time::Instant,
+};
 
 use super::{PolledDriver, engine::Engine, local_endpoint::LocalEndpoint};
 use crate::{
@@ -105,6 +109,11 @@ impl PolledDriver {
     }
 
     fn expire_tcp(&mut self) {
+        // TCP-22: a link that ends while it has a spare leaves both connections to the next one.
+        let recovering = self.engine.recovering_addrs();
+        for addr in self.tcp.sockets[0].answered_pairs().difference(&recovering) {
+            self.tcp.sockets[0].execute(self.now, *addr, WatchdogAction::Settle);
+        }
         let mut dialling = BTreeSet::new();
         for id in self.dials.links().collect::<Vec<_>>() {
             let Some(addr) = self.engine.tcp_remote(id) else { continue };

@@ -87,9 +87,15 @@ impl Engine {
             && self.tcp.is_outgoing(conn.port)
         {
             conn.watchdog = Some(Watchdog::new(id));
-            // TCP-22: an earlier link to this address may have timed out while it had a spare.
-            self.tcp.actions.push_back((id, WatchdogAction::Settle));
         }
+    }
+
+    /// Returns the addresses of the links whose watchdogs wait for a response on a new connection.
+    pub(in crate::quic) fn recovering_addrs(&self) -> BTreeSet<SocketAddr> {
+        let open = self.conns.values().filter(|conn| !conn.inner.is_closed());
+        open.filter(|conn| conn.watchdog.as_ref().is_some_and(Watchdog::is_recovering))
+            .map(|conn| conn.inner.remote_address())
+            .collect()
     }
 
     /// Passes an event to the watchdog of a link, if it has one.
