@@ -11,7 +11,7 @@ const MIN_VOTERS_KEPT: usize = 3;
 
 /// The moment at which a leader considers a change of voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Occasion {
+enum Occasion {
     /// The log has just got its first command.
     FirstCommand,
     EndOfStep,
@@ -23,7 +23,17 @@ impl RaftCore {
     ///
     /// RAFT-10: only one change runs at a time, and none before an entry of this term is committed.
     /// Otherwise two leaders could have disjoint quorums (dissertation §4.1).
-    pub(super) fn change_voters(&mut self, occasion: Occasion, now: Instant) -> bool {
+    pub(super) fn change_voters(&mut self, now: Instant) -> bool {
+        self.change_voters_on(Occasion::EndOfStep, now)
+    }
+
+    /// RAFT-12: appends the change that follows the first command. Both entries are in one write, so
+    /// that no crash keeps the command alone.
+    pub(super) fn add_first_voters(&mut self, now: Instant) {
+        self.change_voters_on(Occasion::FirstCommand, now);
+    }
+
+    fn change_voters_on(&mut self, occasion: Occasion, now: Instant) -> bool {
         let State::Leader(leader) = &mut self.state else { return false };
         // A successor must have the whole log, so the log does not grow now (RAFT-17).
         if !leader.membership_dirty || leader.transfer.is_some() {

@@ -10,7 +10,6 @@ use super::{
     RaftCore, Refused, Run, Seat, State, Voters,
     deferred_replication::Streak,
     events::encode,
-    membership::Occasion,
     progress::{Progress, ReplicationMode},
     voters::agreed,
 };
@@ -183,8 +182,7 @@ impl RaftCore {
         out.push(Action::Accepted { first: Position { term, index }, count });
         if is_first && let State::Leader(leader) = &mut self.state {
             leader.membership_dirty = true;
-            // RAFT-12: both entries are in one write, so that no crash keeps the command alone.
-            self.change_voters(Occasion::FirstCommand, now);
+            self.add_first_voters(now);
         }
     }
 
@@ -227,7 +225,7 @@ impl RaftCore {
     /// Runs the leader's work at the end of each step: membership changes, commits and replication.
     pub(super) fn lead(&mut self, now: Instant, out: &mut Outbox<Action>) {
         loop {
-            let changed = self.change_voters(Occasion::EndOfStep, now);
+            let changed = self.change_voters(now);
             let advanced = self.advance(now, out);
             if !changed && !advanced {
                 break;
