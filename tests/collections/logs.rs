@@ -204,6 +204,8 @@ fn a_reader_of_an_empty_log_outlasts_disk_errors() {
         nodes.wait(retry_sync(|| log.sync()));
     }
     let log = &logs[0];
+    // A new log serves reads a moment before it is online.
+    nodes.wait(log.when().loaded());
     let mut entries = log.read_after(None);
     for host in hosts {
         nodes.world().inject(Fault::Disk(host, DiskFault::Fail(DiskError::Io)));
