@@ -137,17 +137,24 @@ fn a_member_that_returns_does_not_store_the_history_of_every_collection() {
 fn a_member_whose_disk_failed_does_not_store_the_history_of_every_collection() {
     let mut nodes = modelled(4);
     let servers = [(); 3].map(|()| start(&mut nodes, 3 * MB));
-    let [maps, _second, late] = servers.each_ref().map(|(node, _)| open_all(node));
-    make_redundant(&mut nodes, &maps);
-    nodes.world().inject(Fault::Disk(HostId(2), DiskFault::Fail(DiskError::Io)));
-    for map in &maps {
+    let all = servers.each_ref().map(|(node, _)| open_all(node));
+    make_redundant(&mut nodes, &all[0]);
+    // A new leader would only probe the member.
+    let follows = |host: &usize| {
+        let id = Some(servers[*host].0.local().id());
+        all[*host].iter().all(|map| map.admin().status().leader != id)
+    };
+    let late = (0..3).find(follows).expect("a member that leads no map");
+    let maps = &all[(late + 1) % 3];
+    nodes.world().inject(Fault::Disk(HostId(late), DiskFault::Fail(DiskError::Io)));
+    for map in maps {
         nodes.wait(map.insert(0, value(2))).expect("the others have a quorum");
     }
     pass(&mut nodes, 3);
-    write_history(&mut nodes, &maps);
+    write_history(&mut nodes, maps);
 
-    nodes.world().inject(Fault::Disk(HostId(2), DiskFault::Mend));
-    assert_catches_up_within_its_volume(&mut nodes, &late, &servers[2].1, &maps);
+    nodes.world().inject(Fault::Disk(HostId(late), DiskFault::Mend));
+    assert_catches_up_within_its_volume(&mut nodes, &all[late], &servers[late].1, maps);
 }
 
 /// The client has no disk, and the servers have not written to its collection for a while.
