@@ -25,12 +25,8 @@ const STRICT_PERCENT: u64 = 125;
 /// and drift apart later.
 const LOOSE_PERCENT: u64 = 300;
 
-/// The bytes of frames that the TTL checkpoints of one queue may take in a window (COL-03).
-const CHECKPOINT_BYTES: u64 = 2_000;
-
-/// The positions of four costs in [`METERS`].
+/// The positions of three costs in [`METERS`].
 const DIALS: usize = 0;
-const FRAMES: usize = 1;
 const TASKS: usize = 6;
 const TRIALS: usize = 7;
 /// The costs that are compared. An unanswered dial also asks each peer for an introduction.
@@ -78,12 +74,13 @@ impl IdleCost {
         }
         let mut cost = *self;
         for window in 0..2 * WINDOWS {
-            if window == WINDOWS && !outlast_cause(deployment, &high, self.excess(&cost, FRAMES))? {
+            if window == WINDOWS && !outlast_cause(deployment, &high)? {
                 break;
             }
             cost = Self::measure(deployment)?;
-            deployment.shared.lock().ledger.excuse(Excuse::Redial, cost.0[DIALS]);
-            high.retain(|meter| self.excess(&cost, *meter) > 0);
+            let dials = cost.0[DIALS];
+            deployment.shared.lock().ledger.excuse(Excuse::Redial, dials);
+            high.retain(|meter| cost.0[*meter] > METERS[*meter].limit(self.0[*meter], dials));
             if high.is_empty() {
                 return Ok(());
             }
@@ -99,11 +96,6 @@ impl IdleCost {
             deployment.raise(Violation::new(Rule::IdleCost, deployment.now(), what))?;
         }
         Ok(())
-    }
-
-    /// Returns by how much `cost` exceeds the limit that this baseline sets for a meter.
-    const fn excess(&self, cost: &Self, meter: usize) -> u64 {
-        cost.0[meter].saturating_sub(METERS[meter].limit(self.0[meter], cost.0[DIALS]))
     }
 
     fn measure(deployment: &mut Deployment) -> Flow<Self> {
@@ -138,14 +130,10 @@ impl Meter {
 
 /// Ends a documented cause of these high costs, or waits for it to subside. Returns false if there is
 /// none.
-fn outlast_cause(deployment: &mut Deployment, high: &[usize], excess_frames: u64) -> Flow<bool> {
+fn outlast_cause(deployment: &mut Deployment, high: &[usize]) -> Flow<bool> {
     let factors = &deployment.factors;
     let udp_fails = factors.has(Factor::CutUdp) || factors.has(Factor::ThrottledUdp);
-    let checkpoints = deployment.shared.lock().with_once_keys.len() as u64 * CHECKPOINT_BYTES;
-    if high == [FRAMES] && excess_frames <= checkpoints {
-        // A new cluster has no `once` keys, and so writes no checkpoints of their ages.
-        deployment.run_for(limits::QUEUE_DEDUP_WINDOW)?;
-    } else if high == [TASKS] && deployment.faults.enlarge_volumes(&deployment.world) {
+    if high == [TASKS] && deployment.faults.enlarge_volumes(&deployment.world) {
         // Each store on a nearly full volume has a timer, until it finds room again.
         deployment.run_for(SETTLE)?;
     } else if high.contains(&DIALS) || udp_fails && high.contains(&TRIALS) {

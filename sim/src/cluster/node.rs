@@ -203,11 +203,6 @@ impl Node {
         self.shared.lock().ledger.restores.clone()
     }
 
-    /// Records that this workload pushes a job with a `once` key.
-    pub(crate) fn note_once_key(&self) {
-        self.shared.lock().with_once_keys.insert(self.workload);
-    }
-
     /// Returns true if this process may have found the store of this name corrupt when it started.
     pub(crate) fn may_have_lost_store(&self, name: &str) -> bool {
         let ledger = &mut self.shared.lock().ledger;

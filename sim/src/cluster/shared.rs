@@ -22,8 +22,6 @@ pub(super) struct SharedState {
     pub(super) is_quiet: bool,
     /// The workloads and roles of which progress is expected.
     pub(super) active: BTreeSet<(usize, Role)>,
-    /// The workloads that have pushed a job with a `once` key, which outlives the job.
-    pub(super) with_once_keys: BTreeSet<usize>,
     /// True while the volumes are small.
     pub(super) is_cramped: bool,
     /// The hosts that cannot reach the issuer of tickets.
@@ -39,7 +37,6 @@ impl Shared {
             program_version: 0,
             is_quiet: false,
             active: BTreeSet::new(),
-            with_once_keys: BTreeSet::new(),
             is_cramped: false,
             without_issuer: BTreeSet::new(),
             frozen_until: BTreeMap::new(),

@@ -37,7 +37,6 @@ impl Shop {
         let job = |id| {
             NewJob::new(Order { id, customer: CUSTOMERS + key, padding: String::new() }).once(key)
         };
-        self.node.note_once_key();
         let result = self.jobs.push(job(key).after(Duration::from_secs(20))).await;
         first.finish(outcome(&self.node, &result));
         let Ok(replaced) = result else { return };
