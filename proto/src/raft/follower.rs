@@ -265,8 +265,8 @@ impl RaftCore {
         self.acknowledge_base(last.index);
     }
 
-    /// Acknowledges the last entry of a snapshot, even when throttled. A leader that is told less would
-    /// point to the snapshot again at once.
+    /// Acknowledges the last entry of a snapshot, even when throttled. After a lower acknowledgement,
+    /// the leader would send `Behind` again at once.
     fn acknowledge_base(&mut self, index: LogIndex) {
         self.verified = self.verified.max(index);
         if let Some(throttle) = &mut self.store.throttle {
