@@ -314,6 +314,7 @@ impl ClusterState {
         claim.holds &= !leadership_blocked;
         let awaits = bonds.awaited().len() > 0 || bonds.awaits_store();
         let looking = !released && (cx.shared.is_searching() || awaits || bonds.may_be_hidden());
+        let peers = claims(bonds, cx);
         let own = LocalState {
             claim,
             orphaned: self.is_orphaned(bonds),
@@ -322,9 +323,9 @@ impl ClusterState {
             looking,
             waited: self.bootstrap_timer == BootstrapTimer::Due || released,
             connecting: bonds.awaited().any(|peer| cx.env.catalog.get(&peer).is_some()),
-            abandoned: self.is_abandoned(bonds),
+            replacement: self.replacement(&peers, bonds),
         };
-        let mut verdict = rules::decide(&own, &claims(bonds, cx));
+        let mut verdict = rules::decide(&own, &peers);
         let founds = matches!(verdict, Verdict::Wait | Verdict::Found) && !released;
         let follows = matches!(verdict, Verdict::Follow(_));
         if founds && !self.reaches_half() || leadership_blocked && !follows {

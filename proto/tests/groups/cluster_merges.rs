@@ -84,6 +84,37 @@ fn grp_65_an_uncommitted_command_yields_to_acknowledged_ones() {
 }
 
 #[test]
+fn grp_65_an_uncommitted_command_yields_before_the_other_leader_is_connected() {
+    let founded = |_| GroupConfig { durable: true, founders: Founders::Count(2), ..config() };
+    for seed in 0..size::count(30) {
+        let mut cluster = Cluster::apart(seed, 3, founded);
+        cluster.crash(2);
+        cluster.join(&[0, 1]);
+        cluster.until("a leader", 10 * SECOND, Cluster::has_leader);
+        cluster.run(SECOND);
+        let (a, b) = (cluster.leader().unwrap(), 1 - cluster.leader().unwrap());
+        // The command and the change to {A, B} reach A's log only.
+        let command = cluster.execute(a);
+        let appended = |cluster: &Cluster| cluster.hosts[a].status().voters.len() == 2;
+        cluster.until("the command is appended", SECOND, appended);
+        cluster.crash(b);
+        cluster.partition(&[a]);
+        cluster.start(2);
+        cluster.until("a second leader", 100 * SECOND, |cluster| cluster.hosts[2].leads());
+        cluster.start(b);
+        cluster.join(&[b, 2]);
+        cluster.run(10 * SECOND);
+        let kept = cluster.commit_many(2, 3);
+        // A sees that B has started over, which would make A alone a quorum (RAFT-09).
+        cluster.join(&[a, b]);
+        cluster.run(5 * SECOND);
+        assert!(!cluster.committed(a, command), "seed {seed}");
+        cluster.reunite(10 * SECOND);
+        assert_eq!(cluster.hosts[a].machine.commands(), kept, "seed {seed}");
+    }
+}
+
+#[test]
 fn command_in_flight_when_rivals_meet() {
     for seed in 0..100 {
         let mut cluster = Cluster::lonely(seed, 3);

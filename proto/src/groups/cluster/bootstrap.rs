@@ -2,7 +2,10 @@
 
 use core::time::Duration;
 
-use super::{ClusterState, Replica};
+use super::{
+    ClusterState, Replica,
+    rules::{self, MemberState},
+};
 use crate::{
     groups::{
         ConsensusConfig,
@@ -11,7 +14,7 @@ use crate::{
         precedence::Beginning,
     },
     limits,
-    raft::Seat,
+    raft::{Lineage, Seat},
     time::Instant,
 };
 
@@ -108,14 +111,18 @@ impl ClusterState {
             && self.replica().is_some_and(unmarked)
     }
 
-    /// GRP-65: true if no command of this lineage was committed, and half of its voters have started over.
-    pub(super) fn is_abandoned(&self, bonds: &Bonds) -> bool {
-        let Some(replica) = self.replica().filter(|replica| replica.commands_at_risk() == 0) else {
-            return false;
-        };
-        let (raft, seats) = (replica.raft(), self.seats(bonds));
-        let voters = &raft.membership().voters;
-        let gone = voters.iter().filter(|seat| seats.is_superseded(seat)).count();
-        raft.leader().is_none() && gone * 2 >= voters.len()
+    /// GRP-65: returns the lineage to join if no command of this one was committed, and half of its
+    /// voters have started over.
+    pub(super) fn replacement(&self, peers: &[MemberState], bonds: &Bonds) -> Option<Lineage> {
+        let raft = self.replica().filter(|replica| replica.commands_at_risk() == 0)?.raft();
+        let (voters, seats) = (&raft.membership().voters, self.seats(bonds));
+        let gone = || voters.iter().filter(|seat| seats.is_superseded(seat));
+        if raft.leader().is_some() || gone().count() * 2 < voters.len() {
+            return None;
+        }
+        let others = || peers.iter().filter(|peer| peer.lineage != Some(raft.lineage()));
+        // The voters count too: this member could elect itself (RAFT-09) before their leader connects.
+        let moved = others().filter(|member| gone().any(|seat| seat.peer == member.peer));
+        rules::best(others().filter(|peer| peer.leads)).or_else(|| rules::best(moved))
     }
 }

@@ -83,8 +83,8 @@ pub(in crate::groups) struct LocalState {
     pub(in crate::groups) waited: bool,
     /// True while a peer in the catalog advertises the group but has not completed the handshake.
     pub(super) connecting: bool,
-    /// True if the other voters replaced this lineage before its first commit (GRP-65).
-    pub(super) abandoned: bool,
+    /// The lineage that has replaced this one before its first commit (GRP-65).
+    pub(super) replacement: Option<Lineage>,
 }
 
 /// The decision on which lineage this member should belong to.
@@ -108,19 +108,14 @@ pub(in crate::groups) enum Verdict {
 
 /// Decides by the rules GRP-10 to 16 in `docs/spec/groups.md`.
 pub(in crate::groups) fn decide(own: &LocalState, peers: &[MemberState]) -> Verdict {
-    let replacement =
-        || best(peers.iter().filter(|peer| peer.leads && peer.lineage != own.claim.lineage));
-    if own.claim.holds
-        && own.abandoned
-        && let Some(lineage) = replacement()
-    {
-        return Verdict::Follow(lineage);
+    if !own.claim.holds {
+        return copy(own, peers);
     }
-    if own.claim.holds { holder(&own.claim, peers) } else { copy(own, peers) }
+    own.replacement.map_or_else(|| holder(&own.claim, peers), Verdict::Follow)
 }
 
 /// Returns the highest-ranked lineage among `claims`.
-fn best<'a>(claims: impl Iterator<Item = &'a MemberState>) -> Option<Lineage> {
+pub(super) fn best<'a>(claims: impl Iterator<Item = &'a MemberState>) -> Option<Lineage> {
     claims.max_by_key(|claim| claim.rank(false)).and_then(|claim| claim.lineage)
 }
 
@@ -257,7 +252,7 @@ mod tests {
             looking: false,
             waited: false,
             connecting: false,
-            abandoned: false,
+            replacement: None,
         }
     }
 
