@@ -1,11 +1,12 @@
 //! Lower bounds for the age of commands (COL-03).
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use crate::{groups::Index, limits, time::Instant};
 
 /// Merging samples makes a command look younger by at most its age divided by this, plus [`SLACK_MS`].
-const PRECISION: i64 = 16;
+pub(super) const PRECISION: u32 = 16;
 const SLACK_MS: i64 = 50;
 
 /// Samples of commit times: all commands up to a sample's index were committed no later than its
@@ -26,7 +27,7 @@ impl Ages {
         self.0.pop_if(|(_, last)| *last == start);
         self.0.push((index, start));
         if self.0.len() > limits::TTL_SAMPLES {
-            self.compact(now);
+            self.compact(now, Duration::ZERO);
         }
         start
     }
@@ -44,16 +45,22 @@ impl Ages {
         self.0.sort_unstable_by_key(|(index, start)| (core::cmp::Reverse(*index), *start));
         self.0.dedup_by(|sample, kept| sample.1 >= kept.1);
         self.0.reverse();
-        self.compact(now);
+        self.compact(now, Duration::ZERO);
         true
     }
 
-    /// Returns the samples as ages in milliseconds. Ages beyond `horizon_ms` may be merged.
-    pub(super) fn checkpoint(&mut self, now: Instant, horizon_ms: u64) -> Vec<(Index, u64)> {
+    /// Returns the samples as ages in milliseconds. Ages beyond `horizon_ms` may be merged, and so
+    /// may ages that differ by less than `resolution`.
+    pub(super) fn checkpoint(
+        &mut self,
+        now: Instant,
+        horizon_ms: u64,
+        resolution: Duration,
+    ) -> Vec<(Index, u64)> {
         let age = |start: i64| u64::try_from(now.as_millis() as i64 - start).unwrap_or(0);
         let beyond = self.0.partition_point(|(_, start)| age(*start) >= horizon_ms);
         self.0.drain(..beyond.saturating_sub(1));
-        self.compact(now);
+        self.compact(now, resolution);
         self.0.iter().map(|(index, start)| (*index, age(*start))).collect()
     }
 
@@ -63,10 +70,11 @@ impl Ages {
 
     /// Drops each sample whose neighbours are close. Comparing the neighbours, not the sample itself,
     /// keeps the error bounded however often this is repeated.
-    fn compact(&mut self, now: Instant) {
+    fn compact(&mut self, now: Instant, resolution: Duration) {
         let mut kept: Vec<(Index, i64)> = Vec::new();
         for sample in self.0.drain(..) {
-            let tolerance = (millis_up(now) - sample.1) / PRECISION + SLACK_MS;
+            let by_age = (millis_up(now) - sample.1) / i64::from(PRECISION);
+            let tolerance = by_age.max(resolution.as_millis() as i64) + SLACK_MS;
             if matches!(kept[..], [.., before, _] if sample.1 - before.1 <= tolerance) {
                 kept.pop();
             }

@@ -177,7 +177,7 @@ fn col_03_ages_are_bounded_in_size_and_error() {
     let mut ages = command_ages::Ages::default();
     let at = |index: u64| Instant::from_millis(index * 997);
     (1..=50_000).for_each(|index| _ = ages.start_of(Index(index), at(index)));
-    let checkpoint = ages.checkpoint(at(50_000), u64::MAX);
+    let checkpoint = ages.checkpoint(at(50_000), u64::MAX, Duration::ZERO);
     assert!(checkpoint.len() < limits::TTL_SAMPLES / 2);
     let mut restarted = command_ages::Ages::default();
     assert!(restarted.merge(&checkpoint, Instant::ZERO));
@@ -186,6 +186,44 @@ fn col_03_ages_are_bounded_in_size_and_error() {
         let age = (50_000 - index as i64) * 997;
         let known = -restarted.start_of(Index(index), Instant::ZERO);
         assert!((age - age / 16 - 50..=age).contains(&known), "{known} ms for {age} ms");
+    }
+}
+
+/// Returns a member that has written a short and a long TTL each second, for a minute.
+fn after_mixed_ttls() -> Member {
+    let mut member = Member::new();
+    for key in 0..60 {
+        member.lend([format!("long {key}")], Lease::For(600_000));
+        member.lend(["short"], Lease::For(2_000));
+        member.run(1_000);
+    }
+    member.run(5_000);
+    member
+}
+
+#[test]
+fn col_03_long_ttls_cost_little_once_the_short_ones_have_ended() {
+    let mut member = after_mixed_ttls();
+    member.log.clear();
+    member.run(40_000);
+    let sizes: Vec<_> = member.log.iter().map(|command| wire::encode(command).len()).collect();
+    assert!((1..=2).contains(&sizes.len()) && sizes.iter().all(|size| *size < 200), "{sizes:?}");
+}
+
+#[test]
+fn col_03_a_coarse_checkpoint_is_accurate_to_a_sixteenth_of_the_ttl() {
+    let mut member = after_mixed_ttls();
+    member.run(300_000);
+    member.take_snapshot();
+    member.run(0);
+    member.restart();
+    // The first entry was written 365 s ago, and the last 306 s ago.
+    member.run(234_999);
+    assert_eq!(member.table.len(), 60);
+    member.run(600_000 / 16 + 51);
+    for key in 0..60 {
+        assert!(member.table.get(format!("long {key}").as_bytes()).is_none(), "{key}");
+        member.run(1_000);
     }
 }
 

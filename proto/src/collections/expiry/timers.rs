@@ -242,10 +242,16 @@ impl Timers {
     /// The ages to write to the log, if this member leads and a checkpoint is due (COL-03).
     pub(super) fn checkpoint(&mut self, Env { now, leads, .. }: Env) -> Option<Vec<(Index, u64)>> {
         let schedule = self.schedule.as_mut().filter(|schedule| schedule.next <= now)?;
+        if let Some((first_wake, _)) = self.queue.first() {
+            schedule.on_first_wake(*first_wake);
+        }
         schedule.next = now + schedule.interval(now);
-        // An unfinished scan may not have seen the longest TTL.
-        let horizon_ms = if self.scan.is_some() { u64::MAX } else { schedule.longest_ms };
-        leads.then(|| self.ages.checkpoint(now, horizon_ms))
+        // An unfinished scan may not have seen the longest TTL, or the shortest.
+        let (horizon_ms, resolution) = match self.scan {
+            Some(_) => (u64::MAX, Duration::ZERO),
+            None => (schedule.longest_ms, schedule.resolution(now)),
+        };
+        leads.then(|| self.ages.checkpoint(now, horizon_ms, resolution))
     }
 
     /// COL-21: the request for exact ages, which is empty, or the next part of an answer.
@@ -295,6 +301,17 @@ impl Schedule {
         if ttl < before {
             self.next = self.next.min(now + self.interval(now));
         }
+    }
+
+    /// Forgets the short TTLs that have ended: every running one spans from the last start to `wake`.
+    fn on_first_wake(&mut self, wake: Instant) {
+        self.shortest = self.shortest.max(wake.since(self.last_start));
+    }
+
+    /// Returns the error that a checkpoint may have in the age of any command. It is small for every
+    /// running TTL, and no more than what a crash between two checkpoints loses.
+    fn resolution(&self, now: Instant) -> Duration {
+        (self.shortest / command_ages::PRECISION).min(self.interval(now))
     }
 
     /// Returns a lower bound for the TTLs that have not run out. Without the second term, one short
