@@ -3,13 +3,16 @@
 use std::{
     fmt,
     pin::Pin,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
 
 use futures::{
-    Stream, StreamExt,
+    Stream, StreamExt, future,
     stream::{self, BoxStream, Fuse},
 };
 use mosaik_driver::functions::Answers;
@@ -68,9 +71,7 @@ impl Lines {
     }
 
     pub(super) async fn open(client: &Client, name: &str, request: Request) -> Result<Self> {
-        let response =
-            read(client, name, Function::Read, |route| Response::open(client, route, &request))
-                .await?;
+        let response = read(client, name, Function::Read, &request, future::ok).await?;
         let reader = Reader { client: client.clone(), name: name.into(), request, response };
         let lines = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;
@@ -99,8 +100,8 @@ impl fmt::Debug for Lines {
 
 /// Reads a response of one line.
 pub(super) async fn read_one(client: &Client, name: &str, request: &Request) -> Result<String> {
-    read(client, name, Function::Read, |route| async move {
-        let line = Response::open(client, route, request).await?.line().await?;
+    read(client, name, Function::Read, request, |mut response| async move {
+        let line = response.line().await?;
         Ok(line.ok_or_else(|| Error::unavailable("the response is empty"))?)
     })
     .await
@@ -114,22 +115,35 @@ pub(super) async fn wait_for_turn(
     token: Option<u64>,
 ) -> Result<impl Send + use<>> {
     let request = &Request { operation: String::new(), arguments: String::new(), cursor: token };
-    let open = |route| Response::open(client, route, request);
-    let mut response = read(client, name, Function::Wait, open).await?;
+    let mut response = read(client, name, Function::Wait, request, future::ok).await?;
     response.line().await.map_err(|_| Error::unavailable("the serving node was lost"))?;
     Ok(response)
 }
 
+/// Sends the request to one node after the other, until `consume` has a final result.
 async fn read<T, F: Future<Output = Result<T, Setback>>>(
-    Client { router, timeout }: &Client,
+    client: &Client,
     name: &str,
     function: Function,
-    attempt: impl Fn(Arc<Route>) -> F,
+    request: &Request,
+    consume: impl Fn(Response) -> F,
 ) -> Result<T> {
+    let Client { router, timeout } = client;
+    let (is_held, consume) = (&AtomicBool::new(false), &consume);
+    let attempt = |route| async move {
+        let response = Response::open(client, route, request, is_held).await;
+        is_held.store(false, Ordering::Relaxed);
+        consume(response?).await
+    };
     let mut last = None;
     let attempts = router.retry(name, function, None, &mut last, attempt);
-    let result = before(router.clock.sleep(*timeout), attempts).await;
-    result.unwrap_or_else(|| Err(router.timed_out(name, function, last)))
+    if let Some(result) = before(router.clock.sleep(*timeout), attempts).await {
+        return result;
+    }
+    if is_held.load(Ordering::Relaxed) && function == Function::Read {
+        last.get_or_insert_with(|| router.lacks_quorum(name));
+    }
+    Err(router.timed_out(name, function, last))
 }
 
 fn into_result(line: String) -> Result<String> {
@@ -152,17 +166,21 @@ impl Reader {
             }
             self.request.cursor = self.response.cursor;
             self.client.router.clock.tick().await;
-            let (client, request) = (&self.client, &self.request);
-            let response = read(client, &self.name, Function::Read, |route| {
-                Response::open(client, route, request)
-            });
+            let response =
+                read(&self.client, &self.name, Function::Read, &self.request, future::ok);
             self.response = response.await?;
         }
     }
 }
 
 impl Response {
-    async fn open(client: &Client, route: Arc<Route>, request: &Request) -> Result<Self, Setback> {
+    /// Waits until a node has accepted the request. Sets `is_held` if that node responds, but waits.
+    async fn open(
+        client: &Client,
+        route: Arc<Route>,
+        request: &Request,
+        is_held: &AtomicBool,
+    ) -> Result<Self, Setback> {
         let frames = route.caller().probing_until_response().stream(request.clone());
         let clock = client.router.clock.clone();
         let mut this = Self {
@@ -181,7 +199,7 @@ impl Response {
                     this.cursor = cursor;
                     return Ok(this);
                 }
-                Some(Frame::Heartbeat) => {}
+                Some(Frame::Heartbeat) => is_held.store(true, Ordering::Relaxed),
                 _ => return Err(Error::unavailable("the response is malformed").into()),
             }
         }

@@ -233,6 +233,14 @@ impl Router {
         }
     }
 
+    /// Explains why a node that responds has not begun a read.
+    pub(super) fn lacks_quorum(&self, name: &str) -> Error {
+        let place = self.place();
+        Error::unavailable(format_args!(
+            "`{name}` has not reached a quorum in time{place}. A `stale` read needs no quorum"
+        ))
+    }
+
     fn unreachable(&self, name: &str) -> Error {
         let place = self.place();
         Error::unavailable(format_args!("`{name}` cannot be reached{place}; nothing changed"))

@@ -213,6 +213,22 @@ fn json_06_a_member_without_a_quorum_serves_only_stale_reads_and_is_avoided() {
 }
 
 #[test]
+fn json_06_a_read_that_times_out_at_a_member_without_a_quorum_suggests_stale() {
+    for victim in MEMBERS {
+        let (mut cluster, tool) = deploy(1);
+        let pinned = tool.client().with_node(cluster.world().host(victim).peer_id());
+        let client = pinned.clone();
+        run(&mut cluster, async move { client.counter("counter").add(1).await.unwrap() });
+        cluster.world().inject(Fault::Cut(paths(victim, &MEMBERS)));
+        let client = pinned.with_timeout(3 * SECOND / 2);
+        let read = async move { client.request("counter", "get", "").await.unwrap_err() };
+        let error = run(&mut cluster, read);
+        assert_eq!(error.kind(), ErrorKind::Unavailable);
+        assert!(error.to_string().contains("`stale`"), "{error}");
+    }
+}
+
+#[test]
 fn json_08_every_stream_that_follows_continues_after_a_restart_of_all_members() {
     let (mut cluster, tool) = deploy(1);
     let client = tool.client();
