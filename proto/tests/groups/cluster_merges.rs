@@ -115,6 +115,32 @@ fn grp_65_an_uncommitted_command_yields_before_the_other_leader_is_connected() {
 }
 
 #[test]
+fn grp_65_a_command_does_not_yield_to_an_empty_lineage_that_its_leader_has_joined() {
+    for seed in 0..size::count(30) {
+        let mut cluster = Cluster::apart(seed, 3, |_| config());
+        cluster.join(&[0, 1]);
+        cluster.until("two lineages", 10 * SECOND, |cluster| {
+            cluster.hosts.iter().all(|host| host.status().leader.is_some())
+        });
+        cluster.run(SECOND);
+        let a = usize::from(cluster.hosts[1].leads());
+        let b = 1 - a;
+        // B stores the command, but does not learn that it is committed.
+        let command = cluster.execute(a);
+        cluster.until("it is committed", SECOND, |cluster| cluster.committed(a, command));
+        cluster.crash(a);
+        cluster.partition(&[b]);
+        cluster.start(a);
+        cluster.join(&[a, 2]);
+        cluster.run(10 * SECOND);
+        assert_eq!(cluster.hosts[a].status().leader, Some(peer(2)));
+        cluster.join(&[a, b]);
+        cluster.run(5 * SECOND);
+        assert_eq!(cluster.hosts[b].machine.commands(), &[command], "seed {seed}");
+    }
+}
+
+#[test]
 fn command_in_flight_when_rivals_meet() {
     for seed in 0..100 {
         let mut cluster = Cluster::lonely(seed, 3);

@@ -122,7 +122,10 @@ impl ClusterState {
         }
         let others = || peers.iter().filter(|peer| peer.lineage != Some(raft.lineage()));
         // The voters count too: this member could elect itself (RAFT-09) before their leader connects.
-        let moved = others().filter(|member| gone().any(|seat| seat.peer == member.peer));
+        // An empty lineage is no reason to give up a command whose commit may just be unknown here.
+        let moved = others()
+            .filter(|member| member.commands > 0)
+            .filter(|member| gone().any(|seat| seat.peer == member.peer));
         rules::best(others().filter(|peer| peer.leads)).or_else(|| rules::best(moved))
     }
 }
