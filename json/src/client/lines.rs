@@ -141,7 +141,7 @@ async fn read<T, F: Future<Output = Result<T, Setback>>>(
         return result;
     }
     if is_held.load(Ordering::Relaxed) && function == Function::Read {
-        last.get_or_insert_with(|| router.lacks_quorum(name));
+        last.get_or_insert_with(|| router.unconfirmed(name));
     }
     Err(router.timed_out(name, function, last))
 }

@@ -234,10 +234,11 @@ impl Router {
     }
 
     /// Explains why a node that responds has not begun a read.
-    pub(super) fn lacks_quorum(&self, name: &str) -> Error {
+    pub(super) fn unconfirmed(&self, name: &str) -> Error {
         let place = self.place();
         Error::unavailable(format_args!(
-            "`{name}` has not reached a quorum in time{place}. A `stale` read needs no quorum"
+            "`{name}` could not confirm in time that it is up to date{place}: it has no quorum, or \
+             is behind. A `stale` read does not wait for that"
         ))
     }
 
