@@ -290,7 +290,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// time during which all writers are down does not count.
     ///
     /// If all writers restart, expiry is late by their downtime, the time since the last
-    /// checkpoint, and at most a sixteenth of the entry's age. The checkpoint interval starts at
+    /// checkpoint, and at most a sixteenth of the entry's TTL. The checkpoint interval starts at
     /// 0.5 s and grows with uptime to a quarter of the shortest TTL, at most 60 s. Entries that
     /// expire together are removed in batches of about 1,000.
     ///

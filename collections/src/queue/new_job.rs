@@ -50,7 +50,7 @@ impl<T> NewJob<T> {
     /// not count.
     ///
     /// The delay is accurate to about a second through rolling restarts. A restart of all voters at
-    /// once can add a sixteenth of the time that had passed.
+    /// once can add a sixteenth of the delay, and the time since the last TTL checkpoint.
     pub const fn after(mut self, delay: Duration) -> Self {
         self.delay = delay;
         self

@@ -1,7 +1,7 @@
 //! The exchange by which a restarted voter gets the exact ages of leases from the others (COL-21).
 //!
-//! Periodic checkpoints are accurate to a sixteenth, which is two days of a month. The timers of a
-//! running member are exact, so it only has to send them once.
+//! Periodic checkpoints are accurate to a sixteenth of a TTL, which is two days of a month. The timers
+//! of a running member are exact, so it only has to send them once.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
