@@ -45,7 +45,8 @@ pub(crate) enum Kind {
     },
     DiskErrors,
     FillVolume,
-    /// Each server is left with this much free space, until the operator enlarges the volumes.
+    /// Each server is left with this much free space, until the operator enlarges the volumes. A
+    /// replacement gets a volume of the same size.
     ShrinkVolumes {
         kib: u64,
     },
