@@ -5,7 +5,7 @@ use std::{any::Any, collections::BTreeSet, fmt, path::PathBuf, sync::Arc};
 use mosaik_proto::{
     Digest, PeerId,
     discovery::PeerInfo,
-    groups::{ConsensusConfig, GroupConfig, GroupKey},
+    groups::{Blocked, ConsensusConfig, GroupConfig, GroupKey},
     ids::GroupId,
     limits,
     raft::Founders,
@@ -51,6 +51,18 @@ impl Groups {
     #[must_use]
     pub fn admins(&self) -> Vec<Admin> {
         self.registry.members().into_iter().map(|member| Admin { member }).collect()
+    }
+
+    /// Returns true if a group has lost its quorum and none is online, as on a node that is cut off.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        let has_lost_quorum = |group: &Admin| {
+            group.when().first_online().is_some()
+                && matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }))
+        };
+        let groups = self.admins();
+        groups.iter().any(has_lost_quorum) && !groups.iter().any(Admin::is_online)
     }
 
     /// Starts configuring this node's membership in the group with this key.

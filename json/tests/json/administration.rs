@@ -24,11 +24,14 @@ use mosaik::{
     tickets::{Hs256, Jwt, JwtTicketBuilder, Revocation, Revocations},
 };
 use mosaik_sim::{
-    Action, CheckError, Cluster, HostId, Role, Workload,
+    Action, CheckError, Cluster, Fault, HostId, Role, Workload,
     level2::{Host, World},
 };
 
-use crate::support::{Node, SECOND, run};
+use crate::{
+    failover::paths,
+    support::{Node, SECOND, run},
+};
 
 /// Several times what a call has in flight.
 const VALUES: u32 = 30;
@@ -278,6 +281,38 @@ fn adm_07_a_backup_that_is_cut_off_leaves_the_earlier_file() {
     assert!(matches!(second, Err(Error::Lost(_))), "{second:?}");
     assert_eq!(volume.read("/backup/latest").unwrap().len() as u64, first.unwrap().bytes);
     assert_eq!(files, 1);
+}
+
+#[test]
+fn adm_10_a_node_that_is_cut_off_is_the_last_choice() {
+    for victim in 0..3 {
+        let (mut cluster, [a, b, c, client]) = start(3);
+        let (servers, hosts) = ([&a, &b, &c], [HostId(0), HostId(1), HostId(2)]);
+        let serve = |node: &Node| {
+            Administration::serve(&node.network, Audience::only(client.host.peer_id())).unwrap()
+        };
+        let served = servers.map(serve);
+        let maps = servers.map(|node| Map::<u8, u8>::new(&node.network, "stock"));
+        run(&mut cluster, async {
+            maps[0].when().online().await;
+            maps[0].insert(1, 1).await.unwrap();
+        });
+        cluster.run_for(2 * SECOND).unwrap();
+        cluster.world().inject(Fault::Cut(paths(hosts[victim], &hosts)));
+        cluster.run_for(15 * SECOND).unwrap();
+        let terminal = Terminal::on(&client);
+        let answering = async || {
+            let mut remote = Remote { node: None, ..terminal.remote(&a) };
+            remote.members().await.unwrap();
+            remote.node.unwrap()
+        };
+        let victim_id = servers[victim].host.peer_id();
+        for _ in 0..10 {
+            assert_ne!(run(&mut cluster, answering()), victim_id);
+        }
+        let _only = served.into_iter().nth(victim);
+        assert_eq!(run(&mut cluster, answering()), victim_id);
+    }
 }
 
 #[test]

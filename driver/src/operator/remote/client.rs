@@ -166,18 +166,33 @@ impl<'a> Remote<'a> {
         };
         // A node that has just started may not serve yet.
         let is_patient = matches!(command, Command::Groups { goal: Some(_) });
-        let caller = self.caller();
+        // ADM-10: a node that is cut off is the last choice.
+        let mut may_decline = self.node.is_none();
+        let mut declined = Vec::new();
+        let mut caller = self.caller(Vec::new());
         loop {
             let timeout = if is_patient { self.time_left(begun) } else { self.timeout };
-            let request = Request { command: command.clone(), group: self.group.clone(), timeout };
+            let group = self.group.clone();
+            let request = Request { command: command.clone(), group, timeout, may_decline };
             let mut frames = caller.stream(wire::encode(&request));
             let error = match frames.next().await {
-                Some(Ok(first)) => {
-                    let Some(Frame::Accepted(node)) = wire::decode(&first) else {
-                        return Err(unexpected());
-                    };
-                    self.node = Some(node);
-                    return Ok(Call { console, frames, effect, wait: None });
+                Some(Ok(first)) => match wire::decode(&first) {
+                    Some(Frame::Accepted(node)) => {
+                        self.node = Some(node);
+                        return Ok(Call { console, frames, effect, wait: None });
+                    }
+                    Some(Frame::Declined(node)) if may_decline && !declined.contains(&node) => {
+                        declined.push(node);
+                        caller = self.caller(declined.clone());
+                        continue;
+                    }
+                    _ => return Err(unexpected()),
+                },
+                Some(Err(_)) if may_decline && !declined.is_empty() => {
+                    may_decline = false;
+                    self.node = declined.first().copied();
+                    caller = self.caller(Vec::new());
+                    continue;
                 }
                 Some(Err(error)) => error,
                 None => return Err(unexpected()),
@@ -203,10 +218,11 @@ impl<'a> Remote<'a> {
         self.timeout.saturating_sub(self.console.now().saturating_sub(begun))
     }
 
-    fn caller(&self) -> Caller<Bytes, Bytes> {
+    fn caller(&self, excluded: Vec<PeerId>) -> Caller<Bytes, Bytes> {
         let node = self.node;
         let caller = self.network.functions().caller().with_function_id(FUNCTION);
         let caller = caller.require(move |peer| node.is_none_or(|node| node == peer.id()));
+        let caller = caller.require(move |peer| !excluded.contains(&peer.id()));
         let members = self.members.clone();
         caller.require(move |peer| members.accepts(peer)).with_call_timeout(ATTEMPT).build()
     }

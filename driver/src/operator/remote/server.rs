@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures_util::{
     Stream, StreamExt as _,
     future::{Either, select},
+    stream,
 };
 use mosaik_proto::PeerId;
 
@@ -69,11 +70,17 @@ struct BackupSlot<'a>(&'a AtomicUsize);
 pub fn serve(network: &Network, administrators: Administrators) -> Result<Service, BuilderError> {
     let registry = Arc::clone(&network.groups().registry);
     let node = Arc::new(Responder::new(registry, Arc::clone(network.eventual()) as _));
+    let groups = network.groups().clone();
     let backups = Arc::default();
     let handler = network.functions().handler().with_function_id(FUNCTION);
     let handler = administrators.restrict(handler, node.shared().clock.clone());
     handler.with_max_concurrent(COMMANDS).serve_stream(move |request, call| {
-        let frames = respond(&node, &backups, call.caller().id(), wire::decode(&request));
+        let request = wire::decode::<Request>(&request);
+        let frames = if request.as_ref().is_some_and(|it| it.may_decline) && groups.is_cut_off() {
+            stream::iter([Frame::Declined(node.shared().me)]).left_stream()
+        } else {
+            respond(&node, &backups, call.caller().id(), request).right_stream()
+        };
         frames.map(|frame| Ok(wire::encode(&frame)))
     })
 }
@@ -113,7 +120,7 @@ impl Run {
     }
 
     async fn execute(&self, request: Option<Request>) -> Fallible<Listing> {
-        let Request { command, group, timeout } = request.ok_or(
+        let Request { command, group, timeout, .. } = request.ok_or(
             "the node does not understand the request, and changed nothing; use the CLI of its version",
         )?;
         tracing::info!(peer = %self.administrator, ?group, "remote administration: {command}");

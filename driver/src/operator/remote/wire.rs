@@ -21,6 +21,9 @@ pub(super) struct Request {
     pub(super) command: Command,
     pub(super) group: Option<String>,
     pub(super) timeout: Duration,
+    /// True if the client would rather use another node than one that is cut off.
+    #[serde(default)]
+    pub(super) may_decline: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,6 +47,8 @@ pub(super) enum Command {
 pub(super) enum Frame {
     /// This node runs the command. It is the first frame.
     Accepted(PeerId),
+    /// This node is cut off, and does not run the command. It is the only frame.
+    Declined(PeerId),
     Out(String),
     Err(String),
     /// The command waits for this, until `Resumed`.
