@@ -313,6 +313,9 @@ impl Route {
             },
             CallError::Rejected(why) if is_sent => unknown_outcome(why).into(),
             _ if is_sent => unknown_outcome("the serving node was lost before it responded").into(),
+            CallError::Rejected(why) if is_shut_out(why.error_code) => {
+                Error::new(ErrorKind::NotPermitted, format_args!("not permitted: {why}")).into()
+            }
             CallError::Rejected(why) if is_denial(why.error_code) => {
                 let why = format_args!(
                     "not permitted: {why}; check the `readers` and `writers` of the service"
@@ -358,8 +361,12 @@ pub(super) fn builder<'a, Req: Datum, Res: Datum, E: Datum>(
 }
 
 fn is_denial(code: CloseCode) -> bool {
+    code == CloseCode::FUNCTION_NOT_ALLOWED || Refusal::of(code).is_some()
+}
+
+/// Returns true if the node refuses the connection, whatever its readers and writers are.
+fn is_shut_out(code: CloseCode) -> bool {
     let codes = [
-        CloseCode::FUNCTION_NOT_ALLOWED,
         CloseCode::NOT_ADMITTED,
         CloseCode::SECRET_MISMATCH,
         CloseCode::SECRET_REQUIRED,
