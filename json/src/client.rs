@@ -4,6 +4,7 @@ mod lines;
 mod listing;
 pub(crate) mod lock;
 mod names;
+mod publish;
 mod router;
 pub(crate) mod scope;
 
@@ -169,7 +170,9 @@ impl Client {
         if operation == "take" {
             self.take(name, &request).await
         } else if operation == "lock" {
-            self.request_lock(name, &request).await
+            self.request_lock(name, arguments, future::pending::<()>()).await
+        } else if operation == "pub" {
+            self.publish(name, request).await
         } else if found.writes {
             self.write(name, &request).await
         } else if found.streams {
@@ -232,7 +235,7 @@ impl Client {
             is_retry.store(true, Ordering::Relaxed);
             match route.on_error(error, is_sent.swap(false, Ordering::Relaxed)) {
                 Setback::Retry(error, _) if is_late.load(Ordering::Relaxed) => Err(error.into()),
-                // Each node has waited for a consumer, and one of them twice.
+                // Each node has refused it, and one of them twice.
                 Setback::Retry(error, Some(node))
                     if request.operation == "pub" && !lock(refused).insert(node) =>
                 {
@@ -258,6 +261,10 @@ impl Client {
             }
             None => Err(self.router.timed_out(name, Function::Write, last)),
         }
+    }
+
+    fn uptime(&self) -> Duration {
+        self.router.scope.network.local().uptime()
     }
 }
 

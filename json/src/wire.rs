@@ -51,6 +51,9 @@ pub struct Description {
     pub nodes: Vec<PeerId>,
 }
 
+/// The message of a node that sends a `tail` or a `pub` to the others (JSON-16).
+pub(crate) const CUT_OFF: &str = "the serving node is cut off from its groups";
+
 /// The functions that serve a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Function {
@@ -66,6 +69,7 @@ pub(crate) struct Request {
     pub(crate) operation: String,
     pub(crate) arguments: String,
     /// The last cursor of a stream that is resumed. For a `call`, the client's timeout in milliseconds.
+    /// For a `pub`, any value asks a node that is cut off to refuse it.
     pub(crate) cursor: Option<u64>,
 }
 

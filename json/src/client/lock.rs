@@ -2,7 +2,7 @@
 
 use std::{fmt, future::pending, pin::pin, sync::Mutex, time::Duration};
 
-use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, future::maybe_done, stream::FuturesUnordered};
 use serde::Deserialize;
 
 use super::{Client, lines, new_request, parse};
@@ -72,23 +72,40 @@ impl Client {
         Lock { client: self.clone(), name: name.into(), ttl: LOCK_TTL }
     }
 
-    /// Runs the operation `lock`, whose waiting is up to the client.
-    pub(super) async fn request_lock(&self, name: &str, request: &Request) -> Result<String> {
+    /// Like [`request_one`](Self::request_one) with the operation `lock`, for a caller that can go away.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the request can delay later ones until its TTL is over. To withdraw
+    /// it instead, let `cancelled` resolve, and await the result.
+    ///
+    /// # Errors
+    /// As for `request_one`, and [`ErrorKind::Conflict`] after a cancellation.
+    pub async fn request_lock(
+        &self,
+        name: &str,
+        arguments: &str,
+        cancelled: impl Future,
+    ) -> Result<String> {
+        let request = &new_request(name, "lock", arguments)?;
+        let mut cancelled = pin!(maybe_done(cancelled.map(drop)));
         // Invalid arguments are left for the service to report.
         let millis = |field| Arguments::parse(&request.arguments).ok()?.millis(field).ok()?;
         let lock = self.lock(name).with_ttl(millis("ttl_ms").unwrap_or(LOCK_TTL));
         let lease = match millis("wait_ms").filter(|wait| !wait.is_zero()) {
-            Some(wait) => lock.wait_in_queue(request, self.router.clock.sleep(wait)).await?,
+            Some(wait) => {
+                let stop = before(&mut cancelled, self.router.clock.sleep(wait));
+                lock.wait_in_queue(request, stop).await?
+            }
             None => lock.take_if_free(request).await?,
         };
         let lease = lease
             .ok_or_else(|| Error::new(ErrorKind::Conflict, "the lock is taken; nothing changed"))?;
+        if cancelled.now_or_never().is_some() {
+            lease.release().await?;
+            return Err(Error::new(ErrorKind::Conflict, "the request was cancelled"));
+        }
         let line = Object::of("token", &lease.token);
         line.with("remaining_ms", &lease.remaining().as_millis()).finish()
-    }
-
-    fn uptime(&self) -> Duration {
-        self.router.scope.network.local().uptime()
     }
 }
 

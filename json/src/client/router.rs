@@ -38,6 +38,8 @@ const FORGIVE_AFTER: u32 = 1_024;
 pub(super) struct Router {
     pub(super) scope: Scope,
     pub(super) clock: Clock,
+    /// The uptime from which a `pub` avoids nodes that are cut off.
+    pub(super) next_search: Mutex<Duration>,
     routes: Mutex<BTreeMap<Target, Arc<Route>>>,
 }
 
@@ -82,7 +84,7 @@ impl From<Error> for Setback {
 impl Router {
     pub(super) fn new(scope: Scope) -> Self {
         let clock = Clock::new(scope.network.local());
-        Self { scope, clock, routes: Mutex::default() }
+        Self { scope, clock, next_search: Mutex::default(), routes: Mutex::default() }
     }
 
     /// Repeats `attempt` until its result is final. `last` has the reason of the last failure.
@@ -372,5 +374,5 @@ fn is_shut_out(code: CloseCode) -> bool {
         CloseCode::SECRET_REQUIRED,
         CloseCode::SECRET_UNEXPECTED,
     ];
-    codes.contains(&code) || Refusal::of(code).is_some()
+    codes.contains(&code)
 }

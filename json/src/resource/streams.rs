@@ -17,7 +17,7 @@ use futures::{
 use mosaik_driver::{
     Datum,
     functions::{CallError, Caller},
-    groups::{Admin, Blocked, Groups},
+    groups::Groups,
     streams::{
         consumer::Consumer,
         producer::{self, Producer},
@@ -32,6 +32,7 @@ use crate::{
     convert::{Object, decode, encode},
     error::{Error, ErrorKind, Result},
     operations::Kind,
+    wire::CUT_OFF,
 };
 
 /// The bytes of lines that a `tail` keeps for a slow client.
@@ -78,6 +79,10 @@ impl Resource {
             Some(*producer.stream_id()).filter(|id| *id == D::derived_stream_id());
         resource.writes(move |request| {
             let items = request.arguments.values()?;
+            // JSON-16: the tails have left this node, and would miss the items without a gap.
+            if request.cursor.is_some() && request.context.groups.is_cut_off() {
+                return Err(Error::unavailable(CUT_OFF));
+            }
             Ok(publish(producer.clone(), items, request.context.clock.clone(), patience).boxed())
         })
     }
@@ -104,9 +109,7 @@ impl Resource {
                 line.map_or(Poll::Pending, |line| Poll::Ready(Some(Line(line, None))))
             });
             let Context { groups, clock, .. } = request.context.clone();
-            let end = stream::once(async {
-                Line(Err(Error::unavailable("the serving node is cut off from its groups")), None)
-            });
+            let end = stream::once(async { Line(Err(Error::unavailable(CUT_OFF)), None) });
             let lines = lines.take_until(cut_off(groups, clock, is_resumed)).chain(end);
             Ok(Response::following(Some(0), lines))
         })
@@ -224,21 +227,13 @@ impl Buffer {
 ///
 /// If a tail has come here although that is so, the other nodes are no better, and it stays.
 async fn cut_off(groups: Groups, clock: Clock, is_resumed: bool) {
-    let has_lost_quorum = |group: &Admin| {
-        group.when().first_online().is_some()
-            && matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }))
-    };
-    let is_cut_off = || {
-        let groups = groups.admins();
-        groups.iter().any(has_lost_quorum) && !groups.iter().any(Admin::is_online)
-    };
-    let mut may_move = !is_resumed || !is_cut_off();
+    let mut may_move = !is_resumed || !groups.is_cut_off();
     let mut seconds = 0;
     while seconds < CUT_OFF_SECONDS {
         if !clock.second().await {
             return std::future::pending().await;
         }
-        if is_cut_off() {
+        if groups.is_cut_off() {
             seconds += u32::from(may_move);
         } else {
             may_move = true;

@@ -136,6 +136,23 @@ fn json_23_the_lock_of_a_client_that_stops_renewing_is_freed_and_fenced() {
 }
 
 #[test]
+fn json_23_a_cancelled_request_leaves_no_claim() {
+    let (mut cluster, [first, second]) = deploy();
+    run(&mut cluster, async move {
+        let (lock, other) = (first.client().lock("lock"), second.client());
+        let lease = lock.acquire().await.unwrap();
+        let arguments = r#"{"ttl_ms":600000,"wait_ms":60000}"#;
+        let waited = other.request_lock("lock", arguments, second.host.sleep(SECOND)).await;
+        assert_eq!(waited.unwrap_err().kind(), ErrorKind::Conflict);
+        lease.release().await.unwrap();
+        // This one is cancelled while it gets the lock.
+        let granted = other.request_lock("lock", r#"{"ttl_ms":600000}"#, async {}).await;
+        assert_eq!(granted.unwrap_err().kind(), ErrorKind::Conflict);
+        assert!(lock.try_acquire().await.unwrap().is_some());
+    });
+}
+
+#[test]
 fn a_lock_with_a_thousand_waiters_refuses_further_clients_at_once() {
     simulate(|[service, tool]| async move {
         let own = <Store>::new(&service.network, "shop").lock("lock");

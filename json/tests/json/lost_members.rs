@@ -97,6 +97,16 @@ async fn tail(client: Client) -> Lines {
     client.request("numbers", "tail", "").await.unwrap()
 }
 
+/// Opens a tail, and reads it until it has found that it cannot leave a node without a quorum.
+async fn settled_tail(tool: &Node, client: Client) -> Lines {
+    let mut lines = tail(client).await;
+    for _ in 0..100 {
+        tool.host.sleep(SECOND / 10).await;
+        arrived(&mut lines);
+    }
+    lines
+}
+
 /// Returns the lines that have arrived.
 fn arrived(lines: &mut Lines) -> Vec<String> {
     std::iter::from_fn(|| lines.next().now_or_never()).map(|line| line.unwrap().unwrap()).collect()
@@ -127,6 +137,53 @@ fn json_16_a_tail_leaves_a_member_that_is_cut_off() {
             futures::join!(publish, join_all(read));
         });
     }
+}
+
+#[test]
+fn json_16_a_pub_avoids_a_member_that_is_cut_off() {
+    for victim in MEMBERS {
+        let (mut cluster, tool) = deploy(1);
+        let client = tool.client();
+        run(&mut cluster, async move { client.counter("counter").add(0).await.unwrap() });
+        cluster.world().inject(Fault::Cut(paths(victim, &MEMBERS)));
+        cluster.run_for(15 * SECOND).unwrap();
+        let hosts = MEMBERS.map(|member| cluster.world().host(member).peer_id());
+        let mut tails = Vec::new();
+        for (member, node) in MEMBERS.into_iter().zip(hosts) {
+            let client = tool.client().with_node(node);
+            tails.push((member, run(&mut cluster, settled_tail(&tool, client))));
+        }
+        run(&mut cluster, async move {
+            for _ in 0..12 {
+                script(&tool.client(), r#"numbers pub {"value":7} => {}"#).await;
+            }
+            tool.host.sleep(SECOND).await;
+            for (member, mut tail) in tails {
+                let values = arrived(&mut tail).iter().filter(|it| it.contains("value")).count();
+                assert_eq!(values, if member == victim { 0 } else { 12 }, "{member}");
+            }
+        });
+    }
+}
+
+#[test]
+fn json_16_a_pub_needs_no_quorum() {
+    let (mut cluster, tool) = deploy(1);
+    let client = tool.client();
+    run(&mut cluster, async move { client.counter("counter").add(0).await.unwrap() });
+    cluster.crash(MEMBERS[1]);
+    cluster.crash(MEMBERS[2]);
+    cluster.run_for(15 * SECOND).unwrap();
+    let mut tail = run(&mut cluster, settled_tail(&tool, tool.client()));
+    run(&mut cluster, async move {
+        let (client, began) = (tool.client(), tool.now());
+        for _ in 0..20 {
+            script(&client, r#"numbers pub {"value":7} => {}"#).await;
+        }
+        assert!(tool.now() - began < 3 * SECOND, "only the first looks for another node");
+        tool.host.sleep(SECOND).await;
+        assert_eq!(arrived(&mut tail).iter().filter(|it| it.contains("value")).count(), 20);
+    });
 }
 
 #[test]
