@@ -14,7 +14,10 @@ use mosaik::json::{
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 
 use super::{
     openapi,
@@ -174,11 +177,22 @@ impl Routes {
                     // A missing service is reported after the shorter timeout.
                     self.client.kind(name).await?;
                     response::json(self.caller.request_one(name, op, &arguments).await?)
+                } else if op == "lock" {
+                    response::json(self.lock(name.clone(), arguments).await?)
                 } else {
                     response::json(self.client.request_one(name, op, &arguments).await?)
                 }
             }
         })
+    }
+
+    /// Requests a lock in a task of its own, which withdraws the claim if this future is dropped.
+    async fn lock(&self, name: String, arguments: String) -> Result<String, Error> {
+        let (_connected, disconnected) = oneshot::channel::<()>();
+        let client = self.client.clone();
+        let request = async move { client.request_lock(&name, &arguments, disconnected).await };
+        let result = tokio::spawn(request).await;
+        result.unwrap_or_else(|error| Err(Error::new(ErrorKind::UnknownOutcome, error)))
     }
 }
 

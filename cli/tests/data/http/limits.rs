@@ -100,6 +100,20 @@ fn waiting_takes_do_not_block_other_writes() {
 }
 
 #[test]
+fn a_client_that_stops_waiting_for_a_lock_leaves_its_queue() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let server = Server::start(&host, "");
+    let waiters = || server.post("till/get", "").ok()["value"]["waiters"].clone();
+    server.post("till/lock", r#"{"ttl_ms":3600000}"#).ok();
+    let mut waiter = server.connect();
+    waiter.send_request("POST /v1/till/lock", r#"{"ttl_ms":3600000,"wait_ms":3600000}"#);
+    eventually(|| waiters() == 1);
+    drop(waiter);
+    eventually(|| waiters() == 0);
+}
+
+#[test]
 fn the_server_survives_running_out_of_file_descriptors() {
     let host = Host::new();
     host.0.write("http.token", "0123456789abcdef");
