@@ -64,6 +64,18 @@ impl Options {
         self.timeout.map_or(default, |timeout| timeout.0)
     }
 
+    /// Fails if `--key` names a missing file, for a command that a new key could never run.
+    pub(crate) fn require_existing_key(&self) -> Fallible<()> {
+        match self.key.as_ref().filter(|file| matches!(file.try_exists(), Ok(false))) {
+            Some(file) => Err(format!(
+                "the key file {file:?} does not exist; nothing was changed. Correct --key, or create \
+                 a key with `mosaik key generate`"
+            )
+            .into()),
+            None => Ok(()),
+        }
+    }
+
     /// Checks the options, and returns the key of `--key`, one from the pool, or else a new one.
     pub(crate) fn identity(&self, stay: Stay) -> Fallible<Identity> {
         if self.secret.is_strict_without_secret() && self.ticket.is_empty() {

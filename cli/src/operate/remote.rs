@@ -81,6 +81,7 @@ impl Access {
         command: impl AsyncFnOnce(&mut Remote<'_>) -> Result<T, Error>,
     ) -> Fallible<Answer<T>> {
         let options = &self.nodes.options;
+        options.require_existing_key()?;
         let runtime = process::runtime(1)?;
         let guest = Guest::join(runtime.handle(), options, Stay::Brief)?;
         let network = &guest.network;

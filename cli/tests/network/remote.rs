@@ -97,6 +97,7 @@ async fn adm_08_a_refusal_says_what_to_do_and_is_logged() {
         ("backup admin.key --remote", "not a mosaik backup"),
         ("remove-member 0000", "PEER"),
         ("retire --remote", "--remote"),
+        ("groups --remote --key mistyped.key", "does not exist"),
     ] {
         host.assert_refused(&format!("{words} MOSAIK_RUNTIME_DIR=lan"), text).await;
     }
