@@ -8,10 +8,10 @@ mod keyboard;
 mod signals;
 mod supervisor;
 
-use std::{ffi::OsString, pin::pin, process::ExitCode, time::Duration};
+use std::{env, ffi::OsString, pin::pin, process::ExitCode, time::Duration};
 
 use clap::Args;
-use mosaik::json::{Kind, remote::Lease};
+use mosaik::json::{ErrorKind, Kind, remote::Lease};
 use rustix::process::Signal;
 use tokio::sync::oneshot;
 
@@ -30,6 +30,10 @@ use crate::{
 
 /// How long a signal waits for the withdrawal of the request. An election takes less.
 const WITHDRAWAL_TIME: Duration = Duration::from_secs(3);
+
+const GUEST_KEY: &str = "MOSAIK_GUEST_KEY";
+const KEY_CLASH: &str = "the command has inherited MOSAIK_GUEST_KEY. If it runs `mosaik`, give that \
+                         another key: two processes with one key disconnect each other";
 
 const EXIT_CODES: &str = "The command gets the fencing token in MOSAIK_LOCK_TOKEN, and the name in MOSAIK_LOCK_NAME.
 
@@ -140,6 +144,9 @@ impl Lock {
                 code = command.ended() => break code?,
                 error = &mut keep, if loss.is_none() => {
                     errln!("mosaik: stopping the command: {}", error.message());
+                    if error.kind() == ErrorKind::Unavailable && env::var_os(GUEST_KEY).is_some() {
+                        errln!("mosaik: {KEY_CLASH}");
+                    }
                     loss = Some(error);
                     command.send(&Order::Stop);
                 }

@@ -162,3 +162,14 @@ fn the_command_is_stopped_if_the_lock_is_taken_away_or_cannot_be_renewed() {
         assert_eq!(running(&ids), 0);
     }
 }
+
+#[test]
+fn a_failed_renewal_names_a_key_that_the_command_has_inherited() {
+    let host = Host::new();
+    let service = Service::start(&host, "a");
+    let mut command = lock(&host, "--ttl 4s", "echo running; exec sleep 600");
+    let holder = Process::start("holder", command.env("MOSAIK_GUEST_KEY", "shared.key"));
+    holder.next_line();
+    drop(service);
+    holder.finish().fails(4, &["inherited MOSAIK_GUEST_KEY"]);
+}
