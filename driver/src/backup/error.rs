@@ -102,7 +102,7 @@ pub enum Error {
     },
     /// The directory is not empty, and replacing its data was not requested.
     #[error(
-        "{dir:?} is not empty; nothing was changed. Restore into an empty directory, or use the replace option, which keeps the old files"
+        "{dir:?} is not empty; nothing was changed. Restore into an empty directory, or use the replace option (--replace), which keeps the old files"
     )]
     NotEmpty {
         /// The path of the data directory.
@@ -138,7 +138,7 @@ pub enum Error {
     },
     /// The directory has no tombstone of the group that is to be restored, so other nodes may have it.
     #[error(
-        "{dir:?} has no record that group {group} was deleted, so other nodes may still have it; nothing was changed. Restore on a member that saw the deletion, or use the replace option if no node has the group"
+        "{dir:?} has no record that group {group} was deleted, so other nodes may still have it; nothing was changed. Restore on a member that saw the deletion, or use the replace option (--replace) if no node has the group"
     )]
     NoDeletionRecord {
         /// The path of the data directory.
