@@ -57,10 +57,8 @@ impl Groups {
     #[doc(hidden)]
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
-        let has_lost_quorum = |group: &Admin| {
-            group.when().first_online().is_some()
-                && matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }))
-        };
+        let has_lost_quorum =
+            |group: &Admin| matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }));
         let groups = self.admins();
         groups.iter().any(has_lost_quorum) && !groups.iter().any(Admin::is_online)
     }
