@@ -36,7 +36,7 @@ pub(crate) struct Options {
     pub(crate) bootstrap: Vec<String>,
     #[command(flatten)]
     secret: input::SecretOption,
-    /// The private key file of this client; created if missing [default: one of a few reused keys]
+    /// The private key file of this client; created if missing, except for an administrator [default: one of a few reused keys]
     #[arg(id = "guest_key", long = "key", env = "MOSAIK_GUEST_KEY", value_name = "FILE")]
     key: Option<PathBuf>,
     /// A JWT ticket for the key of --key, or a file that holds it; may be repeated

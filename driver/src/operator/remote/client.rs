@@ -169,6 +169,7 @@ impl<'a> Remote<'a> {
         // ADM-10: a node that is cut off is the last choice.
         let mut may_decline = self.node.is_none();
         let mut declined = Vec::new();
+        let mut search_end = None;
         let mut caller = self.caller(Vec::new());
         loop {
             let timeout = if is_patient { self.time_left(begun) } else { self.timeout };
@@ -183,17 +184,12 @@ impl<'a> Remote<'a> {
                     }
                     Some(Frame::Declined(node)) if may_decline && !declined.contains(&node) => {
                         declined.push(node);
+                        search_end.get_or_insert(console.now() + ATTEMPT.min(self.timeout / 2));
                         caller = self.caller(declined.clone());
                         continue;
                     }
                     _ => return Err(unexpected()),
                 },
-                Some(Err(_)) if may_decline && !declined.is_empty() => {
-                    may_decline = false;
-                    self.node = declined.first().copied();
-                    caller = self.caller(Vec::new());
-                    continue;
-                }
                 Some(Err(error)) => error,
                 None => return Err(unexpected()),
             };
@@ -204,6 +200,11 @@ impl<'a> Remote<'a> {
                 return Err(lost(effect));
             }
             let is_late = self.time_left(begun).is_zero();
+            if search_end.take_if(|end| is_late || *end <= console.now()).is_some() {
+                may_decline = false;
+                caller = self.caller(Vec::new());
+                continue;
+            }
             if self.is_disabled() && (is_late || !is_patient) {
                 return Err(self.disabled());
             }
