@@ -9,7 +9,6 @@ mod router;
 pub(crate) mod scope;
 
 use std::{
-    collections::BTreeSet,
     fmt,
     pin::pin,
     sync::{
@@ -171,8 +170,6 @@ impl Client {
             self.take(name, &request).await
         } else if operation == "lock" {
             self.request_lock(name, arguments, future::pending::<()>()).await
-        } else if operation == "pub" {
-            self.publish(name, request).await
         } else if found.writes {
             self.write(name, &request).await
         } else if found.streams {
@@ -211,7 +208,8 @@ impl Client {
         let is_sent = &AtomicBool::new(false);
         let is_retry = &AtomicBool::new(false);
         let is_late = &AtomicBool::new(false);
-        let refused = &Mutex::new(BTreeSet::new());
+        let new_pub = || publish::Attempts::new(self.timeout, self.router.scope.node.is_none());
+        let publishing = &(request.operation == "pub").then(new_pub).map(Mutex::new);
         let limit = async {
             self.router.clock.sleep(self.timeout).await;
             is_late.store(true, Ordering::Relaxed);
@@ -226,7 +224,11 @@ impl Client {
                 is_sent.store(true, Ordering::Relaxed);
             });
             let end = end.filter_map(|()| future::ready(None));
-            let upload = stream::iter([request.clone()]).chain(end);
+            let mut item = request.clone();
+            if let Some(attempts) = publishing {
+                item.cursor = lock(attempts).cursor(&route, self.uptime());
+            }
+            let upload = stream::iter([item]).chain(end);
             let error = match probing(&route, request).upload(upload).await {
                 Ok(Frame::Line(line, _)) => return Ok(line),
                 Ok(_) => return Err(unknown_outcome("the response is malformed").into()),
@@ -235,9 +237,9 @@ impl Client {
             is_retry.store(true, Ordering::Relaxed);
             match route.on_error(error, is_sent.swap(false, Ordering::Relaxed)) {
                 Setback::Retry(error, _) if is_late.load(Ordering::Relaxed) => Err(error.into()),
-                // Each node has refused it, and one of them twice.
                 Setback::Retry(error, Some(node))
-                    if request.operation == "pub" && !lock(refused).insert(node) =>
+                    if let Some(attempts) = publishing
+                        && lock(attempts).is_final(&error, node, self.uptime()) =>
                 {
                     Err(error.into())
                 }

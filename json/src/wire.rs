@@ -51,7 +51,8 @@ pub struct Description {
     pub nodes: Vec<PeerId>,
 }
 
-/// The message of a node that sends a `tail` or a `pub` to the others (JSON-16).
+/// The message of a node that sends a `tail` or a `pub` to the others (JSON-16). Clients compare it,
+/// so it must not change.
 pub(crate) const CUT_OFF: &str = "the serving node is cut off from its groups";
 
 /// The functions that serve a name.

@@ -38,8 +38,6 @@ const FORGIVE_AFTER: u32 = 1_024;
 pub(super) struct Router {
     pub(super) scope: Scope,
     pub(super) clock: Clock,
-    /// The uptime from which a `pub` avoids nodes that are cut off.
-    pub(super) next_search: Mutex<Duration>,
     routes: Mutex<BTreeMap<Target, Arc<Route>>>,
 }
 
@@ -56,6 +54,8 @@ pub(super) struct Route {
     is_created: AtomicBool,
     /// How often a node has fallen silent since the last line of a response.
     pub(super) silences: AtomicU32,
+    /// The uptime from which a `pub` avoids nodes that are cut off.
+    pub(super) next_search: Mutex<Duration>,
     state: Mutex<State>,
 }
 
@@ -84,7 +84,7 @@ impl From<Error> for Setback {
 impl Router {
     pub(super) fn new(scope: Scope) -> Self {
         let clock = Clock::new(scope.network.local());
-        Self { scope, clock, next_search: Mutex::default(), routes: Mutex::default() }
+        Self { scope, clock, routes: Mutex::default() }
     }
 
     /// Repeats `attempt` until its result is final. `last` has the reason of the last failure.
@@ -284,6 +284,7 @@ impl Router {
             was_served: AtomicBool::new(false),
             is_created: AtomicBool::new(false),
             silences: AtomicU32::new(0),
+            next_search: Mutex::default(),
             state: Mutex::new(State { caller, failed: Vec::new(), requests: 0 }),
         });
         let mut routes = lock(&self.routes);

@@ -78,11 +78,11 @@ impl Resource {
         resource.unnamed_stream =
             Some(*producer.stream_id()).filter(|id| *id == D::derived_stream_id());
         resource.writes(move |request| {
-            let items = request.arguments.values()?;
             // JSON-16: the tails have left this node, and would miss the items without a gap.
             if request.cursor.is_some() && request.context.groups.is_cut_off() {
                 return Err(Error::unavailable(CUT_OFF));
             }
+            let items = request.arguments.values()?;
             Ok(publish(producer.clone(), items, request.context.clock.clone(), patience).boxed())
         })
     }

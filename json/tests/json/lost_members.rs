@@ -167,6 +167,49 @@ fn json_16_a_pub_avoids_a_member_that_is_cut_off() {
 }
 
 #[test]
+fn json_16_a_pub_reaches_an_only_consumer_on_a_member_that_is_cut_off() {
+    for victim in MEMBERS {
+        let (mut cluster, tool) = deploy(1);
+        let client = tool.client();
+        run(&mut cluster, async move { client.counter("counter").add(0).await.unwrap() });
+        cluster.world().inject(Fault::Cut(paths(victim, &MEMBERS)));
+        cluster.run_for(15 * SECOND).unwrap();
+        let pinned = tool.client().with_node(cluster.world().host(victim).peer_id());
+        run(&mut cluster, async move {
+            let mut tail = settled_tail(&tool, pinned).await;
+            for _ in 0..6 {
+                script(&tool.client(), r#"numbers pub {"value":7} => {}"#).await;
+                assert_eq!(tail.next().await.unwrap().unwrap(), r#"{"value":7}"#);
+            }
+        });
+    }
+}
+
+#[test]
+fn json_16_a_tail_leaves_a_member_that_has_restarted_while_it_was_cut_off() {
+    for (at, victim) in MEMBERS.into_iter().enumerate() {
+        let (mut cluster, tool) = deploy(1);
+        let other = cluster.world().host(MEMBERS[(at + 1) % 3]).peer_id();
+        let client = tool.client();
+        run(&mut cluster, async move { client.counter("counter").add(1).await.unwrap() });
+        cluster.run_for(2 * SECOND).unwrap();
+        cluster.world().inject(Fault::Cut(paths(victim, &MEMBERS)));
+        cluster.crash(victim);
+        cluster.start(victim);
+        cluster.run_for(15 * SECOND).unwrap();
+        run(&mut cluster, async move {
+            let client = tool.client();
+            let tails = join_all((0..6).map(|_| settled_tail(&tool, client.clone()))).await;
+            script(&client.with_node(other), r#"numbers pub {"value":7} => {}"#).await;
+            tool.host.sleep(SECOND).await;
+            for mut tail in tails {
+                assert_eq!(arrived(&mut tail), [r#"{"value":7}"#]);
+            }
+        });
+    }
+}
+
+#[test]
 fn json_16_a_pub_needs_no_quorum() {
     let (mut cluster, tool) = deploy(1);
     let client = tool.client();
