@@ -46,6 +46,10 @@ impl Signals {
         self.socket.ends_with_input.store(yes, Ordering::Relaxed);
     }
 
+    pub(super) fn is_stopping(&self) -> bool {
+        *self.stopping.borrow()
+    }
+
     /// Resolves when the server begins to stop.
     pub(super) async fn stopping(&self) {
         _ = self.stopping.clone().wait_for(|stopping| *stopping).await;

@@ -1,7 +1,8 @@
 //! Authenticates a request, reads its body, and passes it to the service.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
+use futures::future::select;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::{
     Method, Request, StatusCode, Uri,
@@ -178,7 +179,7 @@ impl Routes {
                     self.client.kind(name).await?;
                     response::json(self.caller.request_one(name, op, &arguments).await?)
                 } else if op == "lock" {
-                    response::json(self.lock(name.clone(), arguments).await?)
+                    response::json(self.lock(name.clone(), arguments, signals).await?)
                 } else {
                     response::json(self.client.request_one(name, op, &arguments).await?)
                 }
@@ -186,13 +187,28 @@ impl Routes {
         })
     }
 
-    /// Requests a lock in a task of its own, which withdraws the claim if this future is dropped.
-    async fn lock(&self, name: String, arguments: String) -> Result<String, Error> {
+    /// Requests a lock in a task of its own, which withdraws the claim if this future is dropped or the
+    /// server stops.
+    async fn lock(
+        &self,
+        name: String,
+        arguments: String,
+        signals: &Signals,
+    ) -> Result<String, Error> {
         let (_connected, disconnected) = oneshot::channel::<()>();
-        let client = self.client.clone();
-        let request = async move { client.request_lock(&name, &arguments, disconnected).await };
-        let result = tokio::spawn(request).await;
-        result.unwrap_or_else(|error| Err(Error::new(ErrorKind::UnknownOutcome, error)))
+        // A server that stops waits for the holders of its signals.
+        let (client, own_signals) = (self.client.clone(), signals.clone());
+        let request = async move {
+            let stopping = pin!(own_signals.stopping());
+            client.request_lock(&name, &arguments, select(disconnected, stopping)).await
+        };
+        match tokio::spawn(request).await {
+            Ok(Err(error)) if error.kind() == ErrorKind::Conflict && signals.is_stopping() => {
+                Err(stopped())
+            }
+            Ok(result) => result,
+            Err(error) => Err(Error::new(ErrorKind::UnknownOutcome, error)),
+        }
     }
 }
 
@@ -215,7 +231,7 @@ impl Route {
                 let text = "`mosaik http` has stopped; the write may or may not have been applied";
                 Error::new(ErrorKind::UnknownOutcome, text)
             }
-            _ => Error::new(ErrorKind::Unavailable, "`mosaik http` has stopped; nothing changed"),
+            _ => stopped(),
         }
     }
 }
@@ -240,6 +256,10 @@ fn waits(op: &str, arguments: &str) -> bool {
 /// Responds to a request whose body was not read, so that its connection cannot be used again.
 fn refusal(status: StatusCode, error: &Error) -> Response {
     with_header(error_with_status(status, error), CONNECTION, "close")
+}
+
+fn stopped() -> Error {
+    Error::new(ErrorKind::Unavailable, "`mosaik http` has stopped; nothing changed")
 }
 
 fn invalid(text: &str) -> Error {

@@ -100,17 +100,24 @@ fn waiting_takes_do_not_block_other_writes() {
 }
 
 #[test]
-fn a_client_that_stops_waiting_for_a_lock_leaves_its_queue() {
+fn a_request_for_a_lock_ends_with_its_client_or_its_server() {
     let host = Host::new();
     let _service = Service::start(&host, "a");
-    let server = Server::start(&host, "");
-    let waiters = || server.post("till/get", "").ok()["value"]["waiters"].clone();
+    let [server, observer] = [(); 2].map(|()| Server::start(&host, ""));
+    let waiters = || observer.post("till/get", "").ok()["value"]["waiters"].clone();
     server.post("till/lock", r#"{"ttl_ms":3600000}"#).ok();
-    let mut waiter = server.connect();
-    waiter.send_request("POST /v1/till/lock", r#"{"ttl_ms":3600000,"wait_ms":3600000}"#);
-    eventually(|| waiters() == 1);
-    drop(waiter);
+    let wait = || {
+        let mut waiter = server.connect();
+        waiter.send_request("POST /v1/till/lock", r#"{"ttl_ms":3600000,"wait_ms":300000}"#);
+        eventually(|| waiters() == 1);
+        waiter
+    };
+    drop(wait());
     eventually(|| waiters() == 0);
+    let mut waiter = wait();
+    server.running.signal("TERM");
+    waiter.response().fails(503, "unavailable");
+    assert_eq!(waiters(), 0);
 }
 
 #[test]
