@@ -79,8 +79,8 @@ macro_rules! collection {
             /// the next read is linearizable. Returns the local version. Cancel safe.
             ///
             /// # Errors
-            /// [`SyncError`](crate::SyncError) if no quorum responds in time, or the types are
-            /// incompatible with the data.
+            /// [`SyncError`](crate::SyncError) if no quorum responds in time, a new group lacks
+            /// its founders, or the types are incompatible with the data.
             pub fn sync(
                 &self,
             ) -> mosaik_driver::groups::GroupFuture<Result<Version, $crate::SyncError>> {

@@ -228,6 +228,12 @@ impl<C: Content> Handle<C> {
         })
     }
 
+    /// Like [`sync`](Self::sync), but leaves the wait for a new group's founders to the write.
+    pub(crate) async fn sync_before_write(&self) -> Result<(), SyncError> {
+        self.admin().sync_unless_new().await?;
+        self.when.blocked().map_or(Ok(()), |why| Err(SyncError::Unavailable(why)))
+    }
+
     /// Waits until all committed writes are applied locally. Returns `false` if no quorum responds.
     pub(crate) async fn catch_up(&self) -> bool {
         self.admin().sync().await.is_ok()

@@ -126,10 +126,10 @@ impl<E: Fn() -> bool, W: Fn() -> WriteFuture<()>> Creation<'_, E, W> {
     /// A large store takes longer to load or to fetch than one linearizable read may wait.
     async fn sync_after_catching_up(&self) -> Result<(), SyncError> {
         loop {
-            match self.admin.sync().await {
+            match self.admin.sync_unless_new().await {
                 Err(SyncError::Unavailable(Blocked::Loading | Blocked::CatchingUp)) => {}
                 Err(error) => return Err(error),
-                Ok(_) => {
+                Ok(()) => {
                     return self
                         .when
                         .blocked()

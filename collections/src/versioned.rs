@@ -94,7 +94,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// ```
     pub async fn enable_versions(&self) -> Result<(), VersionError> {
         if !self.0.has_versions() {
-            self.sync().await.map_err(VersionError::Unavailable)?;
+            self.0.sync_before_write().await.map_err(VersionError::Unavailable)?;
         }
         if self.0.has_versions() {
             return Ok(());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mosaik::{
     collections::{CollectionConfig, Error, Map},
     driver::Network,
-    groups::{Blocked, Rejection},
+    groups::{Blocked, Rejection, SyncError},
     tickets::Zone,
 };
 use mosaik_sim::{Cluster, HostId, Role};
@@ -90,6 +90,31 @@ fn grp_126_a_deployment_recreates_the_only_collection() {
     let first = Numbers::new(&nodes.start(hosts[0].0), "cache");
     nodes.wait_until(|| first.admin().status().blocked == Some(Blocked::Founders));
     roll_out(&mut nodes, &hosts, &["cache"]);
+}
+
+#[test]
+fn grp_38_a_minority_does_not_confirm_that_a_new_collection_is_empty() {
+    for (hosts, founders) in [(3, 2), (5, 3)] {
+        let mut nodes = modelled(5);
+        let start = |_| {
+            let host = nodes.add_node(Role::Server, move |builder| builder.with_founders(founders));
+            nodes.start(host)
+        };
+        let networks: Vec<_> = (0..hosts).map(start).collect();
+        nodes.pass(Duration::from_secs(5));
+        let open = |network| Numbers::new(network, "added");
+        let minority: Vec<_> = networks[founders..].iter().map(open).collect();
+        nodes.pass(Duration::from_secs(10));
+        for map in &minority {
+            let synced = nodes.wait(map.sync());
+            assert!(matches!(synced, Err(SyncError::Unavailable(_))), "{synced:?}");
+            // These lose nothing by taking the group for empty.
+            nodes.wait(map.admin().sync_unless_new()).expect("a backup proceeds");
+        }
+        let waiting = minority[0].sync();
+        let _founder = open(&networks[0]);
+        nodes.wait(waiting).expect("the founders are present");
+    }
 }
 
 #[test]

@@ -171,11 +171,18 @@ impl Admin {
     /// Cancel safe: the call changes nothing.
     ///
     /// # Errors
-    /// [`SyncError::Unavailable`] if no quorum responds within `query_timeout` or this member's cluster
-    /// has lost a split brain, [`SyncError::Busy`] if too many reads are waiting, and [`SyncError::Closed`] if the node has left the group.
+    /// [`SyncError::Unavailable`] if no quorum responds within `query_timeout`, a new group lacks its founders,
+    /// or this member's cluster has lost a split brain; [`SyncError::Busy`] if too many reads are waiting; and
+    /// [`SyncError::Closed`] if the node has left the group.
     pub fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
         let member = Arc::clone(&self.member);
         Box::pin(async move { read_barrier::sync(&member.callers).await })
+    }
+
+    /// Like [`sync`](Self::sync), but also succeeds while a group without writes lacks its founders.
+    #[doc(hidden)]
+    pub async fn sync_unless_new(&self) -> Result<(), SyncError> {
+        read_barrier::sync_unless_new(&self.member.callers).await
     }
 
     /// Removes this node from the voters, waits until the removal is committed, and leaves the

@@ -101,7 +101,9 @@ impl Retirement {
             }
         } else if !is_voter(&status) {
             // The leader may have promoted this learner in an entry that has not arrived yet.
-            read_barrier::sync(&self.member.callers).await.map_err(|_| RetireError::TimedOut)?;
+            read_barrier::sync_unless_new(&self.member.callers)
+                .await
+                .map_err(|_| RetireError::TimedOut)?;
         }
         let has_successor = |status: &Status| {
             if is_only_voter(status) { Err(RetireError::LastVoter) } else { Ok(()) }

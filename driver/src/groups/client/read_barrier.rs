@@ -1,8 +1,8 @@
 //! The read barrier that makes a local read linearizable.
 
-use std::future::poll_fn;
+use std::{future::poll_fn, sync::Arc};
 
-use mosaik_proto::groups::{Blocked, Index};
+use mosaik_proto::groups::{Blocked, Index, Status};
 
 use super::{
     Client,
@@ -23,6 +23,22 @@ pub enum SyncError {
     /// The node has left the group or has shut down.
     #[error("linearizable read failed: this node has left the group or has shut down")]
     Closed,
+}
+
+/// Like [`sync`], for an operation that may treat a new group as empty while it lacks its founders.
+pub(crate) async fn sync_unless_new(client: &Client) -> Result<(), SyncError> {
+    let status = || client.published.view.read(|view| Arc::clone(&view.status));
+    if status().blocked == Some(Blocked::Founders) {
+        return Ok(());
+    }
+    // Only the leader reports the founders. A follower is online, and its read times out.
+    let is_new = |status: &Status| {
+        status.committed.is_zero() && matches!(status.blocked, None | Some(Blocked::Founders))
+    };
+    match sync(client).await {
+        Err(SyncError::Unavailable(_)) if is_new(&status()) => Ok(()),
+        synced => synced.map(drop),
+    }
 }
 
 /// Waits until this member has applied every write that was committed before the call.

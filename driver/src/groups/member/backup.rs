@@ -11,7 +11,7 @@ use mosaik_proto::{
 
 use super::LocalMember;
 use crate::{
-    groups::{admin::Admin, registry::Registry},
+    groups::{admin::Admin, client::read_barrier, registry::Registry},
     sync::watch::Watched,
 };
 
@@ -24,12 +24,12 @@ impl LocalMember {
     }
 
     /// Waits until every write acknowledged so far, by any member, is on this member's disk.
-    pub(crate) async fn flush(self: &Arc<Self>) -> bool {
+    pub(crate) async fn flush(&self) -> bool {
         if let Some(registration) = &self.store.registration {
             registration.repair_files().await;
         }
         // A member may apply entries that only the others have written yet.
-        Admin { member: Arc::clone(self) }.sync().await.is_ok() && self.store.flushed().await
+        read_barrier::sync_unless_new(&self.callers).await.is_ok() && self.store.flushed().await
     }
 }
 

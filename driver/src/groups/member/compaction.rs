@@ -51,7 +51,7 @@ impl Admin {
         Box::pin(async move {
             let store = &admin.member.store;
             store.space.claim();
-            admin.sync().await.map_err(|error| match error {
+            admin.sync_unless_new().await.map_err(|error| match error {
                 SyncError::Closed => OperatorError::Closed,
                 SyncError::Busy => OperatorError::TimedOut,
                 _ => OperatorError::NoQuorum,

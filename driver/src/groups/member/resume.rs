@@ -27,7 +27,7 @@ impl LocalMember {
         let background = self.background.clone();
         self.background.spawn(async move {
             while published.view.read(|view| view.resumed_at == resumed_at && !view.closed) {
-                if read_barrier::sync(&client).await.is_ok() {
+                if read_barrier::sync_unless_new(&client).await.is_ok() {
                     // A later stall has a task of its own.
                     published
                         .view

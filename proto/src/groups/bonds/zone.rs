@@ -16,7 +16,6 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct ZoneAccess {
     stage: Stage,
-    was_outside: bool,
     tickets: Option<TicketCheck>,
     /// The last value of [`Report::OutsideZone`].
     reported: bool,
@@ -58,11 +57,6 @@ impl Bonds {
         self.zone.tickets.is_none_or(|check| check.record != own.update_version())
     }
 
-    /// Returns true if this node has ever been outside the zone while it had peers.
-    pub(in crate::groups) const fn was_outside_zone(&self) -> bool {
-        self.zone.was_outside
-    }
-
     /// Updates the access. `has_commands` is true if this member's replica has any.
     pub(in crate::groups) fn check_zone(&mut self, has_commands: bool, cx: &mut Cx<'_>) {
         let catalog = cx.env.catalog;
@@ -93,7 +87,6 @@ impl Bonds {
             Stage::Inside | Stage::Lone if is_alone() => Stage::Lone,
             _ => Stage::Outside,
         };
-        self.zone.was_outside |= self.zone.stage == Stage::Outside;
         let entered = match self.zone.stage {
             Stage::Entering(until) => Some(until),
             _ => None,

@@ -8,13 +8,13 @@ use super::{
 };
 use crate::{
     groups::{
-        ConsensusConfig,
+        ConsensusConfig, GroupConfig,
         bonds::Bonds,
         context::{Cx, Search},
         precedence::Beginning,
     },
     limits,
-    raft::{Lineage, Seat},
+    raft::{Founders, Lineage, Seat},
     time::Instant,
 };
 
@@ -89,11 +89,26 @@ impl ClusterState {
         searching || ready * 2 <= self.known_members.size_with(bonds.awaited())
     }
 
-    /// GRP-124: true if this leader must not confirm that the group is empty. It entered the zone late,
-    /// and a partition may have kept its ticket from the members.
-    pub(in crate::groups) fn delays_reads(&self, bonds: &Bonds) -> bool {
-        let lacks_founders = || self.raft().is_some_and(|raft| !raft.founders_are_here());
-        bonds.was_outside_zone() && self.leads() && self.is_blank() && lacks_founders()
+    /// GRP-38: true if this member must not confirm that the group is empty. The founders that its
+    /// lineage lacks may have started another one, which has acknowledged writes.
+    pub(in crate::groups) fn delays_reads(&self, config: &GroupConfig, bonds: &Bonds) -> bool {
+        let Some(raft) = self.raft().filter(|_| self.is_blank()) else { return false };
+        if self.leads() {
+            return !raft.founders_are_here();
+        }
+        let joined = || {
+            let others = bonds.peers().filter(|(_, announced)| {
+                announced.can_vote && !announced.left && announced.lineage == Some(raft.lineage())
+            });
+            others.map(|(peer, _)| peer).chain(config.can_vote.then_some(self.me))
+        };
+        match &config.founders {
+            Founders::Anybody => false,
+            // Raft would keep the read, and could serve it as a lone leader.
+            _ if raft.leader().is_none() => true,
+            Founders::Count(count) => joined().count() < *count,
+            Founders::Named(named) => !named.iter().all(|name| joined().any(|peer| peer == *name)),
+        }
     }
 
     /// True if this member is known to have no commands.

@@ -86,7 +86,7 @@ impl Group {
     }
 
     fn submit_reads(&mut self, cx: &mut Cx<'_>) -> bool {
-        if self.member.cluster.delays_reads(&self.member.bonds) {
+        if self.member.cluster.delays_reads(&self.member.config, &self.member.bonds) {
             return false;
         }
         let Some(id) = self.member.commands.next_read() else { return false };
