@@ -106,9 +106,7 @@ fn grp_38_a_minority_does_not_confirm_that_a_new_collection_is_empty() {
         let minority: Vec<_> = networks[founders..].iter().map(open).collect();
         nodes.pass(Duration::from_secs(10));
         for map in &minority {
-            let synced = nodes.wait(map.sync());
-            assert!(matches!(synced, Err(SyncError::Unavailable(_))), "{synced:?}");
-            // These lose nothing by taking the group for empty.
+            assert_eq!(nodes.wait(map.sync()), Err(SyncError::Unavailable(Blocked::Founders)));
             nodes.wait(map.admin().sync_unless_new()).expect("a backup proceeds");
         }
         let waiting = minority[0].sync();

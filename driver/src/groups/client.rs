@@ -22,6 +22,7 @@ use mosaik_proto::{
     groups::{Fact, Index, Input, OperatorError, Outcome, Rejection},
     ids::RequestId,
     limits,
+    raft::Founders,
     time::Instant,
 };
 
@@ -64,6 +65,8 @@ pub(crate) struct Client {
     out: Arc<Outbox>,
     clock: Clock,
     pub(crate) tracer: Tracer,
+    /// True if the group is configured with founders.
+    has_founders: bool,
 }
 
 impl Client {
@@ -72,9 +75,21 @@ impl Client {
         published: Arc<Published>,
         out: Arc<Outbox>,
         clock: Clock,
+        founders: &Founders,
     ) -> Self {
         let (commands, reads) = (CommandQueue::new(out.group), Reads::default());
-        Self { tracer, commands, reads, metrics, requests: Mutex::default(), published, out, clock }
+        let has_founders = *founders != Founders::Anybody;
+        Self {
+            tracer,
+            commands,
+            reads,
+            metrics,
+            requests: Mutex::default(),
+            published,
+            out,
+            clock,
+            has_founders,
+        }
     }
 
     /// Returns true once the node has left the group.

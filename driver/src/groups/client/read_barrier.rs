@@ -1,6 +1,6 @@
 //! The read barrier that makes a local read linearizable.
 
-use std::{future::poll_fn, sync::Arc};
+use std::future::poll_fn;
 
 use mosaik_proto::groups::{Blocked, Index, Status};
 
@@ -27,16 +27,16 @@ pub enum SyncError {
 
 /// Like [`sync`], for an operation that may treat a new group as empty while it lacks its founders.
 pub(crate) async fn sync_unless_new(client: &Client) -> Result<(), SyncError> {
-    let status = || client.published.view.read(|view| Arc::clone(&view.status));
-    if status().blocked == Some(Blocked::Founders) {
+    let view = &client.published.view;
+    if view.read(|view| !view.status.online && may_lack_founders(client, &view.status)) {
         return Ok(());
     }
-    // Only the leader reports the founders. A follower is online, and its read times out.
-    let is_new = |status: &Status| {
-        status.committed.is_zero() && matches!(status.blocked, None | Some(Blocked::Founders))
-    };
     match sync(client).await {
-        Err(SyncError::Unavailable(_)) if is_new(&status()) => Ok(()),
+        Err(SyncError::Unavailable(_))
+            if view.read(|view| may_lack_founders(client, &view.status)) =>
+        {
+            Ok(())
+        }
         synced => synced.map(drop),
     }
 }
@@ -64,6 +64,18 @@ pub(crate) async fn sync(client: &Client) -> Result<Index, SyncError> {
             Ok(client.published.applied.read(|at| at.index()))
         }
         ReadOutcome::Ended => Err(closed()),
-        _ => Err(SyncError::Unavailable(view.read(View::blocked).unwrap_or(Blocked::NoLeader))),
+        _ => Err(SyncError::Unavailable(view.read(|view| {
+            let is_new = may_lack_founders(client, &view.status);
+            view.blocked().unwrap_or(if is_new { Blocked::Founders } else { Blocked::NoLeader })
+        }))),
     }
+}
+
+/// GRP-38: returns true if only missing founders can keep a read from succeeding. A leader reports
+/// them, or the refusal that keeps them away. A follower is online without them.
+fn may_lack_founders(client: &Client, status: &Status) -> bool {
+    client.has_founders
+        && status.leader.is_some()
+        && status.log.index().is_zero()
+        && matches!(status.blocked, None | Some(Blocked::Founders | Blocked::Refused { .. }))
 }

@@ -23,7 +23,8 @@ impl LocalMember {
         }
     }
 
-    /// Waits until every write acknowledged so far, by any member, is on this member's disk.
+    /// Waits until every write acknowledged so far, by any member, is on this member's disk. A new
+    /// group that lacks its founders counts as empty (STORE-24).
     pub(crate) async fn flush(&self) -> bool {
         if let Some(registration) = &self.store.registration {
             registration.repair_files().await;
