@@ -453,6 +453,9 @@ impl LinksCore {
         let answered = matches!(reason, DialError::Closed(_));
         let urgent = !answered && self.urgent.contains(&peer);
         let wanted = self.dialing.on_failed(&peer, env.now.mono, urgent);
+        if reason == DialError::WrongPeer {
+            self.on_wrong_peer(env, &peer);
+        }
         self.not_reached(peer, reason, env.now.mono);
         if wanted && !answered && !self.chosen.contains_key(&peer) {
             out.push(Output::Unreachable { peer, foreign: false });

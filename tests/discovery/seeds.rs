@@ -8,7 +8,12 @@ use std::{
     time::Duration,
 };
 
-use mosaik::{SecretKey, collections::Map, discovery, driver::book::Books};
+use mosaik::{
+    SecretKey,
+    collections::{Map, eventual},
+    discovery,
+    driver::book::Books,
+};
 use mosaik_sim::{
     Failure, Fault, HostId,
     level2::{Carrier, Host, NetworkBuilder, Paths, World},
@@ -182,6 +187,38 @@ fn disc_57_a_seed_that_restarts_empty_rejoins() -> Result<(), Failure> {
             assert_eq!(cluster.writers(10_000)?, [0, 1, 2], "down for {down} ms");
             assert_eq!(cluster.keys_at(0), 3, "down for {down} ms");
         }
+    }
+    Ok(())
+}
+
+#[test]
+fn link_19_a_member_whose_address_has_another_key_is_dialled_rarely() -> Result<(), Failure> {
+    for is_udp_blocked in [false, true] {
+        let mut world = World::new(1);
+        world.speak_quic(Paths::default());
+        let hosts = ["seed", "client"].map(|name| {
+            world.spawn_node(name, |host| async move {
+                let key = SecretKey::from(host.rng(&format!("{:?}", host.world_now())).bytes());
+                let seed = host.endpoint_of(HostId(0)).addrs.into_iter();
+                let builder = host.network("seeds").with_secret_key(key);
+                let builder = builder.with_addresses(host.addr()).with_tcp_address(host.addr());
+                let builder = builder.with_bootstrap(seed.map(|addr| format!("tcp://{addr}")));
+                let network = builder.with_books(Books::isolated()).build().await.expect("a node");
+                let _map = eventual::Map::<u8, u8>::new(&network, "notes");
+                pending::<()>().await;
+            })
+        });
+        world.block_udp(hosts[1], is_udp_blocked);
+        world.run_for(Duration::from_secs(20))?;
+        world.inject(Fault::Crash(hosts[1]));
+        world.inject(Fault::Start(hosts[1]));
+        world.run_for(Duration::from_secs(120))?;
+        let sent = |world: &World| world.wire_bytes(hosts[0]) + world.tcp_bytes_of(hosts[0]);
+        let before = sent(&world);
+        world.run_for(Duration::from_secs(120))?;
+        let bytes = sent(&world) - before;
+        println!("UDP blocked: {is_udp_blocked}, {bytes} bytes");
+        assert!(bytes < 150_000, "{bytes} bytes in two minutes");
     }
     Ok(())
 }

@@ -52,6 +52,8 @@ pub const REDIAL_MAX: Duration = Duration::from_secs(5);
 /// Longest time between the starts of two unanswered dials to a group member or a seed, unless the
 /// first dial is still running.
 pub const REDIAL_URGENT: Duration = Duration::from_secs(1);
+/// The time between two dials to a lost member at whose addresses another peer answers.
+pub(crate) const REDIAL_REPLACED: Duration = Duration::from_secs(30);
 /// The maximum seeds that are redialled at the urgent rate, and addresses tried per seed name.
 pub const SEED_DIALS: usize = 32;
 /// The maximum addresses that are tried for one peer.

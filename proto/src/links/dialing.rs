@@ -45,6 +45,8 @@ struct Target {
     failures: u32,
     /// The latest time for the next dial, if the peer is urgent and does not answer.
     urgent_by: Instant,
+    /// True if the next dial is late because another peer has taken the addresses.
+    is_replaced: bool,
 }
 
 /// The wanted peers, with the connection attempt and backoff of each.
@@ -93,6 +95,7 @@ impl Dialing {
             attempt: if linked { Attempt::Linked } else { Attempt::Due(now) },
             failures: 0,
             urgent_by: now,
+            is_replaced: false,
         });
         target.interests |= interest;
         let fresh: Vec<_> =
@@ -149,6 +152,21 @@ impl Dialing {
         if let Attempt::Due(at) = &mut target.attempt {
             *at = now;
         }
+    }
+
+    /// Delays the next dial, because another peer has answered at each address.
+    pub(super) fn on_replaced(&mut self, peer: &PeerId, now: Instant) {
+        if let Some(Target { attempt: Attempt::Due(at), is_replaced, .. }) =
+            self.targets.get_mut(peer)
+        {
+            *at = now + limits::REDIAL_REPLACED;
+            *is_replaced = true;
+        }
+    }
+
+    /// Returns true once after [`on_replaced`](Self::on_replaced).
+    pub(super) fn take_replaced(&mut self, peer: &PeerId) -> bool {
+        self.targets.get_mut(peer).is_some_and(|target| core::mem::take(&mut target.is_replaced))
     }
 
     /// Returns when the next dial to the peer is due, if one is scheduled.

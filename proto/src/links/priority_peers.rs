@@ -41,14 +41,27 @@ impl LinksCore {
         self.urgent.members.contains_key(peer) && self.dialing.has_failed(peer)
     }
 
+    /// LINK-19: slows the dials of a member that has left the catalog, and whose addresses another
+    /// peer has taken. No partition hides it there.
+    pub(super) fn on_wrong_peer(&mut self, env: Env<'_>, peer: &PeerId) {
+        let is_member = self.urgent.members.contains_key(peer) && !self.urgent.seeds.contains(peer);
+        if is_member && env.catalog.get(peer).is_none() {
+            self.dialing.on_replaced(peer, env.now.mono);
+        }
+    }
+
     /// Copies a member's addresses from the catalog. New ones are dialled without delay.
     pub(super) fn track_member(&mut self, env: Env<'_>, peer: PeerId) {
         let Some(last) = self.urgent.members.get_mut(&peer) else { return };
         let addrs = BTreeSet::from_iter(env.catalog.last_addrs(&peer));
         let dropped = addrs.is_empty() && env.catalog.signed(&peer).is_none();
-        if !dropped && addrs != *last {
+        let has_moved = !dropped && addrs != *last;
+        if has_moved {
             *last = addrs;
             self.urgent.version += 1;
+        }
+        let is_back = env.catalog.get(&peer).is_some() && self.dialing.take_replaced(&peer);
+        if has_moved || is_back {
             self.dialing.renew(&peer, env.now.mono);
             self.arm_dial(peer);
         }

@@ -106,7 +106,9 @@ pub(super) struct Dials {
 struct Dial {
     purpose: DialPurpose,
     race: Race<DialTarget>,
-    running: BTreeSet<LinkId>,
+    running: BTreeMap<LinkId, SocketAddr>,
+    /// The addresses at which no other peer has answered, over either transport.
+    candidates: BTreeSet<SocketAddr>,
     /// True if a host has accepted or refused a TCP connection of this dial.
     has_contact: bool,
 }
@@ -122,6 +124,7 @@ impl Dials {
     ) -> Option<Failed> {
         let number = self.next_number;
         self.next_number += 1;
+        let candidates = targets.iter().map(|target| target.addr).collect();
         let (tcp, others): (Vec<_>, Vec<_>) =
             targets.into_iter().partition(|target| target.carrier == Carrier::Tcp);
         let (first, fallback) = match purpose {
@@ -129,8 +132,8 @@ impl Dials {
             _ => (others, tcp),
         };
         let race = Race::new(first.into(), purpose.pace(), now).with_fallback(fallback, now);
-        self.dials
-            .insert(number, Dial { purpose, race, running: BTreeSet::new(), has_contact: false });
+        let dial = Dial { purpose, race, running: BTreeMap::new(), candidates, has_contact: false };
+        self.dials.insert(number, dial);
         self.advance(number, engine, now)
     }
 
@@ -165,7 +168,9 @@ impl Dials {
     ) -> Option<Failed> {
         let number = self.running.remove(&link)?;
         let dial = self.dials.get_mut(&number)?;
-        dial.running.remove(&link);
+        if let Some(addr) = dial.running.remove(&link).filter(|_| error == DialError::WrongPeer) {
+            dial.candidates.remove(&addr);
+        }
         dial.race.on_failed(error);
         self.advance(number, engine, now)
     }
@@ -216,7 +221,7 @@ impl Dials {
             let name = dial.purpose.server_name();
             if let Some(Ok(link)) = port.map(|port| engine.connect(port, now, config, addr, &name))
             {
-                dial.running.insert(link);
+                dial.running.insert(link, addr);
                 self.running.insert(link, number);
             } else {
                 dial.race.on_failed(DialError::Transport);
@@ -229,7 +234,7 @@ impl Dials {
     fn end(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<DialPurpose> {
         self.timers.cancel(&number);
         let dial = self.dials.remove(&number)?;
-        for link in &dial.running {
+        for link in dial.running.keys() {
             self.running.remove(link);
             engine.abandon(*link, now);
         }
@@ -238,11 +243,15 @@ impl Dials {
 }
 
 impl Dial {
-    /// Tells a probe that has met a host without a working node from one that met silence (DISC-64).
-    const fn refine(&self, error: DialError) -> DialError {
+    /// Tells a dial that has met silence from one that met a host without a working node (DISC-64),
+    /// or another peer at an address whose UDP is blocked (LINK-19).
+    fn refine(&self, error: DialError) -> DialError {
         match (&self.purpose, error) {
             (DialPurpose::Identify(_), DialError::Timeout) if self.has_contact => {
                 DialError::Closed(CloseCode::UNEXPECTED)
+            }
+            (DialPurpose::Link { .. }, DialError::Timeout) if self.candidates.is_empty() => {
+                DialError::WrongPeer
             }
             _ => error,
         }
@@ -254,7 +263,7 @@ impl Invariants for Dials {
         let mut running = 0;
         for (number, dial) in check.each(&self.dials) {
             assert!(self.timers.at(number).is_some(), "{:?} has no timeout", dial.purpose);
-            for link in check.each(&dial.running) {
+            for link in check.each(dial.running.keys()) {
                 assert_eq!(self.running.get(link), Some(number), "the dial of {link:?}");
             }
             running += dial.running.len();
