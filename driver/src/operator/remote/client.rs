@@ -184,7 +184,8 @@ impl<'a> Remote<'a> {
                     }
                     Some(Frame::Declined(node)) if may_decline && !declined.contains(&node) => {
                         declined.push(node);
-                        search_end.get_or_insert(console.now() + ATTEMPT.min(self.timeout / 2));
+                        let time = ATTEMPT.min(self.timeout / 2);
+                        search_end.get_or_insert_with(|| console.now() + time);
                         caller = self.caller(declined.clone());
                         continue;
                     }
