@@ -112,14 +112,6 @@ impl Faults {
         self.end(site, |_| true);
     }
 
-    /// Gives a new server a volume of the same size as the others.
-    pub(super) fn on_new_server(&mut self, world: &World, host: HostId) {
-        if let Some(&(_, bytes)) = self.capacities.first() {
-            self.capacities.push((host, bytes));
-            self.restore_capacity(world, host);
-        }
-    }
-
     /// Returns true if the volumes were small.
     pub(super) fn enlarge_volumes(&mut self, world: &World) -> bool {
         let shrunk = std::mem::take(&mut self.capacities);

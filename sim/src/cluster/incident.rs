@@ -45,8 +45,7 @@ pub(crate) enum Kind {
     },
     DiskErrors,
     FillVolume,
-    /// Each server is left with this much free space, until the operator enlarges the volumes. A
-    /// replacement gets a volume of the same size.
+    /// Each server is left with this much free space, until the operator enlarges the volumes.
     ShrinkVolumes {
         kib: u64,
     },

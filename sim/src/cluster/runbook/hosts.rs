@@ -128,7 +128,6 @@ fn retire(operator: &mut Operator<'_>, server: HostId) -> Flow<bool> {
 fn add_server(operator: &mut Operator<'_>, position: usize) -> HostId {
     let deployment = &mut *operator.deployment;
     let host = deployment.add_host(Role::Server);
-    deployment.faults.on_new_server(&deployment.world, host);
     deployment.members.servers[position] = host;
     deployment.publish_seeds();
     host
