@@ -59,6 +59,14 @@ pub(super) struct Link {
     pub(super) binding: [u8; 32],
 }
 
+/// GRP-91: a wait for a store that a peer does not name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct UnnamedWait {
+    /// The peer's incarnation at the start of the wait.
+    pub(super) incarnation: u64,
+    pub(super) timeout: core::time::Duration,
+}
+
 /// State that belongs to all groups of a node together.
 #[derive(Debug)]
 pub(super) struct Shared {
@@ -83,8 +91,8 @@ pub(super) struct Shared {
     pub(super) concerned: ByPeer<GroupId>,
     /// The reports of the current step, which are output at its end.
     pub(super) reports: Vec<Report>,
-    /// When a group first waited for a store that this peer does not name.
-    unnamed_stores: BTreeMap<PeerId, Instant>,
+    /// The longest wait that has expired in the latest incarnation of each peer.
+    unnamed_stores: BTreeMap<PeerId, UnnamedWait>,
     next_serial: u64,
 }
 
@@ -115,12 +123,19 @@ impl Shared {
         self.search == Search::Running || self.seeds.is_some()
     }
 
-    /// GRP-91: returns when this node began to wait for the stores that a peer does not name.
-    pub(super) fn unnamed_store(&mut self, peer: PeerId, now: Instant) -> Instant {
+    /// GRP-91: records that a wait has expired for a store that this peer does not name.
+    pub(super) fn on_unnamed_store_expired(&mut self, peer: PeerId, wait: UnnamedWait) {
         if self.unnamed_stores.len() >= limits::BONDS && !self.unnamed_stores.contains_key(&peer) {
             self.unnamed_stores.pop_first();
         }
-        *self.unnamed_stores.entry(peer).or_insert(now)
+        let longest = self.unnamed_stores.entry(peer).or_insert(wait);
+        *longest = wait.max(*longest);
+    }
+
+    /// Returns true if such a wait has expired that was at least as long.
+    pub(super) fn has_unnamed_store_expired(&self, peer: &PeerId, wait: UnnamedWait) -> bool {
+        let expired = self.unnamed_stores.get(peer);
+        expired.is_some_and(|it| it.incarnation == wait.incarnation && it.timeout >= wait.timeout)
     }
 
     /// Records that this node or the peer refused the other as a member, and logs it once.

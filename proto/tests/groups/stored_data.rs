@@ -110,6 +110,28 @@ fn grp_91_the_wait_ends_if_the_store_is_withdrawn_or_an_operator_says_so() {
     }
 }
 
+/// Closes the group on hosts 1 and 2, and opens it again after longer than any wait.
+fn rejoin_empty(cluster: &mut Cluster) {
+    (1..3).for_each(|at| cluster.leave(at, 5 * SECOND));
+    cluster.run(70 * SECOND);
+    (1..3).for_each(|at| cluster.again(at));
+}
+
+#[test]
+fn grp_91_an_unnamed_store_is_awaited_until_a_wait_has_expired() {
+    let founders = |_| GroupConfig { founders: Founders::Count(2), ..crate::cluster::config() };
+    let mut cluster = Cluster::without(1, 3, &[1, 2], founders);
+    cluster.leave(0, 5 * SECOND);
+    start_empty_hosts(&mut cluster, StoredGroup::Unlisted, false);
+    rejoin_empty(&mut cluster);
+    cluster.run(50 * SECOND);
+    assert!(waits(&cluster), "{}", cluster.describe());
+    cluster.run(20 * SECOND);
+    assert!(!waits(&cluster));
+    rejoin_empty(&mut cluster);
+    cluster.commit_within(1, 10 * SECOND);
+}
+
 #[test]
 fn grp_91_stores_of_other_groups_delay_nothing() {
     for stored in [StoredGroup::Id(GroupId::from("another")), StoredGroup::InZone] {

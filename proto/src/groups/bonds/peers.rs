@@ -148,7 +148,7 @@ impl Bonds {
     }
 
     /// GRP-60: stops waiting for peers that left, and for those whose timeout applies and has passed.
-    pub(in crate::groups) fn expire_awaited(&mut self, config: &GroupConfig, cx: &Cx<'_>) {
+    pub(in crate::groups) fn expire_awaited(&mut self, config: &GroupConfig, cx: &mut Cx<'_>) {
         self.expire_stores(cx);
         let writers = 1 + self.peers().filter(|(_, announced)| announced.can_vote).count();
         let (outnumbered, catalog) = (writers > self.awaited.len(), cx.env.catalog);

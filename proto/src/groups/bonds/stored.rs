@@ -7,7 +7,10 @@ use super::Bonds;
 use crate::{
     authorization::{Denial, Stage},
     discovery::{PeerEntry, StoredGroup},
-    groups::{GroupConfig, GroupKey, context::Cx},
+    groups::{
+        GroupConfig, GroupKey,
+        context::{Cx, UnnamedWait},
+    },
     ids::{GroupId, PeerId, UniqueId},
     limits,
     time::Instant,
@@ -26,7 +29,10 @@ pub(super) struct StoredPeers {
 /// The wait for one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wait {
-    Until(Instant),
+    Until {
+        at: Instant,
+        unnamed: Option<UnnamedWait>,
+    },
     /// The peer did not join in time.
     Expired,
     /// The peer has joined, or an operator chose to continue without it.
@@ -57,7 +63,7 @@ impl Bonds {
     /// Returns the peers that a bootstrap and the first command wait for.
     pub(in crate::groups) fn awaited_stores(&self) -> impl Iterator<Item = PeerId> + '_ {
         let waits = self.stored.waits.iter();
-        waits.filter(|(_, wait)| matches!(wait, Wait::Until(_))).map(|(peer, _)| *peer)
+        waits.filter(|(_, wait)| matches!(wait, Wait::Until { .. })).map(|(peer, _)| *peer)
     }
 
     pub(in crate::groups) fn awaits_store(&self) -> bool {
@@ -119,12 +125,14 @@ impl Bonds {
             Err(Denial::Ticket(_)) if self.has_data_in_zone(entry) => true,
             Err(_) => return,
         };
-        // A store without a name may belong to any group. It delays this node once, and not
-        // every group that the node ever creates.
+        // A store without a name may belong to any group. One that stays closed delays this node
+        // once, and not every group that the node ever creates. A restart may follow a restore.
         let is_named = lacks_ticket || self.names_store(entry);
-        let since = if is_named { now } else { cx.shared.unnamed_store(peer, now) };
-        let bonded = self.get(&peer).is_some();
-        let wait = if bonded { Wait::Over } else { Wait::Until(since + self.stored.timeout) };
+        let (incarnation, timeout) = (entry.update_version().incarnation, self.stored.timeout);
+        let unnamed = (!is_named).then_some(UnnamedWait { incarnation, timeout });
+        let has_expired = unnamed.is_some_and(|it| cx.shared.has_unnamed_store_expired(&peer, it));
+        let at = if has_expired { now } else { now + timeout };
+        let wait = if self.get(&peer).is_some() { Wait::Over } else { Wait::Until { at, unnamed } };
         self.stored.waits.insert(peer, wait);
     }
 
@@ -137,16 +145,23 @@ impl Bonds {
     }
 
     /// Ends the waits that are due. A peer that is down is still awaited, as it may be restarting.
-    pub(super) fn expire_stores(&mut self, cx: &Cx<'_>) {
+    pub(super) fn expire_stores(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
         for (peer, wait) in self.stored.waits.clone() {
             let withdrawn = cx.env.catalog.get(&peer).is_some_and(|entry| {
                 !self.may_store(entry, own_record(cx)) && self.common(entry).is_none()
             });
             let next = match wait {
-                Wait::Until(at) if at <= now => (!withdrawn).then_some(Wait::Expired),
-                Wait::Until(at) if withdrawn => {
-                    Some(Wait::Until(at.min(now + limits::STORED_GRACE)))
+                Wait::Until { at, .. } if at <= now && withdrawn => None,
+                Wait::Until { at, unnamed } if at <= now => {
+                    if let Some(unnamed) = unnamed {
+                        cx.shared.on_unnamed_store_expired(peer, unnamed);
+                    }
+                    Some(Wait::Expired)
+                }
+                // A wait that was cut short does not count for other groups.
+                Wait::Until { at, .. } if withdrawn => {
+                    Some(Wait::Until { at: at.min(now + limits::STORED_GRACE), unnamed: None })
                 }
                 Wait::Expired if withdrawn => None,
                 _ => continue,
