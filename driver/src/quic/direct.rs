@@ -326,6 +326,7 @@ impl PolledDriver {
             Some(
                 purpose @ (DialPurpose::Link { .. }
                 | DialPurpose::HolePunch(_)
+                | DialPurpose::Probe(_)
                 | DialPurpose::Tunnel(_)),
             ) => {
                 self.engine.abandon(id, self.now);
@@ -372,7 +373,11 @@ impl PolledDriver {
                 let open = matches!(reason, DialError::Closed(_));
                 self.events.push_back(Event::Reach(Request::Checked { peer, addr, open }));
             }
-            Some((DialPurpose::HolePunch(_) | DialPurpose::Tunnel(_), _)) | None => {}
+            Some((
+                DialPurpose::HolePunch(_) | DialPurpose::Probe(_) | DialPurpose::Tunnel(_),
+                _,
+            ))
+            | None => {}
         }
     }
 

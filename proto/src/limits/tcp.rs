@@ -41,6 +41,9 @@ pub(crate) const TCP_SUSPECTS: usize = 1_024;
 /// of UDP makes it four times as long. A link over UDP that lasts the longest time clears them.
 pub(crate) const UDP_RETRY: Backoff =
     Backoff { min: Duration::from_secs(5), max: Duration::from_secs(600) };
+/// How long UDP is dialled if it did not respond the last time. Where it is blocked, these dials are most
+/// of an idle link's traffic. QUIC retransmits once within this time.
+pub(crate) const UDP_PROBE: Duration = Duration::from_millis(600);
 /// How long a link stays on a proxy before the peer's own addresses are dialled. The trial ends
 /// before that of UDP begins, because a peer has only one at a time.
 pub(crate) const PROXY_BYPASS_AFTER: Duration = Duration::from_secs(2);

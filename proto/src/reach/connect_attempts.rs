@@ -58,7 +58,12 @@ impl ReachCore {
         if let Some(entry) = entry.filter(|_| linked.way == Way::Tcp && !hidden) {
             let addrs = entry.address().addrs.iter().copied().take(limits::ROUND_ADDRS).collect();
             self.timers.set(Timer::Improve(peer), Some(cx.now + limits::ROUND_QUIET));
-            return cx.report(Report::Punch { peer, addrs });
+            let is_near = cx.env.paths.min_rtt(&peer).is_some_and(|it| it <= limits::UDP_PROBE / 4);
+            let is_repeated = core::mem::replace(&mut linked.is_udp_silent, true);
+            return cx.report(match is_repeated && is_near {
+                true => Report::ProbeUdp { peer, addrs },
+                false => Report::Punch { peer, addrs },
+            });
         }
         let (addrs, again) = match (linked.stale, linked.remote()) {
             (Some(_), Some(remote)) => {

@@ -193,6 +193,14 @@ pub enum Report {
         /// The addresses to dial.
         addrs: Vec<SocketAddr>,
     },
+    /// Like [`Punch`](Self::Punch), but briefly, because the last such dial got no response (TCP-04).
+    #[doc(hidden)]
+    ProbeUdp {
+        /// The peer to dial.
+        peer: PeerId,
+        /// The addresses to dial.
+        addrs: Vec<SocketAddr>,
+    },
     /// Like [`Punch`](Self::Punch), over TCP, to take a link off a proxy (TCP-35).
     #[doc(hidden)]
     DialTcp {

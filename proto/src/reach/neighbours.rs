@@ -46,6 +46,8 @@ pub(super) struct Neighbour {
     pub(super) loss: Loss,
     /// The direct dials that were made to leave a relay, a proxy or a lossy path.
     pub(super) redials: u32,
+    /// True once UDP was dialled to replace this link over TCP, until a response leads to a trial.
+    pub(super) is_udp_silent: bool,
     since: Instant,
     /// True once the link has closed. A draining link is disconnected before that.
     is_closed: bool,
@@ -286,6 +288,7 @@ impl ReachCore {
             is_separate,
             loss: Loss::default(),
             redials: 0,
+            is_udp_silent: false,
             since: cx.now,
             is_closed: false,
             requests,
@@ -340,7 +343,8 @@ impl ReachCore {
     /// Schedules the next hole punch if this node dialled a link that is relayed (REACH-09) or uses
     /// TCP (TCP-04).
     pub(super) fn plan_round(&mut self, peer: PeerId, cx: &Cx<'_>) {
-        if let Some(linked) = self.neighbours.get(&peer).filter(|it| it.way.cost() > 0) {
+        if let Some(linked) = self.neighbours.get_mut(&peer).filter(|it| it.way.cost() > 0) {
+            linked.is_udp_silent = false;
             let next = match linked.way {
                 Way::Tcp => cx.now + self.udp.pause(&peer),
                 _ => self.rounds.next(&peer, cx.now),

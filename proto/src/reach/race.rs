@@ -29,6 +29,9 @@ pub enum Pace {
     Urgent,
     /// All addresses are tried at once, for hole punching. The dial lasts [`limits::ROUND`].
     Simultaneous,
+    /// Like `Simultaneous`, but the dial ends before QUIC's second retransmission.
+    #[doc(hidden)]
+    Brief,
 }
 
 /// The transports that a dial uses, and their order (TCP-03).
@@ -88,6 +91,7 @@ impl<A: Clone> Race<A> {
         let (stagger, timeout) = match pace {
             Pace::Staggered | Pace::Urgent => (STAGGER, TIMEOUT),
             Pace::Simultaneous => (Duration::ZERO, limits::ROUND),
+            Pace::Brief => (Duration::ZERO, limits::UDP_PROBE),
         };
         let restart = (pace == Pace::Urgent)
             .then(|| (now + RESTART_INTERVAL, addrs.iter().take(RESTART_ADDRS).cloned().collect()));

@@ -32,6 +32,8 @@ pub(super) enum DialPurpose {
     Link { peer: PeerId, urgent: bool, transports: Transports },
     /// Try a better path to this peer, which in hole punching dials us at the same time.
     HolePunch(PeerId),
+    /// Find out cheaply whether UDP to this peer is still blocked.
+    Probe(PeerId),
     /// Connect to this peer through a relay.
     Tunnel(PeerId),
     /// Check that this peer accepts unsolicited connections at this address.
@@ -44,7 +46,10 @@ impl DialPurpose {
     /// Returns the peer if a successful dial becomes a link.
     pub(super) const fn link(&self) -> Option<PeerId> {
         match self {
-            Self::Link { peer, .. } | Self::HolePunch(peer) | Self::Tunnel(peer) => Some(*peer),
+            Self::Link { peer, .. }
+            | Self::HolePunch(peer)
+            | Self::Probe(peer)
+            | Self::Tunnel(peer) => Some(*peer),
             Self::Check(..) | Self::Identify(_) => None,
         }
     }
@@ -53,6 +58,7 @@ impl DialPurpose {
         match self {
             Self::Link { urgent: true, .. } => Pace::Urgent,
             Self::HolePunch(_) => Pace::Simultaneous,
+            Self::Probe(_) => Pace::Brief,
             _ => Pace::Staggered,
         }
     }
@@ -62,6 +68,7 @@ impl DialPurpose {
         match self {
             Self::Link { peer, .. }
             | Self::HolePunch(peer)
+            | Self::Probe(peer)
             | Self::Tunnel(peer)
             | Self::Check(peer, _) => tls::server_name(peer),
             Self::Identify(_) => tls::ANY_PEER.into(),

@@ -54,6 +54,9 @@ impl PolledDriver {
             Report::Punch { peer, addrs } => {
                 self.begin(DialPurpose::HolePunch(peer), self.local.targets(addrs))
             }
+            Report::ProbeUdp { peer, addrs } => {
+                self.begin(DialPurpose::Probe(peer), self.local.targets(addrs))
+            }
             Report::DialTcp { peer, addrs } => {
                 self.begin(DialPurpose::HolePunch(peer), self.local.tcp_targets(addrs))
             }

@@ -53,6 +53,23 @@ fn tcp_04_failed_trials_are_repeated_less_and_less_often() -> Result<(), Failure
     Ok(())
 }
 
+#[test]
+fn tcp_04_blocked_udp_is_probed_with_few_packets() -> Result<(), Failure> {
+    let mut stage = Stage::new(2, RTT_US);
+    let seed = stage.add(listening(&[]));
+    let node = stage.add_with_tcp_seed(dialling(&[]));
+    stage.world().limit_udp(node, Some(UdpLimit::PacketsPerFlow(0)));
+    stage.wait(20_000)?;
+    let before = stage.world().wire_bytes(node);
+    stage.wait(10 * 35_000)?;
+    let sent = stage.world().wire_bytes(node) - before;
+    assert!((10 * 1_200..10 * 5_200).contains(&sent), "{sent} bytes in ten probes");
+    stage.world().limit_udp(node, None);
+    stage.wait(40_000)?;
+    assert_eq!(stage.way(node, seed), Some(Way::Direct));
+    Ok(())
+}
+
 /// TCP-24: either end may be the one that notices, and only one can dial.
 #[test]
 fn a_link_leaves_udp_that_is_throttled() -> Result<(), Failure> {
