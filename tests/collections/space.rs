@@ -227,6 +227,26 @@ suite!(raft, Map<u32, Bytes>, |node| Map::new(node, "map"));
 suite!(in_a_store, Map<u32, Bytes>, |node| Store::new(node, "store").map("map"));
 suite!(crdt, eventual::Map<u32, Bytes>, |node| eventual::Map::new(node, "map"));
 
+/// STORE-50: the log is reset after such a snapshot, which needs room too.
+#[test]
+fn a_snapshot_that_only_just_fits_replaces_the_log() {
+    for free in (60 * KB..100 * KB).step_by(4 * KB) {
+        let mut nodes = modelled(1);
+        let (node, volume) = start(&mut nodes, MB);
+        let map = eventual::Map::<u32, Bytes>::new(&node, "map");
+        nodes.wait(map.when().loaded());
+        for key in (0..6).cycle().take(10) {
+            nodes.wait(map.insert(key, value(10 * KB))).expect("there is room");
+        }
+        pass(&mut nodes, 3);
+        let before = volume.used();
+        volume.set_free(free);
+        let compacted = nodes.within(Duration::from_secs(10), map.compact());
+        pass(&mut nodes, 3);
+        assert!(volume.used() < before + 30 * KB, "{compacted:?} with {free} bytes free");
+    }
+}
+
 /// GRP-111: joining, taking and confirming add no data.
 #[test]
 fn a_queue_that_has_filled_its_volume_can_be_drained() {

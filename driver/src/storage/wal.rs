@@ -228,6 +228,32 @@ impl Wal {
         self.run(|open, _| open.put(records))
     }
 
+    /// STORE-50: returns true if the next snapshot should replace the active segment too.
+    fn is_worth_sealing(&self, at_marker: bool) -> bool {
+        let Some(Open { active, .. }) = &self.open else { return false };
+        // A segment that was started for a reset has nothing to erase.
+        let has_entries = at_marker || active.highest.0 > 0;
+        let erases = has_entries && self.reader.as_ref().is_some_and(LogReader::erases);
+        active.end() >= limits::SEGMENT_LEAST_BYTES || erases
+    }
+
+    /// STORE-50: starts the segment for a reset while there is room. After a snapshot that only just
+    /// fits, the reset would fail for ever, because it alone frees the old files.
+    fn prepare_reset(&mut self, snapshot: &Snapshot) -> Result<(), StoreError> {
+        let Some(Open { state, .. }) = &self.open else { return Ok(()) };
+        let resets = state.term_at(snapshot.last.index) != Some(snapshot.last.term);
+        let space = &self.reserve.space;
+        let is_tight = space.is_subscribed() && !space.has_slack();
+        if resets
+            && is_tight
+            && space.free() >= limits::SEGMENT_STEP / 2
+            && self.is_worth_sealing(false)
+        {
+            self.roll()?;
+        }
+        Ok(())
+    }
+
     fn roll(&mut self) -> Result<(), StoreError> {
         self.sync_log()?;
         self.run(Open::roll)?;
@@ -352,10 +378,8 @@ impl LogStore for Wal {
             self.run(Open::check_space)?;
         }
         // STORE-50: the snapshot then covers all earlier segments, however busy the log is.
-        if (write.reset.is_some() || write.runs.iter().any(is_snapshot_marker))
-            && (self.open.as_ref().is_some_and(|it| it.active.end() >= limits::SEGMENT_LEAST_BYTES)
-                || self.reader.as_ref().is_some_and(LogReader::erases))
-        {
+        let has_marker = write.runs.iter().any(is_snapshot_marker);
+        if (write.reset.is_some() || has_marker) && self.is_worth_sealing(has_marker) {
             self.roll()?;
         }
         let mut file = None;
@@ -381,8 +405,10 @@ impl LogStore for Wal {
         }
         self.check_pinned()?;
         self.remove_unused_snapshots();
-        let open = self.open.as_mut().ok_or(StoreError::Poisoned)?;
+        self.open.as_ref().ok_or(StoreError::Poisoned)?;
         self.reserve.before_snapshot(&*self.disk);
+        self.prepare_reset(snapshot)?;
+        let open = self.open.as_mut().ok_or(StoreError::Poisoned)?;
         let number = open.next_snapshot;
         open.next_snapshot += 1;
         let begun = Writer::begin(&*self.disk, open.state.seat, number, snapshot);
