@@ -8,7 +8,7 @@ use crate::{
     compaction::Garbage,
     discovery::Abilities,
     groups::{OperatorError, Report, bonds::frames::Signal, context::Cx, member::LocalMember},
-    ids::RequestId,
+    ids::{PeerId, RequestId},
     limits,
     raft::{self, LogIndex, Run, Seat},
     time::{Instant, earliest},
@@ -170,14 +170,27 @@ impl Reclaim {
             return;
         }
         member.bonds.announce_room(own, cx);
-        // This member's own disk is left to the driver, which measures it afresh.
-        let room = |seat: &Seat| member.bonds.room(&seat.peer).unwrap_or(u64::MAX);
-        let voters =
-            member.cluster.raft().map(|raft| raft.membership()).filter(|it| !it.seats().is_empty());
-        let bytes = voters.map(|it| it.agreed(room, |_| false)).filter(|it| *it != u64::MAX);
+        let bytes = Self::quorum_room(member, cx.me).filter(|it| *it != u64::MAX);
         if replace(&mut self.quorum_room, bytes) != bytes {
             cx.shared.reports.push(Report::QuorumRoom { group: member.config.id, bytes });
         }
+    }
+
+    /// Returns the room that a quorum of the voters has. The room of a voter that stores no entries
+    /// now is of no use, unless there is no quorum without it.
+    fn quorum_room(member: &LocalMember, me: PeerId) -> Option<u64> {
+        let voters = member.cluster.raft()?.membership();
+        let bonds = &member.bonds;
+        let stores = |seat: &Seat| {
+            seat.peer == me || bonds.is_usable(&seat.peer) || bonds.room(&seat.peer).is_some()
+        };
+        let has_quorum = voters.has_majority(stores, |_| false);
+        // This member's own disk is left to the driver, which measures it afresh.
+        let room = |seat: &Seat| match has_quorum && !stores(seat) {
+            true => 0,
+            false => bonds.room(&seat.peer).unwrap_or(u64::MAX),
+        };
+        (!voters.seats().is_empty()).then(|| voters.agreed(room, |_| false))
     }
 
     /// Ends requests, and asks the leader for the snapshots that are due. Returns true if this
