@@ -390,7 +390,8 @@ impl Snapshots {
             Frame::FetchChunk { last, digest, chunk } => Request::Chunk { last, digest, chunk },
             Frame::Manifest(manifest) => {
                 let lineage = step.lineage()?;
-                let manifest = manifest.map(|manifest| *manifest);
+                // A fetch would replace the snapshot that the host is staging. The leader asks again.
+                let manifest = manifest.filter(|_| !self.local.is_taking()).map(|it| *it);
                 self.act(step, |this, now, out| {
                     this.fetch.on_manifest(peer, manifest, lineage, now, out);
                 });
