@@ -66,6 +66,7 @@ mod host_inputs;
 mod invariants;
 mod log;
 mod membership;
+mod postponed;
 mod progress;
 mod read_index;
 mod replication;
@@ -547,10 +548,13 @@ impl Core for RaftCore {
             Input::VoteFloor(floor) => self.vote_floor = floor,
             Input::Channel { peer, room, rtt } => self.on_channel(peer, room, rtt),
             Input::Throttle(throttle) => self.on_throttle(throttle, out),
+            Input::StorePostponed => self.on_store_postponed(),
+            Input::Rebase(snapshot) => self.on_rebase(snapshot),
             Input::Page(runs) => self.log.add_page(runs),
             // These make nothing ready to send or store, so the step needs no `settle`.
             Input::Heartbeat(seat, interval) => return self.on_heartbeat(&seat, interval),
             Input::LogLimit(bytes) => return self.log_limit = bytes,
+            Input::WriteBudget(bytes) => return self.store.budget = bytes,
             Input::Unload { tail, applied } => return self.on_unload(tail, applied),
             Input::UnloadedWeights(weights) => return self.log.set_unloaded_weights(weights),
             Input::Release(snapshot) => return self.log.release(snapshot),

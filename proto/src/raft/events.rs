@@ -380,6 +380,13 @@ pub enum Input {
     /// Whether to keep the leader's window closed, because the disk has no room for entries (GRP-111).
     /// Entries beyond 64 KiB are then discarded, and requested again afterwards (RAFT-20).
     Throttle(bool),
+    /// The bytes of entries that may wait for the disk. Once more would, these and all later entries
+    /// are postponed: they stay in memory, and are not durable (RAFT-37).
+    WriteBudget(Option<u64>),
+    /// Write the postponed entries, and lift the budget.
+    StorePostponed,
+    /// The host has stored this snapshot, which covers postponed entries. Reset the log to it.
+    Rebase(Snapshot),
     /// Drop the payloads of old, durable commands from memory (RAFT-32).
     Unload { tail: u64, applied: LogIndex },
     /// The [weights](super::Log::unloaded_weights) of the stored runs that were unloaded.

@@ -265,10 +265,11 @@ impl RaftCore {
         self.acknowledge_base(last.index);
     }
 
-    /// Acknowledges the last entry of a snapshot, even when throttled. After a lower acknowledgement,
+    /// Acknowledges the last entry of a snapshot, even when throttled or behind. After a lower acknowledgement,
     /// the leader would send `Behind` again at once.
     fn acknowledge_base(&mut self, index: LogIndex) {
         self.verified = self.verified.max(index);
+        self.store.acknowledged_base = index;
         if let Some(throttle) = &mut self.store.throttle {
             throttle.ack_limit = throttle.ack_limit.max(index);
         }
@@ -287,7 +288,8 @@ impl RaftCore {
         let Some(leader) = self.leader.filter(|leader| *leader != self.seat()) else { return };
         // RAFT-20: the leader's window stays closed until the store has caught up.
         let (verified, durable) = (self.verified, self.durable());
-        let received = if self.store.is_behind() { verified.min(durable) } else { verified };
+        let limit = durable.max(self.store.acknowledged_base);
+        let received = if self.is_store_behind() { verified.min(limit) } else { verified };
         let received = self.store.throttle.map_or(received, |it| received.min(it.ack_limit));
         let outcome = Outcome::Matched { received, durable: durable.min(received) };
         let ack = Ack { term: self.hard.term, round: self.pending_ack.round, outcome };
@@ -295,7 +297,9 @@ impl RaftCore {
     }
 
     pub(super) fn on_compact(&mut self, index: LogIndex) {
-        self.log.compact(index.min(self.commit));
+        // RAFT-37: storage still needs the postponed entries.
+        let stored = self.first_postponed().map_or(index, LogIndex::prev);
+        self.log.compact(index.min(self.commit).min(stored));
     }
 }
 

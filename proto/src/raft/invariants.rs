@@ -16,6 +16,10 @@ impl Invariants for RaftCore {
         assert!(commit <= last, "the commit {commit:?} is beyond the last entry {last:?}");
         let durable = self.durable();
         assert!(durable <= last, "{durable:?} is durable, beyond the last entry {last:?}");
+        if let Some(first) = self.first_postponed() {
+            assert!(durable < first, "{durable:?} is durable, but {first:?} is postponed");
+            assert!(base < first && first <= last.next(), "the log lacks the postponed {first:?}");
+        }
         let voters = self.membership_index();
         assert!(voters <= last, "the voters are from {voters:?}, beyond the last entry {last:?}");
 

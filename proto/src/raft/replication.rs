@@ -212,7 +212,7 @@ impl RaftCore {
         let State::Leader(leader) = &self.state else { return Some(Refused::NotLeader) };
         // RAFT-20: a leader with a write backlog accepts no proposals, and transfers leadership if
         // it can.
-        if leader.transfer.is_some() || self.store.is_behind() {
+        if leader.transfer.is_some() || self.is_store_behind() {
             return Some(Refused::Transferring);
         }
         if self.log.weight() >= self.log_limit {
@@ -468,7 +468,7 @@ impl RaftCore {
                 return self.step_down_to_successor(now, out);
             }
             self.send_heartbeats(false, now, out);
-            if self.store.is_behind() && !self.is_handing_over() {
+            if self.is_store_behind() && !self.is_handing_over() {
                 self.on_transfer(None, now, out);
             }
         }

@@ -4,7 +4,7 @@ use alloc::{boxed::Box, collections::VecDeque};
 use core::mem::take;
 
 use super::{
-    Action, HardState, LogIndex, Message, RaftCore, Seat, State, Term, Ticket, Write,
+    Action, HardState, LogIndex, Message, RaftCore, Run, Seat, State, Term, Ticket, Write,
     throttle::Throttle,
 };
 use crate::{
@@ -49,6 +49,11 @@ pub(super) struct Store {
     /// The bytes of entries in pending writes.
     unwritten: usize,
     pub(super) throttle: Option<Throttle>,
+    /// The start of the leader's log, which is acknowledged as received whatever the backlog.
+    pub(super) acknowledged_base: LogIndex,
+    /// RAFT-37: the limit of `unwritten`, and the first entry that was not written because of it.
+    pub(super) budget: Option<u64>,
+    pub(super) postponed: Option<LogIndex>,
 }
 
 impl Store {
@@ -62,16 +67,14 @@ impl Store {
             durable,
             unwritten: 0,
             throttle: None,
+            acknowledged_base: LogIndex(0),
+            budget: None,
+            postponed: None,
         }
     }
 
     pub(super) const fn durable(&self) -> LogIndex {
         self.durable
-    }
-
-    /// RAFT-20: returns `true` if the write backlog is too large to accept more entries.
-    pub(super) const fn is_behind(&self) -> bool {
-        self.unwritten > limits::STORE_BACKLOG_BYTES
     }
 
     /// Continues the write numbering of `other`, so that its late completions match no new write.
@@ -87,6 +90,12 @@ impl Store {
     /// Truncates at `index`, so that pending writes of removed entries do not count for their
     /// replacements.
     fn truncate(&mut self, index: LogIndex) {
+        if let Some(first) = &mut self.postponed {
+            if *first <= index {
+                return;
+            }
+            *first = index;
+        }
         let kept = index.prev();
         self.durable = self.durable.min(kept);
         self.pending.iter_mut().for_each(|pending| pending.last = pending.last.min(kept));
@@ -163,11 +172,13 @@ impl RaftCore {
         if !self.config.durable {
             return;
         }
+        self.postpone_entries();
         if !self.store.write.is_empty() {
             self.store.last_ticket.0 += 1;
-            let (ticket, last) = (self.store.last_ticket, self.log.last().index);
+            let ticket = self.store.last_ticket;
+            let last = self.store.postponed.map_or(self.log.last().index, LogIndex::prev);
             let write = Box::new(take(&mut self.store.write));
-            let bytes = write.runs.iter().map(|run| run.data.len() + limits::RUN_COST).sum();
+            let bytes = weight(&write.runs);
             self.store.unwritten += bytes;
             self.store.pending.push_back(Pending { ticket, last, bytes, since: now, done: false });
             out.push(Action::Persist { ticket, write });
@@ -226,6 +237,7 @@ impl RaftCore {
     /// Resets the stored log to start after a snapshot.
     pub(super) fn reset_store(&mut self, snapshot: super::Snapshot) {
         if self.config.durable {
+            self.store.postponed = None;
             self.store.truncate(snapshot.last.index.next());
             self.store.pending.iter_mut().for_each(|pending| pending.last = LogIndex(0));
             self.store.durable = LogIndex(0);
@@ -233,6 +245,11 @@ impl RaftCore {
             self.store.write = Write { reset: Some(snapshot), hard, ..Write::default() };
         }
     }
+}
+
+/// Returns the bytes that count for these entries while they wait for the disk.
+pub(super) fn weight(runs: &[Run]) -> usize {
+    runs.iter().map(|run| run.data.len() + limits::RUN_COST).sum()
 }
 
 impl Invariants for Store {

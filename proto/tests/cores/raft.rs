@@ -126,9 +126,35 @@ fn follow() {
     }
 }
 
+/// RAFT-37
+fn postpone() {
+    let base = Snapshot { membership: sole(seat("a")), ..Snapshot::default() };
+    let stored = Stored { base: base.clone(), ..Stored::default() };
+    let config = Config { durable: true, ..Config::new(seat("b")) };
+    let raft = &mut RaftCore::new(config, stored, Rng::new([3; 32]), Instant::ZERO);
+    let append = |index: u64| {
+        let runs = vec![Run::empty(Term(1), LogIndex(index), Kind::Noop)];
+        let (prev, commit) = (at(u64::from(index > 1), index - 1), LogIndex(index));
+        let append = Append { term: Term(1), prev, runs, commit, round: 1 };
+        Input::Message { from: seat("a"), message: Message::Append(append) }
+    };
+    run(raft, Input::Linked { seat: seat("a"), can_vote: true });
+    run(raft, Input::WriteBudget(Some(0)));
+    for index in 1..=3 {
+        find!(run(raft, append(index)), Action::Apply(_));
+    }
+    assert_eq!(raft.durable(), LogIndex(0));
+    let rebase = Input::Rebase(Snapshot { last: at(1, 2), ..base });
+    find!(run(raft, rebase), Action::Persist { write, .. } if write.reset.is_some());
+    assert_eq!(raft.durable(), LogIndex(2));
+    find!(run(raft, Input::StorePostponed), Action::Persist { write, .. } if write.runs.len() == 1);
+    assert_eq!(raft.durable(), LogIndex(3));
+}
+
 #[test]
 fn raft_leads_and_follows() {
     lead();
     follow();
+    postpone();
     assert_reached_all(include_str!("../../src/raft/events.rs"), ["Input", "Action"]);
 }

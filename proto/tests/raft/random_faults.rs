@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mosaik_proto::raft::{Config, Input, Seat};
+use mosaik_proto::raft::{Config, Input, Kind, LogIndex, Position, Seat, Snapshot};
 
 use crate::{
     SECOND,
@@ -16,10 +16,12 @@ struct Plan {
     durable: bool,
     /// The number of voters that the leader maintains.
     voters: usize,
+    /// True if members postpone entries (RAFT-37).
+    small_disks: bool,
 }
 
 const fn plan(hosts: usize, durable: bool) -> Plan {
-    Plan { hosts, durable, voters: 5 }
+    Plan { hosts, durable, voters: 5, small_disks: false }
 }
 
 mosaik_testkit::seeded_tests! {
@@ -34,6 +36,10 @@ mosaik_testkit::seeded_tests! {
     /// A cluster with more hosts than voters, in which members toggle their eligibility and
     /// unresponsive voters are replaced quickly.
     five_of_which_three_vote: |seed| Plan { voters: 3, ..plan(5, true) }.run(seed);
+    three_with_small_disks: |seed| Plan { small_disks: true, ..plan(3, true) }.run(seed);
+    three_of_five_vote_with_small_disks: |seed| {
+        Plan { voters: 3, small_disks: true, ..plan(5, true) }.run(seed);
+    };
 }
 
 impl Plan {
@@ -64,8 +70,15 @@ impl Plan {
         cluster.run(Duration::from_millis(500));
         for _ in 0..60 {
             self.step(&mut cluster);
+            if self.small_disks {
+                change_room(&mut cluster);
+            }
             let pause = cluster.rng.below(400);
             cluster.run(Duration::from_millis(pause));
+        }
+        for host in (0..self.hosts).filter(|_| self.small_disks) {
+            cluster.feed(host, Input::WriteBudget(None));
+            cluster.feed(host, Input::StorePostponed);
         }
         calm(&mut cluster, self.hosts.min(self.voters));
     }
@@ -110,6 +123,27 @@ impl Plan {
             _ => {}
         }
     }
+}
+
+/// Makes a member postpone its entries, store them, or replace them with a snapshot.
+fn change_room(cluster: &mut Cluster) {
+    let host = cluster.rng.below(cluster.hosts.len() as u64) as usize;
+    let Some(raft) = &cluster.hosts[host].raft else { return };
+    let (log, commit) = (raft.log(), raft.commit());
+    let later = log.slice(commit.next(), log.last().index, usize::MAX);
+    let input = match cluster.rng.below(3) {
+        0 => Input::WriteBudget(Some(cluster.rng.below(200))),
+        1 if commit > LogIndex(0) && later.iter().all(|run| run.kind != Kind::Membership) => {
+            Input::Rebase(Snapshot {
+                lineage: cluster.hosts[host].disk.base.lineage,
+                last: Position { term: log.term_at(commit).unwrap(), index: commit },
+                membership: raft.membership().clone(),
+                commands: log.commands() - later.iter().map(|run| run.commands()).sum::<u64>(),
+            })
+        }
+        _ => Input::StorePostponed,
+    };
+    cluster.feed(host, input);
 }
 
 /// Returns true if a host can crash without data loss. In-memory hosts may fail only one at a time,
