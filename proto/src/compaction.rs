@@ -126,6 +126,38 @@ impl Garbage {
         !self.lacks(|live| live)
     }
 
+    /// GRP-135: returns the bytes by which the log may grow, and leave room for a snapshot. Returns
+    /// `None` if there is no such room now.
+    pub(crate) fn room_for_log(&self) -> Option<u64> {
+        let (live, room) = self.live.zip(self.room)?;
+        let spare = room.checked_sub(live.saturating_add(live / 64 + limits::SEGMENT_STEP / 2))?;
+        // The log stops early enough that its last blocks do not take that room.
+        Some(spare.saturating_sub(limits::SEGMENT_STEP / 2))
+    }
+
+    /// GRP-135: returns the bytes of new entries that fit, even if they and the `unapplied` bytes of
+    /// earlier ones enlarge the snapshot by as much.
+    pub(crate) fn write_budget(&self, unapplied: u64) -> u64 {
+        self.room_for_log().unwrap_or(0).saturating_sub(unapplied) / 2
+    }
+
+    /// GRP-135: returns true if the log could take the room of a snapshot. Sizes are reported late, so
+    /// that includes a snapshot which no longer fits, unless most of its room is gone.
+    pub(crate) fn has_room_to_keep(&self) -> bool {
+        self.is_scarce() && !self.lacks(|live| (live / 2).max(limits::SEGMENT_STEP / 2))
+    }
+
+    /// Returns true if the disk can take so many bytes of entries, whatever that leaves.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        self.room.is_none_or(|room| bytes <= room)
+    }
+
+    /// Returns the bytes of postponed entries that are worth a snapshot. Fewer are within the budget of
+    /// a disk that is not short of room.
+    pub(crate) fn least_gain(&self) -> u64 {
+        (self.live() / 64).max(limits::SEGMENT_STEP / 2)
+    }
+
     /// Returns true if the state has lost half of its size since the snapshot.
     pub(crate) fn has_shrunk(&self) -> bool {
         self.live.is_some_and(|live| live < self.peak / 2)

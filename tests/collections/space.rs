@@ -3,6 +3,7 @@
 mod copy_on_write;
 mod net_effect;
 mod shared_budget;
+mod small_voter;
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use mosaik::{
     driver::Network,
     groups::{Blocked, Rejection},
 };
-use mosaik_sim::{Cluster, Role, level2};
+use mosaik_sim::{Cluster, HostId, Role, level2};
 
 use crate::common::simulated_nodes::{Nodes, modelled};
 
@@ -56,13 +57,18 @@ impl Volume {
 
 /// Starts a server that has `size` bytes for its collections.
 fn start(nodes: &mut Cluster, size: usize) -> (Network, Volume) {
+    let (_, network, volume) = start_host(nodes, size);
+    (network, volume)
+}
+
+fn start_host(nodes: &mut Cluster, size: usize) -> (HostId, Network, Volume) {
     let host = nodes.add_node(Role::Server, |builder| builder);
     let network = nodes.start(host);
     pass(nodes, 1);
     let files = nodes.world().volume(host);
     let volume = Volume { base: files.used(), files };
     volume.set_free(size);
-    (network, volume)
+    (host, network, volume)
 }
 
 /// Repeats a write, which gets a new number each time, until the volume refuses it. Returns how many

@@ -273,6 +273,10 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             member.store.space.set_quorum_room(bytes);
+        } else if let Report::Postponing { group, is_postponing } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.on_postponing(is_postponing);
         } else if let Report::Sessions { group, peer, state } = report
             && let Some(member) = self.groups.get(&group)
         {

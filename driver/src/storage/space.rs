@@ -4,7 +4,10 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
 };
 
@@ -25,7 +28,7 @@ const UNKNOWN: u64 = u64::MAX;
 
 /// Keeps the sizes from which a [`Budget`] decides on writes. Not a stable API.
 ///
-/// All values are estimates, so none needs to be ordered with another.
+/// The sizes are estimates, so none needs to be ordered with another.
 pub struct Space {
     free: OnceLock<FreeSpace>,
     share: OnceLock<Share>,
@@ -46,6 +49,8 @@ pub struct Space {
     reported: AtomicU64,
     /// The room that a quorum of the other voters has (GRP-113).
     quorum_room: AtomicU64,
+    /// True while the member keeps entries from the store, until there is room for them (GRP-135).
+    is_postponing: AtomicBool,
     /// True from the first use of the reserve until it is complete again.
     pub(super) spent: AtomicBool,
     /// True if a removal or a compaction may use the rest of the reserve.
@@ -90,6 +95,7 @@ impl Default for Space {
             room: AtomicU64::new(UNKNOWN),
             reported: AtomicU64::new(UNKNOWN),
             quorum_room: AtomicU64::new(UNKNOWN),
+            is_postponing: AtomicBool::new(false),
             spent: AtomicBool::new(false),
             claimed: AtomicBool::new(false),
             retry: AtomicBool::new(false),
@@ -180,6 +186,19 @@ impl Space {
         self.quorum_room.store(bytes.unwrap_or(UNKNOWN), Relaxed);
     }
 
+    /// Makes the store measure its room although it gets no writes.
+    pub(crate) fn set_postponing(&self, is_postponing: bool) {
+        self.is_postponing.store(is_postponing, SeqCst);
+        if let Some(wake) = self.wake.get().filter(|_| is_postponing) {
+            wake();
+        }
+    }
+
+    /// Returns true if the store lacks entries that its member has applied.
+    pub(crate) fn is_postponing(&self) -> bool {
+        self.is_postponing.load(SeqCst)
+    }
+
     /// Lets the store use all of its reserve if the disk is full.
     pub(crate) fn claim(&self) {
         if self.spent.load(Relaxed) && !self.claimed.swap(true, Relaxed) {
@@ -259,7 +278,7 @@ impl Space {
     /// which refuse writes by the last report.
     pub(super) fn is_short(&self) -> bool {
         let needed = room_needed(self.live());
-        self.room.load(Relaxed) < needed.saturating_add(needed / 4)
+        self.room.load(Relaxed) < needed.saturating_add(needed / 4) || self.is_postponing()
     }
 
     /// Returns true if background work may take its time: the disk has room for the log to grow, and

@@ -13,6 +13,8 @@ pub(super) struct Faults {
     store: Option<StoreFault>,
     /// GRP-72: true while a write has been pending for too long, although none has failed.
     stalled: bool,
+    /// GRP-135: true while the quorum needs postponed entries that do not fit on the disk.
+    lacks_room: bool,
     /// The pending writes that test whether storage has recovered, one for each reported failure.
     probes: u32,
     boot: Boot,
@@ -32,7 +34,14 @@ enum Boot {
 impl Faults {
     /// Creates the fault-free state.
     pub(super) const fn new() -> Self {
-        Self { machine: None, store: None, stalled: false, probes: 0, boot: Boot::Durable }
+        Self {
+            machine: None,
+            store: None,
+            stalled: false,
+            lacks_room: false,
+            probes: 0,
+            boot: Boot::Durable,
+        }
     }
 
     /// Marks the state machine as failed. Only the first reason is kept.
@@ -59,6 +68,15 @@ impl Faults {
     /// Records whether storage is stalled. Returns true if that changed.
     pub(super) const fn set_store_stalled(&mut self, stalled: bool) -> bool {
         core::mem::replace(&mut self.stalled, stalled) != stalled
+    }
+
+    pub(super) const fn lacks_room(&self) -> bool {
+        self.lacks_room
+    }
+
+    /// Records whether entries wait for room on the disk. Returns true if that changed.
+    pub(super) const fn set_lacks_room(&mut self, lacks_room: bool) -> bool {
+        core::mem::replace(&mut self.lacks_room, lacks_room) != lacks_room
     }
 
     /// Records a storage fault.

@@ -9,6 +9,7 @@
 //! | [`Failover`] | the leader that is being probed |
 //! | [`Removals`], [`Recovery`], [`Deletion`], [`RedundancyChecks`] | an operator's requests |
 //! | [`Reclaim`] | the reasons for a snapshot that frees space |
+//! | [`Postponement`] | the entries that the disk has no room for |
 //! | [`LogOnDisk`] | the read of unloaded entries |
 //! | [`Repair`] | the replacement of corrupt files |
 //! | [`Readiness`] | the published status |
@@ -25,6 +26,7 @@ mod erasure;
 mod failover;
 mod inbound;
 mod log_on_disk;
+mod postponement;
 mod proposals;
 mod readiness;
 mod reclaim;
@@ -39,7 +41,7 @@ use alloc::vec::Vec;
 
 use self::{
     deletion::Deletion, eligibility::Eligibility, failover::Failover, log_on_disk::LogOnDisk,
-    readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
+    postponement::Postponement, readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
     redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
     session_state::Sessions,
 };
@@ -65,6 +67,7 @@ pub(super) struct Group {
     deletion: Deletion,
     checks: RedundancyChecks,
     reclaim: Reclaim,
+    postponement: Postponement,
     log_on_disk: LogOnDisk,
     repair: Repair,
     readiness: Readiness,
@@ -84,6 +87,7 @@ impl Group {
             deletion: Deletion::default(),
             checks: RedundancyChecks::default(),
             reclaim: Reclaim::default(),
+            postponement: Postponement::default(),
             log_on_disk: LogOnDisk::default(),
             repair: Repair::default(),
             readiness: Readiness::new(),
@@ -99,6 +103,7 @@ impl Group {
             self.deletion.deadline(),
             self.checks.deadline(),
             self.reclaim.deadline(),
+            self.postponement.deadline(),
             self.log_on_disk.deadline(),
             self.repair.deadline(),
             self.readiness.deadline(&self.member),
@@ -268,6 +273,7 @@ impl Group {
         self.recovery.poll(member, cx);
         self.repair.poll(member, cx);
         self.log_on_disk.page_log(member, &self.recovery, cx);
+        self.postponement.settle(member, &mut self.reclaim, &self.recovery, cx);
         self.reclaim.throttle_entries(member, cx);
         if member.changes.take(Changes::STEP_DOWN) {
             member.raft(raft::Input::Transfer(None), cx);

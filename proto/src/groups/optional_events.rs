@@ -417,6 +417,14 @@ pub enum Report {
         /// The space in bytes, or `None` if there is plenty or it is not known.
         bytes: Option<u64>,
     },
+    /// This member has begun or ceased to apply entries that it has not passed to storage (GRP-135).
+    /// Meanwhile its files are not up to date, and the driver reports [`Fact::Room`] when space is freed.
+    Postponing {
+        /// The id of the group.
+        group: GroupId,
+        /// False once those entries, or a snapshot that covers them, are durable.
+        is_postponing: bool,
+    },
     /// This member's lineage was deleted (GRP-115). The driver stores the tombstone before it executes
     /// the [`Output::Wipe`](super::Output::Wipe) of the same step.
     Deleted {
@@ -472,6 +480,9 @@ pub struct MemberOptions {
     pub confirms_barriers: bool,
     /// The driver gets [`Report::Health`], [`Report::Founders`] and [`Report::MembershipChange`].
     pub reports_health: bool,
+    /// A voter that is short of [room](Fact::Room) may keep entries from storage (GRP-135). The driver
+    /// handles [`Report::Postponing`], and a write that resets the log to a snapshot that it has taken.
+    pub postpones_entries: bool,
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

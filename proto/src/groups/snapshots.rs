@@ -245,7 +245,13 @@ impl Snapshots {
         self.act(step, |this, _, out| this.local.freeze(snapshot, sessions, idle, out));
     }
 
-    /// Handles a completed snapshot. Call [`serve`](Self::serve) afterwards.
+    /// Records that this member takes no snapshot at a marker, because it would not fit.
+    pub(super) fn skip_marker(&mut self, at: LogIndex) {
+        self.local.skip_marker(at);
+    }
+
+    /// Handles a completed snapshot, and returns false if it is no longer wanted. Call
+    /// [`serve`](Self::serve) afterwards.
     pub(super) fn on_frozen(
         &mut self,
         snapshot: &Snapshot,
@@ -254,10 +260,10 @@ impl Snapshots {
         is_tight: bool,
         raft: &RaftCore,
         now: Instant,
-    ) {
+    ) -> bool {
         let log = raft.log();
-        if self.local.on_frozen(snapshot, bytes, digest, log, &mut self.effects).is_none() {
-            return;
+        if self.local.on_frozen(snapshot, bytes, digest, log).is_none() {
+            return false;
         }
         // GRP-111: the volume of a member that lags is probably as small. It would have to store the
         // tails of all its groups at once, which no other member has on its disk.
@@ -266,6 +272,7 @@ impl Snapshots {
         }
         let others = raft.lags().filter(|lag| lag.seat != raft.seat());
         self.retention.on_snapshot(self.local.floor(), self.local.bounds(), log, others, now);
+        true
     }
 
     /// Records that the host failed to take a snapshot.

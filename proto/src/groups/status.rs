@@ -260,6 +260,10 @@ impl View<'_> {
         if let Some(fault) = self.faults.store() {
             return Some(Blocked::StoreFailed(fault.clone()));
         }
+        if self.faults.lacks_room() {
+            let why = "no space left for the entries that the other voters have stored";
+            return Some(Blocked::StoreFailed(super::StoreFault::Failed(why.into())));
+        }
         if self.leaving {
             return Some(Blocked::Leaving);
         }

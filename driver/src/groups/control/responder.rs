@@ -158,7 +158,7 @@ impl Responder {
             Operation::Sync => {
                 let synced = !admin.member.settings.durable || admin.member.flush().await;
                 return synced.then_some(()).ok_or_else(|| {
-                    "cannot sync the log: no quorum, a lost split brain, or a failed disk".into()
+                    "cannot sync the log: no quorum, a lost split brain, or a full or failed disk".into()
                 });
             }
             Operation::Retire => return admin.retire().await.map_err(|error| error.to_string()),

@@ -30,7 +30,9 @@ impl LocalMember {
             registration.repair_files().await;
         }
         // A member may apply entries that only the others have written yet.
-        read_barrier::sync_unless_new(&self.callers).await.is_ok() && self.store.flushed().await
+        read_barrier::sync_unless_new(&self.callers).await.is_ok()
+            && !self.store.space.is_postponing()
+            && self.store.flushed().await
     }
 }
 

@@ -22,6 +22,17 @@ impl LocalMember {
         }
         self.snapshots.compact(last);
     }
+
+    /// GRP-135: handles the start or the end of a time in which entries are kept from storage.
+    pub(crate) fn on_postponing(&self, is_postponing: bool) {
+        let group = *self.id();
+        if is_postponing {
+            tracing::warn!(%group, "this member's disk has no room for new entries, so only the other voters store them; free space or remove entries");
+        } else {
+            tracing::info!(%group, "this member stores new entries again");
+        }
+        self.store.space.set_postponing(is_postponing);
+    }
 }
 
 impl Admin {

@@ -64,6 +64,7 @@ impl HandleCounts {
         options.retires_on_leave = retires_on_leave;
         options.confirms_barriers = true;
         options.reports_health = true;
+        options.postpones_entries = true;
         // A retiring voter writes until it has left or has its vote back.
         let retiring = self.demotions > 0 || options.writes_without_vote && !self.can_vote;
         options.writes_without_vote =

@@ -66,6 +66,11 @@ impl Group {
             Control::Mark => {
                 let Some(replica) = member.cluster.replica() else { return };
                 self.reclaim.on_marker(run.first);
+                // GRP-135: the attempt would fill the room that the postponed entries have left.
+                let is_postponing = replica.raft().first_postponed().is_some();
+                if is_postponing && self.reclaim.garbage().room_for_log().is_none() {
+                    return member.snapshots.skip_marker(run.first);
+                }
                 let snapshot = replica.snapshot(run.end(), index);
                 let sessions = member.commands.encoded_sessions(run.first);
                 let (_, snapshots, mut step) = member.parts(cx);

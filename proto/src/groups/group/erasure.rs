@@ -73,6 +73,11 @@ impl Erasure {
         true
     }
 
+    /// Returns true while deleted data waits for a snapshot.
+    pub(super) const fn is_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
     /// Shortens the tail that is kept after a snapshot to the entries in memory, so that it holds no file.
     fn release_log(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         let (Some(covered), Some(raft)) = (self.covered, member.cluster.raft()) else { return };

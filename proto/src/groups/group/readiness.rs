@@ -90,8 +90,13 @@ impl Readiness {
         Self::freshness(member) == State::Fresh
             && !member.faults.should_not_lead()
             && !member.faults.is_store_stalled()
+            && !Self::is_postponing(member)
             && !member.leaving.has_begun()
             && !member.snapshots.is_fetching()
+    }
+
+    fn is_postponing(member: &LocalMember) -> bool {
+        member.cluster.raft().is_some_and(|raft| raft.first_postponed().is_some())
     }
 
     fn freshness(member: &LocalMember) -> State {
@@ -111,7 +116,8 @@ impl Readiness {
             raft.commit() > raft.durable()
                 && raft.membership().has_majority(|it| member.bonds.is_usable(&it.peer), |_| false)
         };
-        let stalled = member.faults.is_store_stalled() && member.cluster.leads();
+        let stalled = member.cluster.leads()
+            && (member.faults.is_store_stalled() || Self::is_postponing(member));
         member.changes |=
             Changes::STEP_DOWN.when(stalled && member.cluster.raft().is_some_and(replaceable));
     }

@@ -81,8 +81,20 @@ impl Reclaim {
         }
     }
 
+    /// GRP-134: postponed entries share a segment with the markers among them, so erasing their data
+    /// takes a later marker.
+    pub(super) const fn on_postponed_stored(&mut self) {
+        if self.erasure.is_pending() {
+            self.erasure.on_deleted();
+        }
+    }
+
     pub(super) fn on_room(&mut self, bytes: u64) {
         self.garbage.set_room(bytes);
+    }
+
+    pub(super) const fn garbage(&self) -> &Garbage {
+        &self.garbage
     }
 
     pub(super) fn is_short(&self) -> bool {

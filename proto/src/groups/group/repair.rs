@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use super::recovery::Recovery;
 use crate::{
     groups::{Report, context::Cx, member::LocalMember},
-    raft::{Lineage, LogIndex, Position, Run},
+    raft::{Lineage, Run},
     time::Instant,
 };
 
@@ -33,7 +33,7 @@ impl Repair {
     pub(super) fn begin(&mut self, member: &mut LocalMember, recovery: &Recovery, cx: &mut Cx<'_>) {
         *self = Self::Snapshot;
         if !recovery.is_pending() {
-            Self::take_snapshot(member, cx);
+            member.take_snapshot(cx);
         }
     }
 
@@ -61,17 +61,5 @@ impl Repair {
             None => (Lineage::default(), Vec::new()),
         };
         cx.shared.reports.push(Report::RewriteLog { group: member.config.id, lineage, runs });
-    }
-
-    fn take_snapshot(member: &mut LocalMember, cx: &mut Cx<'_>) {
-        let index = member.commands.dispatched();
-        let Some(replica) = member.cluster.replica().filter(|_| index > LogIndex(0)) else {
-            return;
-        };
-        let Some(term) = replica.raft().log().term_at(index) else { return };
-        let snapshot = replica.snapshot(Position { term, index }, member.commands.index());
-        let sessions = member.commands.encoded_sessions(index);
-        let (_, snapshots, mut step) = member.parts(cx);
-        snapshots.freeze(snapshot, &sessions, &mut step);
     }
 }

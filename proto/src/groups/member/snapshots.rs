@@ -7,7 +7,7 @@ use crate::{
         Counter, Input, Notice, Output, commands::control::Control, context::Cx,
         dirty_flags::Changes,
     },
-    raft::{self, LogIndex, Snapshot},
+    raft::{self, LogIndex, Position, Snapshot},
 };
 
 impl LocalMember {
@@ -76,7 +76,18 @@ impl LocalMember {
         }
     }
 
-    /// Handles a snapshot that the driver took at a snapshot marker.
+    /// Takes a snapshot where this member has applied the log, without a marker.
+    pub(in crate::groups) fn take_snapshot(&mut self, cx: &mut Cx<'_>) {
+        let index = self.commands.dispatched();
+        let Some(replica) = self.cluster.replica().filter(|_| index > LogIndex(0)) else { return };
+        let Some(term) = replica.raft().log().term_at(index) else { return };
+        let snapshot = replica.snapshot(Position { term, index }, self.commands.index());
+        let sessions = self.commands.encoded_sessions(index);
+        let (_, snapshots, mut step) = self.parts(cx);
+        snapshots.freeze(snapshot, &sessions, &mut step);
+    }
+
+    /// Handles a snapshot that the driver took.
     pub(in crate::groups) fn on_frozen(
         &mut self,
         snapshot: &Snapshot,
@@ -87,10 +98,21 @@ impl LocalMember {
         cx: &mut Cx<'_>,
     ) {
         let Some(raft) = self.cluster.raft() else { return };
-        self.snapshots.on_frozen(snapshot, bytes, digest, is_tight, raft, cx.now());
+        if self.snapshots.on_frozen(snapshot, bytes, digest, is_tight, raft, cx.now()) {
+            self.compact_store(snapshot, cx);
+        }
         self.compact_log(unreadable, cx);
         let (_, snapshots, mut step) = self.parts(cx);
         snapshots.serve(&mut step);
+    }
+
+    /// Makes the stored log start after the snapshot that the driver has staged.
+    fn compact_store(&mut self, snapshot: &Snapshot, cx: &mut Cx<'_>) {
+        if self.cluster.raft().is_some_and(|raft| raft.needs_rebase(snapshot)) {
+            self.raft(raft::Input::Rebase(snapshot.clone()), cx);
+        } else {
+            self.output(Output::Compact(snapshot.last), cx);
+        }
     }
 
     /// Updates the Raft log, the voters and the sessions after the state machine was restored from
@@ -107,8 +129,8 @@ impl LocalMember {
         let Some(replica) = self.cluster.replica_mut() else { return };
         if replica.keeps_log(&snapshot, base) {
             // The log after the snapshot is kept. Storage drops only the entries that it covers.
+            self.compact_store(&snapshot, cx);
             self.raft(raft::Input::Compact(last.index), cx);
-            self.output(Output::Compact(last), cx);
         }
         cx.count(Counter::SnapshotFetched(self.config.id));
         self.changes |= Changes::CLUSTER_AND_STATUS;

@@ -209,6 +209,12 @@ impl LocalSnapshots {
         out.push(Effect::Output(Output::Freeze { snapshot, head }));
     }
 
+    /// Counts a marker as a failed snapshot, so that a leader does not append the next one at once.
+    pub(super) fn skip_marker(&mut self, at: LogIndex) {
+        self.marked = self.marked.filter(|marked| *marked > at);
+        self.failures += 1;
+    }
+
     /// Returns `true` while the host is taking a snapshot.
     pub(super) const fn is_taking(&self) -> bool {
         self.in_progress.is_some()
@@ -221,13 +227,11 @@ impl LocalSnapshots {
         bytes: u64,
         digest: Digest,
         log: &Log,
-        out: &mut Outbox<Effect>,
     ) -> Option<LogIndex> {
         let (frozen, head) = self.in_progress.take_if(|(frozen, _)| **frozen == *snapshot)?;
         self.failures = 0;
         let last = frozen.last;
         self.held = Some(Manifest { term: Term(0), snapshot: *frozen, head, bytes, digest });
-        out.push(Effect::Output(Output::Compact(last)));
         self.floor = last.index.min(log.before_tail(self.tail));
         Some(self.floor)
     }
@@ -310,10 +314,8 @@ mod tests {
         out.len() == 1
     }
 
-    fn frozen(snapshots: &mut LocalSnapshots, last: u64, log: &Log) -> (Option<u64>, usize) {
-        let (mut out, digest) = (Outbox::new(), Digest::from("it"));
-        let kept = snapshots.on_frozen(&snapshot(last), 10_000, digest, log, &mut out);
-        (kept.map(|index| index.0), out.len())
+    fn frozen(snapshots: &mut LocalSnapshots, last: u64, log: &Log) -> Option<u64> {
+        snapshots.on_frozen(&snapshot(last), 10_000, Digest::from("it"), log).map(|index| index.0)
     }
 
     const ENOUGH: u64 = limits::SNAPSHOT_AFTER_LEAST_BYTES + limits::LOG_TAIL_BYTES;
@@ -399,24 +401,24 @@ mod tests {
         assert!(!snapshots.wants_marker(&compacted, || false));
     }
 
-    /// GRP-41: after a snapshot, Raft keeps only a tail of the log, and storage keeps none of it.
+    /// GRP-41: after a snapshot, Raft keeps only a tail of the log.
     #[test]
     fn grp_41_a_tail_of_the_log_stays() {
         let long = log(ENOUGH);
         let last = long.last().index.0;
         let mut snapshots = with(true);
-        assert_eq!(frozen(&mut snapshots, last, &long), (None, 0), "no snapshot was requested");
+        assert_eq!(frozen(&mut snapshots, last, &long), None, "no snapshot was requested");
         assert!(freeze(&mut snapshots, last));
         assert!(!freeze(&mut snapshots, last), "one at a time");
-        let (kept, said) = frozen(&mut snapshots, last, &long);
+        let kept = frozen(&mut snapshots, last, &long);
         let mut shorter = long.clone();
         shorter.compact(LogIndex(kept.unwrap()));
         let tail = limits::LOG_TAIL_BYTES..limits::LOG_TAIL_BYTES + 128 * 1024;
-        assert!(tail.contains(&shorter.weight()) && said == 1);
+        assert!(tail.contains(&shorter.weight()));
         assert_eq!(snapshots.held().unwrap().snapshot, snapshot(last));
         // The snapshot marker is older than the retained tail of the log.
         assert!(freeze(&mut snapshots, 20));
-        assert_eq!(frozen(&mut snapshots, 20, &long).0, Some(20));
+        assert_eq!(frozen(&mut snapshots, 20, &long), Some(20));
     }
 
     /// GRP-41: a failed snapshot changes nothing, and is retried when the log has grown.
@@ -431,7 +433,7 @@ mod tests {
         assert!(!snapshots.is_taking() && snapshots.held().is_none());
         assert!(!snapshots.wants_marker(&long, || false));
         assert!(snapshots.wants_marker(&log(ENOUGH + limits::LOG_TAIL_BYTES), || false));
-        assert_eq!(frozen(&mut snapshots, 500, &long), (None, 0), "a late report");
+        assert_eq!(frozen(&mut snapshots, 500, &long), None, "a late report");
     }
 
     /// No snapshot is taken while another is being fetched.
@@ -452,7 +454,7 @@ mod tests {
         let mut snapshots = with(true);
         assert!(freeze(&mut snapshots, 20));
         snapshots.reset();
-        assert_eq!(frozen(&mut snapshots, 20, &long), (None, 0));
+        assert_eq!(frozen(&mut snapshots, 20, &long), None);
         assert!(snapshots.held().is_none());
     }
 }
