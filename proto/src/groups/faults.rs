@@ -70,8 +70,10 @@ impl Faults {
         core::mem::replace(&mut self.stalled, stalled) != stalled
     }
 
-    pub(super) const fn lacks_room(&self) -> bool {
-        self.lacks_room
+    /// Returns the storage fault, or else the lack of room as one.
+    pub(super) fn store_for_status(&self) -> Option<StoreFault> {
+        let why = "no space left for the entries that the other voters have stored";
+        self.store.clone().or_else(|| self.lacks_room.then(|| StoreFault::Failed(why.into())))
     }
 
     /// Records whether entries wait for room on the disk. Returns true if that changed.

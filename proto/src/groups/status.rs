@@ -257,12 +257,8 @@ impl View<'_> {
         if let Err(why) = self.config.timing.check() {
             return Some(Blocked::Timing(why));
         }
-        if let Some(fault) = self.faults.store() {
-            return Some(Blocked::StoreFailed(fault.clone()));
-        }
-        if self.faults.lacks_room() {
-            let why = "no space left for the entries that the other voters have stored";
-            return Some(Blocked::StoreFailed(super::StoreFault::Failed(why.into())));
+        if let Some(fault) = self.faults.store_for_status() {
+            return Some(Blocked::StoreFailed(fault));
         }
         if self.leaving {
             return Some(Blocked::Leaving);
