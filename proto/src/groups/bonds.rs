@@ -99,7 +99,7 @@ pub(super) struct Bonds {
     /// Voters that are dialled whether or not the catalog has them.
     pinned: BTreeSet<PeerId>,
     /// Peers that the bootstrap waits for, with the time at which each wait began.
-    awaited: BTreeMap<PeerId, Instant>,
+    awaited: BTreeMap<PeerId, peers::Awaited>,
     stored: StoredPeers,
     zone: ZoneAccess,
     /// Writers that are being probed.

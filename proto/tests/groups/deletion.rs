@@ -2,7 +2,7 @@
 
 use mosaik_proto::{
     discovery::Abilities,
-    groups::{DeletionInput, Fact, GroupConfig, GroupKey, OperatorError, Tombstone},
+    groups::{Blocked, DeletionInput, Fact, GroupConfig, GroupKey, OperatorError, Tombstone},
     ids::{RequestId, UniqueId},
     raft::Lineage,
     streams::Predicate,
@@ -73,6 +73,21 @@ fn grp_114_deletion_is_refused_in_a_split_brain() {
     for at in 0..2 {
         assert_eq!(cluster.ask(at, DeletionInput::Delete), Err(OperatorError::SplitBrain));
     }
+}
+
+/// All records are older than the deletion, as in a zone.
+#[test]
+fn grp_119_a_peer_with_an_old_record_is_awaited_while_it_is_connected() {
+    let mut cluster = three(|_| config());
+    cluster.run(SECOND);
+    assert_eq!(cluster.ask(0, DeletionInput::Delete), Ok(()));
+    cluster.until("all close", SECOND, |cluster| cluster.hosts.iter().all(|host| host.closed));
+    cluster.again(0);
+    cluster.run(10 * SECOND);
+    let blocked = &cluster.hosts[0].status().blocked;
+    assert!(matches!(blocked, Some(Blocked::AwaitingMembers(_))), "{blocked:?}");
+    cluster.partition(&[0]);
+    cluster.commit_within(0, 10 * SECOND);
 }
 
 #[test]

@@ -18,6 +18,14 @@ use crate::{
     wire::CloseCode,
 };
 
+/// The wait for a peer that may have the group's data (GRP-60).
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Awaited {
+    since: Instant,
+    /// True if the wait ends when the peer disconnects, because its record is older than a deletion.
+    needs_link: bool,
+}
+
 impl Bonds {
     /// GRP-03: re-evaluates a peer after its record, its connection or this member's state changed.
     pub(in crate::groups) fn consider(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
@@ -111,8 +119,11 @@ impl Bonds {
         }
         let record = cx.env.catalog.get(peer).cloned();
         self.peers.insert(*peer, Peer { record, ..Peer::default() });
-        if !self.predates_deletion(peer, cx) {
-            self.wait_for(*peer, cx.now());
+        // GRP-119: an old record proves nothing about a connected peer. Its clock may be behind, and it
+        // joins a group in a zone without signing a new one.
+        let needs_link = self.predates_deletion(peer, cx);
+        if !needs_link || cx.shared.links.contains_key(peer) {
+            self.wait_for(*peer, Awaited { since: cx.now(), needs_link });
         }
         cx.want(*peer, self.group);
         true
@@ -152,7 +163,10 @@ impl Bonds {
         self.expire_stores(cx);
         let writers = 1 + self.peers().filter(|(_, announced)| announced.can_vote).count();
         let (outnumbered, catalog) = (writers > self.awaited.len(), cx.env.catalog);
-        self.awaited.retain(|peer, since| {
+        self.awaited.retain(|peer, Awaited { since, needs_link }| {
+            if *needs_link && !cx.shared.links.contains_key(peer) {
+                return false;
+            }
             let expires = outnumbered || !config.durable && catalog.get(peer).is_none();
             let overdue = cx.now().since(*since) >= config.timing.dead_voter_timeout;
             catalog.tombstone(peer).is_none() && !(expires && overdue)
@@ -172,13 +186,13 @@ impl Bonds {
             && announced.is_durable()
             && !self.mine().is_some_and(Announcement::is_durable);
         if !announced.left && announced.holds && (announced.commands > 0 || guest) {
-            self.wait_for(peer, now);
+            self.wait_for(peer, Awaited { since: now, needs_link: false });
         }
     }
 
-    fn wait_for(&mut self, peer: PeerId, now: Instant) {
+    fn wait_for(&mut self, peer: PeerId, wait: Awaited) {
         if self.awaited.len() < limits::BONDS {
-            self.awaited.entry(peer).or_insert(now);
+            self.awaited.entry(peer).or_insert(wait).needs_link &= wait.needs_link;
         }
     }
 }
