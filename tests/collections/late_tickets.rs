@@ -118,7 +118,8 @@ fn grp_125_an_empty_member_waits_for_the_ticket_of_the_node_with_the_data() {
     let member = nodes.start_node(|builder| builder).network;
     pass().grant([&member]);
     let map = open(&member, 1);
-    nodes.assert_pending(DELAY, map.when().online());
+    // This is longer than the wait for a closed store.
+    nodes.assert_pending(8 * DELAY, map.when().online());
     assert!(matches!(map.admin().status().blocked, Some(Blocked::AwaitingStores { .. })));
 
     pass().grant([&restarted]);

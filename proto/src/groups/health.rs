@@ -249,7 +249,8 @@ pub enum Blocked {
     /// The group accepts no first write while peers that may have it on their disks have not opened it.
     #[error(
         "waiting up to {timeout:?} for nodes that may have this group's data on disk to open it: {}; \
-         open it there, or the group then starts empty, and becomes read-only if that data returns",
+         open it there, or the group then starts empty, and becomes read-only if that data returns. \
+         A node that only lacks its ticket for the zone can be awaited for longer",
         list(peers)
     )]
     #[non_exhaustive]

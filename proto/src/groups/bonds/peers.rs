@@ -160,8 +160,9 @@ impl Bonds {
 
     /// GRP-60: stops waiting for peers that left, and for those whose timeout applies and has passed.
     pub(in crate::groups) fn expire_awaited(&mut self, config: &GroupConfig, cx: &mut Cx<'_>) {
-        self.expire_stores(cx);
         let writers = 1 + self.peers().filter(|(_, announced)| announced.can_vote).count();
+        self.renew_waits_for_tickets(writers, cx);
+        self.expire_stores(cx);
         let (outnumbered, catalog) = (writers > self.awaited.len(), cx.env.catalog);
         self.awaited.retain(|peer, Awaited { since, needs_link }| {
             if *needs_link && !cx.shared.links.contains_key(peer) {

@@ -1,6 +1,9 @@
 //! Tracks the peers that have the group on their disk but have not joined it yet (GRP-91).
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::time::Duration;
 
 use super::Bonds;
@@ -141,6 +144,22 @@ impl Bonds {
         let catalog = cx.env.catalog;
         for entry in catalog.peers().filter(|entry| entry.has_stores()) {
             self.note_store(entry, cx);
+        }
+    }
+
+    /// GRP-125: restarts the waits for connected peers that have the group open and only lack their
+    /// tickets. As in GRP-60, more `writers` than such peers do not wait for ever.
+    pub(super) fn renew_waits_for_tickets(&mut self, writers: usize, cx: &mut Cx<'_>) {
+        let catalog = cx.env.catalog;
+        let mut holders: Vec<PeerId> = self.awaited_stores().collect();
+        holders.retain(|peer| {
+            cx.shared.links.contains_key(peer)
+                && catalog.get(peer).is_some_and(|entry| self.has_data_in_zone(entry))
+                && !self.would_admit(peer, cx)
+        });
+        if holders.len() >= writers {
+            let wait = Wait::Until { at: cx.now() + self.stored.timeout, unnamed: None };
+            self.stored.waits.extend(holders.into_iter().map(|peer| (peer, wait)));
         }
     }
 
