@@ -253,6 +253,17 @@ fn a_snapshot_that_only_just_fits_replaces_the_log() {
     }
 }
 
+#[test]
+fn a_write_to_a_deleted_map_reports_that_and_not_the_full_disk() {
+    let mut nodes = modelled(1);
+    let (node, _volume) = start(&mut nodes, 2 * MB);
+    let map = Map::<u32, Bytes>::new(&node, "map");
+    fill(&mut nodes, |key| map.insert(key, value(100 * KB)));
+    nodes.wait(map.delete()).expect("deleted");
+    let result = nodes.wait(map.insert(1_000, value(100 * KB)));
+    assert!(matches!(result, Err(Error::Deleted(_))), "{result:?}");
+}
+
 /// GRP-111: joining, taking and confirming add no data.
 #[test]
 fn a_queue_that_has_filled_its_volume_can_be_drained() {

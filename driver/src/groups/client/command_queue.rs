@@ -404,6 +404,11 @@ impl CommandQueue {
         UnsentWrite::new(&self.gap, lock(&self.state).accepted.0)
     }
 
+    /// Returns why the queue takes no more commands, once the group has ended.
+    pub(crate) fn end_reason(&self) -> Option<Rejection> {
+        lock(&self.state).ended
+    }
+
     /// Returns an upper bound on the bytes of the commands that have no outcome yet.
     pub(crate) fn pending_bytes(&self) -> u64 {
         let state = lock(&self.state);

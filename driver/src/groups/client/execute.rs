@@ -159,6 +159,9 @@ impl<M: StateMachine> Stage<M> {
             |adds_data| effect(machine, commands, adds_data),
         ) {
             Self::submit(member, until, options, commands, true)
+        } else if let Some(why) = queue.end_reason() {
+            // The room of a closed group is no longer updated, and freeing space would not help.
+            Self::Rejected(why)
         } else {
             Self::DiskFull(queue.unsent())
         }
