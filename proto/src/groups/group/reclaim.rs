@@ -188,17 +188,15 @@ impl Reclaim {
         }
     }
 
-    /// Returns the room that a quorum of the voters has. The room of a voter that stores no entries
-    /// now is of no use, unless there is no quorum without it.
+    /// Returns the room that a quorum of the voters has. That of a disconnected voter is of no use,
+    /// unless there is no quorum without it.
     fn quorum_room(member: &LocalMember, me: PeerId) -> Option<u64> {
         let voters = member.cluster.raft()?.membership();
         let bonds = &member.bonds;
-        let stores = |seat: &Seat| {
-            seat.peer == me || bonds.is_usable(&seat.peer) || bonds.room(&seat.peer).is_some()
-        };
-        let has_quorum = voters.has_majority(stores, |_| false);
+        let is_present = |seat: &Seat| seat.peer == me || bonds.get(&seat.peer).is_some();
+        let has_quorum = voters.has_majority(is_present, |_| false);
         // This member's own disk is left to the driver, which measures it afresh.
-        let room = |seat: &Seat| match has_quorum && !stores(seat) {
+        let room = |seat: &Seat| match has_quorum && !is_present(seat) {
             true => 0,
             false => bonds.room(&seat.peer).unwrap_or(u64::MAX),
         };
