@@ -74,8 +74,13 @@ impl Bonds {
             self.end(&peer, CloseCode::GROUP_NOT_FOUND, cx);
             self.awaited.remove(&peer);
         }
-        let awaited = core::mem::take(&mut self.awaited).into_iter();
-        self.awaited = awaited.filter(|(peer, _)| !self.predates_deletion(peer, cx)).collect();
+        // The other peers may be in the next generation already.
+        let mut awaited = core::mem::take(&mut self.awaited);
+        for (peer, wait) in &mut awaited {
+            wait.needs_link |= self.predates_deletion(peer, cx);
+        }
+        awaited.retain(|peer, wait| !wait.needs_link || cx.shared.links.contains_key(peer));
+        self.awaited = awaited;
     }
 
     /// True if a peer's record is older than the group's last deletion, so that it can only refer to

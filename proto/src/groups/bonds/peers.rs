@@ -23,7 +23,7 @@ use crate::{
 pub(super) struct Awaited {
     since: Instant,
     /// True if the wait ends when the peer disconnects, because its record is older than a deletion.
-    needs_link: bool,
+    pub(super) needs_link: bool,
 }
 
 impl Bonds {
