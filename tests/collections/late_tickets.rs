@@ -128,6 +128,19 @@ fn grp_125_an_empty_member_waits_for_the_ticket_of_the_node_with_the_data() {
 }
 
 #[test]
+fn grp_125_the_wait_for_a_ticket_ends() {
+    let mut nodes = modelled(5);
+    let host = nodes.add_node(Role::Server, |builder| builder);
+    let outsider = open(&nodes.start(host), 1);
+    nodes.wait(outsider.insert(1, 1)).expect("a lone node needs no ticket");
+    let member = nodes.start_node(|builder| builder).network;
+    pass().grant([&member]);
+    let map = open(&member, 1);
+    nodes.assert_pending(55 * DELAY, map.when().online());
+    assert!(nodes.within(10 * DELAY, map.when().online()).is_some());
+}
+
+#[test]
 fn grp_125_an_outsider_without_data_delays_no_member() {
     let mut nodes = modelled(6);
     let [member, outsider] = nodes.connected();

@@ -126,6 +126,8 @@ pub const STORED_GROUPS: usize = 256;
 /// How long a bootstrap still waits for a peer that stopped advertising its store: time for the
 /// advertisement within a zone to arrive.
 pub const STORED_GRACE: Duration = Duration::from_secs(2);
+/// The longest wait for a connected peer that has data and lacks its ticket, in dead-voter timeouts.
+pub(crate) const TICKET_WAITS: u32 = 10;
 /// The tombstones of deleted groups that a node keeps, and of deleted collections that a store keeps.
 pub const TOMBSTONES: usize = 1_024;
 /// Wait before tombstones are sent again to a peer that did not acknowledge them, and before the

@@ -33,6 +33,7 @@ pub(super) struct StoredPeers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wait {
     Until {
+        since: Instant,
         at: Instant,
         unnamed: Option<UnnamedWait>,
     },
@@ -135,7 +136,11 @@ impl Bonds {
         let unnamed = (!is_named).then_some(UnnamedWait { incarnation, timeout });
         let has_expired = unnamed.is_some_and(|it| cx.shared.has_unnamed_store_expired(&peer, it));
         let at = if has_expired { now } else { now + timeout };
-        let wait = if self.get(&peer).is_some() { Wait::Over } else { Wait::Until { at, unnamed } };
+        let wait = if self.get(&peer).is_some() {
+            Wait::Over
+        } else {
+            Wait::Until { since: now, at, unnamed }
+        };
         self.stored.waits.insert(peer, wait);
     }
 
@@ -148,7 +153,7 @@ impl Bonds {
     }
 
     /// GRP-125: restarts the waits for connected peers that have the group open and only lack their
-    /// tickets. As in GRP-60, more `writers` than such peers do not wait for ever.
+    /// tickets. As in GRP-60, that does not apply if the `writers` outnumber them.
     pub(super) fn renew_waits_for_tickets(&mut self, writers: usize, cx: &mut Cx<'_>) {
         let catalog = cx.env.catalog;
         let mut holders: Vec<PeerId> = self.awaited_stores().collect();
@@ -157,9 +162,15 @@ impl Bonds {
                 && catalog.get(peer).is_some_and(|entry| self.has_data_in_zone(entry))
                 && !self.would_admit(peer, cx)
         });
-        if holders.len() >= writers {
-            let wait = Wait::Until { at: cx.now() + self.stored.timeout, unnamed: None };
-            self.stored.waits.extend(holders.into_iter().map(|peer| (peer, wait)));
+        if holders.len() < writers {
+            return;
+        }
+        let (now, timeout) = (cx.now(), self.stored.timeout);
+        for peer in holders {
+            // The record does not say which group the store belongs to, so the wait has to end.
+            if let Some(Wait::Until { since, at, .. }) = self.stored.waits.get_mut(&peer) {
+                *at = (now + timeout).min(*since + timeout.saturating_mul(limits::TICKET_WAITS));
+            }
         }
     }
 
@@ -172,16 +183,18 @@ impl Bonds {
             });
             let next = match wait {
                 Wait::Until { at, .. } if at <= now && withdrawn => None,
-                Wait::Until { at, unnamed } if at <= now => {
+                Wait::Until { at, unnamed, .. } if at <= now => {
                     if let Some(unnamed) = unnamed {
                         cx.shared.on_unnamed_store_expired(peer, unnamed);
                     }
                     Some(Wait::Expired)
                 }
                 // A wait that was cut short does not count for other groups.
-                Wait::Until { at, .. } if withdrawn => {
-                    Some(Wait::Until { at: at.min(now + limits::STORED_GRACE), unnamed: None })
-                }
+                Wait::Until { since, at, .. } if withdrawn => Some(Wait::Until {
+                    since,
+                    at: at.min(now + limits::STORED_GRACE),
+                    unnamed: None,
+                }),
                 Wait::Expired if withdrawn => None,
                 _ => continue,
             };
