@@ -144,7 +144,7 @@ impl Garbage {
     /// GRP-135: returns true if the log could take the room of a snapshot. Sizes are reported late, so
     /// that includes a snapshot which no longer fits, unless most of its room is gone.
     pub(crate) fn has_room_to_keep(&self) -> bool {
-        self.is_scarce() && !self.lacks(|live| (live / 2).max(limits::SEGMENT_STEP / 2))
+        self.is_scarce() && !self.lacks(|live| (live / 2).max(limits::SEGMENT_STEP))
     }
 
     /// Returns true if the disk can take so many bytes of entries, whatever that leaves.

@@ -176,7 +176,7 @@ impl RaftCore {
         if !self.store.write.is_empty() {
             self.store.last_ticket.0 += 1;
             let ticket = self.store.last_ticket;
-            let last = self.store.postponed.map_or(self.log.last().index, LogIndex::prev);
+            let last = self.store.postponed.map_or_else(|| self.log.last().index, LogIndex::prev);
             let write = Box::new(take(&mut self.store.write));
             let bytes = weight(&write.runs);
             self.store.unwritten += bytes;
