@@ -77,16 +77,15 @@ fn grp_114_deletion_is_refused_in_a_split_brain() {
 
 /// All records are older than the deletion, as in a zone.
 #[test]
-fn grp_119_a_peer_with_an_old_record_is_awaited_while_it_is_connected() {
+fn grp_119_a_peer_with_an_old_record_is_awaited_briefly_if_it_is_connected() {
     let mut cluster = three(|_| config());
     cluster.run(SECOND);
     assert_eq!(cluster.ask(0, DeletionInput::Delete), Ok(()));
     cluster.until("all close", SECOND, |cluster| cluster.hosts.iter().all(|host| host.closed));
     cluster.again(0);
-    cluster.run(10 * SECOND);
+    cluster.run(SECOND);
     let blocked = &cluster.hosts[0].status().blocked;
     assert!(matches!(blocked, Some(Blocked::AwaitingMembers(_))), "{blocked:?}");
-    cluster.partition(&[0]);
     cluster.commit_within(0, 10 * SECOND);
 }
 

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::{
     Bonds, Refusal,
     frames::{Announcement, Signal},
+    peers::Awaited,
 };
 use crate::{
     authorization::Stage,
@@ -75,12 +76,12 @@ impl Bonds {
             self.awaited.remove(&peer);
         }
         // The other peers may be in the next generation already.
-        let mut awaited = core::mem::take(&mut self.awaited);
-        for (peer, wait) in &mut awaited {
-            wait.needs_link |= self.predates_deletion(peer, cx);
-        }
-        awaited.retain(|peer, wait| !wait.needs_link || cx.shared.links.contains_key(peer));
-        self.awaited = awaited;
+        let awaited = core::mem::take(&mut self.awaited).into_iter();
+        let kept = awaited.filter_map(|(peer, wait)| match self.predates_deletion(&peer, cx) {
+            true => Some((peer, Awaited::briefly(&peer, cx)?)),
+            false => Some((peer, wait)),
+        });
+        self.awaited = kept.collect();
     }
 
     /// True if a peer's record is older than the group's last deletion, so that it can only refer to

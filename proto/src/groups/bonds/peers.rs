@@ -22,8 +22,16 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Awaited {
     since: Instant,
-    /// True if the wait ends when the peer disconnects, because its record is older than a deletion.
-    pub(super) needs_link: bool,
+    /// True if the peer's record is older than a deletion, so that it only gets time for a handshake.
+    is_brief: bool,
+}
+
+impl Awaited {
+    /// GRP-119: an old record proves nothing about a connected peer. Its clock may be behind, and it
+    /// joins a group in a zone without signing a new one. It may also have crashed a moment ago.
+    pub(super) fn briefly(peer: &PeerId, cx: &Cx<'_>) -> Option<Self> {
+        cx.shared.links.contains_key(peer).then(|| Self { since: cx.now(), is_brief: true })
+    }
 }
 
 impl Bonds {
@@ -119,11 +127,12 @@ impl Bonds {
         }
         let record = cx.env.catalog.get(peer).cloned();
         self.peers.insert(*peer, Peer { record, ..Peer::default() });
-        // GRP-119: an old record proves nothing about a connected peer. Its clock may be behind, and it
-        // joins a group in a zone without signing a new one.
-        let needs_link = self.predates_deletion(peer, cx);
-        if !needs_link || cx.shared.links.contains_key(peer) {
-            self.wait_for(*peer, Awaited { since: cx.now(), needs_link });
+        if !self.predates_deletion(peer, cx) {
+            self.wait_for(*peer, cx.now());
+        } else if let Some(wait) = Awaited::briefly(peer, cx)
+            && self.awaited.len() < limits::BONDS
+        {
+            self.awaited.entry(*peer).or_insert(wait);
         }
         cx.want(*peer, self.group);
         true
@@ -164,8 +173,8 @@ impl Bonds {
         self.renew_waits_for_tickets(writers, cx);
         self.expire_stores(cx);
         let (outnumbered, catalog) = (writers > self.awaited.len(), cx.env.catalog);
-        self.awaited.retain(|peer, Awaited { since, needs_link }| {
-            if *needs_link && !cx.shared.links.contains_key(peer) {
+        self.awaited.retain(|peer, Awaited { since, is_brief }| {
+            if *is_brief && cx.now().since(*since) >= limits::STORED_GRACE {
                 return false;
             }
             let expires = outnumbered || !config.durable && catalog.get(peer).is_none();
@@ -187,13 +196,14 @@ impl Bonds {
             && announced.is_durable()
             && !self.mine().is_some_and(Announcement::is_durable);
         if !announced.left && announced.holds && (announced.commands > 0 || guest) {
-            self.wait_for(peer, Awaited { since: now, needs_link: false });
+            self.wait_for(peer, now);
         }
     }
 
-    fn wait_for(&mut self, peer: PeerId, wait: Awaited) {
+    fn wait_for(&mut self, peer: PeerId, now: Instant) {
         if self.awaited.len() < limits::BONDS {
-            self.awaited.entry(peer).or_insert(wait).needs_link &= wait.needs_link;
+            let wait = Awaited { since: now, is_brief: false };
+            self.awaited.entry(peer).or_insert(wait).is_brief = false;
         }
     }
 }
