@@ -284,6 +284,11 @@ impl RaftCore {
         &self.log
     }
 
+    /// Returns when this member last heard from its leader, unless it leads itself.
+    pub(crate) fn leader_heard_at(&self) -> Option<Instant> {
+        self.heard.filter(|_| !matches!(self.state, State::Leader(_)))
+    }
+
     /// The last entry known to be committed.
     #[must_use]
     pub const fn commit(&self) -> LogIndex {

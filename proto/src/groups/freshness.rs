@@ -58,6 +58,12 @@ impl Freshness {
         self.unchecked.get_or_insert(now);
     }
 
+    /// Records that this member has not run since it heard from its leader at this time. The messages
+    /// that it gets next may be as old.
+    pub(super) fn on_paused(&mut self, heard: Instant) {
+        self.unchecked = earliest([self.unchecked, Some(heard)]);
+    }
+
     /// Records the highest commit index that this member has heard of.
     pub(super) fn on_commit(&mut self, commit: LogIndex, now: Instant) {
         if commit > self.checked {

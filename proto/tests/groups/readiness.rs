@@ -92,6 +92,21 @@ fn grp_71_a_member_whose_messages_queue_up_goes_offline() {
 }
 
 #[test]
+fn grp_71_a_member_that_was_paused_does_not_trust_the_messages_that_waited() {
+    let (mut cluster, leader, paused, _) = three(1, durable);
+    cluster.run(5 * SECOND);
+    cluster.paused.insert(paused);
+    cluster.commit(leader);
+    cluster.run(14 * SECOND);
+    // It reads what has waited, but no response to its probe arrives.
+    cluster.paused = (0..3).filter(|host| *host != paused).collect();
+    cluster.run(SECOND / 10);
+    assert!(!is_online(&cluster, paused), "{}", cluster.describe());
+    cluster.paused.clear();
+    cluster.until("it is online again", 5 * SECOND, |cluster| is_online(cluster, paused));
+}
+
+#[test]
 fn grp_71_a_member_whose_state_machine_is_stuck_goes_offline() {
     let (mut cluster, leader, stuck, _) = three(2, durable);
     let mut options = MemberOptions::default();

@@ -7,6 +7,7 @@ use crate::{
     core::{Core as _, Outbox},
     groups::{bonds::Bonds, freshness::Freshness, index::Index, redundancy::Responses},
     ids::PeerId,
+    limits,
     raft::{
         Action, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore, Role, Run, Seat,
         Snapshot,
@@ -198,6 +199,12 @@ impl Replica {
         event: Input,
         out: &mut Outbox<Action>,
     ) {
+        // GRP-71: a timer that is long overdue shows that this process was paused.
+        if self.raft.deadline().is_some_and(|at| now.since(at) > limits::LAG_PROBE)
+            && let Some(heard) = self.raft.leader_heard_at()
+        {
+            self.freshness.on_paused(heard);
+        }
         self.raft.handle(now, event, out);
     }
 
