@@ -287,6 +287,7 @@ impl Bonds {
     /// Closes all bonds permanently.
     pub(super) fn close_all(&mut self, code: CloseCode, cx: &mut Cx<'_>) {
         self.mine = None;
+        self.suspend_store_waits(cx);
         cx.set_timer(Timer::Recheck(self.group, cx.me), None);
         self.pin(BTreeSet::new(), cx);
         for peer in self.peers.keys().copied().collect::<Vec<_>>() {

@@ -64,7 +64,7 @@ pub(super) struct Link {
 pub(super) struct UnnamedWait {
     /// The peer's incarnation at the start of the wait.
     pub(super) incarnation: u64,
-    pub(super) timeout: core::time::Duration,
+    pub(super) waited: core::time::Duration,
 }
 
 /// State that belongs to all groups of a node together.
@@ -91,7 +91,7 @@ pub(super) struct Shared {
     pub(super) concerned: ByPeer<GroupId>,
     /// The reports of the current step, which are output at its end.
     pub(super) reports: Vec<Report>,
-    /// The longest wait that has expired in the latest incarnation of each peer.
+    /// The longest unanswered wait in the latest incarnation of each peer.
     unnamed_stores: BTreeMap<PeerId, UnnamedWait>,
     next_serial: u64,
 }
@@ -123,8 +123,8 @@ impl Shared {
         self.search == Search::Running || self.seeds.is_some()
     }
 
-    /// GRP-91: records that a wait has expired for a store that this peer does not name.
-    pub(super) fn on_unnamed_store_expired(&mut self, peer: PeerId, wait: UnnamedWait) {
+    /// GRP-91: records an unanswered wait for a store that this peer does not name.
+    pub(super) fn record_unnamed_wait(&mut self, peer: PeerId, wait: UnnamedWait) {
         if self.unnamed_stores.len() >= limits::BONDS && !self.unnamed_stores.contains_key(&peer) {
             self.unnamed_stores.pop_first();
         }
@@ -132,10 +132,10 @@ impl Shared {
         *longest = wait.max(*longest);
     }
 
-    /// Returns true if such a wait has expired that was at least as long.
-    pub(super) fn has_unnamed_store_expired(&self, peer: &PeerId, wait: UnnamedWait) -> bool {
-        let expired = self.unnamed_stores.get(peer);
-        expired.is_some_and(|it| it.incarnation == wait.incarnation && it.timeout >= wait.timeout)
+    /// Returns how long this node has waited for such a store since the peer started.
+    pub(super) fn unnamed_wait(&self, peer: &PeerId, incarnation: u64) -> core::time::Duration {
+        let wait = self.unnamed_stores.get(peer).filter(|it| it.incarnation == incarnation);
+        wait.map(|it| it.waited).unwrap_or_default()
     }
 
     /// Records that this node or the peer refused the other as a member, and logs it once.

@@ -1,13 +1,13 @@
 //! Deleting a group: who may do it, and when it is refused. `tests/collections/deletion` has the rest.
 
 use mosaik_proto::{
-    discovery::Abilities,
+    discovery::{Abilities, StoredGroup},
     groups::{Blocked, DeletionInput, Fact, GroupConfig, GroupKey, OperatorError, Tombstone},
     ids::{RequestId, UniqueId},
     raft::Lineage,
     streams::Predicate,
 };
-use mosaik_testkit::peers::clock;
+use mosaik_testkit::peers::{clock, edited};
 
 use crate::{
     SECOND,
@@ -87,6 +87,28 @@ fn grp_119_a_peer_with_an_old_record_is_awaited_briefly_if_it_is_connected() {
     let blocked = &cluster.hosts[0].status().blocked;
     assert!(matches!(blocked, Some(Blocked::AwaitingMembers(_))), "{blocked:?}");
     cluster.commit_within(0, 10 * SECOND);
+}
+
+#[test]
+fn grp_119_the_unnamed_store_of_a_peer_with_an_old_record_is_awaited_if_it_is_connected() {
+    for is_connected in [true, false] {
+        let mut cluster = three(|_| config());
+        let entry = edited(&mut cluster.hosts[1].entry, |draft| {
+            draft.set_stored_groups(Some(StoredGroup::Unlisted));
+        });
+        cluster.know(1, &entry);
+        cluster.run(SECOND);
+        assert_eq!(cluster.ask(0, DeletionInput::Delete), Ok(()));
+        cluster.until("all close", SECOND, |cluster| cluster.hosts.iter().all(|host| host.closed));
+        if !is_connected {
+            cluster.partition(&[1]);
+        }
+        cluster.again(0);
+        cluster.run(10 * SECOND);
+        let blocked = &cluster.hosts[0].status().blocked;
+        let waits = matches!(blocked, Some(Blocked::AwaitingStores { .. }));
+        assert_eq!(waits, is_connected, "{blocked:?}");
+    }
 }
 
 #[test]

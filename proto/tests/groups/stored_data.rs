@@ -133,6 +133,20 @@ fn grp_91_an_unnamed_store_is_awaited_until_a_wait_has_expired() {
 }
 
 #[test]
+fn grp_91_reopening_a_group_does_not_restart_the_wait_for_an_unnamed_store() {
+    let founders = |_| GroupConfig { founders: Founders::Count(2), ..crate::cluster::config() };
+    let mut cluster = Cluster::without(1, 3, &[1, 2], founders);
+    cluster.leave(0, 5 * SECOND);
+    start_empty_hosts(&mut cluster, StoredGroup::Unlisted, false);
+    for _ in 0..2 {
+        cluster.run(25 * SECOND);
+        assert!(waits(&cluster), "{}", cluster.describe());
+        rejoin_empty(&mut cluster);
+    }
+    cluster.commit_within(1, 20 * SECOND);
+}
+
+#[test]
 fn grp_91_stores_of_other_groups_delay_nothing() {
     for stored in [StoredGroup::Id(GroupId::from("another")), StoredGroup::InZone] {
         let (mut cluster, _) = closed_store(1);

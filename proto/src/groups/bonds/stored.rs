@@ -35,7 +35,8 @@ enum Wait {
     Until {
         since: Instant,
         at: Instant,
-        unnamed: Option<UnnamedWait>,
+        /// The peer's incarnation at the start of the wait, if it does not name the store.
+        unnamed: Option<u64>,
     },
     /// The peer did not join in time.
     Expired,
@@ -86,13 +87,10 @@ impl Bonds {
         let mut peers: BTreeSet<PeerId> = expired.map(|(peer, _)| *peer).collect();
         for entry in catalog.peers() {
             let peer = entry.id();
-            // The record of a connected peer is current, whatever its clock says.
-            let is_current =
-                || cx.shared.links.contains_key(&peer) || !self.predates_deletion(&peer, cx);
             if peer == cx.me || self.get(&peer).is_some() || !self.may_store(entry, own_record(cx))
             {
                 peers.remove(&peer);
-            } else if is_current() && self.would_admit(&peer, cx) {
+            } else if self.has_current_record(&peer, cx) && self.would_admit(&peer, cx) {
                 peers.insert(peer);
             }
         }
@@ -120,7 +118,13 @@ impl Bonds {
         if peer == cx.me
             || self.stored.waits.len() >= limits::BONDS
             || !self.is_new_store(entry, own_record(cx))
-            || self.predates_deletion(&peer, cx)
+        {
+            return;
+        }
+        // GRP-119: an old record names the deleted store. An unnamed item can stand for the next
+        // generation's, because a peer that already lists it signs no new record.
+        if self.names_store(entry) && self.predates_deletion(&peer, cx)
+            || !self.has_current_record(&peer, cx)
         {
             return;
         }
@@ -133,9 +137,9 @@ impl Bonds {
         // once, and not every group that the node ever creates. A restart may follow a restore.
         let is_named = lacks_ticket || self.names_store(entry);
         let (incarnation, timeout) = (entry.update_version().incarnation, self.stored.timeout);
-        let unnamed = (!is_named).then_some(UnnamedWait { incarnation, timeout });
-        let has_expired = unnamed.is_some_and(|it| cx.shared.has_unnamed_store_expired(&peer, it));
-        let at = if has_expired { now } else { now + timeout };
+        let unnamed = (!is_named).then_some(incarnation);
+        let waited = unnamed.map(|it| cx.shared.unnamed_wait(&peer, it)).unwrap_or_default();
+        let at = now + timeout.saturating_sub(waited);
         let wait = if self.get(&peer).is_some() {
             Wait::Over
         } else {
@@ -184,8 +188,9 @@ impl Bonds {
             let next = match wait {
                 Wait::Until { at, .. } if at <= now && withdrawn => None,
                 Wait::Until { at, unnamed, .. } if at <= now => {
-                    if let Some(unnamed) = unnamed {
-                        cx.shared.on_unnamed_store_expired(peer, unnamed);
+                    if let Some(incarnation) = unnamed {
+                        let waited = self.stored.timeout;
+                        cx.shared.record_unnamed_wait(peer, UnnamedWait { incarnation, waited });
                     }
                     Some(Wait::Expired)
                 }
@@ -203,6 +208,22 @@ impl Bonds {
                 None => self.stored.waits.remove(&peer),
             };
         }
+    }
+
+    /// Records how long the waits for unnamed stores have run when the group closes. A program that
+    /// keeps reopening it would otherwise never see them expire.
+    pub(super) fn suspend_store_waits(&self, cx: &mut Cx<'_>) {
+        for (peer, wait) in &self.stored.waits {
+            if let Wait::Until { at, unnamed: Some(incarnation), .. } = *wait {
+                let waited = self.stored.timeout.saturating_sub(at.since(cx.now()));
+                cx.shared.record_unnamed_wait(*peer, UnnamedWait { incarnation, waited });
+            }
+        }
+    }
+
+    /// The record of a connected peer is current, whatever its clock says.
+    fn has_current_record(&self, peer: &PeerId, cx: &Cx<'_>) -> bool {
+        cx.shared.links.contains_key(peer) || !self.predates_deletion(peer, cx)
     }
 
     fn may_store(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
