@@ -375,6 +375,7 @@ impl GroupsCore {
         self.context(env, out).send_tombstones(peer);
         let mut concerned: BTreeSet<GroupId> = self.shared.concerned.of(&peer).collect();
         if let Some(entry) = env.catalog.get(&peer) {
+            self.shared.reset_unnamed_wait(entry);
             let listed = entry.groups().iter().chain(entry.hidden_groups());
             let resolve_id = listed.map(|id| self.resolve_id(id));
             concerned.extend(resolve_id.filter(|id| self.groups.contains_key(id)));

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     Short,
     core::Outbox,
-    discovery::Abilities,
+    discovery::{Abilities, PeerEntry, StoredGroup},
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     rng::Rng,
@@ -130,6 +130,14 @@ impl Shared {
         }
         let longest = self.unnamed_stores.entry(peer).or_insert(wait);
         *longest = wait.max(*longest);
+    }
+
+    /// Forgets that wait once the peer lists no such store, because a later one is another store.
+    pub(super) fn reset_unnamed_wait(&mut self, entry: &PeerEntry) {
+        let unnamed = [StoredGroup::Unlisted, StoredGroup::InZone];
+        if !unnamed.iter().any(|item| entry.stores(&item.id())) {
+            self.unnamed_stores.remove(&entry.id());
+        }
     }
 
     /// Returns how long this node has waited for such a store since the peer started.

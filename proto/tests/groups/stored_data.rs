@@ -130,6 +130,12 @@ fn grp_91_an_unnamed_store_is_awaited_until_a_wait_has_expired() {
     assert!(!waits(&cluster));
     rejoin_empty(&mut cluster);
     cluster.commit_within(1, 10 * SECOND);
+    // A store that is closed later is another one.
+    advertise(&mut cluster, None);
+    advertise(&mut cluster, Some(StoredGroup::Unlisted));
+    rejoin_empty(&mut cluster);
+    cluster.run(50 * SECOND);
+    assert!(waits(&cluster), "{}", cluster.describe());
 }
 
 #[test]

@@ -87,10 +87,13 @@ impl Bonds {
         let mut peers: BTreeSet<PeerId> = expired.map(|(peer, _)| *peer).collect();
         for entry in catalog.peers() {
             let peer = entry.id();
+            // The record of a connected peer is current, whatever its clock says.
+            let is_current =
+                || cx.shared.links.contains_key(&peer) || !self.predates_deletion(&peer, cx);
             if peer == cx.me || self.get(&peer).is_some() || !self.may_store(entry, own_record(cx))
             {
                 peers.remove(&peer);
-            } else if self.has_current_record(&peer, cx) && self.would_admit(&peer, cx) {
+            } else if is_current() && self.would_admit(&peer, cx) {
                 peers.insert(peer);
             }
         }
@@ -123,19 +126,19 @@ impl Bonds {
         }
         // GRP-119: an old record names the deleted store. An unnamed item can stand for the next
         // generation's, because a peer that already lists it signs no new record.
-        if self.names_store(entry) && self.predates_deletion(&peer, cx)
-            || !self.has_current_record(&peer, cx)
-        {
+        let is_old = self.predates_deletion(&peer, cx);
+        let is_connected = cx.shared.links.contains_key(&peer);
+        if is_old && !(is_connected && self.lists_unnamed_store(entry, own_record(cx))) {
             return;
         }
         let lacks_ticket = match self.admission.check(entry, Stage::New, cx).outcome {
             Ok(()) => false,
-            Err(Denial::Ticket(_)) if self.has_data_in_zone(entry) => true,
+            Err(Denial::Ticket(_)) if !is_old && self.has_data_in_zone(entry) => true,
             Err(_) => return,
         };
         // A store without a name may belong to any group. One that stays closed delays this node
         // once, and not every group that the node ever creates. A restart may follow a restore.
-        let is_named = lacks_ticket || self.names_store(entry);
+        let is_named = lacks_ticket || !is_old && self.names_store(entry);
         let (incarnation, timeout) = (entry.update_version().incarnation, self.stored.timeout);
         let unnamed = (!is_named).then_some(incarnation);
         let waited = unnamed.map(|it| cx.shared.unnamed_wait(&peer, it)).unwrap_or_default();
@@ -221,15 +224,13 @@ impl Bonds {
         }
     }
 
-    /// The record of a connected peer is current, whatever its clock says.
-    fn has_current_record(&self, peer: &PeerId, cx: &Cx<'_>) -> bool {
-        cx.shared.links.contains_key(peer) || !self.predates_deletion(peer, cx)
+    fn may_store(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
+        self.names_store(entry) || self.lists_unnamed_store(entry, own)
     }
 
-    fn may_store(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
+    fn lists_unnamed_store(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
         let zoned = own.is_some_and(|own| own.hides_group(&self.group));
-        self.names_store(entry)
-            || entry.stores(&StoredGroup::Unlisted.id())
+        entry.stores(&StoredGroup::Unlisted.id())
             || zoned && entry.stores(&StoredGroup::InZone.id())
     }
 
