@@ -227,7 +227,7 @@ impl DiskFaults {
             Call::Write | Call::Wipe => Self::fail_if(&full.all),
             Call::SnapshotChunk => Self::fail_if(&full.snapshots),
             Call::Load => Self::fail_if(&full.closed),
-            Call::Sync | Call::Settle => Ok(()),
+            Call::Sync | Call::BeginSnapshot | Call::Settle => Ok(()),
         })
     }
 

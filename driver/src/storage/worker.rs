@@ -504,11 +504,8 @@ impl Worker {
                 };
                 self.staging = if begun.is_ok() { Staging::Begun } else { Staging::Dropped };
                 if let Err(error) = begun {
-                    let poisoned = matches!(error, StoreError::Poisoned);
                     (self.report)(Report::Staged(Err(error.clone())));
-                    if poisoned && self.failure.is_none() {
-                        self.fail(error);
-                    }
+                    self.fail_if_poisoned(error);
                 }
             }
             Task::SnapshotChunk(_) if self.staging == Staging::Dropped => {}
@@ -543,6 +540,19 @@ impl Worker {
         (self.seat, self.failure, self.reported) = (None, None, None);
         (self.staging, self.unwritable) = (Staging::None, None);
         self.open();
+    }
+
+    /// A store may write to its log before a snapshot. If that failed, its next call would only
+    /// report that it is poisoned, and not why.
+    fn fail_if_poisoned(&mut self, cause: StoreError) {
+        if self.failure.is_some() {
+            return;
+        }
+        match self.sync() {
+            Ok(()) => {}
+            Err(StoreError::Poisoned) => self.fail(cause),
+            Err(error) => self.fail(error),
+        }
     }
 
     fn record_result(&mut self, result: Result<(), StoreError>) {

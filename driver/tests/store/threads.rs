@@ -81,7 +81,7 @@ fn gated() -> Fixture {
             let _ = settle.send(());
             Ok(())
         }
-        Call::Load | Call::Write | Call::SnapshotChunk | Call::Wipe => Ok(()),
+        Call::Load | Call::Write | Call::BeginSnapshot | Call::SnapshotChunk | Call::Wipe => Ok(()),
     }));
     assert_eq!(loaded(&reports).boot, 1);
     Fixture { thread, reports, syncs, entered, gate, settled }
@@ -220,6 +220,30 @@ fn drop_flushes_queued_writes_with_a_timeout() {
     drop(gate);
     drop(thread);
     assert!(reports.try_recv().is_err());
+}
+
+#[test]
+fn a_store_that_fails_at_the_start_of_a_snapshot_reports_the_cause() {
+    let mut is_poisoned = false;
+    let (thread, reports) = start(HookedStore::new(move |call| {
+        match call {
+            Call::Load => is_poisoned = false,
+            Call::BeginSnapshot => {
+                is_poisoned = true;
+                let error = Arc::new(std::io::ErrorKind::StorageFull.into());
+                return Err(StoreError::Full { doing: "testing", error });
+            }
+            _ if is_poisoned => return Err(StoreError::Poisoned),
+            _ => {}
+        }
+        Ok(())
+    }));
+    loaded(&reports);
+    thread.submit(Task::BeginSnapshot(snapshot(1))).unwrap();
+    thread.submit(write(1)).unwrap();
+    let failure = std::iter::from_fn(|| reports.recv_timeout(mosaik_testkit::timeout()).ok())
+        .find(|report| matches!(report, Report::Failed(_)));
+    assert!(matches!(failure, Some(Report::Failed(StoreError::Full { .. }))), "{failure:?}");
 }
 
 /// Sends every kind of task through the store thread, then corrupts and wipes the store.
