@@ -166,7 +166,9 @@ fn recover_running(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
 /// Returns the name of a group that the survivor had not joined when its other members were lost.
 fn awaits_lost_members(group: &GroupState) -> Option<String> {
     let why = group.blocked.as_deref()?;
-    group.name.clone().filter(|_| why.contains("waiting for known members"))
+    // The wait for seeds hides the one for members.
+    let waits = why.contains("waiting for known members") || why.contains("waiting for seeds");
+    group.name.clone().filter(|_| waits)
 }
 
 fn recover_stopped(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
