@@ -45,7 +45,11 @@ impl Refusal {
         Some(match self.code {
             CloseCode::VERSION_MISMATCH => "the nodes use different protocol versions",
             CloseCode::DIFFERENT_NETWORK => "the nodes are in different networks",
-            CloseCode::BUSY => "the limit on connections or channels was reached (`LinkLimits`)",
+            // A QUIC endpoint that is closing refuses connections in the same way.
+            CloseCode::BUSY => {
+                "the node is shutting down, or has reached its limit on connections or channels \
+                 (`LinkLimits`)"
+            }
             CloseCode::TIMEOUT | CloseCode::GROUP_TIMEOUT => "timed out waiting for a response",
             CloseCode::PROTOCOL_VIOLATION => "a protocol violation was detected",
             CloseCode::NOT_ADMITTED => {
