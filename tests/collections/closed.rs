@@ -8,3 +8,5 @@ mod migrated;
 mod procedures;
 mod redundancy;
 mod retiring;
+
+pub(super) use hosts::listed_groups;

@@ -15,6 +15,7 @@
 
 mod client;
 mod clock;
+mod explanation;
 mod mailbox;
 mod message;
 mod responder;

@@ -199,6 +199,11 @@ impl Space {
         self.is_postponing.load(SeqCst)
     }
 
+    /// Returns true if the disk lacks the room for the next snapshot (GRP-113).
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.budget().room < room_needed(self.live())
+    }
+
     /// Lets the store use all of its reserve if the disk is full.
     pub(crate) fn claim(&self) {
         if self.spent.load(Relaxed) && !self.claimed.swap(true, Relaxed) {

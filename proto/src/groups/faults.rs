@@ -72,8 +72,7 @@ impl Faults {
 
     /// Returns the storage fault, or else the lack of room as one.
     pub(super) fn store_for_status(&self) -> Option<StoreFault> {
-        let why = "no space left for the entries that the other voters have stored";
-        self.store.clone().or_else(|| self.lacks_room.then(|| StoreFault::Failed(why.into())))
+        self.store.clone().or_else(|| self.lacks_room.then(no_room))
     }
 
     /// Records whether entries wait for room on the disk. Returns true if that changed.
@@ -118,4 +117,9 @@ impl Faults {
     pub(super) const fn should_not_lead(&self) -> bool {
         self.machine.is_some() || self.store.is_some()
     }
+}
+
+/// GRP-135: returns the fault of a member whose postponed entries do not fit on its disk.
+pub(super) fn no_room() -> StoreFault {
+    StoreFault::Failed("no space left for the entries that the other voters have stored".into())
 }

@@ -8,7 +8,7 @@ use super::{
     cluster::{ClusterState, Phase, Replica},
     config::GroupConfig,
     context::Cx,
-    faults::Faults,
+    faults::{self, Faults},
     freshness::State,
     root_cause::RootCause,
     split_brain::Weight,
@@ -314,6 +314,10 @@ impl View<'_> {
         }
         match replica.freshness.state() {
             State::Unconfirmed => return Some(Blocked::CatchingUp),
+            // GRP-135: the backlog in memory is full, so the disk is the cause.
+            State::Lagging if raft.first_postponed().is_some() && raft.is_store_behind() => {
+                return Some(Blocked::StoreFailed(faults::no_room()));
+            }
             State::Lagging => return Some(Blocked::Lagging),
             State::Fresh => {}
         }

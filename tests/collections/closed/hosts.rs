@@ -12,6 +12,7 @@ use mosaik::{
     collections::Map,
     driver::{
         Network,
+        groups::control::GroupState,
         operator::{self, Console, Failure, Goal, Target},
     },
     proto::{Digest, time::Instant},
@@ -180,6 +181,21 @@ impl Site {
         let text = text.lock().expect("not poisoned").clone();
         Output { code, text, elapsed }
     }
+}
+
+/// Returns what `mosaik groups` lists on a server.
+pub(crate) fn listed_groups(cluster: &mut Cluster, host: HostId) -> Vec<GroupState> {
+    let now = cluster.world().host(host).world_now().since(Instant::ZERO);
+    let terminal = Terminal {
+        host: cluster.world().host(host),
+        entropy: Mutex::new(Digest::hash(&now.as_nanos().to_le_bytes())),
+        text: Arc::default(),
+    };
+    let listed = cluster.world().run_on(host, async move {
+        let target = Target { dir: "/data".into(), group: None, timeout: TIMEOUT };
+        operator::groups(&terminal, &target, None).await.map_err(|failure| failure.to_string())
+    });
+    listed.expect("the process ends").expect("the node responds")
 }
 
 impl Command {

@@ -3,6 +3,7 @@
 use mosaik::groups::StoreFault;
 
 use super::*;
+use crate::collections::closed::listed_groups;
 
 /// The small volume holds a snapshot of about ten values.
 const SMALL: usize = 2 * MB;
@@ -23,6 +24,14 @@ impl Voter {
     fn is_durable(&self) -> bool {
         let status = self.map.admin().status();
         status.durable >= status.committed
+    }
+
+    /// Asserts that `mosaik groups` gives this explanation.
+    #[track_caller]
+    fn assert_explains(&self, nodes: &mut Cluster, expected: &str) {
+        let group = listed_groups(nodes, self.host).remove(0);
+        let why = group.blocked.or(group.warning);
+        assert!(why.as_ref().is_some_and(|why| why.contains(expected)), "{why:?}");
     }
 
     /// Cuts the power, and opens the map again.
@@ -68,10 +77,12 @@ fn it_serves_a_backlog_from_memory_and_is_redundant_again_afterwards() {
         assert!(small.map.is_online() && small.map.len() == 50, "{:?}", small.map.admin().status());
         assert!(!small.leads() && !small.is_durable());
         assert_eq!(large.map.admin().status().tolerates, 0);
+        small.assert_explains(&mut nodes, "has no room for new entries");
 
         (3..50).for_each(|key| _ = nodes.wait(small.map.remove(&key)).expect("removed"));
         nodes.wait(large.map.admin().redundant());
         assert!(small.is_durable());
+        assert_eq!(listed_groups(&mut nodes, small.host)[0].warning, None);
         nodes.isolate(small.host);
         pass(&mut nodes, 3);
         small.restart(&mut nodes);
@@ -89,6 +100,7 @@ fn it_fetches_a_snapshot_once_that_fits() {
     }
     pass(&mut nodes, 10);
     assert!(!small.map.is_online() && small.map.len() < 90, "{} entries", small.map.len());
+    small.assert_explains(&mut nodes, "no space left");
     nodes.wait(large.map.clear()).expect("cleared");
     pass(&mut nodes, 200);
     nodes.wait(large.map.admin().redundant());
@@ -162,10 +174,21 @@ fn it_reports_a_backlog_that_is_needed_and_does_not_fit() {
         matches!(&blocked, Some(Blocked::StoreFailed(StoreFault::Failed(why))) if is_full(why)),
         "{blocked:?}"
     );
+    large.assert_explains(&mut nodes, "writes are waiting, and only 1 of 3 voters are healthy");
     small.volume.set_free(20 * MB);
     nodes.wait(removal).expect("two voters store it");
     nodes.wait(small.map.when().online());
     nodes.wait_until(|| small.is_durable() && small.map.len() == 49);
+}
+
+/// GRP-135
+#[test]
+fn a_new_leader_says_why_it_cannot_commit() {
+    let (mut nodes, [_small, leader, large]) = voters(false);
+    write(&mut nodes, &leader, 50);
+    nodes.crash(leader.host);
+    pass(&mut nodes, 15);
+    large.assert_explains(&mut nodes, "elected leader, but no quorum");
 }
 
 /// GRP-135, STORE-24
@@ -192,6 +215,7 @@ fn it_limits_the_writes_while_the_quorum_needs_it() {
     pass(&mut nodes, 10);
     let count = fill(&mut nodes, |key| large.map.insert(key, value(50 * KB)));
     assert!(count > 8 && small.map.is_online(), "{count} entries");
+    small.assert_explains(&mut nodes, "this member's disk");
     nodes.wait(large.map.clear()).expect("cleared");
     pass(&mut nodes, 3);
     nodes.wait(large.map.insert(0, value(50 * KB))).expect("there is room again");

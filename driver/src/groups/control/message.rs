@@ -11,6 +11,7 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::explanation;
 use crate::groups::{admin::Admin, audit::DataAtRisk, member::view::View};
 
 /// The addresses of nodes, each as `IP:PORT` or `tcp://IP:PORT`.
@@ -215,8 +216,8 @@ impl GroupState {
             members,
             condition,
             other_cluster,
-            blocked: status.blocked.as_ref().map(ToString::to_string),
-            warning: None,
+            blocked: explanation::blocked(&status),
+            warning: explanation::warning(&admin.member, &status),
         }
     }
 

@@ -125,7 +125,7 @@ impl Responder {
                 node.inspect_topic(now, &mut topic);
                 topic.membership?.warning
             });
-            state.warning = warning.await.flatten();
+            state.warning = warning.await.flatten().or(state.warning);
         }
         state
     }

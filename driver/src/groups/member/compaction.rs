@@ -9,9 +9,12 @@ use mosaik_proto::{
 };
 
 use super::{LocalMember, outbox::Message};
-use crate::groups::{
-    admin::Admin, client::read_barrier::SyncError, group::Group, state_machine::StateMachine,
-    wait_conditions::GroupFuture,
+use crate::{
+    groups::{
+        admin::Admin, client::read_barrier::SyncError, group::Group, state_machine::StateMachine,
+        wait_conditions::GroupFuture,
+    },
+    storage::Space,
 };
 
 impl LocalMember {
@@ -21,6 +24,11 @@ impl LocalMember {
             self.store.begin_compaction(last);
         }
         self.snapshots.compact(last);
+    }
+
+    /// Returns the accounting of this member's disk space.
+    pub(crate) fn space(&self) -> &Space {
+        &self.store.space
     }
 
     /// GRP-135: handles the start or the end of a time in which entries are kept from storage.

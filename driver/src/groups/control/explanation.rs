@@ -1,0 +1,42 @@
+//! Tells an operator why a member is offline, or why it is online but needs attention.
+
+use mosaik_proto::{
+    groups::{Blocked, Status},
+    raft::Role,
+};
+
+use crate::groups::member::LocalMember;
+
+const CHECK_VOTERS: &str =
+    "start the voters that are down, and run `mosaik groups` on the others to see why";
+const FREE_SPACE: &str = "so it does not count as redundant; free space or remove entries";
+
+/// Returns the reason why the member is offline.
+pub(super) fn blocked(status: &Status) -> Option<String> {
+    status.blocked.as_ref().map(|blocked| match blocked {
+        Blocked::NoLeader if status.role == Role::Leader => {
+            format!(
+                "elected leader, but no quorum has stored its log; if this lasts, {CHECK_VOTERS}"
+            )
+        }
+        _ => blocked.to_string(),
+    })
+}
+
+/// Returns what keeps an online member from committing writes, or from counting as redundant.
+pub(super) fn warning(member: &LocalMember, status: &Status) -> Option<String> {
+    let space = member.space();
+    if !status.online {
+        None
+    } else if space.is_postponing() {
+        Some(format!("this member's disk has no room for new entries, {FREE_SPACE}"))
+    } else if space.is_nearly_full() {
+        Some(format!("this member's disk is nearly full, {FREE_SPACE}"))
+    } else {
+        let usable = member.published.view.read(|view| view.health.usable_voters);
+        let (voters, is_waiting) = (status.voters.len(), status.log.index() > status.committed);
+        (is_waiting && voters > 1 && usable <= voters / 2).then(|| {
+            format!("writes are waiting, and only {usable} of {voters} voters are healthy; {CHECK_VOTERS}")
+        })
+    }
+}
