@@ -21,6 +21,8 @@ pub(super) struct Freshness {
     probe: Option<Probe>,
     /// Since when there may be writes that neither a finished probe nor the running one covers.
     unchecked: Option<Instant>,
+    /// True if the process was paused since the last probe began.
+    was_paused: bool,
     /// The highest commit index that a probe covers.
     checked: LogIndex,
     /// The last command that the state machine is known to have applied.
@@ -58,10 +60,16 @@ impl Freshness {
         self.unchecked.get_or_insert(now);
     }
 
-    /// Records that this member has not run since it heard from its leader at this time. The messages
-    /// that it gets next may be as old.
-    pub(super) fn on_paused(&mut self, heard: Instant) {
-        self.unchecked = earliest([self.unchecked, Some(heard)]);
+    /// Records that this member has not run since about this time. The messages that it gets next may
+    /// be as old.
+    pub(super) fn on_paused(&mut self, since: Instant) {
+        self.unchecked = earliest([self.unchecked, Some(since)]);
+        self.was_paused = true;
+    }
+
+    /// Returns true if the next probe needs a quorum, because the leader may have been replaced.
+    pub(super) const fn was_paused(&self) -> bool {
+        self.was_paused
     }
 
     /// Records the highest commit index that this member has heard of.
@@ -82,6 +90,7 @@ impl Freshness {
         let covers = self.unchecked.take().unwrap_or(now);
         self.probe = Some(Probe { covers, started: now, stage });
         self.checked = commit;
+        self.was_paused = false;
     }
 
     /// Moves the running probe to its next stage.

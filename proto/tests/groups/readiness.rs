@@ -107,6 +107,24 @@ fn grp_71_a_member_that_was_paused_does_not_trust_the_messages_that_waited() {
 }
 
 #[test]
+fn grp_71_a_leader_that_was_paused_does_not_trust_its_successors_old_messages() {
+    for seed in 0..4 {
+        let (mut cluster, paused, other, _) = three(seed, durable);
+        cluster.run(5 * SECOND);
+        cluster.paused.insert(paused);
+        cluster.run(3 * SECOND);
+        cluster.commit(other);
+        cluster.paused = (0..3).collect();
+        cluster.run(14 * SECOND);
+        cluster.paused.remove(&paused);
+        cluster.run(SECOND / 10);
+        assert!(!is_online(&cluster, paused), "{}", cluster.describe());
+        cluster.paused.clear();
+        cluster.until("it is online again", 5 * SECOND, |cluster| is_online(cluster, paused));
+    }
+}
+
+#[test]
 fn grp_71_a_member_whose_state_machine_is_stuck_goes_offline() {
     let (mut cluster, leader, stuck, _) = three(2, durable);
     let mut options = MemberOptions::default();

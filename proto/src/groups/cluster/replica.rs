@@ -200,10 +200,10 @@ impl Replica {
         out: &mut Outbox<Action>,
     ) {
         // GRP-71: a timer that is long overdue shows that this process was paused.
-        if self.raft.deadline().is_some_and(|at| now.since(at) > limits::LAG_PROBE)
-            && let Some(heard) = self.raft.leader_heard_at()
+        if let Some(due) = self.raft.deadline().filter(|at| now.since(*at) > limits::LAG_PROBE)
+            && !self.is_sole_voter()
         {
-            self.freshness.on_paused(heard);
+            self.freshness.on_paused(self.raft.leader_heard_at().unwrap_or(due));
         }
         self.raft.handle(now, event, out);
     }
@@ -212,6 +212,11 @@ impl Replica {
     pub(in crate::groups) fn commit(&mut self, run: &Run) {
         self.committed += run.commands();
         self.commit_unknown = false;
+    }
+
+    /// Returns true if nothing can be committed without this member.
+    fn is_sole_voter(&self) -> bool {
+        self.raft.membership().seats().iter().eq([&self.raft.seat()])
     }
 
     /// Handles a change of role or leader.

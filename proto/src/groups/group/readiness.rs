@@ -142,7 +142,9 @@ impl Readiness {
     }
 
     fn start_probe(member: &mut LocalMember, commit: LogIndex, cx: &mut Cx<'_>) {
+        let was_paused = member.cluster.replica().is_some_and(|it| it.freshness.was_paused());
         let stage = match member.cluster.leader().filter(|leader| *leader != cx.me) {
+            _ if was_paused => Stage::ReadIndex(read_id(cx)),
             Some(_) if Self::freshness(member) == State::Unconfirmed => {
                 Stage::ReadIndex(read_id(cx))
             }
