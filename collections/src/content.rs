@@ -18,6 +18,7 @@ use mosaik_driver::{
     groups::{Command, Here, Index, Upkeep},
 };
 use mosaik_proto::{
+    PeerId,
     collections::{
         Change, Decoder, Encoder, Expiry, RestoreError,
         queue::{Queue, Refusal},
@@ -159,6 +160,11 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Returns the background commands that are due, such as the removal of expired entries.
     fn upkeep(&mut self, _: &Here<'_>) -> Upkeep<Self::Command> {
         Upkeep::default()
+    }
+
+    /// Returns the nodes that have claims on a lock, or ephemeral entries.
+    fn holders(&self) -> Vec<PeerId> {
+        Vec::new()
     }
 
     /// Returns the highest offset, job id or token that was assigned, if these can exceed the command index.

@@ -86,6 +86,9 @@ async fn submit(
     since: Index,
 ) -> Result<Version, DeleteError> {
     group.admin().check_deletion().await.map_err(DeleteError::Group)?;
+    if let Some(deleted) = wait_for_holders(group, &prefix, part).await {
+        return Ok(Version(deleted));
+    }
     let are_ahead = group.read_at(|machine, at| Some(machine.highest_id(&prefix, part)? > at.0));
     let mut command = Command::Delete { prefix, part }.since(since);
     // COL-33: every member has to continue at the same ids.
@@ -103,4 +106,21 @@ async fn submit(
     }
     let deleted = group.execute(command).await;
     deleted.map(Version).map_err(|error| DeleteError::Write(Error::of_command(error, ())))
+}
+
+/// GRP-136: returns the index of a deletion that has removed the collections meanwhile. What has their
+/// name then is new.
+async fn wait_for_holders(
+    group: &Group<StoreMachine>,
+    prefix: &Blob,
+    part: Option<Part>,
+) -> Option<Index> {
+    let listed = |machine: &StoreMachine| machine.catalog(|it| catalog::entries(it, prefix));
+    let (entries, began) = group.read_at(|machine, at| (listed(machine), at));
+    let deleted = |machine: &StoreMachine| {
+        let of = |(_, part): &(Blob, Part)| machine.deleted_after(*part, began);
+        entries.iter().map(of).collect::<Option<Vec<_>>>()?.into_iter().max()
+    };
+    group.admin().wait_for_holders(|| group.read(|it| it.holders_of(prefix, part))).await;
+    group.read(deleted)
 }

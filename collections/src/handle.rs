@@ -81,6 +81,7 @@ impl<C: Content> Handle<C> {
     fn standalone(origin: Arc<Origin>) -> Self {
         let replica = Replica::<C>::new(origin.writes, 0, origin.session());
         let group = origin.join(replica.with_types(origin.types::<C>()));
+        group.on_find_holders(|replica| replica.content().holders());
         if origin.writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
             // The member may be that of an earlier handle, with another number.
             group.admin().announce_session(group.read(Replica::session));

@@ -30,7 +30,7 @@ use mosaik_driver::{
     journal::HistoryBudget,
 };
 use mosaik_proto::{
-    Digest,
+    Digest, PeerId,
     collections::{
         Blob, Decoder, Encoder, Exchanged, Expiry, RestoreError, Table,
         queue::{self, Queue, Refusal},
@@ -143,6 +143,7 @@ trait AnyReplica: Any + Send + Sync {
     fn apply(&mut self, command: &[u8], form: Form, context: &dyn ApplyContext) -> Option<Bytes>;
     fn admits(&self, commands: &[&[u8]]) -> Result<(), Refusal>;
     fn job_queue(&self) -> Option<JobQueue>;
+    fn holders(&self) -> Vec<PeerId>;
     fn highest_id(&self) -> u64;
     fn set_id_floor(&mut self, floor: u64);
     fn holds(&self, condition: &Condition) -> bool;
@@ -187,6 +188,10 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn job_queue(&self) -> Option<JobQueue> {
         self.content().job_queue()
+    }
+
+    fn holders(&self) -> Vec<PeerId> {
+        self.content().holders()
     }
 
     fn highest_id(&self) -> u64 {

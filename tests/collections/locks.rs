@@ -2,7 +2,7 @@
 
 use std::{array, pin::Pin, time::Duration};
 
-use futures::FutureExt;
+use futures::{FutureExt, future::join};
 use mosaik::{
     collections::{Error, Lock, LockGuard, LockReader, Store},
     declare::collection,
@@ -257,6 +257,61 @@ fn deleting_a_lock_ends_its_holder_and_its_waiters() {
         assert!(voters.await_loss(guard).is_lost());
         assert!(matches!(voters.hosts.wait(request), Err(Error::Deleted(()))));
     }
+}
+
+/// GRP-136
+#[test]
+fn a_deletion_waits_until_a_holder_that_is_cut_off_has_lost_the_lock() {
+    for (seed, is_whole_store) in [(18, false), (19, false), (21, true)] {
+        let mut voters = Voters::new(seed);
+        voters.locks[0] = voters.locks[0].clone().with_session_timeout(8 * SECOND);
+        let guard = voters.acquire(0);
+        voters.hosts.pass(SECOND);
+        voters.hosts.isolate(HostId(0));
+        let deletion = match is_whole_store {
+            true => voters.stores[2].delete(),
+            false => voters.locks[2].delete(),
+        };
+        voters.hosts.wait(deletion).expect("deleted");
+        assert!(guard.is_lost(), "seed {seed}");
+    }
+}
+
+/// GRP-136
+#[test]
+fn a_deletion_ends_the_long_session_of_a_holder_that_is_down() {
+    for seed in [18, 19] {
+        let mut voters = Voters::new(seed);
+        voters.locks[0] = voters.locks[0].clone().with_session_timeout(3_600 * SECOND);
+        let _guard = voters.acquire(0);
+        voters.hosts.pass(SECOND);
+        voters.hosts.isolate(HostId(0));
+        let began = voters.hosts.world().now();
+        voters.hosts.wait(voters.locks[2].delete()).expect("deleted");
+        let waited = voters.hosts.world().now().since(began);
+        assert!((10 * SECOND..13 * SECOND).contains(&waited), "seed {seed}: {waited:?}");
+    }
+}
+
+/// GRP-136
+#[test]
+fn a_deletion_that_has_waited_spares_the_recreated_lock() {
+    let mut voters = Voters::new(19);
+    voters.locks[0] = voters.locks[0].clone().with_session_timeout(3_600 * SECOND);
+    let _old = voters.acquire(0);
+    voters.hosts.pass(SECOND);
+    voters.hosts.isolate(HostId(0));
+    let [first, second] = [1, 2].map(|at| voters.stores[at].delete_collection("job"));
+    let store = voters.stores[1].clone();
+    let delay = voters.hosts.world().host(HostId(2)).sleep(SECOND / 2);
+    let recreate = async move {
+        first.await.expect("deleted");
+        store.lock("job").lock().await.expect("a quorum")
+    };
+    let (guard, deleted) = voters.hosts.wait(join(recreate, delay.then(|()| second)));
+    assert!(deleted.expect("deleted"));
+    voters.hosts.pass(SECOND);
+    assert!(!guard.is_lost());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use std::{
 
 use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
+    PeerId,
     collections::{
         Blob, Decoder, Encoder, Exchanged, Growth, Lease, Leased, RestoreError, Session, Table,
         table::v2::{Command, Condition},
@@ -196,6 +197,10 @@ impl Content for LockContent {
 
     fn holds(&self, condition: &Condition) -> bool {
         self.table.holds_v2(condition)
+    }
+
+    fn holders(&self) -> Vec<PeerId> {
+        self.table.sessions().map(|session| session.peer).collect()
     }
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {

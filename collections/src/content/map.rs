@@ -9,6 +9,7 @@ use std::{
 
 use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
+    PeerId,
     collections::{
         Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, RestoreError, Table,
         table::v2::{Command, Condition, Step},
@@ -178,6 +179,10 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
 
     fn holds(&self, condition: &Condition) -> bool {
         self.table.holds_v2(condition)
+    }
+
+    fn holders(&self) -> Vec<PeerId> {
+        self.table.sessions().map(|session| session.peer).collect()
     }
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, ops::Bound, sync::PoisonError, vec::Vec};
 
 use mosaik_driver::groups::{ApplyContext, Index};
 use mosaik_proto::{
+    PeerId,
     collections::{Blob, Table, log, table::v2},
     limits, wire,
 };
@@ -37,6 +38,25 @@ pub(super) enum Stale {
 }
 
 impl StoreMachine {
+    /// Returns the nodes that have locks or ephemeral entries in any collection.
+    pub(crate) fn holders(&self) -> Vec<PeerId> {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        parts.values().flat_map(|replica| replica.holders()).collect()
+    }
+
+    /// Returns those of the collections that a deletion names.
+    pub(crate) fn holders_of(&self, prefix: &Blob, part: Option<Part>) -> Vec<PeerId> {
+        let entries = self.catalog(|catalog| catalog::entries(catalog, prefix));
+        let named = entries.into_iter().map(|(_, part)| part).chain(part);
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        named.filter_map(|part| parts.get(&part)).flat_map(|replica| replica.holders()).collect()
+    }
+
+    /// Returns the index of a collection's first deletion after `since`.
+    pub(crate) fn deleted_after(&self, part: Part, since: Index) -> Option<Index> {
+        self.tombstones_after(since).0.iter().find(|it| it.part == part).map(|it| it.at)
+    }
+
     /// COL-13: deletes the collections whose keys in the catalog begin with `prefix`. `part` is the id
     /// that the sender's handle reads, which older releases did not enter into the catalog.
     pub(super) fn delete(

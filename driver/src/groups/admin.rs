@@ -219,6 +219,8 @@ impl Admin {
     /// [`Rejection::Deleted`](super::Rejection::Deleted). Joining with the same key again starts an
     /// empty group. Backup files are not changed, and can still be restored.
     ///
+    /// It first waits for up to 10 s while an unresponsive member has a lock or an ephemeral entry.
+    ///
     /// ```no_run
     /// # use mosaik_driver::groups::{Admin, OperatorError};
     /// # async fn example(admin: Admin) -> Result<(), OperatorError> {
@@ -228,7 +230,7 @@ impl Admin {
     /// ```
     ///
     /// # Cancel safety
-    /// The request is sent before this method returns. Dropping the future does not cancel it.
+    /// Dropping the future does not cancel the request.
     ///
     /// # Errors
     /// [`OperatorError::NotOpen`] after 5 s if the data is on nodes that have the group closed,
@@ -236,7 +238,7 @@ impl Admin {
     /// [`OperatorError::ReadOnly`], [`OperatorError::SplitBrain`], or [`OperatorError::NoQuorum`]. After
     /// [`OperatorError::TimedOut`] the group may still be deleted. Succeeds if it already is.
     pub fn delete_group(&self) -> GroupFuture<Result<(), OperatorError>> {
-        let (deleted, member) = (self.deletion(DeletionInput::Delete), Arc::clone(&self.member));
+        let (deleted, member) = (self.request_deletion(), Arc::clone(&self.member));
         Box::pin(async move {
             let (result, when) = (deleted.await, When::new(&member));
             if !when.is_deleted() {
@@ -321,9 +323,9 @@ impl Admin {
         self.request(|request| Message::Input(Input::Yield { request, to: lineage }))
     }
 
-    fn deletion(
+    pub(super) fn deletion(
         &self,
-        input: fn(RequestId) -> DeletionInput,
+        input: impl FnOnce(RequestId) -> DeletionInput,
     ) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();
         let reply =

@@ -255,6 +255,13 @@ impl<M: StateMachine> Group<M> {
         let _ = self.member.find_hidden.set(Box::new(move || find(&machine_lock.read().machine)));
     }
 
+    /// Lets a deletion of the group find the nodes that have locks or ephemeral entries in it.
+    #[doc(hidden)]
+    pub fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>) {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let _ = self.member.find_holders.set(Box::new(move || find(&machine_lock.read().machine)));
+    }
+
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
         self.send_with(until, WriteOptions::default(), command)
     }

@@ -87,6 +87,7 @@ struct Idle {
 type DeleteCollection = Box<dyn Fn(&str) -> Option<DeleteFuture> + Send + Sync>;
 /// Returns the names of a store's empty collections that hide data of other types.
 type FindHidden = Box<dyn Fn() -> Vec<String> + Send + Sync>;
+type FindHolders = Box<dyn Fn() -> Vec<PeerId> + Send + Sync>;
 type DeleteFuture = std::pin::Pin<Box<dyn Future<Output = Result<(), String>> + Send + Sync>>;
 
 /// This node's member of one group, shared by its handles and the event loop.
@@ -113,6 +114,8 @@ pub(crate) struct LocalMember {
     pub(super) delete_collection: OnceLock<DeleteCollection>,
     /// Set if the group is a store, for redundancy checks.
     pub(super) find_hidden: OnceLock<FindHidden>,
+    /// Set if the group is a collection or a store, for its deletion.
+    pub(super) find_holders: OnceLock<FindHolders>,
     pub(super) me: PeerId,
     pub(super) background: Background,
     pub(super) clock: Clock,
@@ -184,6 +187,7 @@ impl LocalMember {
             gauges: OnceLock::new(),
             delete_collection: OnceLock::new(),
             find_hidden: OnceLock::new(),
+            find_holders: OnceLock::new(),
             serials: AtomicU64::new(0),
         }
     }

@@ -2,4 +2,5 @@
 
 mod admin;
 pub(super) mod drain;
+mod holders;
 pub(super) mod renewal;

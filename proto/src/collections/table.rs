@@ -310,7 +310,8 @@ impl Table {
     }
 
     /// The sessions that have ephemeral keys, in order. Each costs O(log n).
-    pub(super) fn sessions(&self) -> impl Iterator<Item = Session> {
+    #[doc(hidden)]
+    pub fn sessions(&self) -> impl Iterator<Item = Session> {
         let first = self.ephemeral.first().map(|(entry, ())| entry.0);
         core::iter::successors(first, |session| {
             let end = (*session, Index(u64::MAX), Blob::new());

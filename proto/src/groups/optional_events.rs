@@ -282,6 +282,10 @@ pub enum DeletionInput {
     /// the group's data (GRP-132).
     #[doc(hidden)]
     CheckOpen(RequestId),
+    /// Pings a member, and fails with [`TimedOut`](super::OperatorError::TimedOut) unless it responds
+    /// within a second (GRP-136).
+    #[doc(hidden)]
+    Ping(RequestId, PeerId),
     /// The log holds deletions of parts of the state. Until this member discards its replica, it does
     /// not replicate to members that do not support deletion (COL-15).
     Require,

@@ -135,6 +135,10 @@ pub const TOMBSTONES: usize = 1_024;
 pub const TOMBSTONE_RETRY: Duration = Duration::from_secs(2);
 /// How long a deletion waits for running nodes to open the group, before it is refused.
 pub(crate) const DELETION_GRACE: Duration = Duration::from_secs(5);
+/// How long a deletion waits for an unresponsive member that has a lock or an ephemeral entry. A
+/// session can last an hour, and an operator may delete the lock to end it. This has to fit into the
+/// default timeout of the CLI.
+pub const HOLDER_WAIT: Duration = Duration::from_secs(10);
 /// The maximum claims of deletions that wait to be checked against a node's closed stores.
 pub const DELETION_CLAIMS: usize = 8 * TOMBSTONES;
 /// The maximum members of one group that a node connects to.

@@ -2,10 +2,11 @@
 
 mod claims;
 mod closed_stores;
+mod pings;
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use self::{claims::Claims, closed_stores::Patience};
+use self::{claims::Claims, closed_stores::Patience, pings::Pings};
 use super::eligibility::Eligibility;
 use crate::{
     discovery::Abilities,
@@ -42,20 +43,21 @@ pub(super) struct Deletion {
     /// The last lineage in which this member has known a leader since it joined.
     served: Option<Lineage>,
     claims: Claims,
+    pings: Pings,
     /// The voters that did not support deletion when they were last connected.
     outdated: BTreeSet<PeerId>,
 }
 
 impl Deletion {
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest([self.retry, self.claims.deadline()])
+        earliest([self.retry, self.claims.deadline(), self.pings.deadline()])
     }
 
     /// Removes and returns all requests.
     pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         self.retry = None;
         let checks = core::mem::take(&mut self.checks).into_iter().map(|(request, _)| request);
-        self.take_requests().chain(checks)
+        self.take_requests().chain(checks).chain(self.pings.end())
     }
 
     fn take_requests(&mut self) -> impl Iterator<Item = RequestId> + use<> {
@@ -85,6 +87,7 @@ impl Deletion {
                     Self::check_writer(member).and_then(|()| self.check_versions(member, cx));
                 member.reply(request, result, cx);
             }
+            DeletionInput::Ping(request, peer) => self.pings.send(member, request, peer, cx),
             DeletionInput::Require => {
                 Eligibility::require(member, member.required.and(Abilities::DELETION), cx);
             }
@@ -108,6 +111,7 @@ impl Deletion {
         if member.cluster.leader().is_some() {
             self.served = member.lineage();
         }
+        self.pings.settle(member, cx);
         let key = member.bonds.key();
         if let Some(known) = member.lineage().and_then(|own| cx.shared.tombstones.find(key, own)) {
             self.on_deleted(member, known.at, known.end, cx);
