@@ -479,6 +479,7 @@ impl Engine {
         // Only established connections use short headers (RFC 9000, section 17.3).
         let short = packet.first().is_some_and(|byte| byte & 0x80 == 0);
         let is_full = packet.len() >= usize::from(MTU_MIN);
+        let copy = (!short).then(|| packet.clone());
         let event = port.endpoint.handle(std, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply);
         if short && !matches!(event, Some(DatagramEvent::ConnectionEvent(..))) {
             if self.tcp.is_outgoing(at) {
@@ -510,6 +511,11 @@ impl Engine {
                     if elsewhere && conn.inner.remote_address() == meta.addr {
                         conn.on_path_changed();
                         self.migrated.insert(id, meta.addr);
+                        // quinn credits a coalesced datagram to the old path, so the new one could
+                        // send nothing (RFC 9000, section 8). A duplicate changes only that credit.
+                        if let Some(copy) = copy {
+                            self.on_packet(at, now, meta, copy);
+                        }
                     }
                     self.touch(id);
                 }

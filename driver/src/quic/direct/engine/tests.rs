@@ -8,11 +8,11 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use mosaik_proto::{Digest, ids::LinkId, rng::Rng, time::Instant, wire::CloseCode};
 use quinn::{ConnectionError, Dir, StreamId, TransportErrorCode};
-use quinn_proto::{Event, StreamEvent};
+use quinn_proto::{ConnectionIdGenerator, Event, StreamEvent};
 
 use self::sim_network::{AcceptPolicy, HANDSHAKE_TIMEOUT, Net};
 use super::stream_io::{self, ReadState};
-use crate::quic::{close_reason::close_code, config::IDLE_MAX};
+use crate::quic::{close_reason::close_code, config::IDLE_MAX, connection_ids::RandomIds};
 
 const MINUTE: Instant = Instant::from_millis(60_000);
 
@@ -190,6 +190,20 @@ fn streams_end_with_their_codes() {
 
 #[test]
 fn a_peer_may_migrate_when_the_loss_timer_is_due() {
+    migrate_when_the_loss_timer_is_due(|packet| packet);
+}
+
+/// A dialler repeats its last handshake packet until that is acknowledged.
+#[test]
+fn a_peer_may_migrate_with_a_packet_that_follows_one_of_the_handshake() {
+    migrate_when_the_loss_timer_is_due(|packet| {
+        // RFC 9000, section 17.2.4: version 1, the destination id, no source id, and 32 bytes.
+        let id = &packet[1..=RandomIds.cid_len()];
+        [&[0xe0, 0, 0, 0, 1, id.len() as u8], id, &[0, 32], &[0; 32], &packet].concat()
+    });
+}
+
+fn migrate_when_the_loss_timer_is_due(edit: fn(Vec<u8>) -> Vec<u8>) {
     let mut net = Net::new(1);
     let [one, other] = connect(&mut net);
     net.run(net.now + Duration::from_millis(300));
@@ -198,7 +212,7 @@ fn a_peer_may_migrate_when_the_loss_timer_is_due() {
     net.run(net.now + Duration::from_millis(1));
     net.now = net.now + Duration::from_millis(300);
     net.nodes[0].engine.conn(one).expect("the connection is open").ping();
-    net.deliver_from_new_port();
+    net.deliver_from_new_port(edit);
     let (engine, now) = (&mut net.nodes[1].engine, net.now);
     engine.receive(now);
     engine.on_timeout(now);

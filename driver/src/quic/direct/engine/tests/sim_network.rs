@@ -260,13 +260,13 @@ impl Net {
     }
 
     /// Delivers the first node's pending packets at once and from a new port, as after a change of
-    /// its NAT mapping.
-    pub(super) fn deliver_from_new_port(&mut self) {
+    /// its NAT mapping. Each datagram passes through `edit`.
+    pub(super) fn deliver_from_new_port(&mut self, edit: fn(Vec<u8>) -> Vec<u8>) {
         let [one, other] = &mut self.nodes;
         one.engine.flush(self.now);
         let from = SocketAddr::new(one.udp.addr.ip(), one.udp.addr.port() + 1);
         for (_, data) in std::mem::take(&mut lock(&one.udp.state).sent) {
-            other.udp.deliver((from, data));
+            other.udp.deliver((from, edit(data)));
         }
     }
 
