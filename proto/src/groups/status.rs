@@ -312,14 +312,8 @@ impl View<'_> {
         if let Some(other) = self.stopped {
             return Some(Blocked::Stopped(other.lineage.0));
         }
-        match replica.freshness.state() {
-            State::Unconfirmed => return Some(Blocked::CatchingUp),
-            // GRP-135: the backlog in memory is full, so the disk is the cause.
-            State::Lagging if raft.first_postponed().is_some() && raft.is_store_behind() => {
-                return Some(Blocked::StoreFailed(faults::no_room()));
-            }
-            State::Lagging => return Some(Blocked::Lagging),
-            State::Fresh => {}
+        if let Some(why) = staleness(replica) {
+            return Some(why);
         }
         let (_, lineage) = self.cluster.conflict()?;
         Some(match self.cluster.blocked_by() {
@@ -402,6 +396,20 @@ impl View<'_> {
         let here: BTreeSet<PeerId> = here.collect();
         let lost = listed.iter().map(|seat| seat.peer).filter(|peer| !here.contains(peer));
         lost.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+}
+
+/// GRP-71: returns why a replica is not fresh.
+fn staleness(replica: &Replica) -> Option<Blocked> {
+    let raft = replica.raft();
+    match replica.freshness.state() {
+        State::Unconfirmed => Some(Blocked::CatchingUp),
+        // GRP-135: the backlog in memory is full, so the disk is the cause.
+        State::Lagging if raft.first_postponed().is_some() && raft.is_store_behind() => {
+            Some(Blocked::StoreFailed(faults::no_room()))
+        }
+        State::Lagging => Some(Blocked::Lagging),
+        State::Fresh => None,
     }
 }
 
