@@ -93,7 +93,10 @@ impl RaftCore {
         self.reads.requeue();
         self.state = State::Follower;
         self.reset_election_timer(now);
-        if self.may_campaign() {
+        // RAFT-01: its own vote would not become durable, and each new term would end the others' pre-votes.
+        let timeout = self.config.election_timeout;
+        let is_store_stuck = self.oldest_write().is_some_and(|at| now.since(at) >= timeout);
+        if self.may_campaign() && !is_store_stuck {
             self.pre_campaign(now, out);
         }
     }

@@ -6,7 +6,7 @@ use mosaik_proto::{
     Core as _, Outbox,
     raft::{
         Action, Config, Input, LogIndex, Membership, Message, Position, RaftCore, Role, Snapshot,
-        Stored, Term, Voters,
+        Stored, Term, Ticket, Voters,
     },
     rng::Rng,
     time::Instant,
@@ -25,7 +25,11 @@ struct Voter {
 
 impl Voter {
     fn new(voters: usize, connected: usize) -> Self {
-        let (now, config) = (Instant::from_millis(1), Config::new(seat(0, 0)));
+        Self::with(Config::new(seat(0, 0)), voters, connected)
+    }
+
+    fn with(config: Config, voters: usize, connected: usize) -> Self {
+        let now = Instant::from_millis(1);
         let voters = Voters::new((0..voters).map(|host| seat(host, 0)).collect::<Vec<_>>());
         let membership = Membership { voters, ..Membership::default() };
         let base = Snapshot { lineage: config.lineage, membership, ..Snapshot::default() };
@@ -81,6 +85,24 @@ impl Voter {
     fn retries_soon(&self) -> bool {
         self.raft.deadline().unwrap() <= self.now + self.config.election_jitter / 2
     }
+}
+
+#[test]
+fn raft_01_a_member_whose_disk_is_stuck_does_not_keep_raising_its_term() {
+    let mut config = Config::new(seat(0, 0));
+    config.durable = true;
+    let mut voter = Voter::with(config, 3, 3);
+    let asks = |voter: &mut Voter| {
+        voter.now = voter.raft.deadline().unwrap();
+        voter.feed(Input::Timeout).iter().any(|it| matches!(it, Message::PreVote { .. }))
+    };
+    assert!(asks(&mut voter));
+    voter.hear(1, Message::PreVoteReply { term: Term(1), granted: true });
+    assert_eq!(voter.raft.role(), Role::Candidate);
+    assert!(!asks(&mut voter) && !asks(&mut voter));
+    assert!(voter.grants_pre_vote(1));
+    voter.feed(Input::Persisted(Ticket(1)));
+    assert!(asks(&mut voter));
 }
 
 #[test]
