@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik::{
-    collections::{DeleteError, Store},
+    collections::{DeleteError, Lock, Store},
     groups::OperatorError,
 };
 use mosaik_sim::{Cluster, HostId, Role};
@@ -65,6 +65,22 @@ fn grp_132_voters_that_have_just_closed_are_named_and_nothing_is_deleted_later()
         hosts.pass(10 * SECOND);
         assert!(reopened.is_online() && entries > 0 && reopened.len() == entries);
     }
+}
+
+/// GRP-136
+#[test]
+fn grp_132_a_holder_that_is_down_does_not_delay_the_refusal() {
+    let mut hosts = three_servers(1);
+    let mut locks = Vec::from([0, 1, 2].map(|at| Lock::new(&hosts.node_at(at), "job")));
+    hosts.wait(locks[0].when().online());
+    let lock = locks[2].clone().with_session_timeout(60 * SECOND);
+    let _guard = hosts.wait(async move { lock.lock().await }).expect("a quorum");
+    hosts.wait(locks[0].admin().redundant());
+    drop(locks.remove(1));
+    hosts.crash(HostId(2));
+    hosts.start(HostId(2));
+    hosts.pass(6 * SECOND);
+    assert_refused(&mut hosts, locks[0].delete());
 }
 
 #[test]

@@ -8,6 +8,7 @@ use mosaik_proto::{
     PeerId,
     groups::{DeletionInput, OperatorError},
     limits,
+    raft::Lineage,
 };
 
 use crate::{
@@ -45,15 +46,22 @@ impl Admin {
         let (admin, (sender, result)) = (self.clone(), oneshot::channel());
         let lineage = self.status().lineage;
         self.member.background.spawn(async move {
-            admin.wait_for_holders(|| admin.holders()).await;
-            // Another lineage is the next generation, or the result of a recovery.
-            let result = match admin.status().lineage == lineage {
-                true => admin.deletion(DeletionInput::Delete).await,
-                false => Err(OperatorError::NoQuorum),
-            };
-            let _ = sender.send(result);
+            sender.send(admin.delete_after_holders(lineage).await);
         });
         Box::pin(async move { result.await.unwrap_or(Err(OperatorError::TimedOut)) })
+    }
+
+    async fn delete_after_holders(&self, lineage: Option<Lineage>) -> Result<(), OperatorError> {
+        // Sessions do not end without a quorum, and the two waits together would outlast the CLI's.
+        if let Err(error @ OperatorError::NotOpen { .. }) = self.check_open().await {
+            return Err(error);
+        }
+        self.wait_for_holders(|| self.holders()).await;
+        // Another lineage is the next generation, or the result of a recovery.
+        if self.status().lineage != lineage {
+            return Err(OperatorError::NoQuorum);
+        }
+        self.deletion(DeletionInput::Delete).await
     }
 
     fn holders(&self) -> Vec<PeerId> {
