@@ -119,7 +119,8 @@ impl<'a> Operator<'a> {
     }
 
     /// Returns the first of these servers whose groups are redundant. One that already has a
-    /// collection which a deployment adds is not, until enough others have it too.
+    /// collection which a deployment adds is not, until enough others have it too. If none is, returns
+    /// one that only has to open such collections.
     pub(super) fn wait_for_any_redundant(&mut self, hosts: &[HostId]) -> Flow<HostId> {
         let command = Command::Groups(Some(self.best_goal()));
         let mut attempts = self.attempts();
@@ -134,8 +135,29 @@ impl<'a> Operator<'a> {
                     Ok(_) => return Ok(*host),
                 }
             }
+            let mut failed = hosts.iter().zip(&failures);
+            if let Some((host, _)) =
+                failed.find(|(host, why)| self.is_remedied_by_restart(**host, why))
+            {
+                return Ok(*host);
+            }
             self.retry(&mut attempts, hosts[0], &command, &failures[0])?;
         }
+    }
+
+    /// Returns true if a check names only closed groups that the next process of the host opens.
+    fn is_remedied_by_restart(&self, host: HostId, failure: &Failure) -> bool {
+        let Failure::TimedOut { groups, late } = failure else { return false };
+        let deployment = &*self.deployment;
+        let is_added = |group: &GroupState| {
+            let mut added = deployment.workloads_in(&[State::Open]);
+            added.retain(|number| !deployment.hosts.has_opened(host, *number));
+            let mut names = added.iter().filter_map(|number| deployment.workloads[*number].group());
+            group.condition == Condition::Closed
+                && names.any(|it| group.name.as_deref() == Some(it))
+        };
+        let mut late = late_groups(groups, late).peekable();
+        late.peek().is_some() && late.all(is_added)
     }
 
     fn best_goal(&self) -> Goal {
@@ -346,15 +368,23 @@ fn is_late_and_stored(group: &GroupState, late: &str) -> bool {
         && late.contains(&title(group))
 }
 
+/// Returns the groups for which a wait for redundancy has timed out.
+fn late_groups<'a>(
+    groups: &'a [GroupState],
+    late: &'a str,
+) -> impl Iterator<Item = &'a GroupState> + Clone {
+    groups.iter().filter(move |group| match group.condition {
+        Condition::Closed | Condition::Eventual => is_late_and_stored(group, late),
+        condition => condition != Condition::Redundant,
+    })
+}
+
 /// Returns the message of a failure in one line, with the state of the groups that were late.
 pub(super) fn describe(failure: &Failure) -> String {
     let Failure::TimedOut { groups, late } = failure else {
         return failure.to_string().replace('\n', "; ");
     };
-    let late = groups.iter().filter(|group| match group.condition {
-        Condition::Closed | Condition::Eventual => is_late_and_stored(group, late),
-        condition => condition != Condition::Redundant,
-    });
+    let late = late_groups(groups, late);
     let is_online = late.clone().all(GroupState::is_online);
     let late = late.filter(|group| is_online || !group.is_online()).map(|group| {
         let name = group.name.as_deref().unwrap_or_default();

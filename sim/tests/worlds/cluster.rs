@@ -2,6 +2,7 @@
 
 use std::{fs, future::pending, panic::catch_unwind, path::Path, time::Duration};
 
+use futures_util::FutureExt;
 use mosaik_collections::Map;
 use mosaik_sim::{
     Action, CheckError, Cluster, ClusterReport, Collection, Environment, Excuse, Factor, Failure,
@@ -127,6 +128,30 @@ fn a_service_keeps_its_data_through_the_procedures_of_the_runbook() {
     for action in actions {
         assert!(report.pairs.contains(&(action, "Shop".into())), "{action:?} did nothing");
     }
+}
+
+#[test]
+fn a_deployment_reopens_a_closed_collection_that_has_one_voter() {
+    let is_deployed = |seed| {
+        let builder = Cluster::builder(seed).with_workload(Shop(Bug::None));
+        let mut cluster = builder.start_nodes().unwrap();
+        cluster.run_for(5 * SECOND).unwrap();
+        let servers = cluster.servers().to_vec();
+        for server in &servers[1..] {
+            let admin = cluster.network(*server).unwrap().groups().admins().remove(0);
+            cluster.world().host(*server).spawn(async move { admin.retire().await.unwrap() });
+            cluster.run_for(2 * SECOND).unwrap();
+        }
+        let voter = cluster.network(servers[0]).unwrap();
+        assert_eq!(voter.groups().admins()[0].status().voters.len(), 1);
+        cluster.apply(Action::Close).unwrap();
+        cluster.run_for(2 * SECOND).unwrap();
+        cluster.apply(Action::Add).unwrap();
+        let has_restarted = voter.closed().now_or_never().is_some();
+        cluster.verify().unwrap();
+        has_restarted
+    };
+    assert!((1..=20).any(is_deployed), "the operator never chose a deployment");
 }
 
 #[test]
