@@ -22,6 +22,10 @@ type Request = Pin<Box<dyn Future<Output = Result<LockGuard, Error<()>>> + Send>
 
 const SECOND: Duration = Duration::from_secs(1);
 
+fn config() -> CollectionConfig {
+    CollectionConfig::default().with_founders(3)
+}
+
 /// Three voters, each with a handle to the lock, which is standalone for even seeds.
 struct Voters {
     hosts: Cluster,
@@ -32,7 +36,6 @@ struct Voters {
 impl Voters {
     fn new(seed: u64) -> Self {
         let hosts = start_hosts(seed, 3, Role::Server);
-        let config = || CollectionConfig::default().with_founders(3);
         let stores =
             array::from_fn(|at| <Store>::writer_with_config(&hosts.node_at(at), "app", config()));
         let locks = array::from_fn(|at| match seed % 2 {
@@ -291,6 +294,38 @@ fn a_deletion_ends_the_long_session_of_a_holder_that_is_down() {
         let waited = voters.hosts.world().now().since(began);
         assert!((10 * SECOND..13 * SECOND).contains(&waited), "seed {seed}: {waited:?}");
     }
+}
+
+/// GRP-136
+#[test]
+fn a_deletion_that_waits_outlives_its_future_and_the_handles() {
+    let mut voters = Voters::new(18);
+    let _guard = voters.acquire(0);
+    voters.hosts.pass(SECOND);
+    voters.hosts.isolate(HostId(0));
+    let Voters { mut hosts, locks: [_holder, other, deleter], .. } = voters;
+    drop(deleter.admin().delete_group());
+    drop(deleter);
+    hosts.pass(15 * SECOND);
+    assert!(other.admin().when().is_deleted());
+}
+
+/// GRP-136
+#[test]
+fn a_reader_is_refused_the_deletion_without_a_wait() {
+    let mut voters = Voters::new(18);
+    voters.locks[0] = voters.locks[0].clone().with_session_timeout(3_600 * SECOND);
+    let _guard = voters.acquire(0);
+    let admin = voters.locks[2].admin();
+    let reader = LockReader::reader_with_config(&voters.hosts.node_at(2), "job", config());
+    let Voters { mut hosts, locks: [_holder, _other, writer], .. } = voters;
+    drop(writer);
+    hosts.pass(5 * SECOND);
+    assert!(reader.holder().is_some());
+    hosts.isolate(HostId(0));
+    let began = hosts.world().now();
+    assert_eq!(hosts.wait(admin.delete_group()), Err(groups::OperatorError::ReadOnly));
+    assert!(hosts.world().now().since(began) < SECOND);
 }
 
 /// GRP-136

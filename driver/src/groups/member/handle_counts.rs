@@ -19,6 +19,8 @@ pub(crate) struct HandleCounts {
     voters: usize,
     /// Calls of `Admin::retire` in progress. They keep the member in the group.
     pub(crate) retirements: usize,
+    /// Deletions that wait for the holders of locks. They keep the member in the group.
+    pub(crate) deletions: usize,
     /// Retirements that have asked to give up the vote.
     pub(crate) demotions: usize,
     /// Set by `Group::retire`: the member neither votes nor writes.
@@ -74,7 +76,7 @@ impl HandleCounts {
 
     /// Returns true once, when the member has to leave.
     pub(crate) fn next_leave(&mut self, has_queued_writes: impl FnOnce() -> bool) -> bool {
-        let unused = self.all() == 0 && self.retirements == 0;
+        let unused = self.all() == 0 && self.retirements == 0 && self.deletions == 0;
         let leaves = !self.left && (self.retired || unused && !has_queued_writes());
         self.left |= leaves;
         leaves

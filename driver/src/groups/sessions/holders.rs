@@ -45,13 +45,16 @@ impl Admin {
         }
         let (admin, (sender, result)) = (self.clone(), oneshot::channel());
         let lineage = self.status().lineage;
+        self.member.change_handles(|handles| handles.deletions += 1);
         self.member.background.spawn(async move {
             sender.send(admin.delete_after_holders(lineage).await);
+            admin.member.change_handles(|handles| handles.deletions -= 1);
         });
         Box::pin(async move { result.await.unwrap_or(Err(OperatorError::TimedOut)) })
     }
 
     async fn delete_after_holders(&self, lineage: Option<Lineage>) -> Result<(), OperatorError> {
+        self.check_deletion().await?;
         // Sessions do not end without a quorum, and the two waits together would outlast the CLI's.
         if let Err(error @ OperatorError::NotOpen { .. }) = self.check_open().await {
             return Err(error);
