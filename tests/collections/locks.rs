@@ -299,15 +299,36 @@ fn a_deletion_ends_the_long_session_of_a_holder_that_is_down() {
 /// GRP-136
 #[test]
 fn a_deletion_that_waits_outlives_its_future_and_the_handles() {
+    for keeps_reader in [false, true] {
+        let mut voters = Voters::new(18);
+        let _guard = voters.acquire(0);
+        voters.hosts.pass(SECOND);
+        voters.hosts.isolate(HostId(0));
+        let Voters { mut hosts, locks: [_holder, other, deleter], .. } = voters;
+        let _reader = keeps_reader
+            .then(|| LockReader::reader_with_config(&hosts.node_at(2), "job", config()));
+        drop(deleter.admin().delete_group());
+        drop(deleter);
+        hosts.pass(15 * SECOND);
+        assert!(other.admin().when().is_deleted(), "keeps_reader: {keeps_reader}");
+    }
+}
+
+/// GRP-136
+#[test]
+fn a_deletion_succeeds_if_it_learns_of_an_earlier_one_while_it_waits() {
     let mut voters = Voters::new(18);
     let _guard = voters.acquire(0);
     voters.hosts.pass(SECOND);
-    voters.hosts.isolate(HostId(0));
-    let Voters { mut hosts, locks: [_holder, other, deleter], .. } = voters;
-    drop(deleter.admin().delete_group());
-    drop(deleter);
-    hosts.pass(15 * SECOND);
-    assert!(other.admin().when().is_deleted());
+    let Voters { mut hosts, locks: [_holder, deleter, _], .. } = voters;
+    hosts.stop(HostId(2));
+    hosts.wait(deleter.delete()).expect("deleted");
+    let heal = hosts.isolate(HostId(2));
+    let stale = <Lock>::new_with_config(&hosts.start(HostId(2)), "job", config());
+    hosts.pass(SECOND);
+    let deletion = stale.admin().delete_group();
+    hosts.world().inject(heal);
+    assert_eq!(hosts.wait(deletion), Ok(()));
 }
 
 /// GRP-136

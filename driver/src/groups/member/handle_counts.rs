@@ -19,7 +19,7 @@ pub(crate) struct HandleCounts {
     voters: usize,
     /// Calls of `Admin::retire` in progress. They keep the member in the group.
     pub(crate) retirements: usize,
-    /// Deletions that wait for the holders of locks. They keep the member in the group.
+    /// Deletions that wait for the holders of locks. They keep the member and its vote.
     pub(crate) deletions: usize,
     /// Retirements that have asked to give up the vote.
     pub(crate) demotions: usize,
@@ -89,7 +89,7 @@ impl HandleCounts {
             // A member without handles leaves in the role that it had.
             self.can_vote
         } else {
-            self.voters > 0 && !self.read_only
+            (self.voters > 0 || self.deletions > 0 && self.can_vote) && !self.read_only
         }
     }
 

@@ -3,10 +3,12 @@
 //! A holder that is cut off would not hear of the deletion, and would keep its guard beside that of
 //! the next collection of the name.
 
+use std::iter;
+
 use futures_util::future::join_all;
 use mosaik_proto::{
     PeerId,
-    groups::{DeletionInput, OperatorError},
+    groups::{DeletionInput, Notice, OperatorError},
     limits,
     raft::Lineage,
 };
@@ -54,7 +56,9 @@ impl Admin {
     }
 
     async fn delete_after_holders(&self, lineage: Option<Lineage>) -> Result<(), OperatorError> {
-        self.check_deletion().await?;
+        if let Err(error @ OperatorError::ReadOnly) = self.check_deletion().await {
+            return Err(error);
+        }
         // Sessions do not end without a quorum, and the two waits together would outlast the CLI's.
         if let Err(error @ OperatorError::NotOpen { .. }) = self.check_open().await {
             return Err(error);
@@ -62,7 +66,10 @@ impl Admin {
         self.wait_for_holders(|| self.holders()).await;
         // Another lineage is the next generation, or the result of a recovery.
         if self.status().lineage != lineage {
-            return Err(OperatorError::NoQuorum);
+            let mut notices = self.notices().with_history();
+            let is_ours = |notice| matches!(notice, Notice::Deleted(it) if Some(it) == lineage);
+            let was_deleted = iter::from_fn(|| notices.try_recv().ok().flatten()).any(is_ours);
+            return was_deleted.then_some(()).ok_or(OperatorError::NoQuorum);
         }
         self.deletion(DeletionInput::Delete).await
     }
