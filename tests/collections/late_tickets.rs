@@ -1,4 +1,4 @@
-//! Collections in a zone, on nodes whose tickets arrive after they have opened them.
+//! Collections on nodes whose tickets arrive late.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use mosaik::{
     groups::{Blocked, SyncError},
     tickets::Zone,
 };
-use mosaik_sim::Role;
+use mosaik_sim::{Cluster, Role};
 
 use crate::common::{
     Pass,
@@ -138,6 +138,78 @@ fn grp_125_the_wait_for_a_ticket_ends() {
     let map = open(&member, 1);
     nodes.assert_pending(55 * DELAY, map.when().online());
     assert!(nodes.within(10 * DELAY, map.when().online()).is_some());
+}
+
+fn member_pass() -> Pass {
+    Pass::new("member.late")
+}
+
+/// Opens a collection that requires a ticket of its own.
+fn open_limited(network: &Network, is_in_zone: bool) -> Map<u32, u32> {
+    let config = CollectionConfig::default().require_ticket(member_pass());
+    let config = if is_in_zone { config.in_zone(&Zone::new("research", pass())) } else { config };
+    Map::new_with_config(network, "results", config)
+}
+
+/// Starts a node that stores the collection of `open_limited`, but has not opened it.
+fn start_holder(nodes: &mut Cluster, is_in_zone: bool) -> Network {
+    let host = nodes.add_node(Role::Server, |builder| builder);
+    let stored = open_limited(&nodes.start(host), is_in_zone);
+    nodes.wait(stored.insert(1, 1)).expect("a lone node needs no ticket");
+    nodes.stop(host);
+    nodes.start(host)
+}
+
+#[test]
+fn grp_137_an_empty_member_waits_for_a_closed_store_whose_node_lacks_a_ticket() {
+    for is_in_zone in [false, true] {
+        let mut nodes = modelled(7);
+        let holder = start_holder(&mut nodes, is_in_zone);
+        let member = nodes.start_node(|builder| builder).network;
+        pass().grant([&holder, &member]);
+        member_pass().grant([&member]);
+        let map = open_limited(&member, is_in_zone);
+        nodes.assert_pending(3 * DELAY, map.when().online());
+        assert!(matches!(map.admin().status().blocked, Some(Blocked::AwaitingStores { .. })));
+
+        member_pass().grant([&holder]);
+        let _stored = open_limited(&holder, is_in_zone);
+        nodes.wait(map.when().online());
+        assert_eq!(map.get(&1), Some(1));
+    }
+}
+
+#[test]
+fn grp_137_peers_without_tickets_share_one_timeout() {
+    let mut nodes = modelled(8);
+    let [first, second] = [(); 2].map(|()| {
+        let host = nodes.add_node(Role::Server, |builder| builder);
+        let stored = open_limited(&nodes.start(host), false);
+        nodes.wait(stored.insert(1, 1)).expect("a lone node needs no ticket");
+        nodes.stop(host);
+        host
+    });
+    let _first = nodes.start(first);
+    let member = nodes.start_node(|builder| builder).network;
+    member_pass().grant([&member]);
+    let map = open_limited(&member, false);
+    nodes.assert_pending(4 * DELAY, map.when().online());
+    let _second = nodes.start(second);
+    nodes.pass(DELAY);
+    let blocked = map.admin().status().blocked.clone();
+    assert!(matches!(blocked, Some(Blocked::AwaitingStores { peers, .. }) if peers.len() == 2));
+    assert!(nodes.within(2 * DELAY, map.when().online()).is_some());
+}
+
+#[test]
+fn grp_137_a_closed_store_in_another_zone_delays_no_member() {
+    let mut nodes = modelled(9);
+    let _outsider = start_holder(&mut nodes, true);
+    let member = nodes.start_node(|builder| builder).network;
+    pass().grant([&member]);
+    member_pass().grant([&member]);
+    let map = open_limited(&member, true);
+    assert!(nodes.within(2 * DELAY, map.when().online()).is_some());
 }
 
 #[test]

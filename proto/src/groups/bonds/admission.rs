@@ -53,6 +53,17 @@ impl Admission {
         required.check(Subject::of_record(entry), &mut cx.shared.resources, cx.env.now)
     }
 
+    /// Returns true if a record that fails the tickets has one of them, such as that of the zone.
+    pub(super) fn has_some_tickets(&self, entry: &PeerEntry, cx: &mut Cx<'_>) -> bool {
+        let predicate = Predicate::everybody();
+        let accepts = |validators| {
+            let required = Requirements { predicate: &predicate, validators };
+            let subject = Subject::of_record(entry);
+            required.check(subject, &mut cx.shared.resources, cx.env.now).outcome.is_ok()
+        };
+        self.validators.len() > 1 && self.validators.chunks(1).any(accepts)
+    }
+
     /// GRP-99: records a ticket that prevents a bond from being opened, given the result of
     /// [`check`](Self::check). No close code reports it in that case.
     pub(super) fn note_refusal(

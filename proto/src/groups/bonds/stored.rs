@@ -27,6 +27,8 @@ pub(super) struct StoredPeers {
     pub(super) key: GroupId,
     timeout: Duration,
     waits: BTreeMap<PeerId, Wait>,
+    /// The end of all waits for peers without any ticket, once one has begun.
+    unverified_until: Option<Instant>,
 }
 
 /// The wait for one peer.
@@ -50,12 +52,22 @@ impl StoredPeers {
             key: GroupKey::new(config.secret).group_of(&UniqueId::zero()),
             timeout: config.timing.dead_voter_timeout,
             waits: BTreeMap::new(),
+            unverified_until: None,
         }
     }
 
     /// Ends the wait for a peer whose announcement is known.
     pub(super) fn on_bonded(&mut self, peer: &PeerId) {
         self.waits.entry(*peer).and_modify(|wait| *wait = Wait::Over);
+    }
+
+    /// GRP-137: waits for a peer that names the store but has no ticket. Anybody can claim that, so
+    /// such peers share one timeout, and leave room for the others.
+    fn await_unverified(&mut self, peer: PeerId, now: Instant) {
+        let at = *self.unverified_until.get_or_insert(now + self.timeout);
+        if now < at && self.waits.len() < limits::BONDS / 2 {
+            self.waits.insert(peer, Wait::Until { since: now, at, unnamed: None });
+        }
     }
 
     /// Ends all waits.
@@ -114,8 +126,8 @@ impl Bonds {
         !self.stored.waits.contains_key(&entry.id()) && self.may_store(entry, own)
     }
 
-    /// Starts to wait for a peer if it may have a store of the group and would be admitted, or if
-    /// it has data of the group and only lacks its ticket for the zone (GRP-125).
+    /// Starts to wait for a peer if it may have a store of the group, and would be admitted or only
+    /// lacks a ticket (GRP-125, GRP-137).
     fn note_store(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) {
         let (peer, now) = (entry.id(), cx.now());
         if peer == cx.me
@@ -131,14 +143,18 @@ impl Bonds {
         if is_old && !(is_connected && self.lists_unnamed_store(entry, own_record(cx))) {
             return;
         }
-        let lacks_ticket = match self.admission.check(entry, Stage::New, cx).outcome {
+        let is_outside_zone = match self.admission.check(entry, Stage::New, cx).outcome {
             Ok(()) => false,
             Err(Denial::Ticket(_)) if !is_old && self.has_data_in_zone(entry) => true,
+            Err(Denial::Ticket(_)) if self.admission.has_some_tickets(entry, cx) => false,
+            Err(Denial::Ticket(_)) if !is_old && self.names_store(entry) => {
+                return self.stored.await_unverified(peer, now);
+            }
             Err(_) => return,
         };
         // A store without a name may belong to any group. One that stays closed delays this node
         // once, and not every group that the node ever creates. A restart may follow a restore.
-        let is_named = lacks_ticket || !is_old && self.names_store(entry);
+        let is_named = is_outside_zone || !is_old && self.names_store(entry);
         let (incarnation, timeout) = (entry.update_version().incarnation, self.stored.timeout);
         let unnamed = (!is_named).then_some(incarnation);
         let waited = unnamed.map(|it| cx.shared.unnamed_wait(&peer, it)).unwrap_or_default();
