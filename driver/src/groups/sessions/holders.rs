@@ -15,7 +15,7 @@ use mosaik_proto::{
 
 use crate::{
     groups::{Admin, GroupFuture},
-    sync::oneshot,
+    sync::{broadcast::Events, oneshot},
 };
 
 impl Admin {
@@ -46,16 +46,21 @@ impl Admin {
             return self.deletion(DeletionInput::Delete);
         }
         let (admin, (sender, result)) = (self.clone(), oneshot::channel());
+        let notices = self.notices();
         let lineage = self.status().lineage;
         self.member.change_handles(|handles| handles.deletions += 1);
         self.member.background.spawn(async move {
-            sender.send(admin.delete_after_holders(lineage).await);
+            sender.send(admin.delete_after_holders(lineage, notices).await);
             admin.member.change_handles(|handles| handles.deletions -= 1);
         });
         Box::pin(async move { result.await.unwrap_or(Err(OperatorError::TimedOut)) })
     }
 
-    async fn delete_after_holders(&self, lineage: Option<Lineage>) -> Result<(), OperatorError> {
+    async fn delete_after_holders(
+        &self,
+        lineage: Option<Lineage>,
+        mut notices: Events<Notice>,
+    ) -> Result<(), OperatorError> {
         if let Err(error @ OperatorError::ReadOnly) = self.check_deletion().await {
             return Err(error);
         }
@@ -66,7 +71,6 @@ impl Admin {
         self.wait_for_holders(|| self.holders()).await;
         // Another lineage is the next generation, or the result of a recovery.
         if self.status().lineage != lineage {
-            let mut notices = self.notices().with_history();
             let is_ours = |notice| matches!(notice, Notice::Deleted(it) if Some(it) == lineage);
             let was_deleted = iter::from_fn(|| notices.try_recv().ok().flatten()).any(is_ours);
             return was_deleted.then_some(()).ok_or(OperatorError::NoQuorum);
