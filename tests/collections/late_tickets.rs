@@ -202,6 +202,34 @@ fn grp_137_peers_without_tickets_share_one_timeout() {
 }
 
 #[test]
+fn grp_137_a_peer_without_a_ticket_holds_back_no_deletion() {
+    let mut nodes = modelled(10);
+    let _holder = start_holder(&mut nodes, false);
+    let member = nodes.start_node(|builder| builder).network;
+    member_pass().grant([&member]);
+    let map = open_limited(&member, false);
+    nodes.assert_pending(5 * DELAY, map.when().online());
+    nodes.wait(map.when().online());
+    nodes.wait(map.insert(2, 2)).expect("committed");
+    nodes.wait(map.delete()).expect("deleted");
+}
+
+#[test]
+fn grp_137_the_wait_begins_again_when_the_ticket_arrives() {
+    let mut nodes = modelled(11);
+    let holder = start_holder(&mut nodes, false);
+    let member = nodes.start_node(|builder| builder).network;
+    member_pass().grant([&member]);
+    let map = open_limited(&member, false);
+    nodes.assert_pending(5 * DELAY, map.when().online());
+    member_pass().grant([&holder]);
+    nodes.assert_pending(5 * DELAY, map.when().online());
+    let _stored = open_limited(&holder, false);
+    nodes.wait(map.when().online());
+    assert_eq!(map.get(&1), Some(1));
+}
+
+#[test]
 fn grp_137_a_closed_store_in_another_zone_delays_no_member() {
     let mut nodes = modelled(9);
     let _outsider = start_holder(&mut nodes, true);

@@ -27,8 +27,10 @@ pub(super) struct StoredPeers {
     pub(super) key: GroupId,
     timeout: Duration,
     waits: BTreeMap<PeerId, Wait>,
-    /// The end of all waits for peers without any ticket, once one has begun.
-    unverified_until: Option<Instant>,
+    /// The peers in `waits` that lack a ticket (GRP-137).
+    unadmitted: BTreeSet<PeerId>,
+    /// The common end of their waits, once one has begun.
+    unadmitted_until: Option<Instant>,
 }
 
 /// The wait for one peer.
@@ -52,27 +54,29 @@ impl StoredPeers {
             key: GroupKey::new(config.secret).group_of(&UniqueId::zero()),
             timeout: config.timing.dead_voter_timeout,
             waits: BTreeMap::new(),
-            unverified_until: None,
+            unadmitted: BTreeSet::new(),
+            unadmitted_until: None,
         }
     }
 
     /// Ends the wait for a peer whose announcement is known.
     pub(super) fn on_bonded(&mut self, peer: &PeerId) {
         self.waits.entry(*peer).and_modify(|wait| *wait = Wait::Over);
+        self.unadmitted.remove(peer);
     }
 
-    /// GRP-137: waits for a peer that names the store but has no ticket. Anybody can claim that, so
-    /// such peers share one timeout, and leave room for the others.
-    fn await_unverified(&mut self, peer: PeerId, now: Instant) {
-        let at = *self.unverified_until.get_or_insert(now + self.timeout);
-        if now < at && self.waits.len() < limits::BONDS / 2 {
-            self.waits.insert(peer, Wait::Until { since: now, at, unnamed: None });
-        }
+    /// GRP-137: returns the latest end of a new wait for a peer that lacks a ticket, if one may begin.
+    /// Anybody can claim a store, so such peers share one timeout, and leave room for the others.
+    fn note_unadmitted(&mut self, peer: PeerId, now: Instant) -> Option<Instant> {
+        let end = *self.unadmitted_until.get_or_insert(now + self.timeout);
+        let is_allowed = now < end && self.unadmitted.len() < limits::BONDS / 2;
+        (is_allowed && self.unadmitted.insert(peer)).then_some(end)
     }
 
     /// Ends all waits.
     pub(super) fn clear(&mut self) {
         self.waits.values_mut().for_each(|wait| *wait = Wait::Over);
+        self.unadmitted.clear();
     }
 }
 
@@ -97,6 +101,7 @@ impl Bonds {
         let catalog = cx.env.catalog;
         let expired = self.stored.waits.iter().filter(|(_, wait)| **wait == Wait::Expired);
         let mut peers: BTreeSet<PeerId> = expired.map(|(peer, _)| *peer).collect();
+        peers.retain(|peer| !self.stored.unadmitted.contains(peer));
         for entry in catalog.peers() {
             let peer = entry.id();
             // The record of a connected peer is current, whatever its clock says.
@@ -117,13 +122,16 @@ impl Bonds {
         self.stored.waits.get(peer) == Some(&Wait::Over)
     }
 
-    /// Returns true if this peer is not tracked yet, and may have a store of the group.
+    /// Returns true if this peer may have a store of the group, and is not tracked yet or may have
+    /// got its ticket.
     pub(in crate::groups) fn is_new_store(
         &self,
         entry: &PeerEntry,
         own: Option<&PeerEntry>,
     ) -> bool {
-        !self.stored.waits.contains_key(&entry.id()) && self.may_store(entry, own)
+        let (stored, peer) = (&self.stored, entry.id());
+        (!stored.waits.contains_key(&peer) || stored.unadmitted.contains(&peer))
+            && self.may_store(entry, own)
     }
 
     /// Starts to wait for a peer if it may have a store of the group, and would be admitted or only
@@ -143,22 +151,27 @@ impl Bonds {
         if is_old && !(is_connected && self.lists_unnamed_store(entry, own_record(cx))) {
             return;
         }
-        let is_outside_zone = match self.admission.check(entry, Stage::New, cx).outcome {
-            Ok(()) => false,
-            Err(Denial::Ticket(_)) if !is_old && self.has_data_in_zone(entry) => true,
-            Err(Denial::Ticket(_)) if self.admission.has_some_tickets(entry, cx) => false,
-            Err(Denial::Ticket(_)) if !is_old && self.names_store(entry) => {
-                return self.stored.await_unverified(peer, now);
-            }
-            Err(_) => return,
+        let outcome = self.admission.check(entry, Stage::New, cx).outcome;
+        let lacks_ticket = matches!(outcome, Err(Denial::Ticket(_)));
+        let is_outside_zone = lacks_ticket && !is_old && self.has_data_in_zone(entry);
+        let is_named = is_outside_zone || !is_old && self.names_store(entry);
+        let limit = if outcome.is_ok() || is_outside_zone {
+            self.stored.unadmitted.remove(&peer);
+            now + self.stored.timeout
+        } else if lacks_ticket
+            && (is_named || self.admission.has_some_tickets(entry, cx))
+            && let Some(end) = self.stored.note_unadmitted(peer, now)
+        {
+            end
+        } else {
+            return;
         };
         // A store without a name may belong to any group. One that stays closed delays this node
         // once, and not every group that the node ever creates. A restart may follow a restore.
-        let is_named = is_outside_zone || !is_old && self.names_store(entry);
         let (incarnation, timeout) = (entry.update_version().incarnation, self.stored.timeout);
         let unnamed = (!is_named).then_some(incarnation);
         let waited = unnamed.map(|it| cx.shared.unnamed_wait(&peer, it)).unwrap_or_default();
-        let at = now + timeout.saturating_sub(waited);
+        let at = limit.min(now + timeout.saturating_sub(waited));
         let wait = if self.get(&peer).is_some() {
             Wait::Over
         } else {
@@ -222,10 +235,12 @@ impl Bonds {
                 Wait::Expired if withdrawn => None,
                 _ => continue,
             };
-            match next {
-                Some(next) => self.stored.waits.insert(peer, next),
-                None => self.stored.waits.remove(&peer),
-            };
+            if let Some(next) = next {
+                self.stored.waits.insert(peer, next);
+            } else {
+                self.stored.waits.remove(&peer);
+                self.stored.unadmitted.remove(&peer);
+            }
         }
     }
 
