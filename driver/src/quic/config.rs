@@ -35,6 +35,12 @@ pub(super) const IDLE_OFFERED: Duration = Duration::from_secs(60);
 /// loss, that lets a node join in one second instead of three.
 pub const INITIAL_RTT: Duration = Duration::from_millis(70);
 
+/// The number of later packets whose acknowledgement marks a packet as lost, between hosts. quinn's
+/// default of 3 does not adapt, so a path that reorders packets would count as lossy (TCP-24).
+const REORDERED_PACKETS: u32 = 64;
+/// The round trips after which a packet that was overtaken is lost, as in TCP's RACK (RFC 8985).
+const REORDERED_ROUND_TRIPS: f32 = 1.25;
+
 /// Whether links run MTU discovery when the local interface's MTU is below Ethernet's.
 ///
 /// It is off because a search costs 12 kB per link, and most links carry only a few small frames.
@@ -261,6 +267,9 @@ fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> 
         .keep_alive_interval((!monitors_links).then_some(KEEP_ALIVE))
         .max_idle_timeout(Some(VarInt::from_u32(idle.as_millis() as u32).into()))
         .initial_rtt(INITIAL_RTT);
+    if path_kind != PathKind::Host {
+        config.packet_threshold(REORDERED_PACKETS).time_threshold(REORDERED_ROUND_TRIPS);
+    }
     let mut search = MtuDiscoveryConfig::default();
     search.black_hole_cooldown(MTU_SEARCH_COOLDOWN);
     match path_kind {

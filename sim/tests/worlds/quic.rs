@@ -6,7 +6,7 @@ use std::time::Duration;
 use mosaik_proto::time::Instant;
 use mosaik_sim::{
     Failure, Fault,
-    level2::{Paths, Scenario, World},
+    level2::{Options, Paths, Scenario, World},
 };
 use mosaik_testkit::seeds;
 
@@ -54,6 +54,43 @@ fn links_outlive_their_ports_and_their_mtu() -> Result<(), Failure> {
     world.run_until_holds(Instant::ZERO + Duration::from_secs(15), |world| {
         if world.is_running(b) { Err("b still reads".into()) } else { Ok(()) }
     })?;
+    world.inject(Fault::Crash(a));
+    Ok(())
+}
+
+/// TCP-24: each packet has a jitter of its own, so the packets of a burst overtake each other.
+#[test]
+fn reordered_packets_are_not_sent_again() -> Result<(), Failure> {
+    const ITEM: usize = 20_000;
+    const ITEMS: usize = 100;
+    let mut options = Options::default();
+    options.net.latency = Duration::from_millis(25)..=Duration::from_millis(25);
+    let mut world = World::with_options(1, options);
+    world.speak_quic(Paths { mtu: 1_300, ..Paths::default() });
+    let a = world.spawn_node("a", |host| async move {
+        let network = host.network("paths").build().await.expect("a node");
+        let producer = network.streams().produce::<Vec<u8>>();
+        for _ in 0..ITEMS {
+            producer.send(vec![7; ITEM]).await.expect("the node runs");
+            host.sleep(Duration::from_millis(20)).await;
+        }
+        network.closed().await;
+    });
+    let b = world.spawn_node("b", move |host| async move {
+        let network = host.network("paths").build().await.expect("a node");
+        let mut consumer = network.streams().consume::<Vec<u8>>();
+        network.discovery().dial(host.endpoint_of(a)).await;
+        for _ in 0..ITEMS {
+            consumer.recv().await.expect("an item");
+        }
+        network.shutdown().await;
+    });
+    world.run_until_holds(Instant::ZERO + Duration::from_secs(30), |world| {
+        if world.is_running(b) { Err("b still reads".into()) } else { Ok(()) }
+    })?;
+    // Headers and the handshake take about 8 %.
+    let percent = 100 * world.wire_bytes(a) / (ITEM * ITEMS) as u64;
+    assert!((100..112).contains(&percent), "{percent} % of the items' bytes were sent");
     world.inject(Fault::Crash(a));
     Ok(())
 }

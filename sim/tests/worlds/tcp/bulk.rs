@@ -93,15 +93,15 @@ fn a_receiver_without_memory_declines_and_the_stream_continues() -> Result<(), F
     Ok(())
 }
 
-/// TCP-08: QUIC takes a packet for lost when three later ones have overtaken it.
+/// TCP-08
 #[test]
-fn a_path_that_shuffles_packets_counts_as_lossy() -> Result<(), Failure> {
+fn a_path_that_shuffles_packets_does_not_count_as_lossy() -> Result<(), Failure> {
     let mut stage = Stage::new(7, LAN_US);
     stage.add(node(&[Produces]));
     stage.add(node(&[Consumes]));
     stage.notes().is_busy = true;
     stage.within(1_000, |stage| stage.notes().items > 150)?;
-    assert_eq!((stage.world().tcp_sockets(), stage.world().tcp_bytes()), (0, 0));
+    assert!(stage.world().tcp_bytes() > 0, "bulk data stays on UDP only if the path is lossy");
     Ok(())
 }
 
