@@ -128,12 +128,17 @@ fn a_node_uses_its_configured_congestion_control() -> Result<(), Failure> {
         site.world.inject(Fault::Loss(50_000));
         let start = site.world.now();
         site.world.block_on(start + secs(60), async move {
-            producer.send(vec![0; 500_000].into()).await.unwrap();
-            consumer.recv().await.unwrap();
+            // The time of one transfer depends on which of its packets are lost.
+            for _ in 0..20 {
+                producer.send(vec![0; 500_000].into()).await.unwrap();
+                consumer.recv().await.unwrap();
+            }
         })?;
         Ok(site.world.now().since(start))
     };
-    assert!(transfer_time(CongestionControl::Adaptive)? < transfer_time(CongestionControl::Cubic)?);
+    let adaptive = transfer_time(CongestionControl::Adaptive)?;
+    let cubic = transfer_time(CongestionControl::Cubic)?;
+    assert!(adaptive < cubic, "{adaptive:?} against {cubic:?} with CUBIC");
     Ok(())
 }
 
