@@ -145,7 +145,7 @@ impl Binding {
             let input = StoreMachine::check_response(&answer, input).inspect_err(|_| {
                 binding.upgrade().inspect(|binding| binding.review());
             })?;
-            // A snapshot from release R2 has another response for this command.
+            // A snapshot from release 0.1.1 has another response for this command.
             result(version, answer.strip_prefix(&[DECLARED]), input)
         }))
     }

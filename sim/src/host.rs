@@ -166,15 +166,15 @@ impl Host {
         self.versions.get(self.boots.saturating_sub(1) as usize).copied()
     }
 
-    /// True if the current process stands for a version before 0b3a626.
-    pub(crate) fn is_before_0b3a626(&self) -> bool {
-        self.old_version().is_some_and(|abilities| !abilities.has(crate::releases::V_0B3A626))
+    /// True if the current process stands for a version before 0.1.2.
+    pub(crate) fn is_before_0_1_2(&self) -> bool {
+        self.old_version().is_some_and(|abilities| !abilities.has(crate::releases::V0_1_2))
     }
 
-    /// True if the driver reports its search for peers. Before 0b3a626 it did so only on request.
+    /// True if the driver reports its search for peers. Before 0.1.2 it did so only on request.
     pub(crate) fn reports_search(&self) -> bool {
         let config = &self.spec.discovery;
-        config.local_discovery || !config.no_automatic_bootstrap && !self.is_before_0b3a626()
+        config.local_discovery || !config.no_automatic_bootstrap && !self.is_before_0_1_2()
     }
 
     /// The entry of a process that starts now.

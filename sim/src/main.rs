@@ -80,7 +80,7 @@ enum Command {
         /// Latencies of 10 to 50 ms instead of 0.25 to 0.75 ms.
         #[arg(long)]
         wan: bool,
-        /// The share of nodes that use the protocol of release 9124d07, in percent.
+        /// The share of nodes that use the protocol of release 0.1.1, in percent.
         #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=100))]
         released: u8,
     },

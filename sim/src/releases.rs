@@ -2,13 +2,12 @@
 
 use mosaik_proto::discovery::Abilities;
 
-pub(crate) const V_47AB34C: Abilities = Abilities::NONE;
+pub(crate) const V0_1_0: Abilities = Abilities::NONE;
 
-pub(crate) const V_9124D07: Abilities =
-    V_0B3A626.without(Abilities::LIFECYCLE.and(Abilities::GOSSIP));
+pub(crate) const V0_1_1: Abilities = V0_1_2.without(Abilities::LIFECYCLE.and(Abilities::GOSSIP));
 
 /// Listed by name, so that later abilities are not part of it.
-pub(crate) const V_0B3A626: Abilities = Abilities::NOTES
+pub(crate) const V0_1_2: Abilities = Abilities::NOTES
     .and(Abilities::HEARTBEATS)
     .and(Abilities::CONFLICTS)
     .and(Abilities::STREAM_WORDS)
@@ -24,7 +23,7 @@ pub(crate) const V_0B3A626: Abilities = Abilities::NOTES
     .and(Abilities::GOSSIP);
 
 /// Without the abilities that a driver adds, which simulated hosts lack.
-pub(crate) const V_1F696FE: Abilities = V_0B3A626
+pub(crate) const V0_1_3: Abilities = V0_1_2
     .and(Abilities::HEALTH)
     .and(Abilities::STREAM_ENDS)
     .and(Abilities::EVENTUAL_RESUME)

@@ -88,7 +88,7 @@ fn stores(dir: &Path) -> Vec<PathBuf> {
     entries.filter(|path| path.join("lock").exists()).collect()
 }
 
-/// Returns the legacy id that commit 47ab34c gives the group with this heartbeat interval.
+/// Returns the legacy id that release 0.1.0 gives the group with this heartbeat interval.
 fn legacy_id(heartbeat: Duration) -> String {
     let id = key().group_id(&GroupTerms {
         timing: &timing(heartbeat),

@@ -1,5 +1,5 @@
-//! The error variants that changed between R3 and R6. Retry loops match on them, so they must not
-//! change again.
+//! The error variants that changed between 0.1.2 and 0.1.3. Retry loops match on them, so they
+//! must not change again.
 
 use std::{future::pending, sync::mpsc, time::Duration};
 

@@ -98,7 +98,7 @@ impl When {
     ///
     /// From this call on, the replica keeps that many members with a data directory as neighbors,
     /// however large the collection is. It stays pending while fewer are reachable. Members that run
-    /// release R3 do not count.
+    /// release 0.1.2 do not count.
     ///
     /// # Examples
     /// ```

@@ -23,7 +23,7 @@ version!(v1: Free Paid);
 version!(v2: Free Paid Trial);
 version!(reordered: Paid Free);
 
-/// A store state machine that applies commands as release 9124d07 does.
+/// A store state machine that applies commands as release 0.1.1 does.
 struct Released(StoreMachine);
 
 impl StateMachine for Released {

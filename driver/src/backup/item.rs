@@ -30,7 +30,7 @@ pub(super) enum Item {
 pub(super) struct GroupHeader {
     /// The name of the group's directory.
     pub(super) id: GroupId,
-    /// The store's label; `None` in stores of release R1.
+    /// The store's label; `None` in stores of release 0.1.0.
     pub(super) label: Option<Label>,
     pub(super) about: About,
     pub(super) base: Snapshot,

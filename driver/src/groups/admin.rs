@@ -97,7 +97,7 @@ impl Admin {
         self.when().redundant()
     }
 
-    /// Checks that all voters are reachable and that no member runs release R2 or older.
+    /// Checks that all voters are reachable and that no member runs release 0.1.1 or older.
     #[doc(hidden)]
     pub fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();

@@ -354,7 +354,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         self
     }
 
-    /// Returns the settings from which release R1 derived the group's id. That release had
+    /// Returns the settings from which release 0.1.0 derived the group's id. That release had
     /// no node-wide default for founders.
     fn former(&self, sync: &M::StateSync) -> LegacyId {
         LegacyId {

@@ -141,7 +141,7 @@ impl Here<'_> {
         }
     }
 
-    /// Declares that releases R1 and R2 cannot read this state machine's log or snapshots.
+    /// Declares that releases 0.1.0 and 0.1.1 cannot read this state machine's log or snapshots.
     #[doc(hidden)]
     pub fn require_upgraded(&self) {
         self.require(Abilities::LIFECYCLE);

@@ -242,7 +242,7 @@ pub trait StateSync: Send + Sync + 'static {
     /// The state machine that this strategy is for.
     type Machine: StateMachine;
 
-    /// Identifies this strategy and its configuration. Only release R1 included it in a
+    /// Identifies this strategy and its configuration. Only release 0.1.0 included it in a
     /// group's id, so it is used to recognize that release's members and stores.
     fn signature(&self) -> UniqueId;
 

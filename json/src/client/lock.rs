@@ -365,14 +365,14 @@ fn unanswered(operation: &str, failure: Option<&Error>) -> Error {
     Error::unavailable(format_args!("no quorum has confirmed `{operation}` in time{cause}"))
 }
 
-/// A node of release R6 serves no writes for a lock, as if it had a reader handle.
+/// A node of release 0.1.3 serves no writes for a lock, as if it had a reader handle.
 fn explain_refusal(error: Error) -> Error {
     if error.kind() != ErrorKind::NotPermitted {
         return error;
     }
     let why = format_args!(
-        "{error}. Clients can take a lock only if the service exposes a writer handle, and runs a \
-         version of mosaik after R6"
+        "{error}. Clients can take a lock only if the service exposes a writer handle, and runs \
+         mosaik 0.1.4 or later"
     );
     Error::new(ErrorKind::NotPermitted, why)
 }

@@ -94,7 +94,7 @@ pub(super) fn check_versions<K: Key, V: Value>(map: &Map<K, V>, field: &str) -> 
     // A replica that is catching up may not know of them yet.
     replica(map).check()?;
     let why = "the map has no versions yet; to enable them, all voters must be reachable, and no \
-        member may run release R2 or older";
+        member may run release 0.1.1 or older";
     Err(Error::invalid(field, why))
 }
 

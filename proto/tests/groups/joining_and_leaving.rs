@@ -147,7 +147,7 @@ fn grp_24_members_with_stores_leave_for_good_down_to_one() {
     }
 }
 
-/// GRP-01: upgraded members also know the group by the legacy id that members of commit 47ab34c
+/// GRP-01: upgraded members also know the group by the legacy id that members of release 0.1.0
 /// use.
 #[test]
 fn grp_01_three_upgraded_one_by_one_keep_one_history() {

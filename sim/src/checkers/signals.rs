@@ -47,7 +47,7 @@ pub struct Signals {
     members: Vec<Member>,
     /// The positions in `members` of those that are still open.
     open: BTreeMap<MemberId, usize>,
-    /// The peer id of each host, and whether it runs a version before 1f696fe.
+    /// The peer id of each host, and whether it runs a version before 0.1.3.
     hosts: BTreeMap<HostId, (PeerId, bool)>,
     clusters: BTreeMap<Lineage, Cluster>,
 }
@@ -69,7 +69,7 @@ impl Signals {
     pub fn event(&mut self, now: Instant, host: HostId, event: &Event) {
         match event {
             Event::LocalEntry(entry) => {
-                let is_outdated = !entry.abilities().has(crate::releases::V_1F696FE);
+                let is_outdated = !entry.abilities().has(crate::releases::V0_1_3);
                 self.hosts.insert(host, (entry.id(), is_outdated));
             }
             Event::Group { group, input } => self.input(now, (host, *group), input),

@@ -8,7 +8,7 @@ use super::{cluster, generator};
 use crate::{
     failure::Failure,
     net::{self, HostId},
-    releases::V_0B3A626,
+    releases::V0_1_2,
     world::{Fault, Options, World},
 };
 
@@ -74,7 +74,7 @@ impl Discovery {
         self.run_with_released(0)
     }
 
-    /// Like [`run`](Self::run), with `percent` of the nodes using the protocol of release 9124d07.
+    /// Like [`run`](Self::run), with `percent` of the nodes using the protocol of release 0.1.1.
     ///
     /// # Errors
     /// The first invariant violation, or the removal of a running node.
@@ -120,7 +120,7 @@ impl Discovery {
         let mut rng = generator(self.seed);
         cluster(&mut world, &mut rng, self.nodes.max(1), SPREAD, TAGS);
         for host in world.hosts().filter(|_| (rng.below(100) as usize) < released_percent) {
-            world.set_versions(host, vec![V_0B3A626.without(Abilities::GOSSIP)]);
+            world.set_versions(host, vec![V0_1_2.without(Abilities::GOSSIP)]);
         }
         world
     }

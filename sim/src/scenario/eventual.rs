@@ -17,7 +17,7 @@ use crate::{
     failure::Failure,
     host::NodeSpec,
     net::{self, HostId},
-    releases::V_0B3A626,
+    releases::V0_1_2,
     slowdown_plan::slow_links,
     swarm::{Swarm, both_ways, millis, parts},
     world::{Fault, Image, Options, World},
@@ -158,7 +158,7 @@ impl Eventual {
             config.snapshot_after = 1 << rng.below(20);
             let host = world.add_node(spec);
             if outdated && rng.chance(500_000) {
-                world.set_versions(host, vec![V_0B3A626; 100]);
+                world.set_versions(host, vec![V0_1_2; 100]);
             }
             durable.extend(config.durable.then_some(host));
             world.add_replica(host, config);

@@ -71,10 +71,10 @@ impl World {
         self.hosts[id.0].versions = versions;
     }
 
-    /// True if the process of a host stands for a version before 1f696fe.
+    /// True if the process of a host stands for a version before 0.1.3.
     pub(crate) fn is_outdated(&self, id: HostId) -> bool {
         let version = self.hosts[id.0].old_version();
-        version.is_some_and(|abilities| !abilities.has(crate::releases::V_1F696FE))
+        version.is_some_and(|abilities| !abilities.has(crate::releases::V0_1_3))
     }
 
     pub(super) fn open_producer(&mut self, id: HostId, spec: ProducerSpec) {

@@ -1,4 +1,4 @@
-//! Legacy group ids, which release R1 derived from the key and all settings.
+//! Legacy group ids, which release 0.1.0 derived from the key and all settings.
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
@@ -27,7 +27,7 @@ const MAX_HEARTBEAT_MS: u64 = 10_000;
 /// The largest number of founders that is tried.
 const MAX_FOUNDERS: usize = 5;
 
-/// The settings from which release R1 derived a group's id.
+/// The settings from which release 0.1.0 derived a group's id.
 #[derive(Clone)]
 pub(crate) struct LegacyId {
     pub(crate) key: GroupKey,
@@ -39,7 +39,7 @@ pub(crate) struct LegacyId {
 }
 
 impl LegacyId {
-    /// Returns the id that release R1 derives from exactly these settings.
+    /// Returns the id that release 0.1.0 derives from exactly these settings.
     pub(crate) fn id(&self) -> GroupId {
         self.with(&self.timing, self.sync, &self.founders, &self.validators)
     }

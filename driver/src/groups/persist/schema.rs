@@ -51,7 +51,7 @@ pub(crate) struct Record {
 
 impl Record {
     /// Reads a store's schema record. Returns `None` if it is corrupt or missing, as it is in
-    /// stores of releases R1 and R2.
+    /// stores of releases 0.1.0 and 0.1.1.
     pub(crate) fn read(store: &Path) -> Option<Self> {
         let bytes = fs::read(store.join(FILE)).ok()?;
         let (checksum, record) = bytes.split_first_chunk()?;

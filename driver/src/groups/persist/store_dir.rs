@@ -10,7 +10,7 @@
 //! └── a91b…/          another group's store
 //! ```
 //!
-//! Release R1 named stores after an id that included all settings. Such a store is found by
+//! Release 0.1.0 named stores after an id that included all settings. Such a store is found by
 //! trying likely settings ([`LegacyId`]) and renamed atomically, so the next start finds it even
 //! after a crash. The store of a collection whose types have changed compatibly is renamed in the
 //! same way.

@@ -186,7 +186,7 @@ impl Eligibility {
         unknown.map_or(Ok(()), |peer| Err(OperatorError::VersionUnknown(peer)))
     }
 
-    /// COL-11: checks that no member runs release R2 or older, and that every voter is connected.
+    /// COL-11: checks that no member runs release 0.1.1 or older, and every voter is connected.
     pub(super) fn check_upgraded(member: &LocalMember, cx: &Cx<'_>) -> Result<(), OperatorError> {
         Self::check(member, Abilities::LIFECYCLE, cx)?;
         let mut voters = Self::other_voters(member, cx)?.into_iter();

@@ -16,7 +16,7 @@ use crate::{
     disk::Habits,
     host::{GroupSpec, NodeSpec},
     net::{self, HostId},
-    releases::{V_0B3A626, V_1F696FE, V_47AB34C, V_9124D07},
+    releases::{V0_1_0, V0_1_1, V0_1_2, V0_1_3},
     scenario::network,
     world::{Options, World},
 };
@@ -107,17 +107,18 @@ fn leave_logs_on_disk(world: &mut World, draw: &mut Rng) {
 
 /// In half of the seeds, hosts begin with released versions and are upgraded as they restart.
 fn mix_versions(world: &mut World, draw: &mut Rng) {
-    let mut r3 = draw.fork("latest release");
-    let mut r6 = draw.fork("1f696fe");
+    // Another label would change the run of every seed.
+    let mut draw_0_1_2 = draw.fork("latest release");
+    let mut draw_0_1_3 = draw.fork("1f696fe");
     let earlier: &[_] = match draw.below(3) {
-        0 => &[V_47AB34C, V_9124D07][draw.below(2) as usize..],
-        _ if r3.below(4) == 0 => &[],
+        0 => &[V0_1_0, V0_1_1][draw.below(2) as usize..],
+        _ if draw_0_1_2.below(4) == 0 => &[],
         _ => return,
     };
     for host in world.hosts() {
         let starts = earlier.iter().flat_map(|release| vec![*release; draw.below(3) as usize]);
-        let starts = starts.chain(vec![V_0B3A626; r3.below(3) as usize]);
-        let starts = starts.chain(vec![V_1F696FE; r6.below(3) as usize]);
+        let starts = starts.chain(vec![V0_1_2; draw_0_1_2.below(3) as usize]);
+        let starts = starts.chain(vec![V0_1_3; draw_0_1_3.below(3) as usize]);
         world.set_versions(host, starts.collect());
     }
 }
