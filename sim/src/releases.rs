@@ -30,3 +30,6 @@ pub(crate) const V0_1_3: Abilities = V0_1_2
     .and(Abilities::CALL_DENIALS)
     .and(Abilities::COMPACTION)
     .and(Abilities::QUEUES);
+
+pub(crate) const V0_1_4: Abilities =
+    V0_1_3.and(Abilities::ID_FLOOR).and(Abilities::SESSIONS).and(Abilities::TRIALS);
