@@ -1,4 +1,4 @@
-//! The tasks that wrap cargo: fmt, licences, clippy, test, doc, nostd, examples and fix.
+//! The tasks that wrap cargo: fmt, licences, clippy, test, doc, examples and fix.
 
 use std::{path::Path, time::Duration};
 
@@ -7,8 +7,6 @@ use crate::{
     finding::Finding,
 };
 
-/// Targets without an operating system: a microcontroller, and a browser or a plugin.
-const BARE: [&str; 2] = ["thumbv7m-none-eabi", "wasm32-unknown-unknown"];
 /// The examples that exit by themselves, each with text that its output must contain.
 const EXAMPLES: [(&str, &str); 8] = [
     ("quickstart", "21.5"),
@@ -66,23 +64,6 @@ pub(crate) fn test(root: &Path) -> Vec<Finding> {
 /// Checks that every page of the documentation builds, with every link.
 pub(crate) fn doc(root: &Path) -> Vec<Finding> {
     cargo_with(root, &format!("doc {ALL} --no-deps --lib"), &[("RUSTDOCFLAGS", "-D warnings")])
-}
-
-/// Checks that the cores build without an operating system, and alone with their tests.
-pub(crate) fn nostd(root: &Path) -> Vec<Finding> {
-    // Other crates of the workspace switch proto's features on; alone it has none.
-    let mut found = cargo(root, "check --locked -p mosaik-proto --all-targets");
-    let installed = command::capture(root, "rustup", &["target", "list", "--installed"]);
-    for target in BARE {
-        let here =
-            installed.as_ref().is_ok_and(|list| list.lines().any(|line| line.trim() == target));
-        if here || command::run(root, "rustup", &["target", "add", target], &[]).is_empty() {
-            found.extend(cargo(root, &format!("build --locked -p mosaik-proto --target {target}")));
-        } else {
-            found.push(Finding::new(target, "is not installed, and rustup cannot add it"));
-        }
-    }
-    found
 }
 
 /// Checks that the examples build, and that those that end print what they promise.

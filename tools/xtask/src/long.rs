@@ -11,8 +11,7 @@ use std::{path::Path, process::ExitCode};
 
 use self::{budget::Budget, options::Options};
 use crate::{
-    compile, finding::Finding, loom, mutants, package, platforms, released, stress,
-    summary::Summary,
+    finding::Finding, loom, mutants, nostd, package, platforms, released, stress, summary::Summary,
 };
 
 /// A part of the long run.
@@ -82,7 +81,7 @@ pub(crate) const PARTS: [Part; 13] = [
     Part {
         name: "nostd",
         about: "build the protocol cores alone, and for targets without `std`",
-        check: Check::Whole(compile::nostd),
+        check: Check::Whole(nostd::nostd),
     },
     Part {
         name: "platforms",

@@ -10,6 +10,7 @@ mod graph;
 mod long;
 mod loom;
 mod mutants;
+mod nostd;
 mod optimized;
 mod package;
 mod platforms;
@@ -19,6 +20,7 @@ mod sim;
 mod stress;
 mod summary;
 mod tidy;
+mod toolchain;
 mod tree;
 
 use std::{
