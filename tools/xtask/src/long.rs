@@ -90,7 +90,7 @@ pub(crate) const PARTS: [Part; 13] = [
     },
     Part {
         name: "package",
-        about: "build every package from its archive",
+        about: "type-check every package from its archive, with the lowest direct dependencies",
         check: Check::Whole(package::package),
     },
     Part {

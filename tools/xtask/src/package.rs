@@ -1,7 +1,8 @@
 //! `cargo xtask package`: checks that every publishable package builds from its `.crate` archive.
 //!
 //! The archives are unpacked into a workspace of their own, so a file that is missing from an
-//! archive fails the build as it would for a user of the registry.
+//! archive fails the build as it would for a user of the registry. Each direct dependency gets the
+//! lowest version that its requirement allows, because a user's lock file may hold that version.
 
 use std::{fs, path::Path};
 
@@ -41,6 +42,9 @@ fn check(root: &Path) -> Result<Vec<Finding>, Finding> {
         if !fs::read(unpacked.join(&stem).join("LICENSE")).is_ok_and(|copy| copy == license) {
             found.push(Finding::new(name, "the archive has no copy of the root's LICENSE"));
         }
+        let manifest = unpacked.join(&stem).join("Cargo.toml");
+        let packaged = fs::read_to_string(&manifest).map_err(io)?;
+        fs::write(manifest, without_dev_dependencies(&packaged)).map_err(io)?;
         patches += &format!("{name} = {{ path = \"{stem}\" }}\n");
         members.push(stem);
     }
@@ -48,10 +52,7 @@ fn check(root: &Path) -> Result<Vec<Finding>, Finding> {
         "[workspace]\nresolver = \"3\"\nmembers = {members:?}\n\n[patch.crates-io]\n{patches}"
     );
     fs::write(unpacked.join("Cargo.toml"), manifest).map_err(io)?;
-    fs::copy(root.join("Cargo.lock"), unpacked.join("Cargo.lock")).map_err(io)?;
-    let build = target.join("package-check");
-    let env = [("CARGO_TARGET_DIR", &*build.to_string_lossy())];
-    found.extend(command::cargo_with(&unpacked, "check --workspace --all-features", &env));
+    found.extend(check_lower_bounds(&unpacked, &target.join("package-check")));
     Ok(found)
 }
 
@@ -67,6 +68,40 @@ fn publishable(root: &Path) -> Result<Vec<Value>, Finding> {
 fn missing_fields(package: &Value) -> impl Iterator<Item = &'static str> {
     let missing = |field: &&str| package[field].is_null() || is_empty_list(&package[field]);
     REQUIRED_FIELDS.into_iter().filter(missing)
+}
+
+/// Removes the dev-dependencies from a manifest that `cargo package` has normalized. Users do not
+/// resolve them, so they must not force a bound up.
+fn without_dev_dependencies(manifest: &str) -> String {
+    let mut kept = String::new();
+    let mut in_dev_table = false;
+    for line in manifest.split_inclusive('\n') {
+        if line.starts_with('[') {
+            in_dev_table = line.contains("dev-dependencies");
+        }
+        if !in_dev_table {
+            kept += line;
+        }
+    }
+    kept
+}
+
+/// Runs `cargo check` on `workspace` with the lowest versions of its direct dependencies.
+///
+/// Resolution fails if a bound is lower than another member or a dependency requires.
+fn check_lower_bounds(workspace: &Path, build: &Path) -> Vec<Finding> {
+    // Only the resolver needs an unstable option. Build scripts would also react to the variable.
+    let resolve = "generate-lockfile --quiet -Z direct-minimal-versions";
+    let unresolved = command::cargo_with(workspace, resolve, &[("RUSTC_BOOTSTRAP", "1")]);
+    if !unresolved.is_empty() {
+        return unresolved;
+    }
+    let env = [
+        ("CARGO_TARGET_DIR", &*build.to_string_lossy()),
+        ("CARGO_INCREMENTAL", "0"),
+        ("CARGO_PROFILE_DEV_DEBUG", "false"),
+    ];
+    command::cargo_with(workspace, "check --locked --workspace --all-features --keep-going", &env)
 }
 
 fn is_empty_list(value: &Value) -> bool {
@@ -88,5 +123,15 @@ mod tests {
             "authors": ["a"], "keywords": [], "categories": ["b"],
         });
         assert!(missing_fields(&package).eq(["description", "keywords"]));
+    }
+
+    #[test]
+    fn only_dev_dependencies_are_removed() {
+        let normal = "[dependencies.a]\nversion = \"1\"\n";
+        let dev = "[dev-dependencies.b]\nfeatures = [\n    \"c\",\n]\n";
+        let unix = "[target.'cfg(unix)'.dependencies.d]\nversion = \"2\"\n";
+        let unix_dev = "[target.'cfg(unix)'.dev-dependencies.e]\nversion = \"3\"\n";
+        let manifest = [normal, dev, unix, unix_dev].concat();
+        assert_eq!(without_dev_dependencies(&manifest), [normal, unix].concat());
     }
 }
