@@ -69,15 +69,15 @@ const RECEIVE_EVERY: usize = 8;
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 /// The event loop, as a future that ends when the node has stopped.
-struct EventLoop<R: Runtime> {
-    clock: LoopTimer<R>,
+struct EventLoop {
+    clock: LoopTimer,
     node: NodeCore,
     out: Outbox<node::Output>,
     requests: NodeRequests,
-    links: link_handler::LinkHandler<R>,
+    links: link_handler::LinkHandler,
     streams: streams::loop_handler::LoopHandler,
-    functions: functions::loop_handler::LoopHandler<R>,
-    groups: groups::loop_handler::LoopHandler<R>,
+    functions: functions::loop_handler::LoopHandler,
+    groups: groups::loop_handler::LoopHandler,
     eventual: eventual::loop_handler::LoopHandler,
     books: bootstrap::loop_handler::Handler,
     members: Option<bootstrap::saved_members::SavedMembers>,
@@ -90,7 +90,7 @@ struct EventLoop<R: Runtime> {
     tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
 }
 
-impl<R: Runtime> EventLoop<R> {
+impl EventLoop {
     /// Feeds one event to the node and executes the resulting actions.
     fn step(&mut self, event: node::Event) {
         self.observe(&event);
@@ -200,7 +200,7 @@ impl<R: Runtime> EventLoop<R> {
         let mut timer = self.clock.runtime.timer();
         timer.arm(Some(self.clock.now.mono + SHUTDOWN_GRACE));
         let unmapped =
-            portmap::unmapped(Arc::clone(&self.clock.runtime), Arc::clone(self.reach.state()));
+            portmap::unmapped(self.clock.runtime.clone(), Arc::clone(self.reach.state()));
         self.clock.runtime.spawn(async move {
             drop(publication);
             let timeout = std::future::poll_fn(move |cx| timer.poll_fired(cx));
@@ -307,7 +307,7 @@ impl<R: Runtime> EventLoop<R> {
 
 /// Resolves every handle if the loop dies before the node has stopped, by a bug or with its
 /// runtime.
-impl<R: Runtime> Drop for EventLoop<R> {
+impl Drop for EventLoop {
     fn drop(&mut self) {
         if !self.stopped {
             self.requests.shared.end();
@@ -320,9 +320,7 @@ impl<R: Runtime> Drop for EventLoop<R> {
     }
 }
 
-impl<R: Runtime> Unpin for EventLoop<R> {}
-
-impl<R: Runtime> Future for EventLoop<R> {
+impl Future for EventLoop {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod blocking;
 pub(crate) mod clock;
+mod erased;
 #[doc(hidden)]
 pub mod ready_queue;
 #[doc(hidden)]
@@ -23,6 +24,7 @@ use mosaik_proto::{
 };
 
 use self::blocking::pool;
+pub(crate) use self::erased::{DynRuntime, DynTimer};
 pub use self::uptime::host_uptime;
 use crate::sync::watch::Watched;
 

@@ -17,7 +17,10 @@ use mosaik_proto::{
 };
 
 pub(crate) use self::client::Client;
-use crate::{runtime::Runtime, transport::nat_traversal::state::ReachState};
+use crate::{
+    runtime::{DynRuntime, Runtime},
+    transport::nat_traversal::state::ReachState,
+};
 
 /// How long an idle session stays open. This covers the pauses between a node's first lookups.
 const SESSION_LINGER: Duration = Duration::from_secs(20);
@@ -55,7 +58,7 @@ pub(crate) fn request_lookup(state: &ReachState, peer: PeerId) {
 }
 
 /// Runs the node's DHT operations until the node shuts down.
-pub(crate) async fn run<R: Runtime>(runtime: Arc<R>, state: Arc<ReachState>, client: Client) {
+pub(crate) async fn run(runtime: DynRuntime, state: Arc<ReachState>, client: Client) {
     let mut schedule = Schedule::new(Rng::new(runtime.entropy()), runtime.mono());
     let (mut timer, mut out, mut running) =
         (runtime.timer(), Outbox::new(), FuturesUnordered::new());

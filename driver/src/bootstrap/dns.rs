@@ -22,15 +22,15 @@ use mosaik_proto::{
 use super::seed::Name;
 use crate::{
     discovery::Catalog,
-    runtime::Runtime,
+    runtime::{DynRuntime, Runtime},
     shared::Shared,
     transport::{Endpoint, Flow, nat_traversal::state::ReachState},
 };
 
 /// Resolves a seed's host name and probes the addresses whose peers are not connected,
 /// until the node stops.
-pub(crate) async fn watch<R: Runtime>(
-    runtime: Arc<R>,
+pub(crate) async fn watch(
+    runtime: DynRuntime,
     transport: Weak<Endpoint>,
     reach: Arc<ReachState>,
     name: Name,
@@ -63,17 +63,17 @@ pub(crate) async fn watch<R: Runtime>(
 }
 
 /// Executes an operation, or returns a future for it if it has a result.
-fn execute<R: Runtime>(
+fn execute(
     operation: Operation,
     finder: &SeedFinder,
     name: &Name,
     shared: &Shared,
-    runtime: &Arc<R>,
+    runtime: &DynRuntime,
     transport: &Weak<Endpoint>,
 ) -> Option<BoxFuture<'static, Event>> {
     match operation {
         Operation::Resolve => {
-            let runtime = Arc::clone(runtime);
+            let runtime = runtime.clone();
             let name = name.clone();
             return Some(Box::pin(async move {
                 let addrs = runtime.resolve(&name.host, name.port).await;

@@ -31,7 +31,7 @@ use mosaik_proto::{
 
 use crate::{
     quic::{PolledDriver, PolledTransport},
-    runtime::{Runtime, Timer as _, blocking::Background, clock::Clock},
+    runtime::{DynRuntime, Runtime, Timer as _, blocking::Background, clock::Clock},
     shared::{Shared, catalog::CatalogMirror},
     sync::watch::Watched,
     transport::{ChunkRead, ChunkWrite, Link, Refused, Transport},
@@ -112,7 +112,7 @@ impl StandaloneTransport {
         addrs: &BTreeSet<SocketAddr>,
     ) -> io::Result<Self> {
         let (runtime, inner) =
-            (Arc::new(runtime), PolledTransport::bind(quinn.clone(), key, addrs)?);
+            (DynRuntime::new(runtime), PolledTransport::bind(quinn.clone(), key, addrs)?);
         let shared = node_state(&runtime, key);
         let polled = inner.polled().map(|sockets| Box::new(PolledDriver::new(sockets, &shared)));
         let state = Arc::new(Watched::new(State { polled, ..State::default() }));
@@ -126,7 +126,7 @@ impl StandaloneTransport {
 }
 
 /// Creates the shared state of a node with default settings, which the transport depends on.
-fn node_state<R: Runtime>(runtime: &Arc<R>, key: &SecretKey) -> Arc<Shared> {
+fn node_state(runtime: &DynRuntime, key: &SecretKey) -> Arc<Shared> {
     let (network, clock) = (NetworkId::from("standalone"), Clock::of(runtime));
     let entry = LocalEntry::new(network, key.clone(), runtime.now().wall);
     let config = discovery::Config::default();
@@ -137,7 +137,7 @@ fn node_state<R: Runtime>(runtime: &Arc<R>, key: &SecretKey) -> Arc<Shared> {
 }
 
 /// Drives the transport until it is closed.
-async fn drive<R: Runtime>(runtime: Arc<R>, state: Arc<Watched<State>>) {
+async fn drive(runtime: DynRuntime, state: Arc<Watched<State>>) {
     let mut timer = runtime.timer();
     poll_fn(|cx| {
         let Some(deadline) = state.change(|state| state.turn(cx, runtime.mono())) else {

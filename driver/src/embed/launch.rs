@@ -26,7 +26,7 @@ use crate::{
         error::Error,
     },
     quic::System,
-    runtime::Runtime as _,
+    runtime::{DynRuntime, Runtime as _},
 };
 
 /// A running node on a [`Driver`](super::Driver).
@@ -99,7 +99,7 @@ impl Host {
             forbid_threads(&mut config)?;
         }
         let system = System::Queued(self.sockets.queues.clone());
-        let network = start_on(self.runtime.clone(), system, config)?;
+        let network = start_on(DynRuntime::new(self.runtime.clone()), system, config)?;
         let closed = network.closed();
         let host = Arc::clone(self);
         self.runtime.spawn(async move {

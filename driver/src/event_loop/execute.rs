@@ -12,9 +12,8 @@ use mosaik_proto::{
 };
 
 use super::EventLoop;
-use crate::runtime::Runtime;
 
-impl<R: Runtime> EventLoop<R> {
+impl EventLoop {
     /// Lets handlers observe an event from another source before the node handles it.
     pub(super) fn observe(&mut self, event: &Event) {
         match event {

@@ -17,14 +17,14 @@ use mosaik_proto::{
 use super::task_links::TaskLinks;
 use crate::{
     quic::{PolledDriver, Sockets},
-    runtime::Runtime,
+    runtime::{DynRuntime, Runtime},
     shared::Shared,
     transport::{Endpoint, links::registry::Registry},
 };
 
 /// The event loop's state for all connections (links) and channels that the protocol core knows of.
-pub(crate) struct LinkHandler<R> {
-    runtime: Arc<R>,
+pub(crate) struct LinkHandler {
+    runtime: DynRuntime,
     transport: Arc<Endpoint>,
     shared: Arc<Shared>,
     /// Passes the links that have tasks to the event loop.
@@ -40,16 +40,16 @@ enum Backend {
     Tasks(TaskLinks),
 }
 
-impl<R: Runtime> LinkHandler<R> {
+impl LinkHandler {
     pub(crate) fn new(
-        runtime: &Arc<R>,
+        runtime: &DynRuntime,
         transport: &Arc<Endpoint>,
         sockets: Option<Sockets>,
         shared: &Arc<Shared>,
     ) -> Self {
         let registry = Arc::new(Registry::new(Arc::clone(&shared.inbox)));
         Self {
-            runtime: Arc::clone(runtime),
+            runtime: runtime.clone(),
             transport: Arc::clone(transport),
             shared: Arc::clone(shared),
             backend: match sockets {
@@ -176,7 +176,7 @@ impl<R: Runtime> LinkHandler<R> {
     }
 
     /// Closes the transport, and resolves when the peers have been notified.
-    pub(crate) fn close(&mut self) -> impl Future<Output = ()> + Send + 'static + use<R> {
+    pub(crate) fn close(&mut self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let transport = Arc::clone(&self.transport);
         // The sockets go with the future. What stays behind has no links, and so ignores all actions.
         let idle = self
@@ -184,7 +184,7 @@ impl<R: Runtime> LinkHandler<R> {
             .is_some()
             .then(|| Backend::Tasks(TaskLinks::new(&self.shared, &self.registry)));
         let direct = idle.map(|idle| std::mem::replace(&mut self.backend, idle));
-        let runtime = Arc::clone(&self.runtime);
+        let runtime = self.runtime.clone();
         async move {
             if let Some(Backend::Direct(direct)) = direct {
                 direct.shutdown(runtime).await;

@@ -7,7 +7,7 @@
 use mosaik_proto::{discovery::Tombstone, eventual, limits, node, time::Instant};
 
 use super::EventLoop;
-use crate::{groups::Stopping, runtime::Runtime, sync::event_source::Source};
+use crate::{groups::Stopping, sync::event_source::Source};
 
 /// A graceful shutdown that is waiting for calls and deliveries to finish.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl Shutdown {
     }
 }
 
-impl<R: Runtime> EventLoop<R> {
+impl EventLoop {
     /// Starts the shutdown with the deadline `by`. A later call, which has no leave message, can
     /// only move the deadline earlier.
     pub(super) fn begin_shutdown(&mut self, tombstone: Option<Tombstone>, by: Instant) {

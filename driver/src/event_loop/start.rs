@@ -25,7 +25,7 @@ use crate::{
         error::Error,
     },
     quic::Sockets,
-    runtime::{Runtime, blocking::Background, clock::Clock},
+    runtime::{DynRuntime, Runtime, blocking::Background, clock::Clock},
     shared::{Shared, catalog::CatalogMirror, catch_panics::Guarded},
     streams,
     telemetry::trace,
@@ -148,7 +148,7 @@ fn prepare_search(
 
 /// Binds the TCP listeners, which only the default transport has.
 fn bind_tcp(
-    runtime: &impl Runtime,
+    runtime: &DynRuntime,
     transport: &Endpoint,
     sockets: Option<&mut Sockets>,
     config: &mut Config,
@@ -176,7 +176,7 @@ pub fn start<R: Runtime, T: Transport>(
     transport: T,
     config: Config,
 ) -> Result<Network, Error> {
-    let runtime = Arc::new(runtime);
+    let runtime = DynRuntime::new(runtime);
     let sockets = transport.polled();
     let endpoint = match &sockets {
         Some(sockets) => sockets.endpoint(),
@@ -186,8 +186,8 @@ pub fn start<R: Runtime, T: Transport>(
 }
 
 /// Like [`start`], on any endpoint. `sockets` are those of a polled one.
-pub(super) fn start_with<R: Runtime>(
-    runtime: Arc<R>,
+pub(super) fn start_with(
+    runtime: DynRuntime,
     transport: Arc<Endpoint>,
     mut sockets: Option<Sockets>,
     mut config: Config,
@@ -197,7 +197,7 @@ pub(super) fn start_with<R: Runtime>(
     let now = runtime.now();
     let has_fixed_port = config.listen_addrs().any(|addr| addr.socket().port() != 0);
     let interfaces = transport.local_addrs();
-    bind_tcp(&*runtime, &transport, sockets.as_mut(), &mut config)?;
+    bind_tcp(&runtime, &transport, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), now.wall)?;
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
@@ -258,11 +258,11 @@ pub(super) fn start_with<R: Runtime>(
 }
 
 /// The parts of an event loop that has not been started yet.
-struct PendingLoop<R> {
+struct PendingLoop {
     core: node::Config,
     memory_budget: u64,
     seed: [u8; 32],
-    runtime: Arc<R>,
+    runtime: DynRuntime,
     transport: Arc<Endpoint>,
     shared: Arc<Shared>,
     streams: Arc<streams::registry::Registry>,
@@ -276,13 +276,13 @@ struct PendingLoop<R> {
     tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
 }
 
-impl<R: Runtime> PendingLoop<R> {
+impl PendingLoop {
     /// Starts the event loop now, or as soon as the node has locked its data directory.
     fn start_when_unlocked(self) {
         if self.shared.lock_conflict().is_none() {
             return self.start();
         }
-        let (runtime, shared) = (Arc::clone(&self.runtime), Arc::clone(&self.shared));
+        let (runtime, shared) = (self.runtime.clone(), Arc::clone(&self.shared));
         let (streams, functions, groups) =
             (Arc::clone(&self.streams), Arc::clone(&self.functions), Arc::clone(&self.groups));
         let eventual = Arc::clone(&self.eventual);
@@ -343,8 +343,8 @@ impl<R: Runtime> PendingLoop<R> {
 /// Spawns the background tasks for DNS seeds, the DHT and port mapping. Each waits until the node
 /// has started.
 #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT signs"))]
-fn spawn_background_tasks<R: Runtime>(
-    runtime: &Arc<R>,
+fn spawn_background_tasks(
+    runtime: &DynRuntime,
     transport: &Arc<Endpoint>,
     state: &Arc<ReachState>,
     peer_sources: &BootstrapConfig,
@@ -358,19 +358,19 @@ fn spawn_background_tasks<R: Runtime>(
         });
     };
     for name in BTreeSet::from_iter(peer_sources.names.iter().cloned()) {
-        let (runtime, transport) = (Arc::clone(runtime), Arc::downgrade(transport));
+        let (runtime, transport) = (runtime.clone(), Arc::downgrade(transport));
         spawn(Box::pin(dns::watch(runtime, transport, Arc::clone(state), name)));
     }
     #[cfg(feature = "dht")]
     if let Some(dht) = peer_sources.dht.clone() {
         let client = bootstrap::dht::Client::new(dht, key.clone(), transport, &state.shared);
-        spawn(Box::pin(bootstrap::dht::run(Arc::clone(runtime), Arc::clone(state), client)));
+        spawn(Box::pin(bootstrap::dht::run(runtime.clone(), Arc::clone(state), client)));
     }
     // Custom address books isolate a node from its environment, as in tests and simulations.
     let port_mapping =
         peer_sources.port_mapping.or_else(|| peer_sources.books.as_ref().map(|_| false));
     if let Some(config) = portmap::config(port_mapping) {
-        spawn(Box::pin(portmap::run(Arc::clone(runtime), Arc::clone(state), config)));
+        spawn(Box::pin(portmap::run(runtime.clone(), Arc::clone(state), config)));
     }
 }
 

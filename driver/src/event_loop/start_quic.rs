@@ -9,7 +9,7 @@ use crate::{
         SimulatedHost, Sockets, System,
         config::{self, Settings},
     },
-    runtime::Runtime,
+    runtime::{DynRuntime, Runtime},
 };
 
 /// Binds the default QUIC transport and starts a node on it. `quinn` is the same runtime as
@@ -22,7 +22,7 @@ pub fn start<R: Runtime>(
     quinn: Arc<dyn quinn::Runtime>,
     config: Config,
 ) -> Result<Network, Error> {
-    start_on(runtime, System::Real(quinn), config)
+    start_on(DynRuntime::new(runtime), System::Real(quinn), config)
 }
 
 /// Like [`start`], on a simulated host. The node's behaviour depends only on that host and
@@ -36,12 +36,12 @@ pub fn start_simulated<R: Runtime>(
     mut config: Config,
 ) -> Result<Network, Error> {
     config.bulk_over_tcp &= host.allows_bulk_over_tcp();
-    start_on(runtime, System::Simulated(Box::new(host)), config)
+    start_on(DynRuntime::new(runtime), System::Simulated(Box::new(host)), config)
 }
 
 /// Like [`start`], on any system.
-pub(crate) fn start_on<R: Runtime>(
-    runtime: R,
+pub(crate) fn start_on(
+    runtime: DynRuntime,
     system: System,
     config: Config,
 ) -> Result<Network, Error> {
@@ -55,5 +55,5 @@ pub(crate) fn start_on<R: Runtime>(
         config::client(key, system.profile(&settings)).map_err(Error::CryptoProvider)?;
     }
     let sockets = Sockets::bind(system, key, addrs, &settings).map_err(Error::Bind)?;
-    start_with(Arc::new(runtime), Arc::new(sockets.endpoint()), Some(sockets), config)
+    start_with(runtime, Arc::new(sockets.endpoint()), Some(sockets), config)
 }

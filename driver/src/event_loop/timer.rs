@@ -1,18 +1,18 @@
 //! The event loop's cached clock reading and its single timer.
 
-use std::{sync::Arc, task::Context, time::Duration};
+use std::{task::Context, time::Duration};
 
 use mosaik_proto::time::{Instant, Now};
 
-use crate::runtime::{Runtime, Timer};
+use crate::runtime::{DynRuntime, DynTimer, Runtime, Timer};
 
 /// The minimum interval between two readings of the wall clock, which has millisecond resolution.
 const WALL_CLOCK_INTERVAL: Duration = Duration::from_micros(250);
 
 /// The event loop's timer, with the most recent reading of the runtime's clocks.
-pub(super) struct LoopTimer<R: Runtime> {
-    pub(super) runtime: Arc<R>,
-    timer: R::Timer,
+pub(super) struct LoopTimer {
+    pub(super) runtime: DynRuntime,
+    timer: DynTimer,
     armed: Option<Instant>,
     /// The monotonic and wall-clock time at the last reading.
     pub(super) now: Now,
@@ -21,11 +21,11 @@ pub(super) struct LoopTimer<R: Runtime> {
     slept_until: Option<Instant>,
 }
 
-impl<R: Runtime> LoopTimer<R> {
-    pub(super) fn new(runtime: &Arc<R>) -> Self {
+impl LoopTimer {
+    pub(super) fn new(runtime: &DynRuntime) -> Self {
         let (timer, now) = (runtime.timer(), runtime.now());
         Self {
-            runtime: Arc::clone(runtime),
+            runtime: runtime.clone(),
             timer,
             armed: None,
             now,

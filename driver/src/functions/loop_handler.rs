@@ -26,13 +26,13 @@ use super::{
     stats::Stats,
 };
 use crate::{
-    runtime::Runtime,
+    runtime::{DynRuntime, Runtime},
     telemetry::trace::{Operation, Tracer},
 };
 
 /// The event loop's state for functions: pending requests and running invocations.
-pub(crate) struct LoopHandler<R> {
-    runtime: Arc<R>,
+pub(crate) struct LoopHandler {
+    runtime: DynRuntime,
     registry: Arc<Registry>,
     /// Requests taken from handles; empty between turns.
     requests: VecDeque<Request>,
@@ -42,10 +42,10 @@ pub(crate) struct LoopHandler<R> {
     drained: bool,
 }
 
-impl<R: Runtime> LoopHandler<R> {
-    pub(crate) fn new(runtime: &Arc<R>, registry: Arc<Registry>) -> Self {
+impl LoopHandler {
+    pub(crate) fn new(runtime: &DynRuntime, registry: Arc<Registry>) -> Self {
         let (requests, running, invoked) = Default::default();
-        Self { runtime: Arc::clone(runtime), registry, requests, running, invoked, drained: false }
+        Self { runtime: runtime.clone(), registry, requests, running, invoked, drained: false }
     }
 
     /// Starts draining: new calls are refused, after the requests that are already queued.
@@ -83,8 +83,8 @@ impl<R: Runtime> LoopHandler<R> {
             invoked.into_iter().partition(|one| !one.stats.is_slow());
         let alone = slow.into_iter().map(|one| vec![one]);
         for batch in alone.chain([quick]).filter(|batch| !batch.is_empty()) {
-            let (runtime, registry) = (Arc::clone(&self.runtime), Arc::clone(&self.registry));
-            self.runtime.spawn(async move { begin(batch, &*runtime, &registry) });
+            let (runtime, registry) = (self.runtime.clone(), Arc::clone(&self.registry));
+            self.runtime.spawn(async move { begin(batch, &runtime, &registry) });
         }
     }
 
@@ -135,9 +135,7 @@ impl<R: Runtime> LoopHandler<R> {
             _ => {}
         }
     }
-}
 
-impl<R> LoopHandler<R> {
     /// Cancels all running functions and fails all pending calls, because the node has stopped.
     pub(crate) fn end(&mut self) {
         std::mem::take(&mut self.running).into_values().for_each(|handle| handle.abort());
@@ -169,7 +167,7 @@ impl Wake for FirstPoll {
 
 /// Polls each invocation once, in order. Those that are not ready, and all that follow a slow one,
 /// continue in their own tasks.
-fn begin<R: Runtime>(batch: Vec<Invoked>, runtime: &R, registry: &Arc<Registry>) {
+fn begin(batch: Vec<Invoked>, runtime: &DynRuntime, registry: &Arc<Registry>) {
     let (mut answers, mut waiting) = (Vec::new(), Vec::new());
     let mut batch = batch.into_iter();
     for mut one in batch.by_ref() {

@@ -28,14 +28,14 @@ use super::{
     registry::{Registry, deletion::NO_GROUP},
     sessions::drain::Stopping,
 };
-use crate::runtime::Runtime;
+use crate::runtime::{DynRuntime, Runtime};
 
 /// The maximum number of inputs taken from one group per turn of the event loop.
 const INPUTS_PER_TURN: usize = 64;
 
 /// The event loop's state for all groups that have been started.
-pub(crate) struct LoopHandler<R> {
-    runtime: Arc<R>,
+pub(crate) struct LoopHandler {
+    runtime: DynRuntime,
     registry: Arc<Registry>,
     groups: BTreeMap<GroupId, Arc<LocalMember>>,
     /// Groups to poll again after yielding to other tasks.
@@ -62,9 +62,9 @@ pub(crate) struct Turn {
     emptied: bool,
 }
 
-impl<R: Runtime> LoopHandler<R> {
+impl LoopHandler {
     pub(crate) fn new(
-        runtime: &Arc<R>,
+        runtime: &DynRuntime,
         registry: Arc<Registry>,
         eventual: Arc<dyn Eventual>,
     ) -> Self {
@@ -72,7 +72,7 @@ impl<R: Runtime> LoopHandler<R> {
         runtime.spawn(Arc::clone(&registry).check_files());
         registry.finish_deletions().into_iter().for_each(|task| runtime.spawn(task));
         Self {
-            runtime: Arc::clone(runtime),
+            runtime: runtime.clone(),
             registry,
             groups: BTreeMap::new(),
             deferred: Vec::new(),
@@ -109,7 +109,7 @@ impl<R: Runtime> LoopHandler<R> {
         if self.waits_for_other_version(&member) {
             return None;
         }
-        let runtime = Arc::clone(&self.runtime);
+        let runtime = self.runtime.clone();
         // A member that has left may still be in the inbox; it is not started again.
         let join = member.start(Arc::new(move |executor| runtime.spawn(executor)))?;
         let gauges =
@@ -375,7 +375,7 @@ impl<R: Runtime> LoopHandler<R> {
     }
 
     /// Closes all groups at shutdown. The future resolves when all stores are closed.
-    pub(crate) fn stop(&mut self) -> impl Future<Output = ()> + Send + 'static + use<R> {
+    pub(crate) fn stop(&mut self) -> impl Future<Output = ()> + Send + 'static + use<> {
         // The registry also closes groups that the event loop has not started.
         self.registry.end();
         let mut stores: Vec<_> = std::mem::take(&mut self.leaving).into_values().collect();
@@ -387,6 +387,15 @@ impl<R: Runtime> LoopHandler<R> {
             for store in stores {
                 store.closed().await;
             }
+        }
+    }
+
+    /// Closes all groups immediately, because the event loop is being dropped.
+    pub(crate) fn end(&self) {
+        self.registry.end();
+        for member in self.groups.values() {
+            member.shut_down();
+            member.end();
         }
     }
 }
@@ -404,17 +413,6 @@ fn event(member: &LocalMember, message: Message) -> Option<Event> {
             member.report_restore();
             member.published.on_store_read();
             None
-        }
-    }
-}
-
-impl<R> LoopHandler<R> {
-    /// Closes all groups immediately, because the event loop is being dropped.
-    pub(crate) fn end(&self) {
-        self.registry.end();
-        for member in self.groups.values() {
-            member.shut_down();
-            member.end();
         }
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use mosaik_proto::{host::process, time::Instant};
 
-use super::{Runtime, Timer};
+use super::{DynRuntime, Runtime, Timer};
 use crate::sync::watch::Watched;
 
 pub(crate) mod pool;
@@ -40,8 +40,8 @@ trait Backend: Send + Sync {
 
 impl Background {
     /// Creates a handle that uses this runtime.
-    pub(crate) fn of<R: Runtime>(runtime: &Arc<R>) -> Self {
-        Self(Arc::new(OnRuntime(Arc::clone(runtime))))
+    pub(crate) fn of(runtime: &DynRuntime) -> Self {
+        Self(Arc::new(OnRuntime(runtime.clone())))
     }
 
     /// Creates a handle that uses the shared blocking pool, for stores that have no node.
@@ -116,9 +116,9 @@ impl fmt::Debug for Background {
     }
 }
 
-struct OnRuntime<R>(Arc<R>);
+struct OnRuntime(DynRuntime);
 
-impl<R: Runtime> Backend for OnRuntime<R> {
+impl Backend for OnRuntime {
     fn now(&self) -> Instant {
         self.0.mono()
     }
@@ -128,7 +128,7 @@ impl<R: Runtime> Backend for OnRuntime<R> {
     }
 
     fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        self.0.spawn(task);
+        self.0.spawn_boxed(task);
     }
 
     fn checks_invariants(&self) -> bool {

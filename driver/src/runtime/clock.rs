@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, task::Waker, time::Duration};
 
 use mosaik_proto::time::{Instant, Now};
 
-use super::{Runtime, blocking::pool};
+use super::{DynRuntime, Runtime, blocking::pool};
 use crate::sync::loop_monitor::Scheduler;
 
 /// A type-erased handle of the runtime's monotonic and wall clocks.
@@ -21,8 +21,8 @@ trait Clocks: Send + Sync {
 
 impl Clock {
     /// Creates a handle of this runtime's clocks.
-    pub(crate) fn of<R: Runtime>(runtime: &Arc<R>) -> Self {
-        Self(Arc::new(OfRuntime(Arc::clone(runtime))))
+    pub(crate) fn of(runtime: &DynRuntime) -> Self {
+        Self(Arc::new(OfRuntime(runtime.clone())))
     }
 
     /// Creates clocks that never advance, for tests.
@@ -71,9 +71,9 @@ impl fmt::Debug for Clock {
     }
 }
 
-struct OfRuntime<R>(Arc<R>);
+struct OfRuntime(DynRuntime);
 
-impl<R: Runtime> Clocks for OfRuntime<R> {
+impl Clocks for OfRuntime {
     fn now(&self) -> Now {
         self.0.now()
     }

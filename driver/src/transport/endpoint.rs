@@ -20,7 +20,10 @@ use super::{
     Refused, Transport,
     links::{link_task, registry::Registry},
 };
-use crate::{quic::LocalEndpoint, runtime::Runtime};
+use crate::{
+    quic::LocalEndpoint,
+    runtime::{DynRuntime, Runtime},
+};
 
 /// What the event loop and the node's tasks need from either kind of transport.
 pub(crate) enum Endpoint {
@@ -31,8 +34,8 @@ pub(crate) enum Endpoint {
 }
 
 impl Endpoint {
-    pub(crate) fn on_tasks(runtime: &Arc<impl Runtime>, transport: impl Transport) -> Self {
-        let runtime = Arc::clone(runtime);
+    pub(crate) fn on_tasks(runtime: &DynRuntime, transport: impl Transport) -> Self {
+        let runtime = runtime.clone();
         Self::Tasks(Box::new(OnRuntime { runtime, transport: Arc::new(transport) }))
     }
 
@@ -130,14 +133,14 @@ pub(crate) trait TaskTransport: Send + Sync {
     fn shutdown(&self) -> BoxFuture<'_, ()>;
 }
 
-struct OnRuntime<R, T> {
-    runtime: Arc<R>,
+struct OnRuntime<T> {
+    runtime: DynRuntime,
     transport: Arc<T>,
 }
 
-impl<R: Runtime, T: Transport> TaskTransport for OnRuntime<R, T> {
+impl<T: Transport> TaskTransport for OnRuntime<T> {
     fn accept(&self, registry: Arc<Registry>) {
-        let runtime = Arc::clone(&self.runtime);
+        let runtime = self.runtime.clone();
         self.runtime.spawn(link_task::accept(runtime, Arc::clone(&self.transport), registry));
     }
 

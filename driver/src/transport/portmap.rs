@@ -21,7 +21,7 @@ use mosaik_proto::{
 
 use super::nat_traversal::state::ReachState;
 use crate::{
-    runtime::{Runtime, Timer as _},
+    runtime::{DynRuntime, Runtime, Timer as _},
     shared::env_flags::{is_switched_off, is_switched_on},
 };
 
@@ -41,7 +41,7 @@ pub(crate) fn config(enabled: Option<bool>) -> Option<Config> {
 }
 
 /// Keeps a port mapped while the node needs one, and deletes the mapping at shutdown.
-pub(crate) async fn run<R: Runtime>(runtime: Arc<R>, state: Arc<ReachState>, config: Config) {
+pub(crate) async fn run(runtime: DynRuntime, state: Arc<ReachState>, config: Config) {
     let mut mapper = Mapper::new(config, Rng::new(runtime.entropy()));
     let (mut timer, mut out) = (runtime.timer(), Outbox::new());
     loop {
@@ -69,7 +69,7 @@ pub(crate) async fn run<R: Runtime>(runtime: Arc<R>, state: Arc<ReachState>, con
 }
 
 /// Resolves when the port mapping has been deleted, or after [`DELETE_TIMEOUT`] at the latest.
-pub(crate) async fn unmapped<R: Runtime>(runtime: Arc<R>, state: Arc<ReachState>) {
+pub(crate) async fn unmapped(runtime: DynRuntime, state: Arc<ReachState>) {
     if state.leased.read(|leased| *leased) {
         let mut timer = runtime.timer();
         timer.arm(Some(runtime.mono() + DELETE_TIMEOUT));

@@ -20,30 +20,30 @@ use super::{
 };
 use crate::{
     groups::{audit::Eventual, registry::Registry},
-    runtime::{Runtime, Timer},
+    runtime::{DynRuntime, Runtime, Timer},
     sync::watch::lock,
 };
 
 /// Serves the control channel until the node shuts down. Does nothing without a data directory, or on
 /// systems other than Unix, where file locks block reads.
-pub(in crate::groups) fn spawn<R: Runtime>(
-    runtime: &Arc<R>,
+pub(in crate::groups) fn spawn(
+    runtime: &DynRuntime,
     registry: &Arc<Registry>,
     eventual: Arc<dyn Eventual>,
 ) {
     let Some(data_dir) = registry.shared.data_dir.as_ref().filter(|_| cfg!(unix)) else { return };
     let responder = Responder::new(Arc::clone(registry), eventual);
-    let server = Server { runtime: Arc::clone(runtime), dir: data_dir.dir().into(), responder };
+    let server = Server { runtime: runtime.clone(), dir: data_dir.dir().into(), responder };
     runtime.spawn(server.run());
 }
 
-struct Server<R> {
-    runtime: Arc<R>,
+struct Server {
+    runtime: DynRuntime,
     dir: Arc<Path>,
     responder: Responder,
 }
 
-impl<R: Runtime> Server<R> {
+impl Server {
     async fn run(self) {
         let Some(files) = self.open().await else { return };
         let background = &self.responder.shared().background;

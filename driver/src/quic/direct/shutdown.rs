@@ -3,19 +3,18 @@
 
 use std::{
     future::poll_fn,
-    sync::Arc,
     task::{Context, Poll},
 };
 
 use mosaik_proto::{links::DialError, time::Instant, wire::CloseCode};
 
 use super::PolledDriver;
-use crate::runtime::{Runtime, Timer as _};
+use crate::runtime::{DynRuntime, Runtime, Timer as _};
 
 impl PolledDriver {
     /// Closes all links and resolves when their connections have drained. Dropping the future
     /// releases the ports.
-    pub(crate) async fn shutdown<R: Runtime>(mut self: Box<Self>, runtime: Arc<R>) {
+    pub(crate) async fn shutdown(mut self: Box<Self>, runtime: DynRuntime) {
         self.close_all(runtime.now().mono, CloseCode::GRACEFUL_SHUTDOWN);
         let mut timer = runtime.timer();
         poll_fn(|cx| {

@@ -12,30 +12,25 @@ use mosaik_proto::{ids::Side, links::DownReason};
 
 use super::{channel::Channel, link_state::SharedLink, registry::Registry};
 use crate::{
-    runtime::Runtime,
+    runtime::{DynRuntime, Runtime},
     transport::{Link, Transport},
 };
 
 /// Registers a new connection with the event loop and spawns its task.
-pub(crate) fn start<R: Runtime, L: Link>(
-    runtime: &Arc<R>,
-    registry: &Arc<Registry>,
-    link: L,
-    side: Side,
-) {
+pub(crate) fn start<L: Link>(runtime: &DynRuntime, registry: &Arc<Registry>, link: L, side: Side) {
     let slot = registry.add(&link, side);
-    let task = Task { runtime: Arc::clone(runtime), registry: Arc::clone(registry), link, slot };
+    let task = Task { runtime: runtime.clone(), registry: Arc::clone(registry), link, slot };
     runtime.spawn(task.run());
 }
 
-struct Task<R, L> {
-    runtime: Arc<R>,
+struct Task<L> {
+    runtime: DynRuntime,
     registry: Arc<Registry>,
     link: L,
     slot: Arc<SharedLink>,
 }
 
-impl<R: Runtime, L: Link> Task<R, L> {
+impl<L: Link> Task<L> {
     /// Accepts and opens channels until the link is down.
     async fn run(self) {
         let reason = {
@@ -88,8 +83,8 @@ impl<R: Runtime, L: Link> Task<R, L> {
 }
 
 /// Accepts incoming connections until the transport is closed.
-pub(crate) async fn accept<R: Runtime, T: Transport>(
-    runtime: Arc<R>,
+pub(crate) async fn accept<T: Transport>(
+    runtime: DynRuntime,
     transport: Arc<T>,
     registry: Arc<Registry>,
 ) {

@@ -1,0 +1,178 @@
+//! A runtime without its type.
+//!
+//! A node uses its runtime only through [`DynRuntime`]. The event loop is therefore compiled once,
+//! in this crate, and a runtime's task machinery is instantiated for a single type of future.
+
+use std::{
+    io,
+    net::SocketAddr,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use mosaik_proto::time::{Instant, Now};
+
+use super::{Machines, Runtime, Timer, tcp::Tcp};
+
+/// A shared handle of any [`Runtime`].
+#[derive(Clone)]
+pub(crate) struct DynRuntime(Arc<dyn Erased>);
+
+impl DynRuntime {
+    pub(crate) fn new(runtime: impl Runtime) -> Self {
+        Self(Arc::new(Typed(runtime)))
+    }
+
+    /// Like [`Runtime::spawn`], without a second allocation.
+    pub(crate) fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
+        self.0.spawn(task);
+    }
+}
+
+// A method that kept its default would ignore the runtime's own implementation.
+#[deny(clippy::missing_trait_methods)]
+impl Runtime for DynRuntime {
+    type Timer = DynTimer;
+
+    fn now(&self) -> Now {
+        self.0.now()
+    }
+
+    fn mono(&self) -> Instant {
+        self.0.mono()
+    }
+
+    fn uptime(&self) -> Duration {
+        self.0.uptime()
+    }
+
+    fn timer(&self) -> DynTimer {
+        self.0.timer()
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.spawn(Box::pin(task));
+    }
+
+    fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
+        self.0.spawn_blocking(Box::new(work));
+    }
+
+    async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        self.0.resolve(host, port).await
+    }
+
+    fn machines(&self) -> Machines {
+        self.0.machines()
+    }
+
+    fn tcp(&self) -> Option<Arc<dyn Tcp>> {
+        self.0.tcp()
+    }
+
+    fn checks_invariants(&self) -> bool {
+        self.0.checks_invariants()
+    }
+
+    fn defer(&self, waker: &Waker) {
+        self.0.defer(waker);
+    }
+
+    fn has_virtual_time(&self) -> bool {
+        self.0.has_virtual_time()
+    }
+
+    fn entropy(&self) -> [u8; 32] {
+        self.0.entropy()
+    }
+}
+
+/// The timer of a [`DynRuntime`].
+pub(crate) struct DynTimer(Box<dyn Timer>);
+
+impl Timer for DynTimer {
+    fn arm(&mut self, at: Option<Instant>) {
+        self.0.arm(at);
+    }
+
+    fn poll_fired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.0.poll_fired(cx)
+    }
+}
+
+type Resolving<'a> = BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
+
+/// The dyn-compatible form of [`Runtime`].
+trait Erased: Send + Sync {
+    fn now(&self) -> Now;
+    fn mono(&self) -> Instant;
+    fn uptime(&self) -> Duration;
+    fn timer(&self) -> DynTimer;
+    fn spawn(&self, task: BoxFuture<'static, ()>);
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
+    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> Resolving<'a>;
+    fn machines(&self) -> Machines;
+    fn tcp(&self) -> Option<Arc<dyn Tcp>>;
+    fn checks_invariants(&self) -> bool;
+    fn defer(&self, waker: &Waker);
+    fn has_virtual_time(&self) -> bool;
+    fn entropy(&self) -> [u8; 32];
+}
+
+struct Typed<R>(R);
+
+impl<R: Runtime> Erased for Typed<R> {
+    fn now(&self) -> Now {
+        self.0.now()
+    }
+
+    fn mono(&self) -> Instant {
+        self.0.mono()
+    }
+
+    fn uptime(&self) -> Duration {
+        self.0.uptime()
+    }
+
+    fn timer(&self) -> DynTimer {
+        DynTimer(Box::new(self.0.timer()))
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.0.spawn(task);
+    }
+
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        self.0.spawn_blocking(work);
+    }
+
+    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> Resolving<'a> {
+        Box::pin(self.0.resolve(host, port))
+    }
+
+    fn machines(&self) -> Machines {
+        self.0.machines()
+    }
+
+    fn tcp(&self) -> Option<Arc<dyn Tcp>> {
+        self.0.tcp()
+    }
+
+    fn checks_invariants(&self) -> bool {
+        self.0.checks_invariants()
+    }
+
+    fn defer(&self, waker: &Waker) {
+        self.0.defer(waker);
+    }
+
+    fn has_virtual_time(&self) -> bool {
+        self.0.has_virtual_time()
+    }
+
+    fn entropy(&self) -> [u8; 32] {
+        self.0.entropy()
+    }
+}
