@@ -105,7 +105,7 @@ async fn submit(
         }
     }
     let deleted = group.execute(command).await;
-    deleted.map(Version).map_err(|error| DeleteError::Write(Error::of_command(error, ())))
+    deleted.map(Version).map_err(|error| DeleteError::Write(Error::of_command(error)))
 }
 
 /// GRP-136: returns the index of a deletion that has removed the collections meanwhile. What has their

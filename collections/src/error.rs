@@ -69,29 +69,6 @@ impl<T> Error<T> {
         }
     }
 
-    pub(crate) fn of_command<M: StateMachine>(error: CommandError<M>, input: T) -> Self {
-        match error {
-            CommandError::Offline(_) => Self::Offline(input),
-            CommandError::Rejected(_, Rejection::Deleted) => Self::Deleted(input),
-            CommandError::Rejected(_, why) => Self::Refused(input, why),
-            CommandError::TooLarge(_, bytes) => Self::TooLarge(input, bytes),
-            CommandError::Unknown(_) => Self::Unknown(input),
-            CommandError::Fenced(_) => Self::Unheard(None),
-            CommandError::MachineFailed(_, why) => Self::Unavailable(input, why),
-            CommandError::Encoding(_, why) => Self::Encoding(input, why.into()),
-            CommandError::Decoding(_, why) => Self::Encoding(input, why.into()),
-            CommandError::GroupTerminated | CommandError::NoCommands => Self::NetworkDown,
-        }
-    }
-
-    pub(crate) fn of_call<M: StateMachine, A: Datum>(error: CallError<M, A>, input: T) -> Self {
-        match error {
-            CallError::Command(error) => Self::of_command(error, input),
-            CallError::Unheard(at) | CallError::Decoding(at, _) => Self::Unheard(Some(Version(at))),
-            _ => Self::Unheard(None),
-        }
-    }
-
     pub(crate) fn of_refusal(why: Refusal, input: T) -> Self {
         let full = "the job queue is full; retry once workers have confirmed jobs, remove dead \
                     letters, or raise `with_max_bytes`";
@@ -114,6 +91,50 @@ impl<T> Error<T> {
             Self::NotFound(_) => "NotFound",
             Self::Deleted(_) => "Deleted",
             Self::JobLost(_) => "JobLost",
+        }
+    }
+}
+
+impl Error<()> {
+    pub(crate) fn of_command<M: StateMachine>(error: CommandError<M>) -> Self {
+        match error {
+            CommandError::Offline(_) => Self::Offline(()),
+            CommandError::Rejected(_, Rejection::Deleted) => Self::Deleted(()),
+            CommandError::Rejected(_, why) => Self::Refused((), why),
+            CommandError::TooLarge(_, bytes) => Self::TooLarge((), bytes),
+            CommandError::Unknown(_) => Self::Unknown(()),
+            CommandError::Fenced(_) => Self::Unheard(None),
+            CommandError::MachineFailed(_, why) => Self::Unavailable((), why),
+            CommandError::Encoding(_, why) => Self::Encoding((), why.into()),
+            CommandError::Decoding(_, why) => Self::Encoding((), why.into()),
+            CommandError::GroupTerminated | CommandError::NoCommands => Self::NetworkDown,
+        }
+    }
+
+    pub(crate) fn of_call<M: StateMachine, A: Datum>(error: CallError<M, A>) -> Self {
+        match error {
+            CallError::Command(error) => Self::of_command(error),
+            CallError::Unheard(at) | CallError::Decoding(at, _) => Self::Unheard(Some(Version(at))),
+            _ => Self::Unheard(None),
+        }
+    }
+
+    pub(crate) fn with_input<T>(self, input: T) -> Error<T> {
+        match self {
+            Self::Offline(()) => Error::Offline(input),
+            Self::Refused((), why) => Error::Refused(input, why),
+            Self::Encoding((), why) => Error::Encoding(input, why),
+            Self::TooLarge((), bytes) => Error::TooLarge(input, bytes),
+            Self::OutOfRange(()) => Error::OutOfRange(input),
+            Self::Unknown(()) => Error::Unknown(input),
+            Self::Unavailable((), why) => Error::Unavailable(input, why),
+            Self::Full((), why) => Error::Full(input, why),
+            Self::NotFound(()) => Error::NotFound(input),
+            Self::Deleted(()) => Error::Deleted(input),
+            Self::JobLost(()) => Error::JobLost(input),
+            Self::Unheard(version) => Error::Unheard(version),
+            Self::NetworkDown => Error::NetworkDown,
+            Self::Undecodable(version, entry) => Error::Undecodable(version, entry),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{ops::RangeBounds, sync::Arc};
 
+use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
     groups::{self, Admin, Blocked, Group, GroupFuture, Index, SyncError},
@@ -26,10 +27,10 @@ use crate::{
     key::{EncodeError, encode_key, encode_value},
     origin::Origin,
     replica::Replica,
-    store_binding::{Binding, Refusal},
+    store_binding::Binding,
     store_machine::StoreMachine,
     store_reader::PartReader,
-    write::{WriteFuture, call_result, execute, finished, options, unsent},
+    write::{Pending, WriteFuture, call, execute, finished, options, unsent, with_input},
 };
 
 /// A handle to this node's replica of a collection. All handles on a node share one replica.
@@ -253,15 +254,16 @@ impl<C: Content> Handle<C> {
         input: T,
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<T> {
+        with_input(self.send(command), input, |version, _| Ok(version))
+    }
+
+    fn send(&self, command: Result<C::Command, EncodeError>) -> impl Pending<Version> + use<C> {
         match &self.location {
             Location::Standalone(group) => {
                 let options = options::<C>(&command);
-                execute(group, input, command, options)
+                Either::Left(execute(group, command, options))
             }
-            Location::Store(_, part, _) if !part.is_declared() => {
-                part.execute::<C, _>(input, command)
-            }
-            Location::Store(_, part, _) => part.execute_declared::<C, _>(input, command),
+            Location::Store(_, part, _) => Either::Right(part.execute::<C>(command)),
         }
     }
 
@@ -303,29 +305,31 @@ impl<C: Content> Handle<C> {
     pub(crate) fn call<T: Send + Sync + 'static, R: 'static>(
         &self,
         input: T,
-        mut command: Result<C::Command, EncodeError>,
+        command: Result<C::Command, EncodeError>,
         result: impl FnOnce(Version, C::Answer, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> WriteFuture<T, R> {
+        let pending = self.send_call(command);
+        with_input(pending, input, |(version, answer), input| result(version, answer, input))
+    }
+
+    fn send_call(
+        &self,
+        mut command: Result<C::Command, EncodeError>,
+    ) -> impl Pending<(Version, C::Answer)> + use<C> {
         if let Some(command) = command.as_mut().ok().filter(|command| C::compares(command)) {
             for difference in self.read(|content| content.differences(command)) {
                 difference.resolve();
             }
         }
         match &self.location {
-            Location::Standalone(group) => match (options::<C>(&command), command) {
-                (options, Ok(command)) => {
-                    Box::pin(call_result(input, group.call_with(command, options), result))
+            Location::Standalone(group) => Either::Left(call(group, command)),
+            Location::Store(_, part, _) => Either::Right(part.call::<C>(command).map(|sent| {
+                let (version, answer) = sent?;
+                match answer.as_deref().and_then(C::Answer::decode_or_none) {
+                    Some(answer) => Ok((version, answer)),
+                    None => Err(Error::Unheard(Some(version))),
                 }
-                (_, Err(why)) => Refusal::Encoding(why).fail(group, input),
-            },
-            Location::Store(_, part, _) => {
-                part.call::<C, _, _>(input, command, |version, answer, input| {
-                    match answer.and_then(C::Answer::decode_or_none) {
-                        Some(answer) => result(version, answer, input),
-                        None => Err(Error::Unheard(Some(version))),
-                    }
-                })
-            }
+            })),
         }
     }
 }

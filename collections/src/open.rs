@@ -66,25 +66,25 @@ impl<C: Content> Handle<C> {
             when: self.when(),
             // A store with the job rules admits no older member, so none has to be reachable.
             abilities: (!store.read(StoreMachine::has_sessions)).then_some(Abilities::QUEUES),
-            exists: || binding.has_data(),
-            write: || self.write((), Ok(open(&binding.reported_name()))),
+            exists: &|| binding.has_data(),
+            write: &|| self.write((), Ok(open(&binding.reported_name()))),
         };
         creation.run().await
     }
 }
 
 /// A write that is needed once, and that only members with some abilities can apply.
-pub(crate) struct Creation<'a, E, W> {
+pub(crate) struct Creation<'a> {
     pub(crate) admin: Admin,
     pub(crate) when: &'a When,
     /// What the members have to be checked for.
     pub(crate) abilities: Option<Abilities>,
     /// Returns true if the local replica has the effect of the write.
-    pub(crate) exists: E,
-    pub(crate) write: W,
+    pub(crate) exists: &'a (dyn Fn() -> bool + Sync),
+    pub(crate) write: &'a (dyn Fn() -> WriteFuture<()> + Sync),
 }
 
-impl<E: Fn() -> bool, W: Fn() -> WriteFuture<()>> Creation<'_, E, W> {
+impl Creation<'_> {
     pub(crate) async fn run(self) -> Result<(), OpenError> {
         self.admin.when().budget().proceed().await;
         // Hosts start in any order, so a program must not fail for being the first.

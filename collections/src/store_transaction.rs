@@ -3,6 +3,7 @@
 use std::{fmt, future::IntoFuture, sync::Arc, vec::Vec};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use mosaik_driver::{
     Datum,
     groups::{Group, WriteOptions},
@@ -22,7 +23,7 @@ use crate::{
     store_binding::{Binding, Refusal},
     store_machine::{Command, StoreMachine},
     transaction::is_stored,
-    write::{WriteFuture, is_store_refusal, store_result, unsent},
+    write::{WriteFuture, is_store_refusal, store_result, unsent, with_input},
 };
 
 /// A collection that a [`StoreTransaction`] can change.
@@ -329,13 +330,14 @@ impl StoreTransaction {
         };
         let generations: Vec<_> = self.0.bindings().map(|it| Arc::clone(&it.generation)).collect();
         let deleted = move |version| generations.iter().any(|it| it.ended_before(version));
-        Box::pin(store_result(self, sent, deleted, |version, answer: Bytes, this| {
-            drop(StoreMachine::check_response(&answer, this)?);
+        let pending = sent.map(|sent| store_result(sent, deleted));
+        with_input(pending, self, |(version, answer), this| {
+            StoreMachine::check_response(&answer).map_err(|error| error.with_input(this))?;
             match Exchanged::decode(&answer) {
                 Ok(exchanged) => Ok(Exchange { version, exchanged }),
                 Err(_) => Err(Error::Unheard(Some(version))),
             }
-        }))
+        })
     }
 }
 

@@ -166,7 +166,7 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
             let when = vec![(part, Condition::HasVersions)];
             let guard =
                 store_machine::Command::Transact { when, then: Vec::new(), or_else: Vec::new() };
-            group.execute(guard).await.map_err(|error| Error::of_command(error, ()))?;
+            group.execute(guard).await.map_err(Error::of_command)?;
         }
         self.write((), Ok(Command::EnableVersions)).await.map(drop)
     }

@@ -1,17 +1,22 @@
 //! Submits writes to the group and converts their outcomes to results.
 
-use std::{pin::Pin, sync::Arc};
+use std::{
+    pin::Pin,
+    sync::{Arc, Weak},
+};
 
 use bytes::Bytes;
+use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum,
-    groups::{Answering, CallError, CallFuture, ExecuteFuture, Group, StateMachine, WriteOptions},
+    groups::{CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine, WriteOptions},
 };
 
 use crate::{
     Error, Version,
     content::Content,
     key::EncodeError,
+    replica::Replica,
     store_binding::{Binding, Refusal},
     store_machine::{self, DECLARED, StoreMachine},
 };
@@ -62,75 +67,95 @@ fn is_declared_refusal<C: Content>(response: Option<&[u8]>) -> bool {
 /// Returns true if a store has refused a transaction, or the types that a write declares.
 pub(crate) fn is_store_refusal(response: Option<&[u8]>) -> bool {
     let response = response.and_then(Bytes::decode_or_none);
-    response.is_some_and(|response| StoreMachine::check_response(&response, ()).is_err())
+    response.is_some_and(|response| StoreMachine::check_response(&response).is_err())
+}
+
+/// A queued write without its input. Only [`with_input`] depends on the type of the input, so
+/// that applications compile the rest once for each collection, and not for each method.
+pub(crate) trait Pending<A>:
+    Future<Output = Result<A, Error<()>>> + Send + Sync + 'static
+{
+}
+
+impl<A, F: Future<Output = Result<A, Error<()>>> + Send + Sync + 'static> Pending<A> for F {}
+
+/// Converts the outcome of a write with `result`, or returns `input` in its error.
+pub(crate) fn with_input<A, T: Send + Sync + 'static, R>(
+    pending: impl Pending<A>,
+    input: T,
+    result: impl FnOnce(A, T) -> Result<R, Error<T>> + Send + Sync + 'static,
+) -> WriteFuture<T, R> {
+    Box::pin(async move {
+        match pending.await {
+            Ok(outcome) => result(outcome, input),
+            Err(error) => Err(error.with_input(input)),
+        }
+    })
 }
 
 /// Sends a command that has no response.
-pub(crate) fn execute<M: StateMachine, T: Send + Sync + 'static>(
+pub(crate) fn execute<M: StateMachine>(
     group: &Group<M>,
-    input: T,
     command: Result<M::Command, EncodeError>,
     options: WriteOptions,
-) -> WriteFuture<T>
+) -> impl Pending<Version> + use<M>
 where
     ExecuteFuture<M>: Send + Sync,
 {
     let sent = match command {
         Ok(command) => group.execute_with(command, options),
-        Err(why) => return Refusal::Encoding(why).fail(group, input),
+        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group)),
     };
-    Box::pin(
-        async move { sent.await.map(Version).map_err(|error| Error::of_command(error, input)) },
-    )
+    Either::Left(sent.map(|sent| sent.map(Version).map_err(Error::of_command)))
 }
 
-/// Awaits a command's response and converts it with `result`.
-pub(crate) async fn call_result<M: Answering, T, R>(
-    input: T,
-    sent: CallFuture<M, M::Answer>,
-    result: impl FnOnce(Version, M::Answer, T) -> Result<R, Error<T>>,
-) -> Result<R, Error<T>> {
-    match sent.await {
-        Ok((at, answer)) => result(Version(at), answer, input),
-        Err(error) => Err(Error::of_call(error, input)),
-    }
+/// Sends a command that has a response to a standalone collection.
+pub(crate) fn call<C: Content>(
+    group: &Group<Replica<C>>,
+    command: Result<C::Command, EncodeError>,
+) -> impl Pending<(Version, C::Answer)> + use<C> {
+    let options = options::<C>(&command);
+    let sent = match command {
+        Ok(command) => group.call_with(command, options),
+        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group)),
+    };
+    Either::Left(sent.map(|sent| match sent {
+        Ok((at, answer)) => Ok((Version(at), answer)),
+        Err(error) => Err(Error::of_call(error)),
+    }))
 }
 
-/// Like [`call_result`], for a store. A command has no response if it was skipped, which is the case if
-/// one of its collections was `deleted` before its version.
-pub(crate) async fn store_result<T, R>(
-    input: T,
-    sent: CallFuture<StoreMachine, Bytes>,
-    deleted: impl Fn(Version) -> bool,
-    result: impl FnOnce(Version, Bytes, T) -> Result<R, Error<T>>,
-) -> Result<R, Error<T>> {
-    match sent.await {
-        Ok((at, answer)) => result(Version(at), answer, input),
-        Err(CallError::Unheard(at)) if deleted(Version(at)) => Err(Error::Deleted(input)),
-        Err(error) => Err(Error::of_call(error, input)),
+/// Converts the outcome of a call to a store. A command has no response if it was skipped, which is
+/// the case if one of its collections was `deleted` before its version.
+pub(crate) fn store_result(
+    outcome: Result<(Index, Bytes), CallError<StoreMachine, Bytes>>,
+    deleted: impl FnOnce(Version) -> bool,
+) -> Result<(Version, Bytes), Error<()>> {
+    match outcome {
+        Ok((at, answer)) => Ok((Version(at), answer)),
+        Err(CallError::Unheard(at)) if deleted(Version(at)) => Err(Error::Deleted(())),
+        Err(error) => Err(Error::of_call(error)),
     }
 }
 
 /// Writes to a collection in a store.
 impl Binding {
-    /// Sends a command, together with the type declaration if the store lacks it. `result` receives
-    /// the encoded response, or `None` if the response is unavailable.
-    pub(crate) fn call<C: Content, T: Send + Sync + 'static, R: 'static>(
+    /// Sends a command, together with the type declaration if the store lacks it. Resolves to the
+    /// encoded response, or `None` if the response is unavailable.
+    pub(crate) fn call<C: Content>(
         self: &Arc<Self>,
-        input: T,
         command: Result<C::Command, EncodeError>,
-        result: impl FnOnce(Version, Option<&[u8]>, T) -> Result<R, Error<T>> + Send + Sync + 'static,
-    ) -> WriteFuture<T, R> {
+    ) -> impl Pending<(Version, Option<Bytes>)> + use<C> {
         let mut options = options::<C>(&command);
         let command = command.and_then(|command| Ok(command.encode()?)).map_err(Refusal::Encoding);
-        let (since, generation) = (self.last_deletion(), Arc::clone(&self.generation));
+        let since = self.last_deletion();
         let (command, declares) = match command.and_then(|it| Ok((it, self.target()?))) {
             Ok((command, (part, None))) => (store_machine::Command::Write(part, command), None),
             Ok((command, (part, Some(declaration)))) => (
                 store_machine::Command::declaring(declaration, part, command),
                 Some(Arc::downgrade(self)),
             ),
-            Err(refusal) => return refusal.fail(&self.group, input),
+            Err(refusal) => return Either::Right(refusal.fail(&self.group)),
         };
         options.is_refusal = match (options.is_refusal, &declares) {
             (Some(_), Some(_)) => Some(is_declared_refusal::<C>),
@@ -138,56 +163,66 @@ impl Binding {
             (None, Some(_)) => Some(is_store_refusal),
             (None, None) => None,
         };
-        let sent = self.group.call_with(command.since(since), options);
-        let deleted = move |version| generation.ended_before(version);
-        Box::pin(store_result(input, sent, deleted, move |version, answer: Bytes, input| {
-            let Some(binding) = declares else { return result(version, Some(&answer), input) };
-            let input = StoreMachine::check_response(&answer, input).inspect_err(|_| {
+        Either::Left(self.response(self.group.call_with(command.since(since), options), declares))
+    }
+
+    /// Awaits the response to a command. `declares` is this binding if the command declares its types.
+    fn response(
+        &self,
+        sent: CallFuture<StoreMachine, Bytes>,
+        declares: Option<Weak<Self>>,
+    ) -> impl Pending<(Version, Option<Bytes>)> + use<> {
+        let generation = Arc::clone(&self.generation);
+        sent.map(move |sent| {
+            let (version, answer) = store_result(sent, |version| generation.ended_before(version))?;
+            let Some(binding) = declares else { return Ok((version, Some(answer))) };
+            StoreMachine::check_response(&answer).inspect_err(|_| {
                 binding.upgrade().inspect(|binding| binding.review());
             })?;
             // A snapshot from release 0.1.1 has another response for this command.
-            result(version, answer.strip_prefix(&[DECLARED]), input)
-        }))
-    }
-
-    /// Like [`execute`](Self::execute), without waiting for a response that could only refuse the types.
-    pub(crate) fn execute_declared<C: Content, T: Send + Sync + 'static>(
-        &self,
-        input: T,
-        command: Result<C::Command, EncodeError>,
-    ) -> WriteFuture<T> {
-        let options = options::<C>(&command);
-        let sent = match command.map_err(Refusal::Encoding).and_then(|it| self.write(&it)) {
-            Ok(command) => self.group.execute_with(command, options),
-            Err(refusal) => return refusal.fail(&self.group, input),
-        };
-        let generation = Arc::clone(&self.generation);
-        Box::pin(async move {
-            match sent.await.map(Version) {
-                Ok(version) if generation.ended_before(version) => Err(Error::Deleted(input)),
-                sent => sent.map_err(|error| Error::of_command(error, input)),
-            }
+            Ok((version, answer.starts_with(&[DECLARED]).then(|| answer.slice(1..))))
         })
     }
 
     /// Like [`call`](Self::call), for a command without a response.
-    pub(crate) fn execute<C: Content, T: Send + Sync + 'static>(
+    pub(crate) fn execute<C: Content>(
         self: &Arc<Self>,
-        input: T,
         command: Result<C::Command, EncodeError>,
-    ) -> WriteFuture<T> {
-        let (sent, this) = (
-            self.call::<C, _, _>(input, command, |version, _, _| Ok(version)),
-            Arc::downgrade(self),
-        );
+    ) -> impl Pending<Version> + use<C> {
+        if !self.is_declared() {
+            return Either::Right(self.execute_declaring::<C>(command));
+        }
+        // A response could only refuse the types, so none is awaited.
+        let options = options::<C>(&command);
+        match command.map_err(Refusal::Encoding).and_then(|it| self.write(&it)) {
+            Ok(command) => Either::Left(self.committed(self.group.execute_with(command, options))),
+            Err(refusal) => Either::Right(refusal.fail(&self.group)),
+        }
+    }
+
+    fn committed(&self, sent: ExecuteFuture<StoreMachine>) -> impl Pending<Version> + use<> {
+        let generation = Arc::clone(&self.generation);
+        sent.map(move |sent| match sent.map(Version) {
+            Ok(version) if generation.ended_before(version) => Err(Error::Deleted(())),
+            sent => sent.map_err(Error::of_command),
+        })
+    }
+
+    fn execute_declaring<C: Content>(
+        self: &Arc<Self>,
+        command: Result<C::Command, EncodeError>,
+    ) -> WriteFuture<()> {
+        let sent = self.call::<C>(command);
+        let this = Arc::downgrade(self);
         Box::pin(async move {
             match sent.await {
+                Ok((version, _)) => Ok(version),
                 Err(Error::Unheard(Some(version)))
                     if this.upgrade().is_some_and(|this| this.mismatch().is_none()) =>
                 {
                     Ok(version)
                 }
-                outcome => outcome,
+                Err(error) => Err(error),
             }
         })
     }
@@ -196,16 +231,12 @@ impl Binding {
 impl Refusal {
     /// Returns a future that fails with this error. If it is never polled, the next awaited write
     /// fails instead.
-    pub(crate) fn fail<T: Send + Sync + 'static, R>(
-        self,
-        group: &Group<impl StateMachine>,
-        input: T,
-    ) -> WriteFuture<T, R> {
+    fn fail<R>(self, group: &Group<impl StateMachine>) -> WriteFuture<(), R> {
         // A deletion must not fail the writes to other collections, whether or not this one is awaited.
         if matches!(self, Self::Deleted) {
-            return finished(group.when(), || Err(Error::Deleted(input)));
+            return finished(group.when(), || Err(Error::Deleted(())));
         }
-        unsent(group, self.into_error(input))
+        unsent(group, self.into_error(()))
     }
 
     pub(crate) fn into_error<T>(self, input: T) -> Error<T> {

@@ -64,8 +64,8 @@ impl<T: Value> Queue<T, true> {
                 admin: queue.admin(),
                 when: queue.when(),
                 abilities: Some(Abilities::SESSIONS),
-                exists: || queue.has_sessions(),
-                write: || queue.write((), Ok(Command::EnableSessions)),
+                exists: &|| queue.has_sessions(),
+                write: &|| queue.write((), Ok(Command::EnableSessions)),
             };
             creation.run().await
         })
@@ -78,8 +78,8 @@ async fn enable_in_store(store: Group<StoreMachine>) -> Result<(), OpenError> {
         admin: store.admin(),
         when: &When::new(store.when()),
         abilities: Some(Abilities::SESSIONS),
-        exists: || store.read(StoreMachine::has_sessions),
-        write: || execute(&store, (), command(), WriteOptions::default()),
+        exists: &|| store.read(StoreMachine::has_sessions),
+        write: &|| Box::pin(execute(&store, command(), WriteOptions::default())),
     };
     creation.run().await
 }

@@ -29,16 +29,14 @@ impl StoreMachine {
         admitted.map_err(|why| [&[NOT_ADMITTED], &wire::encode(&why)[..]].concat().into())
     }
 
-    /// Returns `input` if `response` is that of an applied transaction, and otherwise the error.
-    pub(crate) fn check_response<T>(response: &[u8], input: T) -> Result<T, Error<T>> {
+    /// Fails unless `response` is that of an applied transaction.
+    pub(crate) fn check_response(response: &[u8]) -> Result<(), Error<()>> {
         match response {
-            [REFUSED, why @ ..] => {
-                Err(Error::Unavailable(input, String::from_utf8_lossy(why).into()))
-            }
+            [REFUSED, why @ ..] => Err(Error::Unavailable((), String::from_utf8_lossy(why).into())),
             [NOT_ADMITTED, why @ ..] => {
-                Err(Error::of_refusal(wire::decode(why).unwrap_or(Refusal::JobLost), input))
+                Err(Error::of_refusal(wire::decode(why).unwrap_or(Refusal::JobLost), ()))
             }
-            _ => Ok(input),
+            _ => Ok(()),
         }
     }
 }
