@@ -213,7 +213,7 @@ impl Api {
         let keeper = names.map(|names| Keeper::new(names, publisher));
         let mut keeper = keeper.transpose().map_err(|why| not_served(NAMES, &why))?;
         let tasks = spawned.for_each_concurrent(None, |task| task).boxed();
-        Ok(async move {
+        let serving = async move {
             let mut catalog = network.discovery().catalog_watch();
             let closed = network.closed();
             if is_open {
@@ -227,7 +227,10 @@ impl Api {
             drop(stop);
             closed.await;
             drop((served, listing, keeper));
-        })
+        };
+        // An async block is compiled by the crate that polls it, and this one reaches every kind of
+        // collection. As a trait object, it is compiled here instead of in each application.
+        Ok(serving.boxed())
     }
 
     fn check_names(&self) -> Result<(), ServeError> {
