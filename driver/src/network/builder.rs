@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet, fmt, marker::PhantomData, net::SocketAddr, ops::Deref, path::PathBuf,
-    sync::Arc,
+    pin::Pin, sync::Arc,
 };
 
 use mosaik_proto::{
@@ -526,13 +526,26 @@ impl<L: Launch> NetworkBuilder<L> {
         }
         let background =
             if self.launch.has_threads() { Background::threads() } else { Background::inline() };
-        let config = self.config.finalize(&background).await?;
-        if L::BINDS_REAL_PORTS {
+        let config = prepare(self.config, background, L::BINDS_REAL_PORTS).await?;
+        self.launch.launch(config).map(NetworkOn::new_running)
+    }
+}
+
+/// The part of [`NetworkBuilder::build`] that waits. As a trait object, it is compiled here instead
+/// of in each application.
+fn prepare(
+    config: Config,
+    background: Background,
+    binds_real_ports: bool,
+) -> Pin<Box<dyn Future<Output = Result<Config, Error>> + Send + Sync>> {
+    Box::pin(async move {
+        let config = config.finalize(&background).await?;
+        if binds_real_ports {
             // A node that is shutting down may still hold the requested ports.
             crate::quic::wait_until_free(config.addrs()).await;
         }
-        self.launch.launch(config).map(NetworkOn::new_running)
-    }
+        Ok(config)
+    })
 }
 
 impl<L> fmt::Debug for NetworkBuilder<L> {

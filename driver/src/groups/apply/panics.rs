@@ -7,6 +7,14 @@ use std::{
 
 /// Runs application code, and returns a panic's message as an error.
 pub(crate) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+    let mut run = Some(run);
+    let mut output = None;
+    catch(&mut || output = run.take().map(|run| run()))?;
+    Ok(output.expect("the closure has returned"))
+}
+
+/// Not generic, because each state machine would instantiate `catch_unwind` for each of its calls.
+fn catch(run: &mut dyn FnMut()) -> Result<(), String> {
     catch_unwind(AssertUnwindSafe(run)).map_err(|panic| message(&*panic))
 }
 
