@@ -21,6 +21,9 @@ use crate::{command, finding::Finding};
 /// The time after which a test binary is taken to hang.
 const LIMIT: Duration = Duration::from_secs(3_600);
 
+/// The packages of test helpers. Their API may change, so the tests use those of the release.
+const HELPERS: [&str; 2] = ["mosaik-testkit", "mosaik-fixtures"];
+
 /// One test binary of the release.
 struct Suite<'a> {
     /// `PACKAGE/TARGET`.
@@ -41,11 +44,16 @@ pub(super) fn check(current: &Current, release: &Release) -> Checked {
     make(&out.join("tmp"))?;
     // The tests look for examples next to their own folder.
     command::capture(&out, "ln", &["-sfn", &current.built("examples"), "examples"])?;
-    let current = with_released_testkit(current, &sources, &out)?;
 
     let args = ["metadata", "--no-deps", "--offline", "--format-version=1"];
     let metadata: Value = serde_json::from_str(&command::capture(&sources, "cargo", &args)?)
         .map_err(|error| Finding::new("cargo metadata", error.to_string()))?;
+    let mut current = current.clone();
+    for package in list(&metadata["packages"]) {
+        if HELPERS.iter().any(|name| package["name"] == *name) {
+            replace_library(&mut current, package, &out)?;
+        }
+    }
     let mut found = Vec::new();
     let mut retried = Vec::new();
     for package in list(&metadata["packages"]) {
@@ -66,30 +74,34 @@ pub(super) fn check(current: &Current, release: &Release) -> Checked {
     Ok(found)
 }
 
-fn with_released_testkit(
-    current: &Current,
-    sources: &Path,
-    out: &Path,
-) -> Result<Current, Finding> {
-    let library = out.join("deps/libmosaik_testkit.rlib").display().to_string();
-    let args = ["--crate-type=lib", "--crate-name=mosaik_testkit", "-o", &library];
-    let source = sources.join("tools/testkit/src/lib.rs");
-    current.compile("rustc", &source, &args.map(str::to_owned), &[])?;
-    let mut current = current.clone();
-    current.libraries.insert("mosaik_testkit".into(), library);
-    Ok(current)
+/// Replaces a library of the current build with that of the release.
+fn replace_library(current: &mut Current, package: &Value, out: &Path) -> Result<(), Finding> {
+    let name = text(&package["name"]).replace('-', "_");
+    let library = out.join(format!("deps/lib{name}.rlib")).display().to_string();
+    let mut args = vec![
+        "--crate-type=lib".into(),
+        format!("--crate-name={name}"),
+        "-o".into(),
+        library.clone(),
+    ];
+    args.extend(all_features(package));
+    // The helpers run cargo in their own folder, where it has to find the current workspace.
+    let folder = current.root.join("tools/testkit").display().to_string();
+    let env = [("CARGO", env!("CARGO")), ("CARGO_MANIFEST_DIR", &folder)];
+    current.compile("rustc", &home(package).join("src/lib.rs"), &args, &env)?;
+    current.libraries.insert(name, library);
+    Ok(())
 }
 
 impl Suite<'_> {
     fn build(&self, current: &Current) -> Result<(), Finding> {
         let name = format!("--crate-name={}", text(&self.target["name"]));
         let mut args = vec!["--test".into(), name, "-o".into(), self.binary()];
-        let features = self.package["features"].as_object().into_iter().flatten();
-        args.extend(features.map(|(name, _)| feature(name)));
+        args.extend(all_features(self.package));
         let env = [
             ("CARGO", env!("CARGO")),
             ("CARGO_BIN_EXE_mosaik", &current.built("mosaik")),
-            ("CARGO_MANIFEST_DIR", &self.home().display().to_string()),
+            ("CARGO_MANIFEST_DIR", &home(self.package).display().to_string()),
             ("CARGO_PKG_RUST_VERSION", &text(&self.package["rust_version"])),
             ("CARGO_TARGET_TMPDIR", &self.out.join("tmp").display().to_string()),
         ];
@@ -116,7 +128,7 @@ impl Suite<'_> {
         let binary = self.binary();
         let log = format!("{binary}.log");
         let args = [&["-c", r#"exec "$@" >"$0""#, &log, &binary, "--quiet"], filter].concat();
-        let result = command::capture_within(&self.home(), "sh", &args, LIMIT);
+        let result = command::capture_within(&home(self.package), "sh", &args, LIMIT);
         let output = read(Path::new(&log))?;
         print!("{output}");
         match result {
@@ -129,12 +141,16 @@ impl Suite<'_> {
     fn binary(&self) -> String {
         self.out.join("deps").join(self.name.replace('/', "-")).display().to_string()
     }
+}
 
-    fn home(&self) -> PathBuf {
-        let mut path = PathBuf::from(text(&self.package["manifest_path"]));
-        path.pop();
-        path
-    }
+fn all_features(package: &Value) -> impl Iterator<Item = String> {
+    package["features"].as_object().into_iter().flatten().map(|(name, _)| feature(name))
+}
+
+fn home(package: &Value) -> PathBuf {
+    let mut path = PathBuf::from(text(&package["manifest_path"]));
+    path.pop();
+    path
 }
 
 /// The names in the list that ends the output. Earlier lists are those of child processes.
