@@ -73,9 +73,9 @@ pub async fn client(service: EndpointAddr) -> Result<(), Failure> {
 
 async fn requests(client: &Client) -> Result<(), Failure> {
     let names = client.list().await?;
-    assert_eq!(names.len(), 17);
+    assert_eq!(names.len(), 17 + usize::from(cfg!(feature = "names")));
     for described in names {
-        assert_eq!(json!(described.kind), described.name);
+        assert_eq!(json!(described.kind), described.name.trim_start_matches('_'));
     }
     for (name, write, arguments, key) in WRITES {
         ask(client, name, write, arguments).await?;
@@ -123,7 +123,7 @@ async fn jobs(client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn ask(
+pub async fn ask(
     client: &Client,
     name: &str,
     operation: &str,

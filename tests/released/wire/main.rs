@@ -15,6 +15,8 @@
 //!
 //! The same source is built against the released crates (OLD) and the current ones.
 
+#[cfg(feature = "administration")]
+mod administration;
 mod crowd;
 #[cfg(feature = "json")]
 mod json;
@@ -22,6 +24,8 @@ mod json;
 #[path = "../json_service.rs"]
 mod json_service;
 mod member;
+#[cfg(feature = "names")]
+mod names;
 mod node;
 #[cfg(feature = "queues")]
 mod queues;
@@ -95,6 +99,15 @@ fn upgrade(network: &str, old: &Path, new: &Path) -> Result<(), Failure> {
         }
         if cfg!(feature = "replicas") {
             Member::all(&mut members, &format!("replicas {upgraded}"))?;
+        }
+        if cfg!(feature = "names") {
+            Member::all(&mut members, &format!("names {upgraded}"))?;
+        }
+        if cfg!(feature = "administration") {
+            Member::all(&mut members, "administration")?;
+        }
+        if cfg!(feature = "locations") {
+            Member::all(&mut members, "locations")?;
         }
         Member::all(&mut members[first_upgraded..], &format!("upgraded {upgraded}"))?;
         Member::all(&mut members, "stream")?;

@@ -72,7 +72,7 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
         None => Config::builder().with_local_discovery(true),
     };
     let network = Network::builder(NetworkId::from(name))
-        .with_secret_key(SecretKey::from_bytes(&[number + 1; 32]))
+        .with_secret_key(key(number))
         .with_addresses([SocketAddr::from(([127, 0, 0, 1], 0))])
         .with_discovery(discovery);
     #[cfg(feature = "services")]
@@ -80,6 +80,12 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
     #[cfg(feature = "replicas")]
     let network = if name == "private" { network.with_secret(SECRET) } else { network };
     let network = network.build().await?;
+    #[cfg(feature = "names")]
+    if founders.is_none() {
+        crate::names::serve(&network)?;
+    }
+    #[cfg(feature = "administration")]
+    let _administration = crate::administration::serve(&network)?;
     let mut group = network
         .groups()
         .with_key(GroupKey::from_secret("of two versions"))
@@ -112,6 +118,10 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
     }
     node.network.shutdown().await;
     Ok(())
+}
+
+pub fn key(number: u8) -> SecretKey {
+    SecretKey::from_bytes(&[number + 1; 32])
 }
 
 impl Node {
@@ -156,6 +166,12 @@ impl Node {
             ("replicas", round) => {
                 self.replicas.as_ref().ok_or("no replicas")?.round(round.parse()?).await?;
             }
+            #[cfg(feature = "names")]
+            ("names", round) => crate::names::round(network, self.number, round.parse()?).await?,
+            #[cfg(feature = "administration")]
+            ("administration", _) => crate::administration::round(network, self.number).await?,
+            #[cfg(feature = "locations")]
+            ("locations", _) => exchange_locations(self.number, network).await?,
             #[cfg(feature = "current")]
             ("upgraded", count) => loop {
                 let updated = self.upgraded.when().updated();
@@ -168,6 +184,20 @@ impl Node {
         }
         Ok("ok".into())
     }
+}
+
+/// Declares this member's location, and waits for those of the others.
+#[cfg(feature = "locations")]
+async fn exchange_locations(number: u8, network: &Network) -> Result<(), Failure> {
+    let location = |member| discovery::Location::new(f64::from(member) + 47.5, -8.25);
+    network.discovery().set_location(location(number)?)?;
+    for member in (0..MEMBERS).filter(|member| *member != number) {
+        let peer = key(member).public();
+        let expected = Some(location(member)?);
+        let known = || network.discovery().catalog().get(&peer)?.location();
+        crate::services::until(|| known() == expected).await;
+    }
+    Ok(())
 }
 
 /// Sends numbers to all other members, and checks that theirs arrive in order.

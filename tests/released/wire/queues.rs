@@ -35,13 +35,50 @@ impl Queues {
         }
         let turns = (round + 1) * usize::from(MEMBERS);
         self.pass_job_on(turns).await?;
-        #[cfg(feature = "current")]
+        #[cfg(all(feature = "current", not(feature = "sessions")))]
         self.enable_sessions(round == usize::from(MEMBERS)).await;
+        #[cfg(feature = "sessions")]
+        self.use_sessions(round).await?;
         self.take_turn(turns).await
     }
 
-    /// QUE-23: the gate stays closed until the last released member has gone.
-    #[cfg(feature = "current")]
+    /// QUE-23: if both versions have sessions, the gate opens in a mixed cluster, and each applies
+    /// the gated commands of the other.
+    #[cfg(feature = "sessions")]
+    async fn use_sessions(&self, round: usize) -> Result<(), Failure> {
+        use std::time::Duration;
+
+        use mosaik::collections::NewJob;
+        // The first round has only released members.
+        if round == 0 {
+            return Ok(());
+        }
+        // This fails until all members have met.
+        while futures::try_join!(self.store.enable_sessions(), self.queue.enable_sessions())
+            .is_err()
+        {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        let gated = |member| self.store.queue::<u8>(UniqueId::from_u8(MEMBERS + member % MEMBERS));
+        let outbox = gated(self.number + 1).await?;
+        outbox.pause().await?;
+        outbox.push(NewJob::new(1).once(round)).await?;
+        outbox.replace(NewJob::new(2).once(round)).await?;
+        outbox.resume().await?;
+
+        let inbox = gated(self.number).await?;
+        let mut worker = inbox.worker(1).with_session_timeout(Duration::from_secs(600));
+        worker.next().await.ok_or("the worker ended")?.postpone(Duration::ZERO).await?;
+        worker.next().await.ok_or("the worker ended")?.retry_after(Duration::ZERO).await?;
+        let job = worker.next().await.ok_or("the worker ended")?;
+        assert_eq!((*job, job.deliveries()), (2, 2));
+        job.confirm().await?;
+        until(|| outbox.is_empty()).await;
+        Ok(())
+    }
+
+    /// QUE-23: the gate stays closed until the last member without sessions has gone.
+    #[cfg(all(feature = "current", not(feature = "sessions")))]
     async fn enable_sessions(&self, is_upgraded: bool) {
         use mosaik::collections::{OpenError, OperatorError};
         loop {

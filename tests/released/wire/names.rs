@@ -1,0 +1,55 @@
+//! Created names, which members of different versions serve from one store.
+
+use futures::StreamExt;
+use mosaik::{
+    Network,
+    collections::Store,
+    json::{Api, Audience, Client, Kind},
+};
+use serde_json::{Value, json};
+
+use crate::{Failure, MEMBERS, TIMEOUT, json::ask, node::key};
+
+/// Serves the names until the node stops, as `mosaik serve` does.
+pub fn serve(network: &Network) -> Result<(), Failure> {
+    let store = <Store>::new(network, "names");
+    let api = Api::new(network).readers(Audience::anybody()).writers(Audience::anybody());
+    tokio::spawn(api.creators(Audience::anybody()).with_store(&store).serve()?);
+    Ok(())
+}
+
+/// Creates names through the next member, and uses them through both that one and this one.
+pub async fn round(network: &Network, number: u8, round: u8) -> Result<(), Failure> {
+    let [own, next] = [number, (number + 1) % MEMBERS]
+        .map(|member| Client::new(network).with_timeout(*TIMEOUT).with_node(key(member).public()));
+    let [map, lock, topic] = ["map", "lock", "topic"].map(|kind| format!("{kind}-{number}"));
+    assert_eq!(next.create(Kind::Map, &map).await?, round == 0);
+    assert_eq!(next.create(Kind::Stream, &topic).await?, round == 0);
+    assert!(next.create(Kind::Lock, &lock).await?, "the previous round has dropped it");
+
+    let claim = ask(&own, &lock, "lock", r#"{"ttl_ms":3600000}"#).await?;
+    let transaction = json!({
+        "if": [{ "name": lock, "token": claim["token"] }],
+        "then": [{ "op": "put", "key": format!("round/{round}"), "value": round }],
+    });
+    ask(&next, &map, "txn", &transaction.to_string()).await?;
+    ask(&next, &lock, "unlock", &json!({ "token": claim["token"] }).to_string()).await?;
+    next.drop_name(&lock).await?;
+    let mut entries = own.request(&map, "list", r#"{"prefix":"round/"}"#).await?;
+    for earlier in 0..=round {
+        let entry: Value = serde_json::from_str(&entries.next().await.ok_or("no entry")??)?;
+        assert_eq!(entry["value"], earlier);
+    }
+
+    let mut items = own.request(&topic, "tail", "{}").await?;
+    // A topic does not wait for its subscribers, so the first items may be missed.
+    loop {
+        ask(&next, &topic, "pub", r#"{"value":7}"#).await?;
+        let item = tokio::time::timeout(std::time::Duration::from_millis(50), items.next());
+        if let Ok(item) = item.await
+            && item.ok_or("the tail ended")?? == r#"{"value":7}"#
+        {
+            return Ok(());
+        }
+    }
+}
