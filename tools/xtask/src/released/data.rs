@@ -15,10 +15,11 @@ use crate::{command, finding::Finding};
 pub(super) fn check(current: &Current) -> Checked {
     let root = &current.root;
     let names: BTreeSet<_> = Release::all().flat_map(|release| release.archives).collect();
+    let env = [("MOSAIK_BIN", &*current.built("mosaik"))];
     let mut found = Vec::new();
     for name in names {
         let checker =
-            current.program(&root.join(KEPT).join(format!("{name}.rs")), name, &[], &[])?;
+            current.program(&root.join(KEPT).join(format!("{name}.rs")), name, &[], &env)?;
         // The programs mostly wait for elections and expiries.
         thread::scope(|scope| {
             let runs: Vec<_> = Release::all()
@@ -37,8 +38,8 @@ fn open(root: &Path, release: &Release, name: &str, checker: &str) -> Result<(),
     let archive = path.display().to_string();
     if should_record(&path) {
         program::run(&place, &package::build(root, release, name)?, &["write"])?;
-        // Reserved space does not compress. The archives of R4 have such files.
-        command::capture(&place, "tar", &["--exclude=reserve", "-czf", &archive, "."])?;
+        // Reserved space does not compress. The archives of 60261c6 have such files.
+        command::capture(&place, "tar", &["--exclude=reserve*", "-czf", &archive, "."])?;
     }
     program::run(&place, checker, &["check", &archive]).map(drop)
 }

@@ -16,7 +16,8 @@ use crate::finding::Finding;
 /// Compares the OpenAPI description of a service that has every kind of resource.
 pub(super) fn check(current: &Current) -> Checked {
     let root = &current.root;
-    let service = current.program(&root.join(KEPT).join("openapi.rs"), "openapi", &[], &[])?;
+    let source = root.join(KEPT).join("openapi.rs");
+    let service = current.program(&source, "openapi", &["names"], &[])?;
     let place = folder(root, "run/openapi");
     program::run(&place, &service, &[&current.built("mosaik")])?;
     let description = serde_json::from_str(&read(&place.join("openapi.json"))?)
