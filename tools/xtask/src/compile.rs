@@ -5,6 +5,7 @@ use std::{path::Path, time::Duration};
 use crate::{
     command::{self, cargo, cargo_with},
     finding::Finding,
+    test_build::{self, ALL},
 };
 
 /// The examples that exit by themselves, each with text that its output must contain.
@@ -18,9 +19,6 @@ const EXAMPLES: [(&str, &str); 8] = [
     ("order-pipeline", "20 orders shipped for 5000 cents"),
     ("rate-limiter", "with a budget of 500 a second"),
 ];
-/// Arguments for everything that is built: with all features, and always the same set, so that
-/// dependencies are built once for tests, examples and benches.
-pub(crate) const ALL: &str = "--locked --workspace --all-features";
 const EXAMPLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Checks that everything is formatted.
@@ -58,7 +56,7 @@ pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
 
 /// Runs all tests.
 pub(crate) fn test(root: &Path) -> Vec<Finding> {
-    cargo(root, &format!("test {ALL} --no-fail-fast"))
+    test_build::cargo(root, "test", "--no-fail-fast", &[])
 }
 
 /// Checks that every page of the documentation builds, with every link.
@@ -68,7 +66,7 @@ pub(crate) fn doc(root: &Path) -> Vec<Finding> {
 
 /// Checks that the examples build, and that those that end print what they promise.
 pub(crate) fn examples(root: &Path) -> Vec<Finding> {
-    let mut found = cargo(root, &format!("build --profile test {ALL} --examples"));
+    let mut found = test_build::cargo(root, "build", "--examples", &[]);
     if !found.is_empty() {
         return found;
     }

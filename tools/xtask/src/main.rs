@@ -19,6 +19,7 @@ mod rust_source;
 mod sim;
 mod stress;
 mod summary;
+mod test_build;
 mod tidy;
 mod toolchain;
 mod tree;
@@ -44,7 +45,7 @@ const CHECKS: [Task; 10] = [
     ("licences", "check the licences and sources of all dependencies", compile::licences),
     ("clippy", "run clippy, denying warnings", compile::clippy),
     ("doc", "build the docs, denying warnings", compile::doc),
-    ("test", "run all tests with all features", compile::test),
+    ("test", "run all tests with all features, on optimized libraries", compile::test),
     ("examples", "build the examples, and run those that exit", compile::examples),
     (
         "released",

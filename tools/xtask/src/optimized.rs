@@ -13,7 +13,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::{command, compile::ALL, finding::Finding, tree::Tree};
+use crate::{command, finding::Finding, test_build, tree::Tree};
 
 /// Tells our crates that they can switch bugs on.
 const COMPILER: &str = "tools/xtask/with-mutants";
@@ -52,11 +52,9 @@ impl Build {
         Ok(Self { sources, messages })
     }
 
-    /// Builds targets without the bugs, on the crates that `cargo test` has built already.
+    /// Builds targets without the bugs, on the crates that `cargo xtask test` has built already.
     pub(crate) fn with_test_profile(root: &Path, targets: &str) -> Result<Self, Finding> {
-        let args = format!("build --profile test {ALL} {targets} --example soak_relay {FORMAT}");
-        println!("$ cargo {args}");
-        let messages = command::capture(root, "cargo", &args.split(' ').collect::<Vec<_>>())?;
+        let messages = test_build::messages(root, &format!("{targets} --example soak_relay"))?;
         Ok(Self { sources: root.to_owned(), messages })
     }
 

@@ -1,7 +1,7 @@
 //! Checks that the benchmarks work. These are not release builds, so figures mean nothing.
 
 use super::Run;
-use crate::{command, compile::ALL, finding::Finding};
+use crate::{command, finding::Finding, test_build};
 
 /// The benchmarks that depend on other systems, each of which is a separate workspace.
 const WORKSPACES: [&str; 4] = ["raft_peer", "crdt_peer", "map_peer", "peers"];
@@ -14,8 +14,8 @@ pub(super) fn check(run: &Run<'_>) -> Vec<Finding> {
         ("CARGO_INCREMENTAL", "0"),
         ("CARGO_PROFILE_DEV_DEBUG", "false"),
     ];
-    let idle = format!("bench {ALL} --profile test --bench idle -- --seconds 3 --more 2");
-    let mut found = command::cargo(run.root, &idle);
+    let idle = "--bench idle -- --seconds 3 --more 2";
+    let mut found = test_build::cargo(run.root, "bench", idle, &[]);
     for name in WORKSPACES.into_iter().filter(|_| run.budget.admit()) {
         let args = format!("build --locked --benches --manifest-path benches/{name}/Cargo.toml");
         found.extend(command::cargo_with(run.root, &args, &env));

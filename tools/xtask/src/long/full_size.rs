@@ -3,16 +3,16 @@
 use std::{num::NonZero, sync::Mutex, thread, time::Instant};
 
 use super::Run;
-use crate::{command, compile::ALL, finding::Finding, optimized::Build, sim};
+use crate::{finding::Finding, optimized::Build, sim, test_build};
 
-/// Runs the test command of the README.
+/// Runs the unit and integration tests of all packages.
 pub(super) fn tests(run: &Run<'_>) -> Vec<Finding> {
     let first_seed = run.first_seed.to_string();
-    let args = format!("test {ALL} --tests --no-fail-fast");
+    let args = "--tests --no-fail-fast";
     // The tests start the examples, which `--tests` does not build.
-    let mut found = command::cargo(run.root, &format!("build --profile test {ALL} --examples"));
+    let mut found = test_build::cargo(run.root, "build", "--examples", &[]);
     if found.is_empty() && run.budget.admit() {
-        found = command::cargo_with(run.root, &args, &variables(&first_seed));
+        found = test_build::cargo(run.root, "test", args, &variables(&first_seed));
     }
     found
 }

@@ -15,7 +15,7 @@ use super::{
     history::{folder, make, put},
     render::{list, text},
 };
-use crate::{command, compile::ALL, finding::Finding};
+use crate::{command, finding::Finding, test_build};
 
 /// The built crates of the working tree.
 #[derive(Clone)]
@@ -28,13 +28,9 @@ pub(super) struct Current {
 }
 
 impl Current {
-    /// Builds these targets. After `cargo test --workspace --all-features`, all are up to date.
+    /// Builds these targets. After `cargo xtask test`, all are up to date.
     pub(super) fn build(root: &Path, targets: &str) -> Result<Self, Finding> {
-        let args = format!(
-            "build --profile test {ALL} {targets} --message-format json-render-diagnostics"
-        );
-        println!("$ cargo {args}");
-        let messages = command::capture(root, "cargo", &args.split(' ').collect::<Vec<_>>())?;
+        let messages = test_build::messages(root, targets)?;
         let mut built: Vec<Value> = messages.lines().flat_map(serde_json::from_str).collect();
         let compiled = built.iter().filter(|artifact| artifact["fresh"] == false);
         let names: Vec<_> = compiled.map(|artifact| text(&artifact["target"]["name"])).collect();

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use crate::{command, compile::ALL, finding::Finding};
+use crate::{command, finding::Finding, test_build::ALL};
 
 /// A crate with the features that the workspace's build gives it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
