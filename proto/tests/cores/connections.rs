@@ -20,7 +20,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::peers::{WALL, clock, edited, id, local, network};
 
-use crate::harness::{LINK, NAMES, Pair, Wired, assert_reached_all, far, record, step};
+use super::harness::{LINK, NAMES, Pair, Wired, assert_reached_all, far, record, step};
 
 fn addr(host: u8) -> SocketAddr {
     ([198, host, 0, 1], 4_400).into()

@@ -15,7 +15,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::peers::id;
 
-use crate::harness::{assert_reached_all, step};
+use super::harness::{assert_reached_all, step};
 
 fn seat(name: &str) -> Seat {
     Seat { peer: id(name), id: SeatId([1; 16]) }

@@ -16,7 +16,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::peers::{clock, entry, id, network};
 
-use crate::harness::{LINK, step};
+use super::harness::{LINK, step};
 
 const PRODUCER: ProducerId = ProducerId(1);
 

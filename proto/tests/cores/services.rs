@@ -18,7 +18,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::peers::id;
 
-use crate::harness::{LINK, NAMES, Pair, Wired, assert_reached_all, far};
+use super::harness::{LINK, NAMES, Pair, Wired, assert_reached_all, far};
 
 fn bytes(head: &Head, body: &Bytes) -> Bytes {
     [head.as_slice(), body].concat().into()

@@ -41,7 +41,10 @@ pub(crate) fn licences(root: &Path) -> Vec<Finding> {
 pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
     let mut found = cargo(root, &format!("clippy {ALL} --all-targets -- -D warnings"));
     // `--all-targets` leaves out the test binaries that `cargo test` does not run.
-    found.extend(cargo(root, &format!("clippy {ALL} --test worlds --test stress -- -D warnings")));
+    found.extend(cargo(
+        root,
+        &format!("clippy {ALL} --test worlds --test stress --test quick -- -D warnings"),
+    ));
     found.extend(cargo(
         root,
         "clippy --locked -p mosaik --no-default-features --features smol -- -D warnings",
