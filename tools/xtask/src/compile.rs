@@ -45,16 +45,17 @@ pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
         root,
         &format!("clippy {ALL} --test worlds --test stress --test quick -- -D warnings"),
     ));
-    found.extend(cargo(
-        root,
-        "clippy --locked -p mosaik --no-default-features --features smol -- -D warnings",
-    ));
-    // The programs of the images in `deploy/`.
+    // The programs that the manual installs, and those of the images in `deploy/`.
     found.extend(cargo(
         root,
         "clippy --locked -p kv -p mosaik-cli --no-default-features -- -D warnings",
     ));
     found
+}
+
+/// Checks that clippy has no warning for the library without tokio.
+pub(crate) fn smol_only(root: &Path) -> Vec<Finding> {
+    cargo(root, "clippy --locked -p mosaik --no-default-features --features smol -- -D warnings")
 }
 
 /// Runs all tests.

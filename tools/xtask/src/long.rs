@@ -11,7 +11,8 @@ use std::{path::Path, process::ExitCode};
 
 use self::{budget::Budget, options::Options};
 use crate::{
-    finding::Finding, loom, mutants, nostd, package, platforms, released, stress, summary::Summary,
+    compile, finding::Finding, loom, mutants, nostd, package, platforms, released, stress,
+    summary::Summary,
 };
 
 /// A part of the long run.
@@ -42,7 +43,7 @@ struct Run<'a> {
 }
 
 /// All parts, in the order in which they run. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 13] = [
+pub(crate) const PARTS: [Part; 14] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
@@ -82,6 +83,11 @@ pub(crate) const PARTS: [Part; 13] = [
         name: "nostd",
         about: "build the protocol cores alone, and for targets without `std`",
         check: Check::Whole(nostd::nostd),
+    },
+    Part {
+        name: "smol-only",
+        about: "run clippy on the library without tokio",
+        check: Check::Whole(compile::smol_only),
     },
     Part {
         name: "platforms",
