@@ -23,7 +23,7 @@ pub(crate) fn run(_: &Arguments) -> Outcome {
 pub(crate) fn missing(what: &str) -> Box<dyn Error> {
     format!(
         "{what} needs the simulator, and this program was built without it; build mosaik-cli with \
-         the feature `sim`, which is on by default"
+         the feature `sim`, which is on unless you pass `--no-default-features`"
     )
     .into()
 }
