@@ -18,6 +18,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use mosaik_proto::{
     Digest,
     time::{Instant, Now},
@@ -57,6 +58,13 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Spawns a detached task.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
+
+    /// Like [`spawn`](Self::spawn), for a task that is boxed already. The name is that of its type,
+    /// for the reports of a simulator.
+    #[doc(hidden)]
+    fn spawn_erased(&self, _name: &'static str, task: BoxFuture<'static, ()>) {
+        self.spawn(task);
+    }
 
     /// Runs work that may block for a long time, such as disk I/O or a state machine, without
     /// stalling any task.

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use futures_util::future::BoxFuture;
 use mosaik_proto::{
     host::fs,
     time::{Instant, Now, UnixMillis},
@@ -72,6 +73,10 @@ impl Runtime for LoopRuntime {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.executor.spawn(Job::Future(Box::pin(task)));
+    }
+
+    fn spawn_erased(&self, _: &'static str, task: BoxFuture<'static, ()>) {
+        self.executor.spawn(Job::Future(task));
     }
 
     fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {

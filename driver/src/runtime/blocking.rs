@@ -29,7 +29,7 @@ trait Backend: Send + Sync {
     fn run(&self, work: Work);
     fn call_at(&self, at: Instant, cancel: Cancel, call: Work);
 
-    fn spawn(&self, _: Pin<Box<dyn Future<Output = ()> + Send>>) {
+    fn spawn(&self, _: &'static str, _: Pin<Box<dyn Future<Output = ()> + Send>>) {
         debug_assert!(false, "a store without a node spawns no task");
     }
 
@@ -96,7 +96,7 @@ impl Background {
 
     /// Spawns a task. Only a node's runtime has tasks.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.spawn(Box::pin(task));
+        self.0.spawn(std::any::type_name_of_val(&task), Box::pin(task));
     }
 
     /// Resolves after `time`, which must be short: the timer runs on if the future is dropped.
@@ -124,11 +124,11 @@ impl Backend for OnRuntime {
     }
 
     fn run(&self, work: Work) {
-        self.0.spawn_blocking(work);
+        self.0.spawn_work(work);
     }
 
-    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        self.0.spawn_boxed(task);
+    fn spawn(&self, name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.0.spawn_erased(name, task);
     }
 
     fn checks_invariants(&self) -> bool {

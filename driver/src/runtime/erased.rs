@@ -4,6 +4,7 @@
 //! in this crate, and a runtime's task machinery is instantiated for a single type of future.
 
 use std::{
+    any::type_name_of_val,
     io,
     net::SocketAddr,
     sync::Arc,
@@ -14,7 +15,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use mosaik_proto::time::{Instant, Now};
 
-use super::{Machines, Runtime, Timer, tcp::Tcp};
+use super::{Machines, Runtime, Timer, blocking::Work, tcp::Tcp};
 
 /// A shared handle of any [`Runtime`].
 #[derive(Clone)]
@@ -25,9 +26,9 @@ impl DynRuntime {
         Self(Arc::new(Typed(runtime)))
     }
 
-    /// Like [`Runtime::spawn`], without a second allocation.
-    pub(crate) fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
-        self.0.spawn(task);
+    /// Like [`Runtime::spawn_blocking`], without a second allocation.
+    pub(crate) fn spawn_work(&self, work: Work) {
+        self.0.spawn_blocking(work);
     }
 }
 
@@ -53,7 +54,11 @@ impl Runtime for DynRuntime {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.spawn(Box::pin(task));
+        self.0.spawn(type_name_of_val(&task), Box::pin(task));
+    }
+
+    fn spawn_erased(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        self.0.spawn(name, task);
     }
 
     fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
@@ -110,8 +115,8 @@ trait Erased: Send + Sync {
     fn mono(&self) -> Instant;
     fn uptime(&self) -> Duration;
     fn timer(&self) -> DynTimer;
-    fn spawn(&self, task: BoxFuture<'static, ()>);
-    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>);
+    fn spawn_blocking(&self, work: Work);
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> Resolving<'a>;
     fn machines(&self) -> Machines;
     fn tcp(&self) -> Option<Arc<dyn Tcp>>;
@@ -140,11 +145,11 @@ impl<R: Runtime> Erased for Typed<R> {
         DynTimer(Box::new(self.0.timer()))
     }
 
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        self.0.spawn(task);
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        self.0.spawn_erased(name, task);
     }
 
-    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+    fn spawn_blocking(&self, work: Work) {
         self.0.spawn_blocking(work);
     }
 

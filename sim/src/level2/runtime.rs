@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use mosaik_driver::runtime::{Machines, Runtime, Timer as _, tcp::Tcp};
 use mosaik_proto::time::Now;
 
@@ -42,6 +43,10 @@ impl Runtime for SimRuntime {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.kernel.spawn(Owner::Node(self.process), task);
+    }
+
+    fn spawn_erased(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        self.kernel.spawn_erased(Owner::Node(self.process), name, task);
     }
 
     /// Runs `work` as a task after a random delay, which simulates busy threads and slow disks.
@@ -112,5 +117,24 @@ impl State {
 impl fmt::Debug for SimRuntime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SimRuntime").field("process", &self.process).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::level2::{NetworkBuilder, World};
+
+    #[test]
+    fn the_tasks_of_a_node_are_named_after_their_types() {
+        let mut world = World::new(1);
+        let host = world.spawn_node("node", |host| async move {
+            let _network = NetworkBuilder::new("names").build().await.unwrap();
+            host.stopping().await;
+        });
+        world.run_for(Duration::from_secs(1)).unwrap();
+        let names: Vec<_> = world.task_names(host).collect();
+        assert!(names.iter().any(|name| name.ends_with("::EventLoop")), "{names:?}");
     }
 }

@@ -10,6 +10,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures_util::future::BoxFuture;
 use mosaik_driver::{Network, book::Books};
 use mosaik_proto::{
     PeerId,
@@ -285,9 +286,18 @@ impl Kernel {
 
     /// Hands a task to the executor. A task whose owner has ended is dropped.
     pub(super) fn spawn(&self, owner: Owner, task: impl Future<Output = ()> + Send + 'static) {
-        let name = std::any::type_name_of_val(&task);
+        self.spawn_erased(owner, std::any::type_name_of_val(&task), Box::pin(task));
+    }
+
+    /// Like [`spawn`](Self::spawn). Reports refer to the task by `name`.
+    pub(super) fn spawn_erased(
+        &self,
+        owner: Owner,
+        name: &'static str,
+        task: BoxFuture<'static, ()>,
+    ) {
         let refused = self.with(|state| {
-            let spawned = Spawned { owner, name, task: state.bind(owner, Box::pin(task)) };
+            let spawned = Spawned { owner, name, task: state.bind(owner, task) };
             if state.owns(owner) {
                 state.spawned.push_back(spawned);
                 None
