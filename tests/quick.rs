@@ -17,6 +17,7 @@ mod api {
     mod ids;
     mod runtimes;
     mod secret_files;
+    mod seed_lists;
     mod stream_macro;
     mod tickets;
 }
@@ -31,6 +32,7 @@ mod collections {
         pub(super) mod hosts;
         mod in_store;
     }
+    mod deployment_helpers;
     mod eventual;
     mod leases;
     mod locks;
@@ -41,6 +43,7 @@ mod collections {
     mod recovery;
     mod replication;
     mod stores;
+    mod type_changes;
     mod watching;
 }
 

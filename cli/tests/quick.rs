@@ -11,6 +11,7 @@ mod ticket;
 #[cfg(unix)]
 mod data {
     mod commands;
+    mod following;
     mod http {
         mod client;
         mod requests;
@@ -35,4 +36,5 @@ mod network {
     mod pipes;
     #[cfg(unix)]
     mod remote;
+    mod secrets;
 }
