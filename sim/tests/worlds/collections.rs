@@ -11,6 +11,7 @@ use mosaik_testkit::{seeds, size};
 
 /// Runs every kind of collection with the real handles, and checks that runs are deterministic.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn collections_are_what_a_sequential_program_has() -> Result<(), Failure> {
     let faults = size::pick(3, 12);
     for (position, seed) in seeds::sweep(1..11, 100).enumerate() {

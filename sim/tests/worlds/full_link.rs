@@ -162,6 +162,7 @@ fn large_item(number: u64) -> String {
 /// WIN-03: the windows of QUIC and of the stream grow beyond their initial megabyte. The link then
 /// survives a burst of loss, which leaves more gaps in the stream than quinn can put in order.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn one_stream_fills_a_long_link_and_survives_a_burst_of_loss() -> Result<(), Failure> {
     const BYTES_PER_SECOND: u64 = 25_000_000;
     let one_way = Duration::from_millis(150);

@@ -12,6 +12,7 @@ use crate::support::run_twice;
 /// INV-FUN-1, FUN-06: each call completes once, keyed calls run at most once, and calls reported as
 /// not run did not run. Runs are deterministic.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn fun_06_some_seeds() -> Result<(), Failure> {
     for seed in seeds::sweep(1..5, 100) {
         let report = run_twice(seed, || Functions::new(seed).run())?;

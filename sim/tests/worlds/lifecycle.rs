@@ -33,6 +33,7 @@ fn one_seed_is_one_run() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn the_median_failover_on_a_lan_meets_its_target() {
     let targets_ms = [
         (Step::KillLeader, 650),

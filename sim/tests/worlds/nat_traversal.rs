@@ -233,6 +233,7 @@ fn modes() -> Result<(), Failure> {
 
 /// REACH-04, REACH-07: beyond a full mesh, nodes find the few relays, and are called through them.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn a_large_network_with_three_open_members() -> Result<(), Failure> {
     let mut stage = Stage::new(1);
     let nat = |n: usize| (n >= 3).then(|| [Port, Port, Symmetric][n % 3].into());

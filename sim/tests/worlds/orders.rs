@@ -7,6 +7,7 @@ fn run(seed: u64) -> OrdersReport {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn the_workload_gives_every_oracle_something_to_check() {
     let reports: Vec<_> = (1..=10).map(run).collect();
     let happens = |count: fn(&OrdersReport) -> usize| reports.iter().any(|it| count(it) > 0);

@@ -69,6 +69,7 @@ fn networks_around_the_size_of_a_full_mesh_meet_at_once() {
 
 /// DISC-23: these nodes pass through a full mesh, and each record is announced in a burst of seconds.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn nodes_that_start_over_seconds_cost_little_more() {
     let cost = |spread| {
         let mut world = World::new(1, Options::default());
@@ -103,6 +104,7 @@ fn released_and_current_nodes_form_one_network() {
 
 /// DISC-38
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn half_the_network_crashes_and_costs_little_afterwards() {
     let mut world = joined(1, 200);
     (100..200).for_each(|host| world.inject(Fault::Crash(HostId(host))));

@@ -159,6 +159,7 @@ fn thirty_two_nodes_converge_after_an_overload_in_which_dials_time_out() {
 
 /// DISC-62, REACH-04: quiet connections keep their NAT mappings, and the seed is not every relay.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn nodes_behind_nats_stay_known_and_spread_over_the_relays() {
     let mut cluster = Cluster::joined(90, |node| (node >= 45).then(|| Nat::Port.into()));
     cluster.world.run_for(secs(180)).unwrap();

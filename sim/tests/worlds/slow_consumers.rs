@@ -38,6 +38,7 @@ fn a_minute_without_reading_loses_nothing() {
 /// waits. The consumer is cut off again and again, not too often, and both ends account for every
 /// item.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn an_hour_of_being_too_slow() {
     let mut spec =
         ProducerSpec { items: 0, every: Duration::from_millis(20), ..ProducerSpec::new(stream()) };

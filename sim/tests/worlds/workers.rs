@@ -9,6 +9,7 @@ use mosaik_testkit::{seeds, size};
 /// STR-29, STR-31: one of 200 workers is killed each second. All jobs are acknowledged, and only
 /// those of killed workers and returned jobs are redelivered.
 #[test]
+#[ignore = "long: `cargo xtask long simulations` runs it"]
 fn str_31_two_hundred_workers_of_whom_one_dies_each_second() -> Result<(), Failure> {
     let kills = size::pick(8, 60);
     let run = Workers {
