@@ -31,6 +31,8 @@ pub(super) struct Device {
     error: Arc<Mutex<Option<io::ErrorKind>>>,
     /// The maximum time that is added to each batch of operations.
     pub(super) latency: Duration,
+    /// The time that is added to every batch, besides `latency`.
+    pub(super) throttle: Duration,
     pub(super) hangs: Hangs,
 }
 

@@ -91,6 +91,7 @@ impl State {
             host.paused_until = self.now.min(host.paused_until);
             host.device.set_error(None);
             host.device.latency = Duration::ZERO;
+            host.device.throttle = Duration::ZERO;
         }
     }
 

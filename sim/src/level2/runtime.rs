@@ -110,7 +110,7 @@ impl State {
             delay +=
                 Duration::from_micros(self.delays.below(device.latency.as_micros() as u64 + 1));
         }
-        device.hangs.end_of(self.now, delay).since(self.now)
+        device.hangs.end_of(self.now, delay + device.throttle).since(self.now)
     }
 }
 

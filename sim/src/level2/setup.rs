@@ -26,6 +26,15 @@ impl World {
         });
     }
 
+    /// Makes each batch of disk operations of a host, such as an append with its sync, take at least
+    /// this long, as on a throttled volume. Zero and [`Fault::Calm`] end that.
+    pub fn throttle_disk(&mut self, host: HostId, time: Duration) {
+        self.kernel().with(|state| {
+            state.trace.note(state.now, format_args!("the disk of {host} takes {time:?}"));
+            state.hosts[host.0].device.throttle = time;
+        });
+    }
+
     /// Plans hung, slow and full disks and slow links until `calm`, each in half of the runs.
     pub(super) fn plan_slowdowns(&mut self, rng: &mut Rng, calm: Instant) {
         let hosts: Vec<_> = self.hosts().collect();
