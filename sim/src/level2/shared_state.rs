@@ -146,6 +146,8 @@ pub(super) struct State {
     pub(super) checkers: Checkers,
     /// False if the events and actions of new nodes are neither traced nor checked.
     pub(super) observes: bool,
+    /// True if the modelled transport can tell which peer listens at an address.
+    pub(super) identifies: bool,
     /// The oracles of group signals, if the scenario checks them.
     pub(super) oracles: Option<Oracles>,
     pub(super) failure: Option<Failure>,
@@ -187,6 +189,7 @@ impl Kernel {
             trace: Trace::new(options.trace),
             checkers,
             observes: true,
+            identifies: false,
             oracles: None,
             failure: None,
             delays: rng.fork("delays"),

@@ -31,6 +31,8 @@ use crate::net::Process;
 
 /// How long a closed transport waits for peers to acknowledge the close.
 const DRAIN: Duration = Duration::from_millis(50);
+/// The times between the attempts of a handshake that identifies a peer.
+const HANDSHAKE_PAUSES_MS: [u64; 6] = [2, 210, 420, 840, 1_680, 1_848];
 
 /// A simulated [`Transport`] for one node.
 pub struct SimTransport {
@@ -88,6 +90,24 @@ impl Transport for SimTransport {
         .await?;
         drop(dialling);
         Ok(SimLink::new(&self.kernel, process, link, peer))
+    }
+
+    async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
+        if !self.kernel.with(|state| state.identifies) {
+            return Err(DialError::Transport);
+        }
+        let runtime = SimRuntime { kernel: self.kernel.clone(), process: self.process };
+        let mut timer = runtime.timer();
+        for pause in HANDSHAKE_PAUSES_MS {
+            timer.arm(Some(runtime.now().mono + Duration::from_millis(pause)));
+            poll_fn(|cx| timer.poll_fired(cx)).await;
+            if let Some(peer) =
+                self.kernel.with(|state| state.net.listener(self.process.host, addr))
+            {
+                return Ok(peer);
+            }
+        }
+        Err(DialError::Timeout)
     }
 
     async fn accept(&self) -> Option<SimLink> {

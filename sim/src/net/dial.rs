@@ -51,6 +51,14 @@ impl Net {
         self.send_hello(now, dial, 0);
     }
 
+    /// Returns the peer that would answer a handshake with this address now.
+    pub(crate) fn listener(&self, from: HostId, addr: SocketAddr) -> Option<PeerId> {
+        let to = *self.by_addr.get(&addr)?;
+        let host = &self.hosts[to.0];
+        (host.boot.is_some() && !self.is_cut(from, to) && !self.is_cut(to, from))
+            .then_some(host.peer)
+    }
+
     fn send_hello(&mut self, now: Instant, dial: DialKey, tries: u32) {
         let Some(&Dial { from, to, .. }) = self.dials.get(&dial) else { return };
         let Some(to) = to else { return };
