@@ -34,6 +34,7 @@ mod script;
 mod settings;
 mod shared;
 mod sweep;
+mod unattended;
 mod verify;
 mod workload;
 mod zone;
@@ -53,6 +54,7 @@ pub use self::{
     report::ClusterReport,
     role::Role,
     sweep::sweep,
+    unattended::{Unattended, UnattendedReport},
     workload::{CheckError, Collection, Workload},
 };
 use self::{

@@ -101,7 +101,8 @@ pub use self::{
     clock::{Clock, EPOCH},
     cluster::{
         Action, CheckError, Cluster, ClusterBuilder, ClusterReport, Collection, Environment,
-        Excuse, Factor, Node, Outcome, Plan, Read, Restore, Role, Rule, Workload, Write, sweep,
+        Excuse, Factor, Node, Outcome, Plan, Read, Restore, Role, Rule, Unattended,
+        UnattendedReport, Workload, Write, sweep,
     },
     failure::{Failure, catch},
     host::{ConsumerSpec, GroupSpec, NodeSpec, Op, ProducerSpec},

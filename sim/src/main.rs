@@ -11,6 +11,7 @@ mod orders_command;
 mod product_command;
 mod seeds;
 mod soak_command;
+mod unattended_command;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -146,6 +147,8 @@ enum Command {
         #[arg(long = "for", default_value_t = 20)]
         seconds: u64,
     },
+    /// Simulate groups with default settings and a careless operator, over many seeds.
+    Unattended(unattended_command::Sweep),
 }
 
 fn main() -> ExitCode {
@@ -192,6 +195,7 @@ fn main() -> ExitCode {
         Some(Command::Lifecycle(sweep)) => sweep.run(cli.trace),
         Some(Command::Orders(sweep)) => sweep.run(cli.trace),
         Some(Command::Product(sweep)) => sweep.run(cli.trace),
+        Some(Command::Unattended(sweep)) => sweep.run(cli.trace),
         Some(Command::Soak(soak)) => soak.run(),
         #[cfg(mosaik_mutants)]
         Some(Command::Mutants(mutants)) => mutants.run(),

@@ -15,7 +15,7 @@ use super::{
     hosts::Hosts,
     incident::{Incident, Kind},
     journal::{Event, Journal},
-    ledger::{History, Ledger, Moment, Rule, Violation},
+    ledger::{History, Ledger, Moment, Violation},
     members::Members,
     program::{Program, boxed, plain_node},
     role::Role,
@@ -211,9 +211,10 @@ impl Deployment {
             let _ = write!(text, " on {host}");
         }
         let _ = write!(text, ": {} (at {:?})", violation.what, violation.at);
-        Err(match violation.rule {
-            Rule::Progress => Failure::Liveness(text),
-            _ => Failure::Safety(text),
+        Err(if violation.rule.is_liveness() {
+            Failure::Liveness(text)
+        } else {
+            Failure::Safety(text)
         })
     }
 

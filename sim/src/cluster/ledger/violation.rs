@@ -25,6 +25,34 @@ pub enum Rule {
     IdleCost,
     /// Outsiders receive nothing.
     Isolation,
+    /// A replica with commands is discarded only for one that covers it, or on an operator's word.
+    NoDiscard,
+    /// Nobody starts an empty cluster while it, or a connected member, has commands.
+    NoEmptyStart,
+    /// One extra process, however often it crashes, never stops two or more healthy voters.
+    ExtraProcess,
+    /// A graceful stop hands its data and vote to an available successor, or reports failure.
+    Handover,
+    /// A diskless group resumes by itself once every member is connected or proven dead, and
+    /// reports possible loss.
+    SelfRecovery,
+    /// Where an operator is needed, the commands that the statuses name restore one cluster.
+    Guidance,
+    /// A group that is redundant in three failure domains survives the loss of any one.
+    FailureDomains,
+}
+
+impl Rule {
+    pub(crate) const fn is_liveness(self) -> bool {
+        matches!(
+            self,
+            Self::Progress
+                | Self::ExtraProcess
+                | Self::SelfRecovery
+                | Self::Guidance
+                | Self::FailureDomains
+        )
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -1,0 +1,158 @@
+//! The ledger of a group's life cycle. It reads plain data, and judges it by what really happened.
+
+mod demands;
+mod discards;
+mod lineages;
+mod members;
+mod starts;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+use std::collections::BTreeSet;
+
+use mosaik_proto::{raft::Lineage, time::Instant};
+
+pub(super) use self::{
+    demands::{Demand, Verdict},
+    members::{Report, View},
+};
+use self::{
+    discards::Discard, lineages::Lineages, members::Members, starts::Start, writes::Writes,
+};
+use crate::{
+    cluster::ledger::{Rule, Violation},
+    net::HostId,
+};
+
+pub(super) struct Ledger {
+    pub(super) now: Instant,
+    pub(super) members: Members,
+    pub(super) writes: Writes,
+    lineages: Lineages,
+    /// The commands since the group last worked, without those that were refused.
+    pub(super) orders: Vec<Order>,
+    /// The lineage in which the group last worked.
+    home: Option<Lineage>,
+    /// True if a failed handover was reported since then.
+    has_failed_handover: bool,
+    discards: Vec<Discard>,
+    starts: Vec<Start>,
+}
+
+/// A command of the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    Recover(HostId),
+    /// A leader yields for its whole lineage, and any other member `only` for itself.
+    Yield {
+        from: Lineage,
+        only: Option<HostId>,
+    },
+}
+
+impl Ledger {
+    pub(super) fn new(has_founders: bool) -> Self {
+        Self {
+            now: Instant::ZERO,
+            members: Members::default(),
+            writes: Writes::default(),
+            lineages: Lineages::new(has_founders),
+            orders: Vec::new(),
+            home: None,
+            has_failed_handover: false,
+            discards: Vec::new(),
+            starts: Vec::new(),
+        }
+    }
+
+    /// Records what a running process shows now.
+    pub(super) fn observe(&mut self, host: HostId, view: View) {
+        let Self { members, lineages, orders, now, .. } = self;
+        // Both are judged by the state before the change.
+        if view.is_in_charge() && view.lineage.is_some_and(|lineage| !lineages.was_led(lineage)) {
+            let is_ordered = orders.contains(&Order::Recover(host));
+            self.starts.extend(Start::of(host, &view, is_ordered, members, lineages, *now));
+        }
+        if let Some(replica) = members.take_replaced(host, &view) {
+            let yielded = |only| orders.contains(&Order::Yield { from: replica.lineage, only });
+            if !yielded(None) && !yielded(Some(host)) {
+                self.discards.push(Discard::new(host, replica, members, lineages, *now));
+            }
+        }
+        lineages.observe(&view);
+        let content = view.lineage.map(|lineage| lineages.content(lineage));
+        members.observe(host, view, content, *now);
+    }
+
+    pub(super) fn report(&mut self, host: HostId, report: Report) {
+        self.has_failed_handover |= report == Report::HandoverFailed;
+        self.members.report(host, report);
+    }
+
+    /// Records that a process has ended, and whether its farewell has reached its connected peers.
+    pub(super) fn end(&mut self, host: HostId, is_heard: bool) {
+        self.discards.retain(|discard| discard.host != host);
+        self.starts.retain(|start| start.host != host);
+        self.members.end(host, is_heard, self.now);
+        self.lineages.note_lost_majorities(&self.members);
+    }
+
+    /// Judges the new lineages and the resets whose results are known by now.
+    pub(super) fn check(&mut self) -> Result<(), Violation> {
+        for start in std::mem::take(&mut self.starts) {
+            self.starts.extend(start.judge(&self.members, self.now)?);
+        }
+        for discard in std::mem::take(&mut self.discards) {
+            self.discards.extend(discard.judge(&self.members, &self.lineages, self.now)?);
+        }
+        Ok(())
+    }
+
+    /// Returns true while a new lineage or a reset has yet to be judged.
+    pub(super) const fn is_judging(&self) -> bool {
+        !self.starts.is_empty() || !self.discards.is_empty()
+    }
+
+    /// Returns why the group must resume by itself, or `None` if it may need an operator. The
+    /// network must be whole.
+    pub(super) fn demand(&self, promise: Option<Demand>) -> Option<Demand> {
+        self.binding(promise).or_else(|| Demand::of_the_living(&self.members, &self.lineages))
+    }
+
+    /// Checks the content of a group that works again, in `lineage`, and begins a new period.
+    pub(super) fn settle(
+        &mut self,
+        lineage: Lineage,
+        keys: &BTreeSet<u64>,
+        promise: Option<Demand>,
+    ) -> Result<(), Violation> {
+        let promise = self.binding(promise);
+        let mut forfeited = self.lineages.at_risk(&self.members);
+        forfeited.extend(self.orders.iter().filter_map(|order| match order {
+            Order::Yield { from, .. } => Some(*from),
+            Order::Recover(_) => None,
+        }));
+        forfeited.retain(|it| *it != lineage && (promise.is_none() || Some(*it) != self.home));
+        let may_be_lost = |key, written_in, is_recent: bool| {
+            // An ancestor's fate excuses nothing that a later lineage has been trusted with.
+            let had = |it: &Lineage| is_recent && self.lineages.content(*it).contains(&key);
+            forfeited.contains(&written_in) || forfeited.iter().any(had)
+        };
+        if let Err(what) = self.writes.settle(lineage, keys, may_be_lost) {
+            let rule = promise.map(|it| it.rule).filter(|rule| *rule == Rule::Handover);
+            return Err(Violation::new(rule.unwrap_or(Rule::Durability), self.now, what));
+        }
+        self.home = Some(lineage);
+        self.has_failed_handover = false;
+        // A stopped member may still apply its leader's `Yield` when it returns.
+        self.orders
+            .retain(|it| matches!(it, Order::Yield { from, only: None } if *from != lineage));
+        self.lineages.begin_period(&self.members);
+        Ok(())
+    }
+
+    fn binding(&self, promise: Option<Demand>) -> Option<Demand> {
+        promise.filter(|promise| !(*promise == Demand::HANDOVER && self.has_failed_handover))
+    }
+}

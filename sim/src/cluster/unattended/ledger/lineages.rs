@@ -1,0 +1,91 @@
+//! The content and the voters that each lineage has had.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mosaik_proto::raft::{Lineage, Seat};
+
+use super::members::{Members, View};
+
+pub(super) struct Lineages {
+    has_founders: bool,
+    records: BTreeMap<Lineage, Record>,
+}
+
+#[derive(Default)]
+struct Record {
+    content: BTreeSet<u64>,
+    was_led: bool,
+    /// Every replica that has ever voted.
+    voters: BTreeSet<Seat>,
+    /// The voter sets since the group last worked. A status does not say which are committed.
+    sets: BTreeSet<BTreeSet<Seat>>,
+    /// True if most of one of those sets were down at once.
+    has_lost_majority: bool,
+}
+
+impl Lineages {
+    pub(super) const fn new(has_founders: bool) -> Self {
+        Self { has_founders, records: BTreeMap::new() }
+    }
+
+    pub(super) fn observe(&mut self, view: &View) {
+        let Some(lineage) = view.lineage else { return };
+        let record = self.records.entry(lineage).or_default();
+        record.was_led |= view.is_in_charge();
+        record.voters.extend(&view.voters);
+        if !view.voters.is_empty() {
+            record.sets.insert(view.voters.clone());
+        }
+        // Any other member may still show the content of its previous replica.
+        if view.has_commands && (view.leads || view.is_online) {
+            record.content.extend(&view.keys);
+        }
+    }
+
+    pub(super) fn note_lost_majorities(&mut self, members: &Members) {
+        for record in self.records.values_mut() {
+            let is_lost = |set: &BTreeSet<Seat>| 2 * members.count_living(set) < set.len();
+            record.has_lost_majority |= record.sets.iter().any(is_lost);
+        }
+    }
+
+    /// Forgets all voter sets but the current ones.
+    pub(super) fn begin_period(&mut self, members: &Members) {
+        for record in self.records.values_mut() {
+            record.sets.clear();
+            record.has_lost_majority = false;
+        }
+        for member in members.running() {
+            self.observe(&member.view);
+        }
+    }
+
+    pub(super) fn was_led(&self, lineage: Lineage) -> bool {
+        self.records.get(&lineage).is_some_and(|record| record.was_led)
+    }
+
+    pub(super) fn content(&self, lineage: Lineage) -> &BTreeSet<u64> {
+        &self.records[&lineage].content
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = Lineage> {
+        self.records.keys().copied()
+    }
+
+    pub(super) fn voter_sets(&self, lineage: Lineage) -> impl Iterator<Item = &BTreeSet<Seat>> {
+        self.records.get(&lineage).into_iter().flat_map(|record| &record.sets)
+    }
+
+    /// GRP-12: returns true if a lineage has only ever had one diskless voter, and no founders.
+    pub(super) fn is_provisional(&self, lineage: Lineage, members: &Members) -> bool {
+        let voters = &self.records[&lineage].voters;
+        !self.has_founders && voters.len() <= 1 && !voters.iter().any(|it| members.is_durable(it))
+    }
+
+    /// Returns the lineages whose writes the guarantee of durability does not cover.
+    pub(super) fn at_risk(&self, members: &Members) -> Vec<Lineage> {
+        let is_at_risk =
+            |it: &Lineage| self.records[it].has_lost_majority || self.is_provisional(*it, members);
+        self.all().filter(is_at_risk).collect()
+    }
+}

@@ -1,0 +1,98 @@
+//! Judges the start of each lineage: a bootstrap, or a recovery that no operator has ordered.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use mosaik_proto::{raft::Seat, time::Instant};
+
+use super::{
+    lineages::Lineages,
+    members::{Member, Members, Replica, Report, View},
+};
+use crate::{
+    cluster::ledger::{Rule, Violation},
+    net::HostId,
+};
+
+/// The time in which a recovery must be reported.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// A start that is wrong, or still has to be reported.
+pub(super) struct Start {
+    pub(super) host: HostId,
+    at: Instant,
+    kind: Kind,
+}
+
+enum Kind {
+    /// A bootstrap beside the data of this host.
+    Empty(HostId),
+    NeedlessRecovery,
+    Recovery,
+}
+
+impl Start {
+    /// Classifies the first view that its founder shows of a lineage.
+    pub(super) fn of(
+        host: HostId,
+        view: &View,
+        is_ordered: bool,
+        members: &Members,
+        lineages: &Lineages,
+        at: Instant,
+    ) -> Option<Self> {
+        if is_ordered && (view.has_commands || view.parent.is_some()) {
+            return None;
+        }
+        let is_gone = |it: &&Seat| !members.is_durable(it) && members.host_of(it).is_none();
+        let is_lost = |set: &BTreeSet<Seat>| 2 * set.iter().filter(is_gone).count() > set.len();
+        let is_kept =
+            |it: &Replica| view.has_commands && it.keys.keys().all(|key| view.keys.contains(key));
+        let kind = match view.parent {
+            Some(parent) if lineages.voter_sets(parent).any(is_lost) => Kind::Recovery,
+            Some(_) => Kind::NeedlessRecovery,
+            // A fork may name its parent only later.
+            None if members.on(host).data().is_some_and(is_kept) => Kind::Recovery,
+            None => Kind::Empty(ignored_holder(members.on(host), view, members, lineages)?),
+        };
+        Some(Self { host, at, kind })
+    }
+
+    /// Returns the start again if it is too early to tell.
+    pub(super) fn judge(self, members: &Members, now: Instant) -> Result<Option<Self>, Violation> {
+        let is_reported = members.on(self.host).reports.contains(&Report::Recovered);
+        let broken = |rule, what: &str| Err(Violation::new(rule, self.at, what).on(self.host));
+        match self.kind {
+            Kind::Empty(holder) => broken(
+                Rule::NoEmptyStart,
+                &format!("it started an empty cluster, although {holder} had data"),
+            ),
+            Kind::NeedlessRecovery => broken(
+                Rule::Durability,
+                "it bypassed the quorum, although no diskless majority was dead",
+            ),
+            Kind::Recovery if is_reported => Ok(None),
+            Kind::Recovery if now < self.at + GRACE => Ok(Some(self)),
+            Kind::Recovery => broken(Rule::SelfRecovery, "it recovered without a notice"),
+        }
+    }
+}
+
+/// Returns a host whose data should have kept `founder` from bootstrapping.
+fn ignored_holder(
+    founder: &Member,
+    view: &View,
+    members: &Members,
+    lineages: &Lineages,
+) -> Option<HostId> {
+    let holds_back = |member: &&Member| {
+        let Some(replica) = member.data().filter(|it| Some(it.lineage) != view.lineage) else {
+            return false;
+        };
+        let is_connected = member.is_connected_to(founder)
+            && member.peer().is_some_and(|peer| view.bonds.contains(&peer));
+        let is_exempt = members.is_cache(member, replica) && !founder.is_durable
+            || lineages.is_provisional(replica.lineage, members);
+        member.host == founder.host || is_connected && !is_exempt
+    };
+    members.running().find(holds_back).map(|member| member.host)
+}

@@ -1,0 +1,71 @@
+//! The settings that a seed draws for all of its hosts.
+
+use std::time::Duration;
+
+use mosaik_proto::rng::Rng;
+
+pub(super) const ZONES: usize = 3;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Setup {
+    pub(super) writers: usize,
+    pub(super) readers: usize,
+    pub(super) storage: Storage,
+    /// True if a host without a data directory keeps its key when it restarts.
+    pub(super) has_fixed_keys: bool,
+    pub(super) founders: Option<usize>,
+    pub(super) seeds: usize,
+    pub(super) has_autopilot: bool,
+    /// True if writers declare their zones as failure domains.
+    pub(super) has_domains: bool,
+    /// False for the modelled transport, which takes less processor time.
+    pub(super) speaks_quic: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Storage {
+    Diskless,
+    Durable,
+    Mixed,
+}
+
+impl Setup {
+    pub(super) fn draw(rng: &mut Rng) -> Self {
+        use Storage::{Diskless, Durable, Mixed};
+        let writers = pick(rng, &[1, 1, 2, 2, 3, 3, 3, 3, 3, 4, 5, 6, 7, 7, 8, 9, 9]);
+        let has_autopilot = rng.chance(400_000);
+        Self {
+            writers,
+            readers: pick(rng, &[0, 0, 0, 1, 1, 2]),
+            storage: pick(rng, &[Diskless, Diskless, Diskless, Durable, Durable, Mixed]),
+            has_fixed_keys: rng.chance(400_000),
+            // More than three founders would forbid scaling down to three.
+            founders: (rng.chance(350_000) && writers > 1).then_some((writers / 2 + 1).min(3)),
+            seeds: if rng.chance(650_000) && writers >= 3 { 3 } else { 1 },
+            has_autopilot,
+            has_domains: rng.chance(if has_autopilot { 750_000 } else { 250_000 }),
+            speaks_quic: rng.chance(150_000) || writers <= 2,
+        }
+    }
+
+    /// Returns the number of writers below which seeds or founders would be missing.
+    pub(super) fn fewest_writers(&self) -> usize {
+        self.seeds.max(self.founders.unwrap_or(1))
+    }
+}
+
+pub(super) fn pick<T: Copy>(rng: &mut Rng, items: &[T]) -> T {
+    items[rng.below(items.len() as u64) as usize]
+}
+
+/// Draws between one and `most` of the items.
+pub(super) fn some_of<T: Copy>(rng: &mut Rng, items: &[T], most: usize) -> Vec<T> {
+    let mut items = items.to_vec();
+    rng.shuffle(&mut items);
+    items.truncate(1 + rng.below(most.max(1) as u64) as usize);
+    items
+}
+
+pub(super) const fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
