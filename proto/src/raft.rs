@@ -144,6 +144,8 @@ pub struct RaftCore {
     /// The current election timeout, including jitter.
     randomized_timeout: Duration,
     election_at: Instant,
+    /// This member's candidacies that have timed out since it last knew a leader (RAFT-38).
+    expired_candidacies: u32,
     /// The minimum election timeout that the leader's heartbeat interval requires.
     min_leader_timeout: Duration,
     /// True while the host does not let this member lead (GRP-57).
@@ -199,6 +201,7 @@ impl RaftCore {
             pending_ack: PendingAck::default(),
             randomized_timeout: Duration::ZERO,
             election_at: now,
+            expired_candidacies: 0,
             min_leader_timeout: Duration::ZERO,
             leadership_blocked: false,
             vote_floor: Position::default(),

@@ -156,6 +156,9 @@ pub const LEADER_PROBES: u32 = 3;
 pub const LEADER_PROBE_SLACK: Duration = Duration::from_millis(125);
 /// How long a slow response keeps the interval between leader probes lengthened.
 pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
+/// The most election timeouts that a candidate waits for one sync. With default timing, that is
+/// longer than [`STORE_STALL`].
+pub(crate) const CANDIDACY_TIMEOUTS: u32 = 4;
 /// How long after new entries a member confirms that it keeps up with the leader.
 pub(crate) const LAG_PROBE: Duration = Duration::from_secs(1);
 /// How long a member may lack a committed write and stay online, or three election timeouts if longer.

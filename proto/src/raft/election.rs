@@ -7,7 +7,7 @@ use super::{
     Action, HardState, Membership, Message, Position, RaftCore, Seat, State, Term,
     replication::Leader, store::Deferred,
 };
-use crate::{core::Outbox, time::Instant};
+use crate::{core::Outbox, limits, time::Instant};
 
 /// The votes that this member has collected in an election.
 #[derive(Debug)]
@@ -40,6 +40,12 @@ impl RaftCore {
         let randomized_timeout = self.config.election_timeout.saturating_mul(timeouts);
         self.randomized_timeout = randomized_timeout.saturating_add(jitter);
         self.election_at = now + self.randomized_timeout;
+    }
+
+    /// RAFT-38: gives this candidate time for one sync, its own or that of the voters.
+    fn wait_for_sync(&mut self, now: Instant) {
+        let timeouts = self.expired_candidacies.saturating_add(1).min(limits::CANDIDACY_TIMEOUTS);
+        self.election_at = now + self.randomized_timeout.saturating_mul(timeouts);
     }
 
     fn jitter(&mut self) -> Duration {
@@ -88,6 +94,10 @@ impl RaftCore {
         if now < self.election_at {
             return;
         }
+        // A split vote has cleared `voted`, and says nothing about the disks.
+        if matches!(self.state, State::Candidate(_)) && self.voted.is_some() {
+            self.expired_candidacies = self.expired_candidacies.saturating_add(1);
+        }
         self.leader = None;
         self.heard = None;
         self.reads.requeue();
@@ -125,6 +135,7 @@ impl RaftCore {
         self.heard = None;
         self.reads.requeue();
         self.reset_election_timer(now);
+        self.wait_for_sync(now);
         self.defer(Deferred::Campaign { term, transfer, now }, out);
     }
 
@@ -141,6 +152,10 @@ impl RaftCore {
             return;
         }
         tally.votes_requested = true;
+        if self.voted.is_some() {
+            self.voted = Some(now);
+            self.wait_for_sync(now);
+        }
         self.send_to_voters(&Message::Vote { term, last: self.log.last(), transfer }, out);
         self.count_votes(now, out);
     }
@@ -202,6 +217,7 @@ impl RaftCore {
         self.leader = Some(self.seat());
         self.heard = None;
         self.voted = None;
+        self.expired_candidacies = 0;
         self.state = State::Leader(Leader::new(now, &self.config));
         self.sync_members(now);
         self.append_first();

@@ -53,6 +53,7 @@ impl RaftCore {
             self.step_down(term, now);
             self.leader = Some(from);
             self.voted = None;
+            self.expired_candidacies = 0;
             self.min_leader_timeout = self
                 .peers
                 .get(&from)
