@@ -92,6 +92,7 @@ mod snapshots;
 mod split_brain;
 mod status;
 mod step_context;
+mod store_marks;
 mod tombstone;
 mod tombstone_delivery;
 mod tombstones;
@@ -111,7 +112,6 @@ pub use self::compat::{Action, Event, Groups};
 pub use self::write_history::WriteHistory;
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
-    cluster::LOST_STORE,
     commands::control::is_snapshot_marker,
     config::{ConsensusConfig, ConsensusConfigBuilder, GroupConfig, InvalidTiming},
     events::{
@@ -133,6 +133,7 @@ pub use self::{
         snapshot_digest::SnapshotDigest,
         stored_state::{FrozenHead, Loaded, StoreFault},
     },
+    store_marks::LOST_STORE,
     tombstone::{DeletionClaim, Tombstone},
 };
 use self::{

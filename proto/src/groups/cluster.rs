@@ -31,7 +31,6 @@ pub(super) use self::{
     backup_restore::Deferral,
     boot_numbers::BootCheck,
     conflicts::{SplitBrainStates, outdated_member},
-    copy_guard::COPIED_STORE,
     leaving::{Departure, Leaving, Vote},
     operator::Operator,
     replica::{Phase, Replica},
@@ -53,23 +52,16 @@ use super::{
     context::Cx,
     dirty_flags::Changes,
     split_brain::Negotiation,
+    store_marks::Mark,
 };
 use crate::{
     core::Core as _,
     ids::PeerId,
     limits,
-    raft::{Founders, Lineage, RaftCore, Role, Seat, SeatId},
+    raft::{Founders, Lineage, RaftCore, Role, Seat},
     rng::Rng,
     time::{Instant, earliest},
 };
-
-/// A reserved replica id. A boot record for it marks storage that replaced corrupt or rolled-back
-/// storage. No peer has this key.
-///
-/// A driver that quarantines storage may write the record to the new storage at once; otherwise the
-/// core requests it. Its boot number is the index of the last command in the old storage plus one,
-/// or 1 if that is unknown.
-pub const LOST_STORE: Seat = Seat { peer: PeerId::from_bytes([0; 32]), id: SeatId([0; 16]) };
 
 /// The identity of this member's storage, as announced to the others.
 #[derive(Debug)]
@@ -399,9 +391,9 @@ impl ClusterState {
         self.guard.set_aside(store);
     }
 
-    /// Returns the boot number to store for [`LOST_STORE`].
-    pub(super) fn mark(&self) -> u64 {
-        self.guard.mark()
+    /// Returns the mark that records the loss of this member's earlier storage.
+    pub(super) const fn loss_mark(&self) -> Mark {
+        Mark::Loss(self.guard.loss())
     }
 
     /// Returns the index of the last stored command, or `None` while storage is loading.

@@ -4,16 +4,12 @@
 //! log may then be shorter than the deleted one, and have the same terms, just like that of a member
 //! that lags. But they have to elect a leader first, which the deleted cluster can no longer do.
 
-use super::{DeletionClaim, Index, cluster::LOST_STORE, commands::control::Control};
+use super::{DeletionClaim, Index, commands::control::Control, store_marks::StoreMarks};
 use crate::{
     ids::PeerId,
-    raft::{Kind, Position, Run, Seat, SeatId, Term},
+    raft::{Kind, Position, Run, Seat, Term},
     time::UnixMillis,
 };
-
-/// A reserved replica id. Its boot number is the time at which this member first knew the leader of
-/// the latest term in which it has stored commands.
-pub(super) const WRITE_TIME: Seat = Seat { id: SeatId([2; 16]), ..LOST_STORE };
 
 /// What a replica's log shows of its latest writes. Not a stable API.
 #[derive(Debug)]
@@ -21,7 +17,7 @@ pub struct WriteHistory {
     /// The term of the last command, or of the snapshot that covers it.
     term: Term,
     committed: Index,
-    /// See [`WRITE_TIME`]. Older versions have not recorded it.
+    /// See [`StoreMarks::write_time`]. Older versions have not recorded it.
     since: Option<UnixMillis>,
     has_deletion: bool,
 }
@@ -36,7 +32,7 @@ impl WriteHistory {
     /// Returns the time that [`new`](Self::new) needs, given the boot numbers in a store.
     #[must_use]
     pub fn stored_time(boots: &[(Seat, u64)]) -> Option<UnixMillis> {
-        boots.iter().find(|(seat, _)| *seat == WRITE_TIME).map(|(_, time)| UnixMillis(*time))
+        StoreMarks::decode(boots).write_time
     }
 
     /// Adds the next entries of the log.

@@ -1,7 +1,7 @@
 //! Evidence that the cluster already exists, which stops a durable member from bootstrapping a
 //! second one.
 
-use crate::groups::{Index, SetAside};
+use crate::groups::{Index, SetAside, store_marks::Loss};
 
 /// What a member knows about an existing cluster that forbids it to bootstrap (GRP-55).
 #[derive(Debug)]
@@ -76,16 +76,7 @@ impl BootstrapGuard {
         self.released = false;
     }
 
-    /// Returns the boot number to store for [`LOST_STORE`](super::LOST_STORE).
-    pub(super) fn mark(&self) -> u64 {
-        self.reached.map_or(1, |reached| reached.0.saturating_add(1))
-    }
-
-    /// Restores the record of a loss from the boot number stored for
-    /// [`LOST_STORE`](super::LOST_STORE).
-    pub(super) fn on_mark(&mut self, mark: Option<u64>) {
-        if let Some(mark) = mark {
-            self.lose((mark > 1).then(|| Index(mark - 1)));
-        }
+    pub(super) const fn loss(&self) -> Loss {
+        Loss { reached: self.reached }
     }
 }

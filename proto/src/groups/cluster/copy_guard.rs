@@ -5,15 +5,12 @@
 
 use alloc::vec::Vec;
 
-use super::{ClusterState, LOST_STORE};
+use super::ClusterState;
 use crate::{
-    groups::bonds::Bonds,
+    groups::{bonds::Bonds, store_marks::Mark},
     ids::PeerId,
-    raft::{LogIndex, Position, Seat, SeatId, Term},
+    raft::{LogIndex, Position, Seat, Term},
 };
-
-/// A reserved replica id. Its boot number is odd while the storage is a copy that has not caught up.
-pub(in crate::groups) const COPIED_STORE: Seat = Seat { id: SeatId([1; 16]), ..LOST_STORE };
 
 /// A position that no log reaches.
 const UNREACHABLE: Position = Position { term: Term(u64::MAX), index: LogIndex(u64::MAX) };
@@ -28,9 +25,9 @@ impl ClusterState {
         self.store.copied
     }
 
-    /// Returns the boot number to store for [`COPIED_STORE`]. It rises, as boot numbers must.
-    pub(in crate::groups) const fn copy_mark(&self) -> u64 {
-        2 * self.store.life.boot + if self.store.copied { 1 } else { 2 }
+    /// Returns the mark that records whether the storage is a copy.
+    pub(in crate::groups) const fn copy_mark(&self) -> Mark {
+        Mark::Copy { is_copy: self.store.copied, boot: self.store.life.boot }
     }
 
     /// Makes a copy an ordinary member once it leads or has caught up. Returns true if it did.

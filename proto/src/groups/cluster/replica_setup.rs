@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use super::{
-    COPIED_STORE, ClusterState, LOST_STORE,
+    ClusterState,
     boot_numbers::BootNumbers,
     bootstrap::BootstrapTimer,
     bootstrap_guard::BootstrapGuard,
@@ -13,7 +13,8 @@ use super::{
 };
 use crate::{
     groups::{
-        Index, bonds::Bonds, commands::control::Control, config::GroupConfig, precedence::Beginning,
+        Index, bonds::Bonds, commands::control::Control, config::GroupConfig,
+        precedence::Beginning, store_marks::StoreMarks,
     },
     ids::PeerId,
     raft::{self, Lineage, Membership, RaftCore, Run, Seat, SeatId, Snapshot, Stored, sole},
@@ -125,10 +126,11 @@ impl ClusterState {
     pub(in crate::groups) fn open(&mut self, seat: SeatId, boot: u64, boots: Vec<(Seat, u64)>) {
         self.store.seat = Some(Seat { peer: self.me, id: seat });
         self.store.life.boot = boot;
-        let mark = boots.iter().find(|(seat, _)| *seat == LOST_STORE).map(|(_, mark)| *mark);
-        self.guard.on_mark(mark);
-        self.store.copied |=
-            boots.iter().any(|(seat, mark)| *seat == COPIED_STORE && mark % 2 == 1);
+        let marks = StoreMarks::decode(&boots);
+        if let Some(loss) = marks.loss {
+            self.guard.lose(loss.reached);
+        }
+        self.store.copied |= marks.is_copy;
         self.boots = BootNumbers::stored(boots);
         self.phase = Phase::Empty;
     }

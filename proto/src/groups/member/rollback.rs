@@ -5,7 +5,7 @@ use crate::{
     groups::{
         Notice, Output,
         bonds::frames::{Frame, Told},
-        cluster::{BootCheck, COPIED_STORE},
+        cluster::BootCheck,
         context::Cx,
         dirty_flags::Changes,
     },
@@ -30,10 +30,7 @@ impl LocalMember {
 
     /// Stores whether this member is a copy, because the driver detects that only once.
     pub(super) fn store_copy_mark(&self, cx: &mut Cx<'_>) {
-        self.output(
-            Output::RememberBoot { seat: COPIED_STORE, boot: self.cluster.copy_mark() },
-            cx,
-        );
+        self.output(self.cluster.copy_mark().encode(), cx);
     }
 
     /// Handles a member whose boot number shows an older copy. Only a voter rejects it; any other member

@@ -4,9 +4,7 @@ use super::{LocalMember, write_time::WriteTime};
 use crate::{
     groups::{
         CommitPoint, Loaded, Notice, Output, Rejection, Report, SetAside, StoreFault,
-        cluster::{LOST_STORE, Phase},
-        context::Cx,
-        dirty_flags::Changes,
+        cluster::Phase, context::Cx, dirty_flags::Changes,
     },
     ids::PeerId,
     raft::{self, Lineage, LogIndex, Stored, Ticket, Write},
@@ -55,8 +53,7 @@ impl LocalMember {
         if self.cluster.is_refilling() {
             // Write the marker again even if it exists, because storage evicts the least recently
             // updated boot record first.
-            let boot = self.cluster.mark();
-            self.output(Output::RememberBoot { seat: LOST_STORE, boot }, cx);
+            self.output(self.cluster.loss_mark().encode(), cx);
         }
         if let Some(fault) = fault {
             self.faults.on_store(fault);

@@ -2,13 +2,13 @@
 
 use super::LocalMember;
 use crate::{
-    groups::{DeletionClaim, Index, Output, WriteHistory, context::Cx, write_history::WRITE_TIME},
+    groups::{DeletionClaim, Index, WriteHistory, context::Cx, store_marks::Mark},
     ids::PeerId,
     raft::{Seat, Term},
     time::UnixMillis,
 };
 
-/// The time that is stored under [`WRITE_TIME`], and the one that the next command would store.
+/// The time that is stored, and the one that the next command would store.
 #[derive(Debug, Default)]
 pub(super) struct WriteTime {
     stored: Option<UnixMillis>,
@@ -50,7 +50,7 @@ impl LocalMember {
             time.stored = Some(since);
             time.stored_leader = raft.leader().map(|leader| leader.peer);
             if self.config.durable && cx.deletes() {
-                self.output(Output::RememberBoot { seat: WRITE_TIME, boot: since.0 }, cx);
+                self.output(Mark::WriteTime(since).encode(), cx);
             }
         }
     }
