@@ -66,10 +66,13 @@ mod host_inputs;
 mod invariants;
 mod log;
 mod membership;
+mod placement;
 mod postponed;
 mod progress;
 mod read_index;
 mod replication;
+mod roll_call;
+mod selection;
 mod store;
 mod stored;
 mod throttle;
@@ -82,7 +85,10 @@ use alloc::{
 use core::time::Duration;
 
 #[doc(hidden)]
-pub use self::compat::{Event, Raft};
+pub use self::{
+    compat::{Event, Raft},
+    placement::Placement,
+};
 pub use self::{
     config::{Config, Founders},
     events::{
@@ -96,6 +102,10 @@ pub use self::{
 use self::{
     election::VoteTally, follower::PendingAck, read_index::Reads, replication::Leader,
     store::Store, voters::MembershipLog,
+};
+pub(crate) use self::{
+    placement::{FailureDomain, Profile},
+    selection::{Candidate, Health, Occasion, Standing, VoterPolicy, select_voters},
 };
 use crate::{
     core::{Core, Outbox},
@@ -160,6 +170,7 @@ pub struct RaftCore {
     peers: BTreeMap<Seat, Peer>,
     /// The replica ids of all connected peers, in any cluster of the group.
     known_replicas: BTreeSet<Seat>,
+    placement: Placement,
     store: Store,
     reads: Reads,
     reported: (Role, Term, Option<Seat>),
@@ -209,6 +220,7 @@ impl RaftCore {
             first_channel_room: usize::MAX,
             peers: BTreeMap::new(),
             known_replicas: BTreeSet::new(),
+            placement: Placement::default(),
             store,
             reads,
             reported: (Role::Follower, stored.hard.term, None),
@@ -361,6 +373,11 @@ impl RaftCore {
         self.memberships.lists(seat)
     }
 
+    /// Returns what [`Input::Placement`] has set.
+    pub(crate) const fn placement(&self) -> &Placement {
+        &self.placement
+    }
+
     /// Returns the size that [`Input::LogLimit`] has set.
     pub(crate) const fn log_limit(&self) -> u64 {
         self.log_limit
@@ -373,11 +390,13 @@ impl RaftCore {
 
     // --- shared ----------------------------------------------------------------------------
 
-    /// RAFT-09: returns `true` if this replica's peer is connected with a different replica id.
+    /// RAFT-09: returns `true` if this replica is proven dead, or its peer is connected with a
+    /// different replica id.
     fn is_superseded(&self, seat: &Seat) -> bool {
         let of_peer = |id| Seat { peer: seat.peer, id };
         let all = of_peer(SeatId([0; 16]))..=of_peer(SeatId([u8::MAX; 16]));
         self.config.seat.peer == seat.peer && self.config.seat != *seat
+            || self.placement.dead.contains(seat)
             || self.peers.range(all.clone()).any(|(linked, _)| linked != seat)
             || self.known_replicas.range(all).any(|known_replicas| known_replicas != seat)
     }
@@ -541,6 +560,10 @@ impl Core for RaftCore {
             Input::Install { term, snapshot } => self.on_install(term, snapshot, now),
             Input::CanVote(can_vote) => {
                 self.config.can_vote = can_vote;
+                self.sync_members(now);
+            }
+            Input::Placement(placement) => {
+                self.placement = placement;
                 self.sync_members(now);
             }
             Input::Transfer(to) => self.on_transfer(to, now, out),

@@ -156,6 +156,11 @@ pub const LEADER_PROBES: u32 = 3;
 pub const LEADER_PROBE_SLACK: Duration = Duration::from_millis(125);
 /// How long a slow response keeps the interval between leader probes lengthened.
 pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
+/// How long a member may be silent after a roll call, on a link without latency: as long as a leader
+/// may be before its followers suspect it.
+pub(crate) const ROLL_CALL: Duration = LEADER_PROBE.saturating_mul(LEADER_PROBES + 1);
+/// How long a member has to be healthy before it takes the vote or the leadership of a healthy one.
+pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// The most election timeouts that a candidate waits for one sync. With default timing, that is
 /// longer than [`STORE_STALL`].
 pub(crate) const CANDIDACY_TIMEOUTS: u32 = 4;

@@ -63,6 +63,15 @@ pub enum Founders {
 }
 
 impl Founders {
+    /// Returns how many members must be present.
+    pub(crate) fn count(&self) -> usize {
+        match self {
+            Self::Anybody => 1,
+            Self::Count(count) => (*count).max(1),
+            Self::Named(named) => named.len().max(1),
+        }
+    }
+
     /// Returns `true` if the peer is one of the named initial members.
     pub(super) fn names(&self, peer: &PeerId) -> bool {
         matches!(self, Self::Named(named) if named.contains(peer))

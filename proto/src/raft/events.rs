@@ -395,6 +395,9 @@ pub enum Input {
     Page(Vec<Run>),
     /// The host has a snapshot up to this entry, so those that are in memory stay there until they are compacted.
     Release(LogIndex),
+    /// Replaces the host's inputs to the choice of voters (RAFT-40).
+    #[doc(hidden)]
+    Placement(super::Placement),
 }
 
 impl Input {

@@ -1,21 +1,12 @@
 //! Membership changes: the leader promotes learners, replaces lost voters and removes leaving ones.
 
+use alloc::vec::Vec;
+
 use super::{
-    Action, Founders, Kind, Membership, Message, RaftCore, Run, Seat, State, Voters,
-    events::encode, progress::Progress, replication::Leader,
+    Action, Candidate, Founders, Health, Kind, Membership, Message, Occasion, RaftCore, Run, Seat,
+    Standing, State, VoterPolicy, Voters, events::encode, progress::Progress, select_voters,
 };
 use crate::{core::Outbox, time::Instant};
-
-/// The voter count at or below which an unresponsive voter is only replaced, never just removed.
-const MIN_VOTERS_KEPT: usize = 3;
-
-/// The moment at which a leader considers a change of voters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Occasion {
-    /// The log has just got its first command.
-    FirstCommand,
-    EndOfStep,
-}
 
 impl RaftCore {
     /// Starts or completes a membership change if one is needed. Returns `true` if an entry was
@@ -23,17 +14,25 @@ impl RaftCore {
     ///
     /// RAFT-10: only one change runs at a time, and none before an entry of this term is committed.
     /// Otherwise two leaders could have disjoint quorums (dissertation §4.1).
-    pub(super) fn change_voters(&mut self, now: Instant) -> bool {
-        self.change_voters_on(Occasion::EndOfStep, now)
+    pub(super) fn change_voters(&mut self, now: Instant, out: &mut Outbox<Action>) -> bool {
+        self.change_voters_on(Occasion::Later, now, out)
     }
 
     /// RAFT-12: appends the change that follows the first command. Both entries are in one write, so
     /// that no crash keeps the command alone.
-    pub(super) fn add_first_voters(&mut self, now: Instant) {
-        self.change_voters_on(Occasion::FirstCommand, now);
+    pub(super) fn add_first_voters(&mut self, now: Instant, out: &mut Outbox<Action>) {
+        let State::Leader(leader) = &self.state else { return };
+        let is_present = |member: &&Progress| member.may_lead() && !member.has_missed_roll_call();
+        let writers = leader.members.iter().filter(is_present).count();
+        self.change_voters_on(Occasion::FirstCommand { writers }, now, out);
     }
 
-    fn change_voters_on(&mut self, occasion: Occasion, now: Instant) -> bool {
+    fn change_voters_on(
+        &mut self,
+        occasion: Occasion,
+        now: Instant,
+        out: &mut Outbox<Action>,
+    ) -> bool {
         let State::Leader(leader) = &mut self.state else { return false };
         // A successor must have the whole log, so the log does not grow now (RAFT-17).
         if !leader.membership_dirty || leader.transfer.is_some() {
@@ -52,7 +51,7 @@ impl RaftCore {
         }
         let membership = match self.memberships.latest().final_set() {
             Some(last) => last,
-            None => match self.next_voters(occasion, now) {
+            None => match self.next_voters(occasion, now, out) {
                 Some(voters) => Membership::change(&self.memberships.latest().voters, voters),
                 None => return false,
             },
@@ -64,96 +63,68 @@ impl RaftCore {
         true
     }
 
-    /// The voter set to change to, if it differs from the present one.
-    fn next_voters(&self, occasion: Occasion, now: Instant) -> Option<Voters> {
+    /// The voter set to change to now, if any.
+    fn next_voters(
+        &mut self,
+        occasion: Occasion,
+        now: Instant,
+        out: &mut Outbox<Action>,
+    ) -> Option<Voters> {
         // The second voter is added with the first command. Until then the sole voter may abandon
         // the cluster on its own.
         if self.log.commands() == 0 {
+            self.call_first_writers(now, out);
             return None;
         }
-        let State::Leader(leader) = &self.state else { return None };
-        let current = &self.memberships.latest().voters;
-        let timeout = self.config.election_timeout;
-        let other = |seat: &Seat| leader.member(seat).filter(|_| *seat != self.config.seat);
-        let unreachable =
-            |seat: &Seat| other(seat).is_some_and(|it| it.is_unreachable(timeout, now));
-        let stays = |seat: &&Seat| {
-            leader.member(seat).is_none_or(|member| member.can_vote)
-                && !other(seat).is_some_and(|member| member.evicted)
+        let policy = VoterPolicy {
+            max_voters: self.config.max_voters,
+            founders: self.config.founders.count(),
+            autopilot: self.placement.autopilot,
+            occasion,
         };
-        let mut wanted: alloc::vec::Vec<Seat> = current.iter().filter(stays).copied().collect();
-        // RAFT-14: every learner that has counted for the first command is promoted, even one that has
-        // been silent for too long by now. The leader would otherwise commit that command alone.
-        let is_first = occasion == Occasion::FirstCommand;
-        let mut ready: alloc::vec::Vec<Seat> = leader
-            .members
-            .iter()
-            .filter(|member| !member.voter && member.can_vote && member.linked)
-            .filter(|member| is_first || !member.is_unreachable(timeout, now))
-            .filter(|member| member.caught_up)
-            .map(|member| member.seat)
-            .collect();
-        // A peer that lost its storage returns with a new replica id, which replaces the old one.
-        for seat in &mut wanted {
-            if let Some(at) = ready.iter().position(|new| new.peer == seat.peer) {
-                *seat = ready.swap_remove(at);
-            }
-        }
-        ready.retain(|new| !wanted.iter().any(|seat| seat.peer == new.peer));
-        // Candidates are taken from the end, so the named initial members are sorted last.
-        ready.sort_unstable_by_key(|seat| (self.config.founders.names(&seat.peer), *seat));
-        let dead = |seat: &Seat| {
-            let lost = leader.member(seat).and_then(|member| member.lost);
-            lost.is_some_and(|since| now.since(since) >= self.config.dead_voter_timeout)
+        let wanted = select_voters(&self.candidates(occasion, now), &policy);
+        let waits = match &wanted {
+            Some(wanted) => occasion == Occasion::Later && !self.confirm_voters(wanted, now, out),
+            None => self.expects_answer(now),
         };
-        let mut at = 0;
-        while at < wanted.len() {
-            if !unreachable(&wanted[at]) {
-                at += 1;
-            } else if let Some(new) = ready.pop() {
-                // Adding the learner instead would raise the quorum while a voter is missing.
-                wanted[at] = new;
-            } else if !dead(&wanted[at]) {
-                at += 1;
-            } else if wanted.len() > MIN_VOTERS_KEPT {
-                wanted.remove(at);
-            } else {
-                at += 1;
-            }
+        if waits {
+            return None;
         }
-        while wanted.len() < self.config.max_voters
-            && let Some(new) = ready.pop()
-        {
-            wanted.push(new);
-        }
-        if !is_first {
-            self.drop_silent(&mut wanted, leader, now);
-        }
-        let wanted = Voters::new(wanted);
-        (!wanted.is_empty() && wanted != *current).then_some(wanted)
+        self.end_roll_call();
+        wanted
     }
 
-    /// RAFT-19: drops the unreachable voters that would endanger the quorum of a new set.
-    fn drop_silent(&self, wanted: &mut alloc::vec::Vec<Seat>, leader: &Leader, now: Instant) {
-        let (timeout, current) = (self.config.election_timeout, &self.memberships.latest().voters);
-        let other = |seat: &Seat| leader.member(seat).filter(|_| *seat != self.config.seat);
-        let unreachable =
-            |seat: &Seat| other(seat).is_some_and(|it| it.is_unreachable(timeout, now));
-        // An even set needs one vote less without its silent voter, whose replacement may have come first.
-        let silent = |seat: &Seat| other(seat).is_some_and(|it| now.since(it.heard) > timeout);
-        if wanted.len() > MIN_VOTERS_KEPT
-            && wanted.len().is_multiple_of(2)
-            && let Some(at) = wanted.iter().position(silent)
-        {
-            wanted.remove(at);
-        }
-        // A change to a set without a reachable quorum could never commit.
-        while wanted.len() < current.len()
-            && wanted.iter().filter(|seat| unreachable(seat)).count() * 2 >= wanted.len()
-            && let Some(at) = wanted.iter().position(unreachable)
-        {
-            wanted.remove(at);
-        }
+    /// Returns the voters, and the learners that are ready to vote.
+    fn candidates(&self, occasion: Occasion, now: Instant) -> Vec<Candidate> {
+        let State::Leader(leader) = &self.state else { return Vec::new() };
+        // RAFT-14: every learner that has counted for the first command is promoted, even one that has
+        // been silent for too long by now. The leader would otherwise commit that command alone.
+        let health = |member: &Progress| match occasion {
+            Occasion::Later if member.seat != self.config.seat => member.health(&self.config, now),
+            _ => Health::Responsive,
+        };
+        let is_ready = |member: &Progress| member.may_lead() && member.caught_up;
+        let candidate = |member: &Progress| Candidate {
+            seat: member.seat,
+            standing: match member.voter {
+                true if member.seat == self.config.seat => Standing::Leader,
+                true => Standing::Voter,
+                false if member.is_stable(now) => Standing::Stable,
+                false => Standing::New,
+            },
+            health: health(member),
+            must_go: !member.can_vote
+                || member.evicted && member.seat != self.config.seat
+                || self.placement.dead.contains(&member.seat),
+            is_superseded: member.superseded,
+            is_founder: self.config.founders.names(&member.seat.peer),
+            profile: member.profile,
+        };
+        let members = leader.members.iter();
+        members
+            .filter(|it| it.voter || is_ready(it) && health(it) == Health::Responsive)
+            .map(candidate)
+            .collect()
     }
 
     /// Returns the connected members that have caught up with this leader.
@@ -211,7 +182,12 @@ impl RaftCore {
             .members
             .iter()
             .filter(|member| member.voter && member.may_lead() && member.seat != self.config.seat);
-        others.max_by_key(|member| (member.received, member.durable)).map(|member| member.seat)
+        let rank = |member: &&Progress| {
+            let profile = member.profile;
+            let stays = !profile.is_leaving && !member.has_missed_roll_call();
+            (member.received, stays, member.durable, profile.preference)
+        };
+        others.max_by_key(rank).map(|member| member.seat)
     }
 
     /// Asks the chosen successor to campaign once it has the whole log.

@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::{Lag, LogIndex, Seat};
+use super::{Config, Health, Lag, LogIndex, Profile, Seat, roll_call::RollCall};
 use crate::{
     limits,
     support::{
@@ -34,7 +34,7 @@ pub(super) struct Progress {
     pub(super) can_vote: bool,
     pub(super) linked: bool,
     pub(super) voter: bool,
-    /// True if the member's peer is connected with a different replica id (RAFT-09).
+    /// True if the replica can never vote again (RAFT-09).
     pub(super) superseded: bool,
     /// True if an operator asked to remove this voter, and it has not responded since.
     pub(super) evicted: bool,
@@ -75,6 +75,11 @@ pub(super) struct Progress {
     /// when that period began.
     goal: Option<(LogIndex, Instant)>,
     pub(super) caught_up: bool,
+    pub(super) roll_call: RollCall,
+    /// What the host last reported about the member.
+    pub(super) profile: Profile,
+    /// When the member was last seen to be unresponsive, unusable or behind.
+    unhealthy_at: Instant,
 }
 
 impl Progress {
@@ -86,6 +91,31 @@ impl Progress {
     /// True if the member is disconnected, or has not responded within `timeout`.
     pub(super) fn is_unreachable(&self, timeout: Duration, now: Instant) -> bool {
         !self.linked || now.since(self.heard) > timeout
+    }
+
+    pub(super) fn health(&self, config: &Config, now: Instant) -> Health {
+        if self.lost.is_some_and(|since| now.since(since) >= config.dead_voter_timeout) {
+            Health::Expired
+        } else if now.since(self.heard) > config.election_timeout {
+            Health::Silent
+        } else if !self.linked || self.has_missed_roll_call() {
+            Health::Unreachable
+        } else {
+            Health::Responsive
+        }
+    }
+
+    /// Samples the member's health at a heartbeat.
+    pub(super) fn sample_health(&mut self, config: &Config, now: Instant) {
+        let keeps_up = self.profile.is_usable && (self.voter || self.caught_up);
+        if !keeps_up || self.health(config, now) != Health::Responsive {
+            self.unhealthy_at = now;
+        }
+    }
+
+    /// RAFT-40: true if the member has been healthy for long enough to displace another.
+    pub(super) fn is_stable(&self, now: Instant) -> bool {
+        self.profile.is_usable && now.since(self.unhealthy_at) >= limits::STABLE_AFTER
     }
 
     /// Creates the progress of a member with an unknown log. `last` is the first guess at the match
@@ -118,6 +148,9 @@ impl Progress {
             channel_room: usize::MAX,
             goal: None,
             caught_up: false,
+            roll_call: RollCall::NotAsked,
+            profile: Profile::default(),
+            unhealthy_at: now,
         }
     }
 
@@ -132,6 +165,8 @@ impl Progress {
     /// again.
     pub(super) fn link(&mut self, linked: bool, now: Instant) {
         self.linked = linked;
+        self.roll_call = RollCall::NotAsked;
+        self.unhealthy_at = now;
         self.lost = if linked { None } else { Some(self.lost.unwrap_or(now)) };
         let nothing_known = self.received == LogIndex(0);
         self.restart(if nothing_known { self.next } else { self.received.next() });

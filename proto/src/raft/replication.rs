@@ -28,6 +28,8 @@ pub(super) struct Leader {
     pub(super) heartbeat_at: Instant,
     /// The target and the deadline of a leadership transfer.
     pub(super) transfer: Option<(Seat, Instant)>,
+    /// When the next member is late for a roll call.
+    pub(super) roll_call_at: Option<Instant>,
     /// True if the membership may need to change.
     pub(super) membership_dirty: bool,
     /// The last entry whose commit is announced to every member immediately.
@@ -48,6 +50,7 @@ impl Leader {
             round: 0,
             heartbeat_at: now + config.heartbeat,
             transfer: None,
+            roll_call_at: None,
             membership_dirty: true,
             urgent: LogIndex(0),
             advanced: now,
@@ -58,7 +61,7 @@ impl Leader {
 
     pub(super) fn deadline(&self) -> Instant {
         let transfer = self.transfer.map(|(_, at)| at);
-        let others = transfer.into_iter().chain(self.commit_notice_at);
+        let others = transfer.into_iter().chain(self.commit_notice_at).chain(self.roll_call_at);
         others.fold(self.heartbeat_at, Instant::min)
     }
 
@@ -123,6 +126,7 @@ impl RaftCore {
             member.can_vote = peer.map_or(member.can_vote, |peer| peer.can_vote);
             member.voter = self.memberships.latest().lists(&seat);
             member.superseded = self.is_superseded(&seat);
+            member.profile = self.placement.members.get(&seat).copied().unwrap_or(member.profile);
             if seat == self.config.seat {
                 member.lost = None;
                 member.heard = now;
@@ -139,6 +143,7 @@ impl RaftCore {
             leader.members = members;
             leader.sets = sets;
             leader.membership_dirty = true;
+            leader.review_roll_call(now);
             // RAFT-17: a successor that is gone ends the transfer, and commands are taken again.
             let able = |(to, _)| leader.member(&to).is_some_and(Progress::may_lead);
             if !leader.transfer.is_none_or(able) {
@@ -182,7 +187,7 @@ impl RaftCore {
         out.push(Action::Accepted { first: Position { term, index }, count });
         if is_first && let State::Leader(leader) = &mut self.state {
             leader.membership_dirty = true;
-            self.add_first_voters(now);
+            self.add_first_voters(now, out);
         }
     }
 
@@ -225,7 +230,7 @@ impl RaftCore {
     /// Runs the leader's work at the end of each step: membership changes, commits and replication.
     pub(super) fn lead(&mut self, now: Instant, out: &mut Outbox<Action>) {
         loop {
-            let changed = self.change_voters(now);
+            let changed = self.change_voters(now, out);
             let advanced = self.advance(now, out);
             if !changed && !advanced {
                 break;
@@ -455,12 +460,18 @@ impl RaftCore {
         if leader.transfer.is_some_and(|(_, at)| at <= now) {
             leader.transfer = None;
         }
+        if leader.roll_call_at.is_some_and(|at| at <= now) {
+            leader.review_roll_call(now);
+        }
         if leader.heartbeat_at <= now {
             leader.heartbeat_at = now + self.config.heartbeat;
             // A voter may have become unreachable without any event.
             leader.membership_dirty = true;
             for learner in leader.members.iter_mut().filter(|member| !member.voter) {
                 learner.expire_caught_up(self.config.election_timeout, now);
+            }
+            for member in &mut leader.members {
+                member.sample_health(&self.config, now);
             }
             if !self.has_active_quorum(now) {
                 // A leader that receives nothing may still be heard by others, and would block an
@@ -514,6 +525,7 @@ impl RaftCore {
         member.heard = now;
         member.evicted = false;
         member.round = member.round.max(ack.round);
+        let has_answered = member.answer_roll_call(now);
         match ack.outcome {
             Outcome::Matched { received, durable } => {
                 member.matched(received, durable);
@@ -528,6 +540,9 @@ impl RaftCore {
                 self.transfer_if_ready(from, out);
             }
             Outcome::Conflict { at, hint } => self.on_conflict(from, at, hint, out),
+        }
+        if has_answered && let State::Leader(leader) = &mut self.state {
+            leader.review_roll_call(now);
         }
         self.finish_round(out);
     }

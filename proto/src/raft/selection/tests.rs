@@ -1,0 +1,113 @@
+use alloc::{string::String, vec::Vec};
+
+use super::*;
+use crate::support::fixtures::seat;
+
+const DEFAULT: VoterPolicy =
+    VoterPolicy { max_voters: 5, founders: 1, autopilot: false, occasion: Occasion::Later };
+const AUTOPILOT: VoterPolicy = VoterPolicy { autopilot: true, ..DEFAULT };
+
+/// Parses a member: `V`oter, `S`table or `N`ew; then `m` in memory, `l` leaving, `r` resigned,
+/// `u` unreachable, `e` expired, `d` proven dead, and a digit for its domain.
+fn candidate(at: usize, text: &str) -> Candidate {
+    let has = |flags: &str| text.chars().any(|it| flags.contains(it));
+    Candidate {
+        seat: seat(at as u8 + 1),
+        standing: match &text[..1] {
+            "V" => Standing::Voter,
+            "S" => Standing::Stable,
+            _ => Standing::New,
+        },
+        health: match (has("ud"), has("e")) {
+            (true, _) => Health::Unreachable,
+            (_, true) => Health::Expired,
+            _ => Health::Responsive,
+        },
+        must_go: has("rd"),
+        is_superseded: has("d"),
+        is_founder: false,
+        profile: Profile {
+            is_diskless: has("m"),
+            is_leaving: has("l"),
+            is_usable: true,
+            domain: text.bytes().find(u8::is_ascii_digit).map(|it| FailureDomain([it; 8])),
+            preference: u64::MAX - at as u64,
+        },
+    }
+}
+
+/// Checks who votes after each choice (`x`), and that the next choice changes nothing.
+#[track_caller]
+fn check(policy: &VoterPolicy, rows: &[(&str, &str)]) {
+    for (members, expected) in rows {
+        let mut all: Vec<_> =
+            members.split(' ').enumerate().map(|(at, text)| candidate(at, text)).collect();
+        if let Some(voters) = select_voters(&all, policy) {
+            for member in &mut all {
+                let without_vote = member.standing.max(Standing::Stable);
+                member.standing =
+                    if voters.contains(&member.seat) { Standing::Voter } else { without_vote };
+            }
+        }
+        let votes: String = all.iter().map(|it| if it.is_voter() { 'x' } else { '.' }).collect();
+        assert_eq!(votes, *expected, "{members}");
+        all.retain(|it| it.is_voter() || it.responds() && !it.must_go);
+        assert_eq!(select_voters(&all, policy), None, "{members}");
+    }
+}
+
+#[test]
+fn raft_19_absent_voters_are_replaced_before_the_set_grows() {
+    check(
+        &DEFAULT,
+        &[
+            ("V V V N", "xxxx"),
+            ("V V Vu N", "xx.x"),
+            ("V Vu N", "xx."),
+            ("V V Ve", "xxx"),
+            ("V V V Ve Ve", "xxx.."),
+            ("Vm Vmd", "x."),
+            ("Vm Vm Vmd", "xx."),
+            ("V Vr Vu", "x.."),
+            ("V Nm", "x."),
+            ("V Nm Nm", "xxx"),
+        ],
+    );
+}
+
+#[test]
+fn raft_40_voters_are_ranked() {
+    check(
+        &DEFAULT,
+        &[
+            ("V V Vl Vl Vl N N N", "xx...xxx"),
+            ("V V Vl Sm", "xxx."),
+            ("V V V Vl Vl", "xxxxx"),
+            ("V V V V Vm N", "xxxxx."),
+            ("V V V V Vm S", "xxxx.x"),
+            ("V1 V1 V1 V2 V2 N3", "xxxxx."),
+            ("V1 V1 V1 V2 V2 S3", "xx.xxx"),
+            ("V1 N1 N1 N2 N2 N2 N3 N3 N3", "xx.xx.x.."),
+            ("V1 V1 V1 V2 V3", "x..xx"),
+        ],
+    );
+}
+
+#[test]
+fn raft_41_the_preset_keeps_sets_odd_and_durable() {
+    check(
+        &AUTOPILOT,
+        &[
+            ("V V V S", "xxx."),
+            ("V V V Vl Vl", "xxx.."),
+            ("V V Vl", "xxx"),
+            ("Vm Nm Nm", "x.."),
+            ("Vm Sm Sm", "xxx"),
+            ("Vmr Nm", ".x"),
+            ("V Sm Sm", "x.."),
+            ("V V Vu Sm", "xxx."),
+            ("Vm Vm N", "xxx"),
+            ("Vm Vm Vm N N N", "...xxx"),
+        ],
+    );
+}
