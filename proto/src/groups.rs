@@ -58,6 +58,7 @@
 //! - INV-GRP-3: no input from a peer reaches a group before the peer has passed the proof,
 //!   predicate and ticket checks.
 //! - INV-GRP-4: when a step ends, every change of members or roles has been acted on.
+//! - INV-GRP-5: a replica with commands is discarded only for one of the reasons of GRP-19.
 //!
 //! References: `docs/spec/groups.md` (GRP rules); RFC 9266 (channel bindings).
 
@@ -68,6 +69,7 @@ mod commit_point;
 mod compat;
 mod config;
 mod context;
+mod death;
 mod diagnostics;
 mod dirty_flags;
 mod events;
@@ -79,6 +81,8 @@ mod index;
 mod index_floors;
 mod invariants;
 mod leader_probes;
+mod lifecycle;
+mod log_extent;
 mod member;
 mod operator_notices;
 mod optional_events;
@@ -114,6 +118,7 @@ pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     commands::control::is_snapshot_marker,
     config::{ConsensusConfig, ConsensusConfigBuilder, GroupConfig, InvalidTiming},
+    death::ProcessId,
     events::{
         Applying, CoreInput, CoreOutput, Counter, Env, Input, InstallFault, OperatorError, Outcome,
         Output,
@@ -281,6 +286,15 @@ impl GroupsCore {
                 self.on_search(env, out);
             }
             Fact::Refusals => self.on_search(env, out),
+            Fact::Process(process) => self.shared.process = Some(process),
+            Fact::LeaveWithin(time) => self.shared.leave_by = Some(env.now.mono + time),
+            Fact::ProcessEnded { peer, process } => {
+                self.with_all(env, out, |group, cx| group.on_process_ended(peer, process, cx));
+            }
+            Fact::LeaveNow => {
+                self.rejoin.clear();
+                self.with_all(env, out, Group::leave_now);
+            }
             Fact::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
             Fact::IndexFloors(floors) => self.on_stored_floors(&floors),
             Fact::Options { group, .. }
@@ -327,18 +341,24 @@ impl GroupsCore {
     }
 
     fn on_search(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
+        self.with_all(env, out, |group, _| group.on_search());
+    }
+
+    fn with_all(
+        &mut self,
+        env: Env<'_>,
+        out: &mut Outbox<CoreOutput>,
+        act: impl Fn(&mut Group, &mut Cx<'_>),
+    ) {
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
-            self.with_group(env, id, out, |group, _| group.on_search());
+            self.with_group(env, id, out, &act);
         }
     }
 
     fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         (self.shutting_down, self.left_pending) = (true, true);
         self.rejoin.clear();
-        let all: Vec<_> = self.groups.keys().copied().collect();
-        for id in all {
-            self.with_group(env, id, out, |group, cx| group.on_input(Input::Leave, cx));
-        }
+        self.with_all(env, out, Group::leave);
         self.finish(out);
     }
 

@@ -105,7 +105,9 @@ use self::{
 };
 pub(crate) use self::{
     placement::{FailureDomain, Profile},
-    selection::{Candidate, Health, Occasion, Standing, VoterPolicy, select_voters},
+    selection::{
+        Candidate, Health, MIN_VOTERS_KEPT, Occasion, Standing, VoterPolicy, select_voters,
+    },
 };
 use crate::{
     core::{Core, Outbox},

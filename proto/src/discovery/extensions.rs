@@ -111,6 +111,9 @@ abilities! {
     /// Echoes the trial of a new path, and finishes calls on the link that it replaces (LINK-40, LINK-41).
     #[doc(hidden)]
     TRIALS = 40,
+    /// Reads the details of a group member's announcement, and proofs of death (GRP-138, GRP-140).
+    #[doc(hidden)]
+    MEMBER_DETAILS = 42,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

@@ -32,7 +32,7 @@ use self::{
     frames::{Announcement, Class, Decoded, Frame, Open, Signal},
     key::{End, Prover},
     liveness::ProbeSeries,
-    proof::{seal, verify},
+    proof::{seal_for, verify},
     retry::Retry,
     schemas::Versioned,
     stored::StoredPeers,
@@ -212,9 +212,9 @@ impl Bonds {
         let Some(before) = before else { return self.check_all_peers(cx) };
         let Some(mine) = &self.mine else { return };
         let moved = (before.lineage, before.seat) != (mine.lineage, mine.seat);
-        let bytes = wire::encode(mine);
-        for bond in self.peers.values_mut().filter_map(|peer| peer.bond.as_mut()) {
-            let sealed = seal(&bond.prover, bond, cx.me, &bytes);
+        for (peer, kept) in &mut self.peers {
+            let Some(bond) = &mut kept.bond else { continue };
+            let sealed = seal_for(peer, bond, mine, cx);
             bond.main.put_announce(&sealed, cx);
             bond.count.announced += 1;
             if moved {
@@ -310,7 +310,7 @@ impl Bonds {
         let channel_state = Channel::new(channel, FrameReader::new());
         let mut bond =
             Bond::new(Phase::Opening, serial, prover, link.binding, channel_state, cx.now());
-        let sealed = seal(&prover, &bond, cx.me, &wire::encode(mine));
+        let sealed = seal_for(peer, &bond, mine, cx);
         bond.count.announced = 1;
         bond.count.moved = 1;
         let open = Open { group: prover.group, class: Class::Bond, serial };
@@ -334,7 +334,7 @@ impl Bonds {
         let (Some(mine), Some(link)) = (&self.mine, cx.shared.links.get(&peer).copied()) else {
             return Err(CloseCode::GROUP_NOT_FOUND);
         };
-        let mine = wire::encode(mine);
+        let mine = mine.clone();
         let prover = self.provers.iter().find(|prover| prover.group == open.group).copied();
         let prover = prover.ok_or(CloseCode::GROUP_NOT_FOUND)?;
         // Check the proof first, so that outsiders cannot learn that this node is in the group.
@@ -361,7 +361,7 @@ impl Bonds {
         let mut bond = Bond::new(phase, open.serial, prover, binding, channel_state, cx.now());
         bond.theirs = Some(theirs);
         bond.count.heard = 1;
-        let sealed = seal(&prover, &bond, cx.me, &mine);
+        let sealed = seal_for(&peer, &bond, &mine, cx);
         bond.count.announced = 1;
         bond.count.moved = 1;
         cx.shared.channels.assign(channel, (self.group, peer));

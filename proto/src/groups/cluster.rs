@@ -7,10 +7,9 @@
 //!                └──────────────── reset ─────────────────┘
 //! ```
 //!
-//! [`rules`] decides from the announcements of all members. This module holds the local inputs to
-//! that decision: [`bootstrap_guard`], [`known_members`] and [`conflicts`].
+//! [`lifecycle`](super::lifecycle) decides. This module holds the inputs to that decision, which
+//! [`observation`] puts together.
 
-mod announcements;
 mod backup_restore;
 mod boot_numbers;
 mod bootstrap;
@@ -19,45 +18,45 @@ mod conflicts;
 mod copy_guard;
 mod known_members;
 mod leaving;
+mod observation;
 mod operator;
 mod replica;
 mod replica_ids;
 mod replica_setup;
-mod rules;
+mod roster;
 
 use alloc::vec::Vec;
 
 pub(super) use self::{
-    backup_restore::Deferral,
     boot_numbers::BootCheck,
     conflicts::{SplitBrainStates, outdated_member},
-    leaving::{Departure, Leaving, Vote},
+    leaving::{Departure, Leaving, Vote, successors},
     operator::Operator,
-    replica::{Phase, Replica},
+    replica::{Phase, Replica, StaleCopy},
     replica_ids::ReplicaIds,
     replica_setup::new_seat,
-    rules::Verdict,
 };
 use self::{
-    boot_numbers::BootNumbers, bootstrap::BootstrapTimer, bootstrap_guard::BootstrapGuard,
-    conflicts::Conflicts, known_members::KnownMembers, rules::LocalState,
+    boot_numbers::BootNumbers, bootstrap::DelayTimer, bootstrap_guard::BootstrapGuard,
+    conflicts::Conflicts, known_members::KnownMembers, roster::Roster,
 };
 use super::{
-    Blocked, Index, SetAside,
+    Blocked, Index, ProcessId, SetAside,
     bonds::{
         Bonds,
         frames::{Announcement, BootId},
     },
     config::GroupConfig,
     context::Cx,
+    death::Death,
     dirty_flags::Changes,
+    lifecycle::Step,
     split_brain::Negotiation,
     store_marks::Mark,
 };
 use crate::{
     core::Core as _,
     ids::PeerId,
-    limits,
     raft::{Founders, Lineage, RaftCore, Role, Seat},
     rng::Rng,
     time::{Instant, earliest},
@@ -78,6 +77,7 @@ struct StorageId {
 #[derive(Debug)]
 pub(super) struct ClusterState {
     me: PeerId,
+    process: Option<ProcessId>,
     rng: Rng,
     store: StorageId,
     phase: Phase,
@@ -85,8 +85,9 @@ pub(super) struct ClusterState {
     boots: BootNumbers,
     guard: BootstrapGuard,
     known_members: KnownMembers,
-    bootstrap_timer: BootstrapTimer,
-    /// True if an operator asked for a bootstrap without waiting for seeds.
+    roster: Roster,
+    timer: DelayTimer,
+    /// True if an operator asked for a bootstrap without the others, until the first command.
     forced: bool,
     /// True if that bootstrap replaces a cluster which is known to have had commands.
     replaces_history: bool,
@@ -102,20 +103,24 @@ pub(super) struct ClusterState {
 impl ClusterState {
     /// Creates the state outside any lineage. An in-memory member passes its replica id; a durable
     /// one loads it later.
-    pub(super) const fn new(me: PeerId, seat: Option<Seat>, start: u64, rng: Rng) -> Self {
+    pub(super) fn new(seat: Option<Seat>, start: u64, rng: Rng, cx: &Cx<'_>) -> Self {
+        let me = cx.me;
+        let process = cx.shared.process;
         let phase = match seat {
             Some(_) => Phase::Empty,
             None => Phase::Loading { anew: false, given_up: false },
         };
         Self {
             me,
+            process,
             rng,
             store: StorageId { seat, life: BootId { boot: 0, start }, copied: false },
             phase,
             boots: BootNumbers::new(),
             guard: BootstrapGuard::new(),
             known_members: KnownMembers::new(),
-            bootstrap_timer: BootstrapTimer::Idle,
+            roster: Roster::default(),
+            timer: DelayTimer::default(),
             forced: false,
             replaces_history: false,
             conflict: None,
@@ -128,11 +133,7 @@ impl ClusterState {
     /// The next deadline.
     pub(super) fn deadline(&self, config: &GroupConfig) -> Option<Instant> {
         let known_members = self.known_members.deadline(&config.timing, config.durable);
-        earliest([
-            self.raft().and_then(RaftCore::deadline),
-            self.bootstrap_timer.deadline(),
-            known_members,
-        ])
+        earliest([self.raft().and_then(RaftCore::deadline), self.timer.deadline(), known_members])
     }
 
     // --- views -----------------------------------------------------------------------------
@@ -187,6 +188,15 @@ impl ClusterState {
         self.store.seat
     }
 
+    pub(super) const fn boot(&self) -> BootId {
+        self.store.life
+    }
+
+    /// Returns the index after the last gap that this leader appended for a discarded lineage.
+    pub(super) fn last_gap(&self) -> u64 {
+        self.conflicts.last_gap()
+    }
+
     /// Returns a counter that changes whenever this member enters or leaves a lineage.
     pub(super) const fn tenure(&self) -> u64 {
         self.tenure
@@ -203,6 +213,8 @@ impl ClusterState {
     pub(super) fn on_announcement(&mut self, peer: PeerId, announced: &Announcement) -> BootCheck {
         if announced.left {
             self.known_members.remove(&peer);
+        } else {
+            self.roster.retract(&Seat { peer, id: announced.seat });
         }
         self.boots.meet(Seat { peer, id: announced.seat }, announced.life)
     }
@@ -225,19 +237,37 @@ impl ClusterState {
     /// Records which voting members are currently connected.
     pub(super) fn note_members(&mut self, bonds: &Bonds, now: Instant) {
         self.known_members.note(bonds, now);
+        self.roster.note(bonds, now);
     }
 
-    /// GRP-57, GRP-124: returns true if this sole voter must not lead, because it could cause a split
-    /// brain.
-    pub(super) fn must_not_lead(&self, bonds: &Bonds) -> bool {
-        let is_hidden = bonds.may_be_hidden() && !self.forced;
-        self.raft().is_some_and(|raft| self.known_members.blocks_leadership(raft, bonds, is_hidden))
+    pub(super) const fn roster(&self) -> &Roster {
+        &self.roster
     }
 
-    /// GRP-57: returns true if at least half of the known members are reachable, which allows a
-    /// bootstrap.
-    pub(super) fn reaches_half(&self) -> bool {
-        self.known_members.is_enough()
+    /// Returns the other voters, and then the replicas that could have become voters.
+    pub(super) fn possible_voters(&self) -> Vec<Seat> {
+        let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        let others = self.roster.members().filter(|replica| !voters.contains(replica));
+        voters.iter().copied().chain(others).filter(|replica| replica.peer != self.me).collect()
+    }
+
+    /// GRP-140: records a proof of death. Returns false if it is known, or cannot be true.
+    pub(super) fn on_death(&mut self, death: Death, now: Instant) -> bool {
+        let replica = death.replica;
+        if self.store.seat == Some(replica) || self.roster.proof(&replica).is_some() {
+            return false;
+        }
+        let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        if self.roster.members().any(|member| member == replica) {
+            self.known_members.remove(&replica.peer);
+        }
+        self.roster.record(death, self.me, now, |it| voters.contains(it));
+        true
+    }
+
+    /// Accepts the boot that a member has announced, although a later one was seen.
+    pub(super) fn accept_boot(&mut self, replica: Seat, boot: BootId) {
+        self.boots.accept(replica, boot);
     }
 
     /// Returns the status to report while too few known members are reachable to lead or bootstrap.
@@ -249,8 +279,8 @@ impl ClusterState {
 
     /// Handles the deadlines that have passed, except Raft's.
     pub(super) fn on_timeout(&mut self, config: &GroupConfig, now: Instant) -> Changes {
-        let changes = Changes::CLUSTER
-            .when(self.bootstrap_timer.on_timeout(now) || self.conflicts.should_retry());
+        let changes =
+            Changes::CLUSTER.when(self.timer.on_timeout(now) || self.conflicts.should_retry());
         changes
             | Changes::CLUSTER_AND_STATUS.when(self.known_members.on_timeout(
                 &config.timing,
@@ -261,20 +291,6 @@ impl ClusterState {
 
     // --- deciding --------------------------------------------------------------------------
 
-    /// Records whether another member has an established lineage. A voter clears that record, since
-    /// it has its own.
-    pub(super) fn look(&mut self, config: &GroupConfig, bonds: &Bonds) {
-        self.update_established(config);
-        if self.holds() {
-            self.guard = BootstrapGuard::new();
-        } else if bonds
-            .peers()
-            .any(|(_, announced)| announced.established && announced.lineage.is_some())
-        {
-            self.guard.meet();
-        }
-    }
-
     /// GRP-12: re-evaluates whether this member's lineage is established, and so can never be
     /// discarded automatically.
     pub(super) fn update_established(&mut self, config: &GroupConfig) {
@@ -284,79 +300,15 @@ impl ClusterState {
         }
     }
 
-    /// Cancels the bootstrap timer.
-    pub(super) fn stop_waiting(&mut self) {
-        if self.bootstrap_timer.deadline().is_some() {
-            self.bootstrap_timer = BootstrapTimer::Idle;
-        }
-    }
-
-    /// Decides from all announcements whether to bootstrap, fork, join or stay. `votes` is true if
-    /// this member may vote, and `leadership_blocked` if it must not lead.
-    pub(super) fn decide(
-        &mut self,
-        (votes, leadership_blocked): (bool, bool),
-        config: &GroupConfig,
-        bonds: &Bonds,
-        cx: &Cx<'_>,
-    ) -> Verdict {
-        let released = self.guard.is_released();
-        let mut claim = self.claim(votes);
-        // GRP-55: a member that must not lead does not count as a voter, so it follows any leader.
-        claim.holds &= !leadership_blocked;
-        let awaits = bonds.awaited().len() > 0 || bonds.awaits_store();
-        let looking = !released && (cx.shared.is_searching() || awaits || bonds.may_be_hidden());
-        let peers = claims(bonds, cx);
-        let own = LocalState {
-            claim,
-            orphaned: self.is_orphaned(bonds),
-            durable: config.durable,
-            bound: self.must_wait_for_voter(config),
-            looking,
-            waited: self.bootstrap_timer == BootstrapTimer::Due || released,
-            connecting: bonds.awaited().any(|peer| cx.env.catalog.get(&peer).is_some()),
-            replacement: self.replacement(&peers, bonds),
-        };
-        let mut verdict = rules::decide(&own, &peers);
-        let founds = matches!(verdict, Verdict::Wait | Verdict::Found) && !released;
-        let follows = matches!(verdict, Verdict::Follow(_));
-        if founds && !self.reaches_half() || leadership_blocked && !follows {
-            verdict = Verdict::Stay;
-        }
-        match verdict {
-            Verdict::Wait => self.wait(&config.timing, bonds, cx),
-            Verdict::Stay if awaits && !claim.holds && !claim.follows || bonds.awaits_store() => {
-                self.bootstrap_timer = BootstrapTimer::Delayed(cx.now() + limits::MEETING);
-            }
-            Verdict::Found => {}
-            _ => self.bootstrap_timer = BootstrapTimer::Idle,
-        }
-        if follows {
-            self.guard.follow();
-            self.replaces_history = false;
-        }
-        verdict
-    }
-
-    /// GRP-16: returns true if every voter in this learner's log has reconnected with a new replica
-    /// id, so that the lineage has no voters left.
-    fn is_orphaned(&self, bonds: &Bonds) -> bool {
-        let (Some(raft), seats) = (self.raft(), self.seats(bonds)) else { return false };
-        let voters = raft.membership().seats();
-        let gone = |seat: &Seat| seats.is_superseded(seat);
-        let lost = !voters.is_empty() && voters.iter().all(gone);
-        lost && !raft.holds()
-    }
-
     /// Returns the leader and id of a conflicting established lineage.
     pub(super) const fn conflict(&self) -> Option<(PeerId, Lineage)> {
         self.conflict
     }
 
-    /// Records the conflict in `verdict`, if any. Returns true if it changed.
-    pub(super) fn note_conflict(&mut self, verdict: Verdict) -> bool {
-        let conflict = match verdict {
-            Verdict::Conflict(peer, lineage) => Some((peer, lineage)),
+    /// Records the conflict in `step`, if any. Returns true if it changed.
+    pub(super) fn note_conflict(&mut self, step: &Step) -> bool {
+        let conflict = match *step {
+            Step::Conflict(peer, lineage) => Some((peer, lineage)),
             _ => None,
         };
         core::mem::replace(&mut self.conflict, conflict) != conflict
@@ -374,16 +326,6 @@ impl ClusterState {
     /// commands. This survives restarts.
     pub(super) fn is_refilling(&self) -> bool {
         self.guard.has_lost() && !self.holds()
-    }
-
-    /// GRP-55: returns true if this durable member knows that the cluster exists, and so must wait
-    /// for a voter instead of bootstrapping.
-    pub(super) fn must_wait_for_voter(&self, config: &GroupConfig) -> bool {
-        let copies = || {
-            self.replica().is_some_and(|it| it.is_established() || it.raft().log().commands() > 0)
-        };
-        let free = !config.durable || self.guard.is_released();
-        !free && (self.is_refilling() || self.guard.has_met() || copies())
     }
 
     /// Records that the driver found quarantined storage files.
@@ -412,11 +354,4 @@ impl ClusterState {
         let linked = bonds.peers().map(|(peer, _)| peer).collect();
         Blocked::HistoryAway { aside, has, linked }
     }
-}
-
-/// Returns the claims of all connected members that have not left.
-fn claims(bonds: &Bonds, cx: &Cx<'_>) -> Vec<rules::MemberState> {
-    let here = bonds.peers().filter(|(_, announced)| !announced.left);
-    here.map(|(peer, announced)| announcements::state_of(peer, announced, cx.is_legacy(&peer)))
-        .collect()
 }

@@ -5,7 +5,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
 use super::{
-    CoreOutput, Counter, Env, Output,
+    CoreOutput, Counter, Env, Output, ProcessId,
     leader_probes::Probes,
     optional_events::{MissingSeeds, Report},
     tombstones::Tombstones,
@@ -82,6 +82,10 @@ pub(super) struct Shared {
     pub(super) seeds: Option<MissingSeeds>,
     /// True once a group of this node has entered a lineage that was restored or recovered.
     pub(super) is_rolled_back: bool,
+    /// The id of this run of the node, if the driver can prove the end of others.
+    pub(super) process: Option<ProcessId>,
+    /// The end of the node's shutdown, once that has begun.
+    pub(super) leave_by: Option<Instant>,
     pub(super) probes: Probes,
     pub(super) tombstones: Tombstones,
     pub(super) refusals: Refusals<(GroupId, PeerId)>,
@@ -107,6 +111,8 @@ impl Shared {
             search: Search::Unknown,
             seeds: None,
             is_rolled_back: false,
+            process: None,
+            leave_by: None,
             probes: Probes::new(),
             tombstones: Tombstones::new(),
             refusals: Refusals::new(),
@@ -116,11 +122,6 @@ impl Shared {
             unnamed_stores: BTreeMap::new(),
             next_serial: 0,
         }
-    }
-
-    /// GRP-56: true while the node may still find a cluster through its address sources or seeds.
-    pub(super) fn is_searching(&self) -> bool {
-        self.search == Search::Running || self.seeds.is_some()
     }
 
     /// GRP-91: records an unanswered wait for a store that this peer does not name.
@@ -205,6 +206,13 @@ impl Cx<'_> {
     pub(super) fn reports_health(&self, peer: &PeerId) -> bool {
         self.has_ability(peer, Abilities::HEALTH)
             && self.env.catalog.local().is_none_or(|ours| ours.abilities().has(Abilities::HEALTH))
+    }
+
+    /// True if both this node and the peer advertise [`Abilities::MEMBER_DETAILS`].
+    pub(super) fn reads_details(&self, peer: &PeerId) -> bool {
+        let ability = Abilities::MEMBER_DETAILS;
+        self.has_ability(peer, ability)
+            && self.env.catalog.local().is_none_or(|ours| ours.abilities().has(ability))
     }
 
     /// Returns `true` if the peer is known to run an older version. A peer without a record does

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`Eligibility`] | which connected members get the log, and which may vote |
 //! | [`Failover`] | the leader that is being probed |
+//! | [`Inquiries`] | the questions about replicas that may be dead |
 //! | [`Removals`], [`Recovery`], [`Deletion`], [`RedundancyChecks`] | an operator's requests |
 //! | [`Reclaim`] | the reasons for a snapshot that frees space |
 //! | [`Postponement`] | the entries that the disk has no room for |
@@ -25,6 +26,7 @@ mod eligibility;
 mod erasure;
 mod failover;
 mod inbound;
+mod inquiries;
 mod log_on_disk;
 mod postponement;
 mod proposals;
@@ -40,15 +42,17 @@ mod session_state;
 use alloc::vec::Vec;
 
 use self::{
-    deletion::Deletion, eligibility::Eligibility, failover::Failover, log_on_disk::LogOnDisk,
-    postponement::Postponement, readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
-    redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
+    deletion::Deletion, eligibility::Eligibility, failover::Failover, inquiries::Inquiries,
+    log_on_disk::LogOnDisk, postponement::Postponement, readiness::Readiness, reclaim::Reclaim,
+    recovery::Recovery, redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
     session_state::Sessions,
 };
 use super::{
-    Fact, GroupConfig, Input, Rejection, context::Cx, dirty_flags::Changes, member::LocalMember,
+    Fact, GroupConfig, Input, ProcessId, Rejection, context::Cx, dirty_flags::Changes,
+    member::LocalMember,
 };
 use crate::{
+    ids::PeerId,
     raft::{self, Run},
     time::{Instant, earliest},
 };
@@ -62,6 +66,7 @@ pub(super) struct Group {
     pub(super) member: LocalMember,
     eligibility: Eligibility,
     failover: Failover,
+    inquiries: Inquiries,
     removals: Removals,
     recovery: Recovery,
     deletion: Deletion,
@@ -82,6 +87,7 @@ impl Group {
             member: LocalMember::new(config, cx),
             eligibility: Eligibility::default(),
             failover: Failover::default(),
+            inquiries: Inquiries::default(),
             removals: Removals::default(),
             recovery: Recovery::default(),
             deletion: Deletion::default(),
@@ -99,6 +105,7 @@ impl Group {
     pub(super) fn deadline(&self) -> Option<Instant> {
         earliest([
             self.member.deadline(),
+            self.inquiries.deadline(),
             self.removals.deadline(),
             self.deletion.deadline(),
             self.checks.deadline(),
@@ -114,6 +121,7 @@ impl Group {
     pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>) {
         self.repair.on_timeout(&mut self.member, cx);
         self.member.on_timeout(cx);
+        self.inquiries.on_timeout(&mut self.member, cx);
         Readiness::step_down_if_stalled(&mut self.member);
         self.leaving_timeout(cx);
     }
@@ -204,6 +212,10 @@ impl Group {
         }
     }
 
+    pub(super) fn on_process_ended(&mut self, peer: PeerId, process: ProcessId, cx: &mut Cx<'_>) {
+        self.inquiries.on_process_ended(&mut self.member, peer, process, cx);
+    }
+
     /// Notes progress of the node's search for peers and seeds (GRP-56).
     pub(super) fn on_search(&mut self) {
         self.member.changes |= Changes::CLUSTER_AND_STATUS;
@@ -281,7 +293,10 @@ impl Group {
         // Last, because a decision may discard the replica: it must see every committed entry and
         // every announcement of this step.
         if member.changes.take(Changes::CLUSTER) {
-            member.decide(cx);
+            if member.decide(cx) {
+                self.recovery.recover_automatically(member, cx);
+            }
+            self.inquiries.watch(member, cx.now());
             self.failover.watch_voters(member, cx);
         }
         member.changes.has(Changes::BONDS | Changes::CLUSTER)
@@ -295,7 +310,7 @@ impl Group {
             member.cluster.note_members(&member.bonds, cx.now());
             self.deletion.note_outdated_voters(member, cx);
             self.eligibility.note_abilities(member, cx);
-            self.eligibility.link_members(member, cx);
+            Eligibility::link_members(member, cx);
         }
     }
 

@@ -92,9 +92,9 @@ pub enum Blocked {
     NoLeader,
     /// Too few voters are reachable. Before the first command, all known members count as voters.
     #[error(
-        "no quorum: {linked} of the required {needed} voters reachable; restart the others or, if they are \
-         permanently lost, run `mosaik recover` (or call `recover`) on the member with the most \
-         up-to-date log"
+        "no quorum: {linked} of the required {needed} voters reachable; reconnect the others, or restart \
+         those that have a data directory. If they are permanently lost, run \
+         `mosaik recover` (or call `recover`) on the member with the most up-to-date log"
     )]
     NoQuorum {
         /// The number of reachable members, including this one.
@@ -276,6 +276,18 @@ pub enum Blocked {
          from other nodes; give this node a valid ticket for the zone"
     )]
     OutsideZone,
+    /// This member has no leader, and does not follow the one that it can reach, because that may lack
+    /// its writes. It keeps its replica until its own cluster returns, or an operator calls `yield_to`.
+    #[error(
+        "this replica may have writes that the running cluster {lineage} lacks, so it does not join \
+         it; reconnect it to its own voters, or run `mosaik yield` (or call `yield_to`) on this member \
+         to discard it"
+    )]
+    #[non_exhaustive]
+    OtherCluster {
+        /// The lineage of that leader. It is this member's own if the leader runs from an older copy.
+        lineage: Lineage,
+    },
 }
 
 fn list(peers: &[PeerId]) -> String {

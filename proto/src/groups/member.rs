@@ -4,6 +4,7 @@
 //! parts of a [`Group`](super::group::Group) build on the member, which knows none of them: it
 //! leaves [`Changes`] for them to act on.
 
+mod announcement;
 mod index_gaps;
 mod lineage;
 mod rollback;
@@ -81,12 +82,12 @@ impl LocalMember {
     pub(super) fn new(config: GroupConfig, cx: &mut Cx<'_>) -> Self {
         let mut rng = Rng::new(cx.shared.rng.bytes());
         let idle = config.durable || config.timing.check().is_err();
-        let seat = (!idle).then(|| new_seat(cx.me, &mut rng));
+        let seat = (!idle).then(|| new_seat(cx.me, cx.shared.process, &mut rng));
         let commands = Commands::new(cx.me, rng.next_u64(), &config.timing);
         let mut member = Self {
             options: MemberOptions::default(),
             bonds: Bonds::new(&config),
-            cluster: ClusterState::new(cx.me, seat, rng.next_u64(), rng),
+            cluster: ClusterState::new(seat, rng.next_u64(), rng, cx),
             commands,
             snapshots: Snapshots::new(&config),
             faults: Faults::new(),
@@ -306,6 +307,8 @@ impl LocalMember {
     }
 
     pub(super) fn on_options(&mut self, options: MemberOptions, cx: &mut Cx<'_>) {
+        let placement = |it: &MemberOptions| (it.autopilot, it.failure_domain);
+        self.changes |= Changes::BONDS.when(placement(&self.options) != placement(&options));
         self.options = options;
         self.update_rejection();
         for peer in self.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {

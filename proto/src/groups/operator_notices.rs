@@ -60,6 +60,14 @@ pub enum Notice {
     /// This peer has deleted the lineage, but this replica has later writes and is kept; see
     /// [`Blocked::DeletedElsewhere`].
     DeletedElsewhere(PeerId),
+    /// A majority of the voters ended without a disk, and the group continues with the log of its most
+    /// up-to-date survivor. Writes that only those voters had are lost.
+    Recovered {
+        /// The index of the last write that the group has kept.
+        through: Index,
+    },
+    /// This member had to close before a connected successor had taken over its vote.
+    HandoverFailed,
 }
 
 impl fmt::Display for Notice {
@@ -122,6 +130,16 @@ impl fmt::Display for Notice {
             Self::DeletedElsewhere(peer) => {
                 write!(f, "{}", Blocked::DeletedElsewhere { peer: *peer })
             }
+            Self::Recovered { through } => write!(
+                f,
+                "a majority of the voters lost their replicas, and the group continues with the writes up \
+                 to index {through}; any later ones are lost. Give the members data directories to \
+                 prevent that"
+            ),
+            Self::HandoverFailed => f.write_str(
+                "this member stopped before a successor had taken over its vote, so the others may lack \
+                 its data or a quorum; check their status, and allow more time with `shutdown_within`",
+            ),
             Self::RolledBack(peer) => {
                 write!(f, "member {} was started from an older copy of its storage", Short(peer))
             }

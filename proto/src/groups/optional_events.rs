@@ -5,11 +5,11 @@
 use alloc::{string::String, sync::Arc, vec::Vec};
 use core::time::Duration;
 
-use super::{DeletionClaim, Index, Schema, StoreFault, Tombstone};
+use super::{DeletionClaim, Index, ProcessId, Schema, StoreFault, Tombstone};
 pub use crate::discovery::MissingSeeds;
 use crate::{
     discovery::Abilities,
-    ids::{GroupId, PeerId, RequestId},
+    ids::{GroupId, PeerId, RequestId, UniqueId},
     raft::{Lineage, LogIndex, Position, Run},
     trace::Spans,
 };
@@ -268,6 +268,21 @@ pub enum Fact {
         /// The spans, keyed by the driver's command sequence numbers.
         spans: Spans,
     },
+    /// The id of this run of the node. The driver responds to [`Report::CheckProcess`]. Report this
+    /// before joining any group (GRP-140).
+    Process(ProcessId),
+    /// The response to a [`Report::CheckProcess`], if that run has certainly ended.
+    ProcessEnded {
+        /// The key of the node.
+        peer: PeerId,
+        /// The run that has ended.
+        process: ProcessId,
+    },
+    /// The time that the node's shutdown has left. A handover that makes progress may use it instead
+    /// of the default `leave_timeout` (GRP-24).
+    LeaveWithin(Duration),
+    /// The process is about to end. Every group closes in this step, and says so to its members.
+    LeaveNow,
 }
 
 /// The content of a [`Fact::Deletion`]. Requests end with [`Output::Reply`](super::Output::Reply).
@@ -460,6 +475,14 @@ pub enum Report {
         /// The commit point to store.
         point: CommitPoint,
     },
+    /// Asks whether a run of another node has ended on this host. Needs [`Fact::Process`]. Each group
+    /// asks by itself, and repeats that while it has no leader (GRP-140).
+    CheckProcess {
+        /// The key of the node.
+        peer: PeerId,
+        /// The run to check.
+        process: ProcessId,
+    },
 }
 
 /// A log entry that is committed, and durable on this member.
@@ -487,6 +510,11 @@ pub struct MemberOptions {
     /// A voter that is short of [room](Fact::Room) may keep entries from storage (GRP-135). The driver
     /// handles [`Report::Postponing`], and a write that resets the log to a snapshot that it has taken.
     pub postpones_entries: bool,
+    /// The member chooses voters by RAFT-41, and accepts no first write while seeds are missing.
+    pub autopilot: bool,
+    /// The set of hosts that may fail together with this one. Voters are spread over such sets
+    /// (RAFT-40).
+    pub failure_domain: Option<UniqueId>,
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

@@ -18,11 +18,13 @@ pub(super) enum Beginning {
     Restore,
     /// An operator forced it from another lineage, whose creation time it keeps.
     Recovery,
+    /// A survivor forked it from a lineage whose majority was proven dead (GRP-16).
+    Automatic,
 }
 
 impl Beginning {
     pub(super) fn of(lineage: Lineage) -> Option<Self> {
-        let all = [Self::DespiteStore, Self::Restore, Self::Recovery];
+        let all = [Self::DespiteStore, Self::Restore, Self::Recovery, Self::Automatic];
         all.into_iter().find(|beginning| lineage.0[TAG] == beginning.tag())
     }
 
@@ -37,6 +39,7 @@ impl Beginning {
             Self::DespiteStore => *b"new",
             Self::Restore => *b"rst",
             Self::Recovery => *b"rec",
+            Self::Automatic => *b"aut",
         }
     }
 }
@@ -44,6 +47,11 @@ impl Beginning {
 /// Returns true if a lineage began with a restore or a recovery.
 pub(super) fn is_rollback(lineage: Lineage) -> bool {
     matches!(Beginning::of(lineage), Some(Beginning::Restore | Beginning::Recovery))
+}
+
+/// Returns true if a lineage began with a recovery that no operator has ordered.
+pub(super) fn is_automatic(lineage: Lineage) -> bool {
+    Beginning::of(lineage) == Some(Beginning::Automatic)
 }
 
 /// Returns true if `older` continues against `younger` even with fewer voters. `commands` is the
@@ -55,13 +63,17 @@ pub(super) fn wins_by_age(older: Lineage, commands: u64, younger: Lineage) -> bo
         return false;
     }
     match Beginning::of(older) {
+        // An ancestor that still lives shows that the recovery was a mistake.
+        _ if is_automatic(younger) => true,
         Some(Beginning::Restore) => true,
         // The indexes continued at the time of the recovery, in microseconds (STORE-27). Lineages
         // from before that time, such as the parent, are ranked as usual.
         Some(Beginning::Recovery) => {
             commands >= limits::RESTORE_GAP && younger.created().0 >= commands / 1_000
         }
-        Some(Beginning::DespiteStore) | None => Beginning::of(younger).is_some(),
+        Some(Beginning::DespiteStore | Beginning::Automatic) | None => {
+            Beginning::of(younger).is_some()
+        }
     }
 }
 
@@ -82,7 +94,8 @@ mod tests {
         let wins = |a, b| wins_by_age(lineage(a, 1), 9, lineage(b, 2));
         assert!(!wins(None, None) && !wins(Some(DespiteStore), None));
         assert!(wins(Some(Restore), None));
-        for beginning in [DespiteStore, Restore, Recovery].map(Some) {
+        for beginning in [DespiteStore, Restore, Recovery, Automatic].map(Some) {
+            assert!(wins(beginning, Some(Automatic)));
             assert!(wins(None, beginning));
             assert!(!wins_by_age(lineage(beginning, 2), u64::MAX, lineage(None, 1)));
         }

@@ -3,12 +3,14 @@
 //! Entries keep their log indexes and commands keep their command indexes, because sessions and
 //! leases refer to both. Only commands that follow the restore get much higher indexes.
 
-use alloc::vec::Vec;
-
 use bytes::Bytes;
 
 use super::{
-    commands::{control::Control, without_split_brain},
+    commands::{
+        control::{Control, is_write},
+        without_split_brain,
+    },
+    log_extent::LogExtent,
     precedence::Beginning,
     snapshots::header,
 };
@@ -27,6 +29,7 @@ pub struct Restore {
     succeeds: bool,
     base: Snapshot,
     last: Position,
+    last_write: Position,
     commands: u64,
 }
 
@@ -37,7 +40,7 @@ impl Restore {
         let Snapshot { last, commands, .. } = *old;
         let lineage = Beginning::Restore.mark(lineage);
         let base = Snapshot { lineage, last, membership: sole(seat), commands };
-        Self { old: old.lineage, succeeds: false, base, last, commands }
+        Self { old: old.lineage, succeeds: false, base, last, last_write: last, commands }
     }
 
     /// Makes the new cluster the successor of the old one, as a recovery does (GRP-17). Otherwise it is
@@ -66,6 +69,9 @@ impl Restore {
     /// Converts the next run. Entries that do not affect the state machine become no-ops.
     pub fn entry(&mut self, run: Run) -> Run {
         self.last = run.end();
+        if is_write(&run) {
+            self.last_write = run.end();
+        }
         self.commands += run.commands();
         if run.commands() > 0 {
             return run;
@@ -88,21 +94,26 @@ impl Restore {
         let gap = next_index(self.commands, now) - self.commands;
         // The origin identifies a restore from a file (STORE-29).
         let fork = if self.succeeds { Origin::default() } else { Origin::gap(0) };
-        let entries = [
+        let mut entries = alloc::vec![
             (Kind::Membership, Origin::default(), wire::encode(&self.base.membership)),
             (Kind::Control, Origin::gap(gap), Bytes::new()),
             // Older versions do not understand the index gap, so they have to join from a later
             // snapshot.
             (Kind::Control, Origin::default(), Control::Mark.encode()),
-            (Kind::Control, fork, Control::Fork { from: self.parent() }.encode()),
         ];
+        if self.succeeds {
+            let extent = LogExtent { end: self.last, last_write: self.last_write };
+            let inherited = Control::Inherited { from: self.old, extent };
+            entries.push((Kind::Control, Origin::default(), inherited.encode()));
+        }
+        entries.push((Kind::Control, fork, Control::Fork { from: self.parent() }.encode()));
         let mut index = self.last.index;
-        let runs = entries.map(|(kind, origin, data)| {
+        let runs = entries.into_iter().map(|(kind, origin, data)| {
             index = index.next();
             Run { origin, data, ..Run::empty(term, index, kind) }
         });
         let hard = Some(HardState { term, vote: None });
-        Write { runs: Vec::from(runs), hard, ..Write::default() }
+        Write { runs: runs.collect(), hard, ..Write::default() }
     }
 
     /// Returns the parent lineage to announce. Restores of the same log derive the same one, and so

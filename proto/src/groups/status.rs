@@ -10,6 +10,7 @@ use super::{
     context::Cx,
     faults::{self, Faults},
     freshness::State,
+    lifecycle::{Blocker, Decision},
     root_cause::RootCause,
     split_brain::Weight,
 };
@@ -48,8 +49,8 @@ pub(super) struct View<'a> {
     pub(super) faults: &'a Faults,
     pub(super) leaving: bool,
     pub(super) seeds: Option<&'a MissingSeeds>,
-    /// True if this member leads, but may not accept the first command yet (GRP-65).
-    pub(super) unconfirmed: bool,
+    /// The next step of the life cycle, if this member has no leader or leads an empty log.
+    pub(super) decision: Option<Decision>,
     pub(super) was_online: bool,
     /// True while this member is fetching a snapshot.
     pub(super) fetching: bool,
@@ -269,11 +270,11 @@ impl View<'_> {
         if self.faults.is_store_stalled() {
             return Some(Blocked::StoreStalled);
         }
-        let bound = || self.cluster.must_wait_for_voter(self.config);
         let replica = match self.cluster.phase() {
             Phase::Loading { .. } => return Some(Blocked::Loading),
-            Phase::Empty if bound() => return Some(self.cluster.awaiting_voter(self.bonds)),
-            Phase::Empty if !self.cluster.reaches_half() => {
+            Phase::Empty
+                if self.waits_for(Blocker::Minority) && !self.waits_for(Blocker::KnownCluster) =>
+            {
                 return Some(self.cluster.in_minority());
             }
             Phase::Empty => {
@@ -299,8 +300,8 @@ impl View<'_> {
                 return Some(Blocked::Founders);
             }
             // A member that is just connecting does not take an online leader offline.
-            if self.unconfirmed
-                && (self.seeds.is_some() || !self.was_online || self.bonds.awaits_store())
+            if self.cluster.is_blank()
+                && (self.seeds.is_some() || !self.was_online || self.waits_for(Blocker::Stores))
                 && let Some(awaited) = self.awaited()
             {
                 return Some(awaited);
@@ -322,40 +323,50 @@ impl View<'_> {
         })
     }
 
-    /// Returns the status to report while the bootstrap waits for seeds or known members.
+    fn waits_for(&self, blocker: Blocker) -> bool {
+        self.decision.as_ref().is_some_and(|decision| decision.waits_for(blocker))
+    }
+
+    /// Returns the status for the most telling of the reasons why this member starts no history.
     fn awaited(&self) -> Option<Blocked> {
-        if !self.config.can_vote {
-            return None;
+        let has_commands = !self.cluster.is_blank();
+        if self.waits_for(Blocker::KnownCluster) || self.config.durable && has_commands {
+            return Some(self.cluster.awaiting_voter(self.bonds));
         }
-        let members = || {
-            (self.bonds.awaited().len() > 0)
-                .then(|| Blocked::AwaitingMembers(self.bonds.awaited().collect()))
-        };
-        let stores = || {
-            self.bonds.awaits_store().then(|| Blocked::AwaitingStores {
-                peers: self.bonds.awaited_stores().collect(),
-                timeout: self.config.timing.dead_voter_timeout,
-            })
-        };
-        let seeds = self.seeds.cloned().map(Blocked::AwaitingSeeds);
-        seeds.or_else(stores).or_else(members).or_else(|| self.outside_zone())
+        if !self.config.can_vote {
+            None
+        } else if self.waits_for(Blocker::Seeds) {
+            self.seeds.cloned().map(Blocked::AwaitingSeeds)
+        } else if self.waits_for(Blocker::Stores) {
+            let peers = self.bonds.awaited_stores().collect();
+            Some(Blocked::AwaitingStores { peers, timeout: self.config.timing.dead_voter_timeout })
+        } else if self.waits_for(Blocker::Members) && self.bonds.awaited().len() > 0 {
+            Some(Blocked::AwaitingMembers(self.bonds.awaited().collect()))
+        } else {
+            let is_led = self.bonds.peers().any(|(_, announced)| announced.follows.is_some());
+            let has_data = has_commands || self.waits_for(Blocker::Commands);
+            self.outside_zone()
+                .or_else(|| (has_data && !is_led).then(|| self.cluster.awaiting_voter(self.bonds)))
+        }
     }
 
     fn outside_zone(&self) -> Option<Blocked> {
-        (self.bonds.may_be_hidden() && self.cluster.reaches_half()).then_some(Blocked::OutsideZone)
+        (self.waits_for(Blocker::Zone) && !self.waits_for(Blocker::Minority))
+            .then_some(Blocked::OutsideZone)
     }
 
     fn without_leader(&self, raft: &RaftCore) -> Blocked {
         if let Some(peer) = self.cluster.replica().and_then(|replica| replica.deleted_on) {
             return Blocked::DeletedElsewhere { peer };
         }
+        if let Some(&[Blocker::OtherCluster(lineage)]) =
+            self.decision.as_ref().map(Decision::blockers)
+        {
+            return Blocked::OtherCluster { lineage };
+        }
         if !raft.holds() {
             let led = self.bonds.peers().any(|(_, announced)| announced.leads || announced.holds);
-            return if !led && self.cluster.must_wait_for_voter(self.config) {
-                self.cluster.awaiting_voter(self.bonds)
-            } else {
-                self.awaited().filter(|_| !led).unwrap_or(Blocked::NoLeader)
-            };
+            return self.awaited().filter(|_| !led).unwrap_or(Blocked::NoLeader);
         }
         if raft.leadership_blocked() && raft.log().commands() == 0 {
             return self.outside_zone().unwrap_or_else(|| self.cluster.in_minority());

@@ -282,6 +282,7 @@ fn bonded(harness: &mut Harness) -> ChannelId {
         end: raft::Position::default(),
         parent: None,
         left: false,
+        details: frames::Details::default(),
     };
     let (config, channel) = (config("a"), ChannelId::driver(1));
     let said = wire::encode(&announcement);

@@ -166,9 +166,10 @@ impl Cause {
             Blocked::NoQuorum { .. } | Blocked::NeedsRecovery { .. } | Blocked::Founders => {
                 Self::NoQuorum
             }
-            Blocked::Conflict(_) | Blocked::Undecided { .. } | Blocked::Stopped(_) => {
-                Self::TwoHistories
-            }
+            Blocked::Conflict(_)
+            | Blocked::Undecided { .. }
+            | Blocked::Stopped(_)
+            | Blocked::OtherCluster { .. } => Self::TwoHistories,
             Blocked::StoreFailed(_) | Blocked::StoreStalled => Self::Disk,
             _ => Self::Blocked,
         }

@@ -161,6 +161,11 @@ pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
 pub(crate) const ROLL_CALL: Duration = LEADER_PROBE.saturating_mul(LEADER_PROBES + 1);
 /// How long a member has to be healthy before it takes the vote or the leadership of a healthy one.
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// The proofs of death that a member keeps: more than the voters of a joint configuration.
+pub(crate) const DEATHS: usize = 2 * VOTERS + 2;
+/// The first and the longest wait before a member asks for proofs of death.
+pub(crate) const INQUIRY_MIN: Duration = Duration::from_millis(250);
+pub(crate) const INQUIRY_MAX: Duration = Duration::from_secs(8);
 /// The most election timeouts that a candidate waits for one sync. With default timing, that is
 /// longer than [`STORE_STALL`].
 pub(crate) const CANDIDACY_TIMEOUTS: u32 = 4;

@@ -4,7 +4,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Config, HardState, Kind, Origin, RaftCore, Run, Snapshot, Stored, events, sole};
+use super::{
+    Config, HardState, Kind, LogIndex, Origin, RaftCore, Run, Snapshot, Stored, events, sole,
+};
 use crate::{rng::Rng, time::Instant};
 
 impl RaftCore {
@@ -29,45 +31,30 @@ impl RaftCore {
         rng: Rng,
         now: Instant,
     ) -> Self {
-        Self::fork_with_gap(config, old, base, mark, 0, rng, now)
+        Self::fork_with_gap(config, old, base, &[mark], 0, rng, now)
     }
 
-    /// Like [`fork`](Self::fork), but `gap` command indexes are skipped after `mark` (GRP-94).
+    /// Like [`fork`](Self::fork), but `gap` command indexes are skipped after `marks` (GRP-94).
     pub(crate) fn fork_with_gap(
         config: Config,
         old: &Self,
         base: Snapshot,
-        mark: Bytes,
+        marks: &[Bytes],
         gap: u64,
         rng: Rng,
         now: Instant,
     ) -> Self {
-        assert!(
-            base.last.index >= old.log.base().index,
-            "the fork's base must not precede the start of the log"
-        );
         let last = old.log.last();
-        let mut runs = Vec::new();
-        let mut copied = base.last.index;
-        while copied < last.index {
-            let from = copied.next();
-            old.log.visit_loaded(from, last.index, usize::MAX, |run| {
-                copied = run.end().index;
-                // Voters of the old cluster do not vote in the new one.
-                runs.push(match run.kind {
-                    Kind::Membership => Run::empty(run.term, run.first, Kind::Noop),
-                    Kind::Noop | Kind::Commands | Kind::Control => run,
-                });
-            });
-            assert!(copied >= from, "the entries after the fork's base must be in memory");
-        }
-        let data = events::encode(&sole(config.seat));
-        let first = last.index.next();
-        runs.push(Run { data, ..Run::empty(last.term, first, Kind::Membership) });
-        runs.push(Run { data: mark, ..Run::empty(last.term, first.next(), Kind::Control) });
+        let mut runs = old.inheritance(&base, last.index);
+        let mut index = last.index;
+        let mut next = |kind| {
+            index = index.next();
+            Run::empty(last.term, index, kind)
+        };
+        runs.push(Run { data: events::encode(&sole(config.seat)), ..next(Kind::Membership) });
+        runs.extend(marks.iter().map(|mark| Run { data: mark.clone(), ..next(Kind::Control) }));
         if gap > 0 {
-            let entry = Run::empty(last.term, first.next().next(), Kind::Control);
-            runs.push(Run { origin: Origin::gap(gap), ..entry });
+            runs.push(Run { origin: Origin::gap(gap), ..next(Kind::Control) });
         }
         let hard = HardState { term: old.hard.term.max(last.term), vote: None };
         let durable = config.durable;
@@ -85,6 +72,45 @@ impl RaftCore {
         raft.election_at = now;
         raft
     }
+
+    /// Creates an in-memory learner of a fork that has inherited the entries up to `inherited`. It
+    /// keeps its own up to there; later ones could be mistaken for the first entries of the fork.
+    pub(crate) fn join_fork(
+        config: Config,
+        old: &Self,
+        base: Snapshot,
+        inherited: LogIndex,
+        rng: Rng,
+        now: Instant,
+    ) -> Self {
+        assert!(!config.durable && old.commit <= inherited, "committed entries must be kept");
+        let runs = old.inheritance(&base, inherited.min(old.log.last().index));
+        let term = runs.last().map_or(base.last.term, |run| run.term);
+        Self::new(config, Stored { hard: HardState { term, vote: None }, base, runs }, rng, now)
+    }
+
+    /// Returns the entries after `base` up to `last`, as a fork inherits them.
+    fn inheritance(&self, base: &Snapshot, last: LogIndex) -> Vec<Run> {
+        assert!(
+            base.last.index >= self.log.base().index,
+            "the fork's base must not precede the start of the log"
+        );
+        let mut runs = Vec::new();
+        let mut copied = base.last.index;
+        while copied < last {
+            let from = copied.next();
+            self.log.visit_loaded(from, last, usize::MAX, |run| {
+                copied = run.end().index;
+                // Voters of the old cluster do not vote in the new one.
+                runs.push(match run.kind {
+                    Kind::Membership => Run::empty(run.term, run.first, Kind::Noop),
+                    Kind::Noop | Kind::Commands | Kind::Control => run,
+                });
+            });
+            assert!(copied >= from, "the entries after the fork's base must be in memory");
+        }
+        runs
+    }
 }
 
 #[cfg(test)]
@@ -92,7 +118,7 @@ mod tests {
     use super::*;
     use crate::{
         core::{Core as _, Outbox},
-        raft::{Action, Input, Lineage, LogIndex, Role, Ticket},
+        raft::{Action, Input, Lineage, Role, Ticket},
         support::fixtures::seat,
     };
 

@@ -525,7 +525,6 @@ impl RaftCore {
         member.heard = now;
         member.evicted = false;
         member.round = member.round.max(ack.round);
-        let has_answered = member.answer_roll_call(now);
         match ack.outcome {
             Outcome::Matched { received, durable } => {
                 member.matched(received, durable);
@@ -541,7 +540,10 @@ impl RaftCore {
             }
             Outcome::Conflict { at, hint } => self.on_conflict(from, at, hint, out),
         }
-        if has_answered && let State::Leader(leader) = &mut self.state {
+        let is_blank = self.log.commands() == 0;
+        if let State::Leader(leader) = &mut self.state
+            && leader.member_mut(&from).is_some_and(|member| member.answer_roll_call(is_blank, now))
+        {
             leader.review_roll_call(now);
         }
         self.finish_round(out);

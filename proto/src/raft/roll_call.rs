@@ -24,10 +24,14 @@ pub(super) enum RollCall {
 
 impl Progress {
     /// Handles an acknowledgement. Returns true if it has changed the member's part in a roll call.
-    pub(super) fn answer_roll_call(&mut self, now: Instant) -> bool {
+    /// While the log `is_blank`, a member also has to catch up, so that the first command promotes it.
+    pub(super) fn answer_roll_call(&mut self, is_blank: bool, now: Instant) -> bool {
         let (RollCall::Asked { round, .. } | RollCall::Missed { round }) = self.roll_call else {
             return false;
         };
+        if is_blank && !self.caught_up {
+            return false;
+        }
         // A member whose link is congested gets more time for as long as it responds.
         self.roll_call = if self.round >= round {
             RollCall::Answered
@@ -91,7 +95,8 @@ impl RaftCore {
                 && member.heard < now
                 && !member.is_unreachable(timeout, now)
         };
-        if concerned().all(|member| member.voter) {
+        // A host that drives this core alone reports failures itself, with `Unlinked`.
+        if self.placement.members.is_empty() || concerned().all(|member| member.voter) {
             return true;
         }
         // An answer counts only for the newcomers that were asked in the same round.

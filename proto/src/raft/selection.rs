@@ -8,7 +8,7 @@ use core::cmp::Reverse;
 use super::{FailureDomain, Profile, Seat, Voters, voters::agreed};
 
 /// The voter count at or below which an absent voter is only replaced, never just removed.
-const MIN_VOTERS_KEPT: usize = 3;
+pub(crate) const MIN_VOTERS_KEPT: usize = 3;
 
 /// A voter, or a learner that has caught up and may vote.
 #[derive(Clone, Copy, Debug)]

@@ -13,6 +13,7 @@
 //! | bond | 9 `WORD` | both | a [`Negotiation`], only to members that read it |
 //! | bond | 10 `SPANS` | leader | lineage, session, numbers of commands that follow, each with its span (TRC-04) |
 //! | bond | 11 `SIGNAL` | both | a [`Signal`], only to members that read it |
+//! | bond | 12 `DEATH` | both | a [`Death`], only to members that read it |
 //! | bond | 15 `SCHEMA` | both, once | a [`Schema`](crate::groups::Schema), only to members that use the family id |
 //! | commands | 16 `COMMANDS` | opener | lineage, session, number, count, attempt, then the commands |
 //! | commands | 17 `OPEN_SESSION` | opener | lineage, nonce, attempt |
@@ -27,6 +28,7 @@
 //! | none | 40 `TOMBSTONES` | opener, first and only | a list of [`DeletionClaim`]s; only to peers that read it |
 //! | none | 41 `TOMBSTONES_WITH_ENDS` | opener, first and only | a list of [`FullClaim`]s; only to peers that read it |
 
+mod announcement;
 mod append;
 
 use alloc::{boxed::Box, vec::Vec};
@@ -35,17 +37,19 @@ use core::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+pub(in crate::groups) use self::announcement::{Announcement, BootId, CommandCount, Details};
 use crate::{
     Digest,
     groups::{
         DeletionClaim, Index, SessionState,
+        death::Death,
         split_brain::Negotiation,
         tombstone::{FullClaim, LogEnd},
     },
     ids::{GroupId, PeerId},
     limits,
     raft::{
-        Lineage, LogIndex, Message, Position, Refused, SeatId, Snapshot, Term,
+        Lineage, LogIndex, Message, Refused, Seat, SeatId, Snapshot, Term,
         codec::{self, is_in_range, valid_number},
     },
     streams::item,
@@ -65,6 +69,7 @@ pub(super) const HEARTBEAT: u8 = 8;
 const WORD: u8 = 9;
 const SPANS: u8 = 10;
 const SIGNAL: u8 = 11;
+const DEATH: u8 = 12;
 pub(super) const SCHEMA: u8 = 15;
 const COMMANDS: u8 = 16;
 const OPEN_SESSION: u8 = 17;
@@ -81,6 +86,10 @@ pub(in crate::groups) const TOMBSTONES_WITH_ENDS: u8 = 41;
 
 /// The size in bytes of a membership proof.
 pub(super) const PROOF: usize = 32;
+/// The maximum size of a list of voters.
+const VOTER_LIST: usize = 1 + limits::VOTERS * 48;
+/// The maximum size of an announcement with its details.
+const ANNOUNCEMENT: usize = 160 + 80 + VOTER_LIST;
 /// The maximum size of a run's header: term, count, kind, session, number and length.
 const RUN_HEAD: usize = 10 + 5 + 1 + 10 + 10 + 5;
 /// The maximum size of the headers that precede the runs of an `APPEND`.
@@ -107,51 +116,6 @@ pub(in crate::groups) struct Open {
     /// Increases with every channel that the sender opens, to distinguish a late `OPEN` from a new
     /// one.
     pub(in crate::groups) serial: u64,
-}
-
-/// Identifies the current run of a member's process and storage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::groups) struct BootId {
-    /// How many times the storage has been opened.
-    pub(in crate::groups) boot: u64,
-    /// A random value per process start, which distinguishes two starts with the same boot number.
-    pub(in crate::groups) start: u64,
-}
-
-/// The state of a member, as it announces it when a bond begins and whenever it changes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::groups) struct Announcement {
-    /// The cluster that the member belongs to or replicates.
-    pub(in crate::groups) lineage: Option<Lineage>,
-    /// The id of the member's store.
-    pub(in crate::groups) seat: SeatId,
-    pub(in crate::groups) life: BootId,
-    /// True if the member may vote and lead.
-    pub(in crate::groups) can_vote: bool,
-    /// True if the member is a voter by its own log.
-    pub(in crate::groups) holds: bool,
-    /// True if the member is the leader of that cluster.
-    pub(in crate::groups) leads: bool,
-    /// The leader that the member follows.
-    pub(in crate::groups) follows: Option<PeerId>,
-    /// True if the member's cluster is established.
-    pub(in crate::groups) established: bool,
-    /// The number of commands in the member's log. Exact while its cluster may still yield to
-    /// another, or has no known leader.
-    pub(in crate::groups) commands: u64,
-    /// The end of the member's log, when it lost its leader.
-    pub(in crate::groups) end: Position,
-    /// The cluster that this one was forked from by a forced recovery.
-    pub(in crate::groups) parent: Option<Lineage>,
-    /// True if the member has left the group and sends nothing more.
-    pub(in crate::groups) left: bool,
-}
-
-impl Announcement {
-    /// Returns `true` if the member has persistent storage. Only such members have a boot number.
-    pub(in crate::groups) const fn is_durable(&self) -> bool {
-        self.life.boot > 0
-    }
 }
 
 /// Why a leader refuses commands. None of them was appended, and no later command of the same
@@ -229,6 +193,8 @@ pub(in crate::groups) enum Signal {
     Floor(u64),
     /// Which of the sender's sessions are alive. Needs `SESSIONS` (COL-18).
     Sessions(SessionState),
+    /// Asks for a proof of this replica's death. Needs `MEMBER_DETAILS` (GRP-140).
+    Missing(Seat),
 }
 
 /// The description of a snapshot that can be fetched.
@@ -277,6 +243,8 @@ pub(in crate::groups) enum Frame {
     Negotiation(Negotiation),
     /// A liveness or membership message; see [`Signal`].
     Signal(Signal),
+    /// A proof that a diskless replica has ended.
+    Death(Death),
     /// Spans of the commands that follow on a channel of this class, by their numbers in a session.
     Spans { class: Class, lineage: Lineage, session: u64, spans: Spans },
 
@@ -310,6 +278,7 @@ impl Frame {
             | Self::Digest { .. }
             | Self::Told(_)
             | Self::Negotiation(_)
+            | Self::Death(_)
             | Self::Signal(_) => Class::Bond,
             Self::Spans { class, .. } => *class,
             Self::Commands { .. }
@@ -341,11 +310,12 @@ impl Frame {
 /// the channel or the one that opened it (WIRE-03).
 pub(in crate::groups) fn limit(class: Class, accepted: bool, kind: u8) -> Option<u32> {
     let limit = match (class, accepted, kind) {
-        (Class::Bond, _, ANNOUNCE) => PROOF + 160,
+        (Class::Bond, _, ANNOUNCE) => PROOF + ANNOUNCEMENT,
         (Class::Bond, true, READY) | (Class::Snapshot, true, FETCH_MANIFEST) => 0,
         (Class::Bond, _, RAFT | DIGEST | TOLD | SIGNAL) => 96,
         (Class::Bond, _, HEARTBEAT) => 10,
         (Class::Bond, _, SCHEMA) => 16 + limits::SCHEMA_BYTES,
+        (Class::Bond, _, DEATH) => 48 + VOTER_LIST,
         (Class::Bond, _, WORD) => 128,
         (Class::Bond, _, SPANS) | (Class::Commands, true, OWN_SPANS) => 48 + trace::LIST_BYTES,
         (Class::Bond, _, APPEND) => APPEND_HEADS + limits::APPEND_BYTES + LARGEST_ENTRY,
@@ -364,7 +334,7 @@ pub(in crate::groups) fn limit(class: Class, accepted: bool, kind: u8) -> Option
 /// The longest payload of a frame that may come first on a channel.
 pub(in crate::groups) fn opening_limit(kind: u8) -> Option<u32> {
     match kind {
-        OPEN => Some((64 + PROOF + 160) as u32),
+        OPEN => Some((64 + PROOF + ANNOUNCEMENT) as u32),
         TOMBSTONES => Some((8 + 34 * limits::TOMBSTONES) as u32),
         // As many index floors as tombstones.
         TOMBSTONES_WITH_ENDS => Some((8 + 56 * 2 * limits::TOMBSTONES) as u32),
@@ -486,6 +456,7 @@ pub(in crate::groups) fn put_frame(
             (if *class == Class::Bond { SPANS } else { OWN_SPANS }, Bytes::new())
         }
         Frame::Signal(signal) => put_value(SIGNAL, signal, scratch),
+        Frame::Death(death) => put_value(DEATH, death, scratch),
         Frame::Negotiation(word) => put_value(WORD, word, scratch),
         Frame::Commands { lineage, session, number, count, attempt, data } => {
             encode(scratch, &(lineage, session, number, count, attempt));
@@ -581,6 +552,7 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Decoded, Deco
             Frame::Spans { class, lineage, session, spans }
         }
         SIGNAL => Frame::Signal(wire::decode(payload)?),
+        DEATH => Frame::Death(wire::decode(payload)?),
         WORD => Frame::Negotiation(wire::decode(payload)?),
         COMMANDS => {
             let ((lineage, session, number, count, attempt), data) = first(payload)?;

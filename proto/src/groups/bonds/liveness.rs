@@ -54,7 +54,7 @@ impl Bonds {
 
     /// Returns when data last arrived from `peer`. Older versions cannot be pinged, so they count
     /// as responsive while connected.
-    fn last_data(&self, peer: &PeerId, cx: &Cx<'_>) -> Option<Instant> {
+    pub(in crate::groups) fn last_data(&self, peer: &PeerId, cx: &Cx<'_>) -> Option<Instant> {
         self.bond(peer).map(|bond| if cx.is_legacy(peer) { cx.now() } else { bond.last_data })
     }
 

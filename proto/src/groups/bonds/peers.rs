@@ -13,7 +13,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
-    raft::Lineage,
+    raft::{Lineage, Seat},
     time::Instant,
     wire::CloseCode,
 };
@@ -181,6 +181,14 @@ impl Bonds {
             let overdue = cx.now().since(*since) >= config.timing.dead_voter_timeout;
             catalog.tombstone(peer).is_none() && !(expires && overdue)
         });
+    }
+
+    /// GRP-140: closes the bond with a replica that is proven dead, and stops waiting for it.
+    pub(in crate::groups) fn on_death(&mut self, replica: Seat, cx: &mut Cx<'_>) {
+        if self.get(&replica.peer).is_some_and(|it| it.seat == replica.id && !it.left) {
+            self.end(&replica.peer, CloseCode::GROUP_TIMEOUT, cx);
+        }
+        self.awaited.remove(&replica.peer);
     }
 
     /// Stops waiting for any peer.

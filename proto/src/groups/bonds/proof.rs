@@ -35,7 +35,16 @@ pub(super) fn verify(
     if right != blake3::Hash::from_bytes(proof) {
         return Err(CloseCode::GROUP_NOT_FOUND);
     }
-    wire::decode(bytes).map_err(|_| CloseCode::PROTOCOL_VIOLATION)
+    Announcement::decode(bytes).map_err(|_| CloseCode::PROTOCOL_VIOLATION)
+}
+
+/// Encodes this member's announcement as the peer's version reads it, and prefixes its proof.
+pub(super) fn seal_for(peer: &PeerId, bond: &Bond, mine: &Announcement, cx: &Cx<'_>) -> Vec<u8> {
+    // A bond can outlive the peer's record.
+    let has_sent_details = bond.theirs.as_ref().is_some_and(|theirs| theirs.details.are_reported);
+    let with_details =
+        cx.reads_details(peer) || has_sent_details && cx.env.catalog.get(peer).is_none();
+    seal(&bond.prover, bond, cx.me, &mine.encode(with_details))
 }
 
 /// Prefixes an encoded announcement of this member with its proof.

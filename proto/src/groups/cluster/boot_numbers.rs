@@ -68,6 +68,10 @@ impl BootNumbers {
         met
     }
 
+    pub(super) fn accept(&mut self, seat: Seat, id: BootId) {
+        self.remember(seat, id.boot, Some(id.start));
+    }
+
     fn remember(&mut self, seat: Seat, boot: u64, start: Option<u64>) {
         self.changes += 1;
         self.seen.insert(seat, LastBoot { boot, start, at: self.changes });

@@ -1,92 +1,102 @@
-//! Bootstrap: when a member may start a lineage, and when that lineage may accept its first write.
+//! The delays before a member starts a lineage, and before an empty one confirms that it is empty.
 
 use core::time::Duration;
 
-use super::{
-    ClusterState, Replica,
-    rules::{self, MemberState},
-};
+use super::ClusterState;
 use crate::{
     groups::{
         ConsensusConfig, GroupConfig,
         bonds::Bonds,
         context::{Cx, Search},
-        precedence::Beginning,
+        lifecycle::{Blocker, Decision, Delay, Origin, Quorum, Step, View},
     },
     limits,
-    raft::{Founders, Lineage, Seat},
-    time::Instant,
+    raft::Founders,
+    time::{Instant, earliest},
 };
 
-/// The wait before a bootstrap (GRP-10).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BootstrapTimer {
-    /// No bootstrap is planned.
-    Idle,
-    /// Known members have not responded; they are checked again at this time.
-    Delayed(Instant),
-    /// The member bootstraps at this time.
-    Until(Instant),
-    /// The wait is over.
-    Due,
+/// The timers that make a member decide again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DelayTimer {
+    delay: Option<Delay>,
+    /// The end of that delay, unless it has passed.
+    until: Option<Instant>,
+    /// When to check whether the waits for peers have expired.
+    recheck_at: Option<Instant>,
 }
 
-impl BootstrapTimer {
-    pub(super) const fn deadline(self) -> Option<Instant> {
-        match self {
-            Self::Delayed(at) | Self::Until(at) => Some(at),
-            Self::Idle | Self::Due => None,
-        }
+impl DelayTimer {
+    pub(super) fn deadline(self) -> Option<Instant> {
+        earliest([self.until, self.recheck_at])
     }
 
-    /// Handles the deadline. Returns true if it had passed.
+    pub(super) fn elapsed(self) -> Option<Delay> {
+        self.delay.filter(|_| self.until.is_none())
+    }
+
+    /// Handles the deadlines. Returns true if one had passed.
     pub(super) fn on_timeout(&mut self, now: Instant) -> bool {
-        *self = match *self {
-            Self::Delayed(at) if at <= now => Self::Idle,
-            Self::Until(at) if at <= now => Self::Due,
-            _ => return false,
-        };
-        true
+        let expire = |timer: &mut Option<Instant>| timer.take_if(|at| *at <= now).is_some();
+        expire(&mut self.until) | expire(&mut self.recheck_at)
     }
 }
 
 impl ClusterState {
-    /// GRP-10: starts the wait before a bootstrap, unless it is running.
-    pub(super) fn wait(&mut self, timing: &ConsensusConfig, bonds: &Bonds, cx: &Cx<'_>) {
-        if matches!(self.bootstrap_timer, BootstrapTimer::Until(_) | BootstrapTimer::Due) {
+    /// Runs the timers that a decision waits for, and cancels the others.
+    pub(in crate::groups) fn set_timers(
+        &mut self,
+        decision: &Decision,
+        view: &View,
+        timing: &ConsensusConfig,
+        cx: &Cx<'_>,
+    ) {
+        let has_leader = view.own.leads || view.own.follows;
+        let is_lost = !has_leader && matches!(view.replica.quorum, Quorum::Lost { .. });
+        let awaits_members = view.waits.members
+            && (decision.waits_for(Blocker::Members) || !view.own.holds && !has_leader);
+        // A durable member's recovery needs a snapshot, which can fail.
+        let rechecks =
+            awaits_members || view.waits.stores || decision.step == Step::Start(Origin::OwnLog);
+        self.timer.recheck_at = rechecks.then(|| cx.now() + limits::MEETING);
+        let wanted = decision.blockers().iter().find_map(|blocker| match blocker {
+            Blocker::Delay(delay) => Some(*delay),
+            _ => None,
+        });
+        // A delay has not passed in vain if storage has to be wiped, or a survivor is late.
+        let is_kept = matches!(decision.step, Step::Start(_))
+            || is_lost && self.timer.elapsed() == Some(Delay::Recovery);
+        if wanted == self.timer.delay || wanted.is_none() && is_kept {
             return;
         }
-        let default = timing.bootstrap_delay == ConsensusConfig::default().bootstrap_delay;
-        // A member that was in a lineage gives its leader the full time to return.
-        let wait = if default && cx.shared.search == Search::Done && self.tenure == 0 {
-            limits::MEETING
-        } else {
-            let jitter =
-                u64::try_from(timing.election_timeout_jitter.as_nanos()).unwrap_or(u64::MAX);
-            // Connected members that lose their leader together take turns. Two random times can
-            // lie within one message delay, and both members would then lead.
-            let rivals = || bonds.peers().filter(|(_, announced)| announced.can_vote);
-            let turn = rivals().filter(|(peer, _)| *peer < self.me).count() as u64;
-            let slot = jitter / (rivals().count() as u64 + 1);
-            let offset = turn * slot + self.rng.below(if slot < jitter { slot / 2 } else { slot });
-            timing.bootstrap_delay + timing.election_timeout + Duration::from_nanos(offset)
-        };
-        self.bootstrap_timer = BootstrapTimer::Until(cx.now() + wait);
+        self.timer.delay = wanted;
+        let length = wanted.map(|delay| match delay {
+            Delay::Bootstrap => self.bootstrap_delay(view, timing, cx),
+            Delay::Restore => limits::RESTORE_DELAY,
+            Delay::Recovery => timing.dead_voter_timeout,
+        });
+        self.timer.until = length.map(|length| cx.now() + length);
     }
 
-    /// GRP-65: true if this leader must not accept the first command yet. Until then other members may
-    /// replace the lineage, so a majority of the known members has to be ready to store that command.
-    pub(in crate::groups) fn delays_first_command(&self, bonds: &Bonds, cx: &Cx<'_>) -> bool {
-        let Some(raft) = self.raft().filter(|raft| raft.log().commands() == 0) else {
-            return false;
-        };
-        let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);
-        let ready = 1 + raft.caught_up().filter(votes).count();
-        let searching = cx.shared.is_searching() && ready == 1 && !self.forced;
-        if bonds.awaits_store() || self.must_bootstrap_again(bonds) {
-            return true;
+    /// Cancels the timers that are running.
+    pub(in crate::groups) fn stop_waiting(&mut self) {
+        self.timer = DelayTimer { delay: self.timer.elapsed(), ..DelayTimer::default() };
+    }
+
+    /// GRP-10: returns how long to wait before a bootstrap.
+    fn bootstrap_delay(&mut self, view: &View, timing: &ConsensusConfig, cx: &Cx<'_>) -> Duration {
+        let default = timing.bootstrap_delay == ConsensusConfig::default().bootstrap_delay;
+        // A member that was in a lineage gives its leader the full time to return.
+        if default && cx.shared.search == Search::Done && self.tenure == 0 {
+            return limits::MEETING;
         }
-        searching || ready * 2 <= self.known_members.size_with(bonds.awaited())
+        let jitter = u64::try_from(timing.election_timeout_jitter.as_nanos()).unwrap_or(u64::MAX);
+        // Connected members that lose their leader together take turns. Two random times can
+        // lie within one message delay, and both members would then lead.
+        let rivals = || view.peers.iter().filter(|peer| peer.can_vote);
+        let turn = rivals().filter(|rival| rival.peer < self.me).count() as u64;
+        let slot = jitter / (rivals().count() as u64 + 1);
+        let offset = turn * slot + self.rng.below(if slot < jitter { slot / 2 } else { slot });
+        timing.bootstrap_delay + timing.election_timeout + Duration::from_nanos(offset)
     }
 
     /// GRP-38: true if this member must not confirm that the group is empty. The founders that its
@@ -114,33 +124,5 @@ impl ClusterState {
     /// True if this member is known to have no commands.
     pub(in crate::groups) fn is_blank(&self) -> bool {
         self.last_stored_index().is_some_and(|index| index.is_zero())
-    }
-
-    /// GRP-91: true if this member leads an empty lineage that began before it learned of a store
-    /// which never joined. Only a new lineage id can record that the store takes precedence.
-    pub(in crate::groups) fn must_bootstrap_again(&self, bonds: &Bonds) -> bool {
-        let unmarked = |it: &Replica| !it.is_established() && Beginning::of(it.lineage()).is_none();
-        self.is_blank()
-            && self.leads()
-            && bonds.gave_up_on_store()
-            && self.replica().is_some_and(unmarked)
-    }
-
-    /// GRP-65: returns the lineage to join if no command of this one was committed, and half of its
-    /// voters have started over.
-    pub(super) fn replacement(&self, peers: &[MemberState], bonds: &Bonds) -> Option<Lineage> {
-        let raft = self.replica().filter(|replica| replica.commands_at_risk() == 0)?.raft();
-        let (voters, seats) = (&raft.membership().voters, self.seats(bonds));
-        let gone = || voters.iter().filter(|seat| seats.is_superseded(seat));
-        if raft.leader().is_some() || gone().count() * 2 < voters.len() {
-            return None;
-        }
-        let others = || peers.iter().filter(|peer| peer.lineage != Some(raft.lineage()));
-        // The voters count too: this member could elect itself (RAFT-09) before their leader connects.
-        // An empty lineage is no reason to give up a command whose commit may just be unknown here.
-        let moved = others()
-            .filter(|member| member.commands > 0)
-            .filter(|member| gone().any(|seat| seat.peer == member.peer));
-        rules::best(others().filter(|peer| peer.leads)).or_else(|| rules::best(moved))
     }
 }

@@ -14,14 +14,12 @@ pub(super) struct BootstrapGuard {
     aside: Option<SetAside>,
     /// True if this member has seen a member of an established lineage.
     met: bool,
-    /// True if an operator allowed this member to bootstrap regardless.
-    released: bool,
 }
 
 impl BootstrapGuard {
     /// Creates the state of a member that knows of no cluster.
     pub(super) const fn new() -> Self {
-        Self { lost: false, reached: None, aside: None, met: false, released: false }
+        Self { lost: false, reached: None, aside: None, met: false }
     }
 
     /// Returns true if storage was lost. It may have been refilled since.
@@ -31,10 +29,6 @@ impl BootstrapGuard {
 
     pub(super) const fn has_met(&self) -> bool {
         self.met
-    }
-
-    pub(super) const fn is_released(&self) -> bool {
-        self.released
     }
 
     /// Records the loss of storage that held commands up to `reached`, if known.
@@ -64,16 +58,6 @@ impl BootstrapGuard {
     /// Records that an established lineage exists.
     pub(super) const fn meet(&mut self) {
         self.met = true;
-    }
-
-    /// Records that an operator allowed this member to bootstrap.
-    pub(super) const fn release(&mut self) {
-        self.released = true;
-    }
-
-    /// Revokes the operator's permission to bootstrap, because the member joined another lineage.
-    pub(super) const fn follow(&mut self) {
-        self.released = false;
     }
 
     pub(super) const fn loss(&self) -> Loss {

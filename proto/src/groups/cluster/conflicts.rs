@@ -16,7 +16,7 @@ use crate::{
         commands::control::Control,
         context::Cx,
         dirty_flags::Changes,
-        precedence::wins_by_age,
+        precedence::{is_automatic, wins_by_age},
         split_brain::{Negotiation, SplitBrainState, Weight},
     },
     ids::PeerId,
@@ -122,8 +122,9 @@ impl ClusterState {
             let (rival, announced) = (word.weight.lineage.0, bonds.get(peer)?);
             let stays = announced.lineage == Some(rival);
             let last = if stays { announced.commands } else { 0 };
-            // A stopped leader of an older version yields without saying so.
-            let goes = word.yields || word.stopped.is_some() && !stays;
+            // A stopped leader of an older version yields without saying so. The tokens of an automatic
+            // fork are higher than this lineage's, and no operator knows of them.
+            let goes = word.yields || word.stopped.is_some() && (!stays || is_automatic(rival));
             let skipped = self.conflicts.skipped.get(&rival);
             let done = skipped.is_some_and(|end| end.is_none_or(|end| end.0 > last));
             (goes && !done && self.leads()).then_some((rival, last))

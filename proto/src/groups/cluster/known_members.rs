@@ -8,13 +8,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    groups::{
-        Blocked, ConsensusConfig,
-        bonds::{Bonds, frames::Announcement},
-    },
+    groups::{Blocked, ConsensusConfig, bonds::Bonds, lifecycle::Census},
     ids::PeerId,
     limits,
-    raft::{Lineage, RaftCore},
     time::Instant,
 };
 
@@ -105,9 +101,11 @@ impl KnownMembers {
         }
     }
 
-    /// The number of members, including this one and `others`.
-    pub(super) fn size_with(&self, others: impl Iterator<Item = PeerId>) -> usize {
-        1 + self.0.len() + others.filter(|peer| !self.0.contains_key(peer)).count()
+    /// Counts the known members, and those of the `awaited` peers that are not among them.
+    pub(super) fn census(&self, awaited: impl Iterator<Item = PeerId>) -> Census {
+        let (reachable, unreachable) = self.count();
+        let awaited = awaited.filter(|peer| !self.0.contains_key(peer)).count();
+        Census { reachable, unreachable, awaited, ..Census::default() }
     }
 
     /// Returns the numbers of reachable members, including this one, and of unreachable members.
@@ -140,48 +138,11 @@ impl KnownMembers {
         self.look(&here, now);
     }
 
-    /// GRP-57: returns true if at least half of the known members are reachable, which allows a
-    /// bootstrap.
-    pub(super) fn is_enough(&self) -> bool {
-        let (here, away) = self.count();
-        here >= away
-    }
-
-    /// GRP-57: returns true if this sole voter of an empty log must not lead: it does not reach a
-    /// majority of the known members, they have moved to another lineage, or they may hide one.
-    pub(super) fn blocks_leadership(
-        &self,
-        raft: &RaftCore,
-        bonds: &Bonds,
-        is_hidden: bool,
-    ) -> bool {
-        let (here, away) = self.count();
-        let mine = Some(raft.lineage());
-        let elsewhere = || {
-            let mut others = bonds.peers().filter(|(_, s)| !s.left && s.lineage != mine);
-            others.any(|(_, announced)| {
-                announced.leads
-                    || announced.follows.is_some()
-                    || announced.holds && outranks_empty(announced, raft.lineage())
-            })
-        };
-        let bare = raft.log().commands() == 0 && raft.membership().seats() == [raft.seat()];
-        let in_minority = here <= away;
-        bare && (in_minority || is_hidden || raft.leadership_blocked() && elsewhere())
-    }
-
     /// Returns the status to report while too few known members are reachable.
     pub(super) fn in_minority(&self) -> Blocked {
         let (here, away) = self.count();
         Blocked::NoQuorum { linked: here, needed: (here + away) / 2 + 1 }
     }
-}
-
-/// Returns true if a voter's lineage outranks an empty one (GRP-12). Of two voters of empty
-/// lineages that have stepped down, one must lead again.
-fn outranks_empty(voter: &Announcement, empty: Lineage) -> bool {
-    let is_older = |theirs: Lineage| (theirs.created(), theirs) < (empty.created(), empty);
-    voter.established || voter.commands > 0 || voter.lineage.is_some_and(is_older)
 }
 
 #[cfg(test)]

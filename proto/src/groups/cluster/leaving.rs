@@ -3,7 +3,8 @@
 use super::ClusterState;
 use crate::{
     groups::bonds::{Bonds, frames::Announcement},
-    raft::{Lag, Position, RaftCore, Seat},
+    ids::PeerId,
+    raft::{Position, RaftCore, Seat},
     time::Instant,
 };
 
@@ -14,7 +15,8 @@ pub(in crate::groups) enum Leaving {
     No,
     /// This member is transferring its leadership and vote before it closes.
     Until {
-        /// The deadline at which this member closes regardless.
+        since: Instant,
+        /// The deadline at which this member closes, unless a handover is making progress.
         end: Instant,
         /// True if this member was the leader, and so waits for a successor.
         led: bool,
@@ -58,7 +60,7 @@ impl Leaving {
         self != Self::No
     }
 
-    /// Returns the deadline at which this member closes regardless.
+    /// Returns the deadline of the leave.
     pub(in crate::groups) const fn deadline(self) -> Option<Instant> {
         match self {
             Self::Until { end, .. } => Some(end),
@@ -132,6 +134,21 @@ impl ClusterState {
     }
 }
 
+/// Returns the connected writers that stay, and that could take over a voter's commands.
+pub(in crate::groups) fn successors<'a>(
+    raft: &'a RaftCore,
+    bonds: &'a Bonds,
+) -> impl Iterator<Item = (PeerId, &'a Announcement)> {
+    bonds.peers().filter(|(_, announced)| {
+        let is_joining = announced.commands == 0 && !announced.established;
+        raft.log().commands() > 0
+            && (announced.lineage == Some(raft.lineage()) || is_joining)
+            && announced.can_vote
+            && !announced.left
+            && !announced.details.is_leaving
+    })
+}
+
 /// Returns true if this member is no longer a voter, or no other member could take over its vote.
 fn is_released(raft: &RaftCore, bonds: &Bonds) -> bool {
     if !raft.holds() {
@@ -143,9 +160,7 @@ fn is_released(raft: &RaftCore, bonds: &Bonds) -> bool {
     let mut others = raft.membership().seats().into_iter().filter(|seat| *seat != me).peekable();
     if others.peek().is_none() {
         // A sole voter with commands stays until another member can take over.
-        let heir =
-            |lag: Lag| lag.linked && lag.seat != me && announced(&lag.seat).is_some_and(would_vote);
-        return raft.log().commands() == 0 || !raft.lags().any(heir);
+        return successors(raft, bonds).next().is_none();
     }
     // If all members leave, the voter set stays unchanged, because none could take over.
     !bonds.peers().any(|(_, announced)| would_vote(announced))

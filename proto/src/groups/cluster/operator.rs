@@ -9,6 +9,7 @@ use crate::{
         bonds::{Bonds, frames::Announcement},
         config::GroupConfig,
         context::Cx,
+        lifecycle::{Blocker, Decision},
     },
     ids::{PeerId, RequestId},
     raft::{Lineage, Role, Seat},
@@ -191,48 +192,39 @@ impl ClusterState {
         first.then(|| self.guard.aside().reached.unwrap_or_default())
     }
 
-    /// GRP-55, GRP-60: lets a member without data bootstrap although it waits for others. `None` if it
-    /// does not wait, or has data to recover from.
-    pub(in crate::groups) fn release(
-        &mut self,
-        config: &GroupConfig,
-        bonds: &Bonds,
-        cx: &Cx<'_>,
-    ) -> Option<Result<(), OperatorError>> {
-        let result = self.check_release(config, bonds, cx)?;
-        if result.is_ok() {
-            self.replaces_history = self.must_wait_for_voter(config) || bonds.awaits_store();
-            self.guard.release();
-            self.forced = true;
-        }
-        Some(result)
+    /// Lets this member bootstrap despite what its `decision` waits for.
+    pub(in crate::groups) fn force_bootstrap(&mut self, decision: &Decision) {
+        self.replaces_history =
+            decision.waits_for(Blocker::KnownCluster) || decision.waits_for(Blocker::Stores);
+        self.forced = true;
     }
 
-    /// Returns what [`release`](Self::release) would, and changes nothing.
-    pub(in crate::groups) fn check_release(
+    /// GRP-17: checks whether a member without data may bootstrap although it waits for others.
+    /// Returns `None` if it does not wait, or has data to recover from.
+    pub(in crate::groups) fn check_forced_bootstrap(
         &self,
+        decision: &Decision,
         config: &GroupConfig,
         bonds: &Bonds,
-        cx: &Cx<'_>,
     ) -> Option<Result<(), OperatorError>> {
-        let stuck = self.leader().is_none() || self.leads() && self.delays_first_command(bonds, cx);
-        let empty = !self.is_loading() && self.raft().is_none_or(|raft| raft.log().commands() == 0);
-        let waits = self.must_wait_for_voter(config)
-            || cx.shared.seeds.is_some()
-            || bonds.awaited().len() > 0
-            || bonds.awaits_store()
-            || bonds.may_be_hidden()
-            || !self.reaches_half()
-            || self.must_not_lead(bonds);
-        if !(stuck && empty && waits && config.can_vote) {
+        let ends_by_itself = |blocker: &Blocker| {
+            matches!(
+                blocker,
+                Blocker::Search | Blocker::Delay(_) | Blocker::Writers | Blocker::AnotherMember
+            )
+        };
+        let waits = !decision.may_lead || !decision.blockers().iter().all(ends_by_itself);
+        if !(self.is_blank() && waits && config.can_vote) {
             return None;
         }
         let knows = |(peer, announced): (PeerId, &Announcement)| {
             (announced.established || announced.commands > 0 || announced.leads).then_some(peer)
         };
-        if let Some(peer) = bonds.peers().find_map(knows) {
-            return Some(Err(OperatorError::BehindAnother(peer)));
-        }
-        Some(Ok(()))
+        Some(
+            bonds
+                .peers()
+                .find_map(knows)
+                .map_or(Ok(()), |it| Err(OperatorError::BehindAnother(it))),
+        )
     }
 }

@@ -1,11 +1,14 @@
 //! A member's replica: its Raft instance, and what it knows about its lineage beyond Raft's state.
 
-use alloc::{boxed::Box, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
 use crate::{
     core::{Core as _, Outbox},
-    groups::{bonds::Bonds, freshness::Freshness, index::Index, redundancy::Responses},
+    groups::{
+        bonds::Bonds, commands::control::is_write, freshness::Freshness, index::Index,
+        log_extent::LogExtent, redundancy::Responses,
+    },
     ids::PeerId,
     limits,
     raft::{
@@ -39,6 +42,14 @@ pub(in crate::groups) struct Replica {
     raft: RaftCore,
     /// The lineage that this one was forked from, and the index of its last command.
     parent: Option<(Lineage, Index)>,
+    /// The content of the last `Inherited` entry.
+    inherited: Option<(Lineage, LogExtent)>,
+    /// True if a voter was durable when this member last followed a leader.
+    pub(in crate::groups) has_durable_voter: bool,
+    /// True if that leader's lineage was provisional, which a learner's log does not show.
+    pub(super) had_provisional_leader: bool,
+    /// The connected members that run from older copies, and with which Raft must not talk (GRP-18).
+    pub(in crate::groups) stale_copies: BTreeMap<PeerId, StaleCopy>,
     /// True if the lineage is never discarded automatically: its log has listed a second voter, or
     /// has commands that must be kept (GRP-12).
     established: bool,
@@ -64,6 +75,14 @@ pub(in crate::groups) struct Replica {
     pub(in crate::groups) deleted_on: Option<PeerId>,
 }
 
+/// The evidence that a member runs from an older copy of its storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::groups) enum StaleCopy {
+    BootNumber,
+    /// It leads, and contradicts this member's committed entries.
+    Contradiction,
+}
+
 /// Facts about the leader that Raft does not keep.
 #[derive(Debug, Default)]
 struct LeaderProgress {
@@ -83,6 +102,10 @@ impl Replica {
         Self {
             raft: raft.thrifty().paced(),
             parent: None,
+            inherited: None,
+            has_durable_voter: false,
+            had_provisional_leader: false,
+            stale_copies: BTreeMap::new(),
             established: false,
             founded: false,
             commit_unknown: false,
@@ -111,8 +134,14 @@ impl Replica {
     }
 
     /// Marks the replica as forked from `lineage` after `commands`.
-    pub(super) const fn with_parent(mut self, lineage: Lineage, commands: Index) -> Self {
+    pub(super) const fn with_parent(
+        mut self,
+        lineage: Lineage,
+        commands: Index,
+        extent: LogExtent,
+    ) -> Self {
         self.parent = Some((lineage, commands));
+        self.inherited = Some((lineage, extent));
         self
     }
 
@@ -129,6 +158,24 @@ impl Replica {
     /// Returns the lineage that this one was forked from, and the index of its last command.
     pub(in crate::groups) const fn parent(&self) -> Option<(Lineage, Index)> {
         self.parent
+    }
+
+    /// Returns what this lineage has inherited from its parent, unless an older version forked it.
+    pub(in crate::groups) fn inherited(&self) -> Option<LogExtent> {
+        let (from, extent) = self.inherited?;
+        (self.parent?.0 == from).then_some(extent)
+    }
+
+    pub(in crate::groups) fn extent(&self) -> LogExtent {
+        let log = self.raft.log();
+        let last_write = log.runs_from_the_end().find(|run| is_write(run));
+        LogExtent { end: log.last(), last_write: last_write.map_or(log.base(), Run::end) }
+    }
+
+    /// Returns the last entry that is known to be committed.
+    pub(in crate::groups) fn commit_position(&self) -> Position {
+        let index = self.raft.commit();
+        Position { term: self.raft.log().term_at(index).unwrap_or_default(), index }
     }
 
     /// Returns true if the lineage is never discarded automatically.
@@ -215,7 +262,7 @@ impl Replica {
     }
 
     /// Returns true if nothing can be committed without this member.
-    fn is_sole_voter(&self) -> bool {
+    pub(super) fn is_sole_voter(&self) -> bool {
         self.raft.membership().seats().iter().eq([&self.raft.seat()])
     }
 
@@ -297,7 +344,7 @@ impl Replica {
         let members =
             bonds.peers().filter(|(_, announced)| announced.lineage == lineage && !announced.left);
         let mut wanted: Vec<(Seat, bool)> = members
-            .filter(|(peer, _)| admits(peer))
+            .filter(|(peer, _)| admits(peer) && !self.stale_copies.contains_key(peer))
             .map(|(peer, announced)| {
                 let can_vote = announced.can_vote && reads(&peer);
                 (Seat { peer, id: announced.seat }, can_vote)
@@ -345,6 +392,10 @@ impl Replica {
     /// Records the parent lineage from a committed fork entry.
     pub(in crate::groups) const fn on_forked(&mut self, from: Lineage, commands: Index) {
         self.parent = Some((from, commands));
+    }
+
+    pub(in crate::groups) const fn on_inherited(&mut self, from: Lineage, extent: LogExtent) {
+        self.inherited = Some((from, extent));
     }
 
     /// Adopts the voters of the snapshot that the state machine was restored from.

@@ -6,14 +6,15 @@ use alloc::vec::Vec;
 use super::{
     ClusterState,
     boot_numbers::BootNumbers,
-    bootstrap::BootstrapTimer,
+    bootstrap::DelayTimer,
     bootstrap_guard::BootstrapGuard,
     known_members::KnownMembers,
     replica::{Phase, Replica},
+    roster::Roster,
 };
 use crate::{
     groups::{
-        Index, bonds::Bonds, commands::control::Control, config::GroupConfig,
+        Index, ProcessId, bonds::Bonds, commands::control::Control, config::GroupConfig,
         precedence::Beginning, store_marks::StoreMarks,
     },
     ids::PeerId,
@@ -32,7 +33,7 @@ impl ClusterState {
         now: Now,
     ) -> Option<Replica> {
         let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
-        self.bootstrap_timer = BootstrapTimer::Idle;
+        self.timer = DelayTimer::default();
         let mut lineage = Lineage::new(half(&mut self.rng), now.wall);
         if bonds.gave_up_on_store() {
             lineage = Beginning::DespiteStore.mark(lineage);
@@ -55,16 +56,33 @@ impl ClusterState {
         Some(Replica::new(raft, Membership::default(), 0))
     }
 
-    /// Returns the log base for a new lineage that inherits this member's whole log. `forced` is true
-    /// for an operator's recovery.
-    pub(in crate::groups) fn fork_base(&mut self, forced: bool) -> Option<Snapshot> {
-        let (raft, seat) = (self.raft()?, self.store.seat?);
-        let log = raft.log();
-        let behind = log.runs().map(Run::commands).sum::<u64>();
-        let (last, commands) = (log.base(), log.commands() - behind);
-        let lineage = self.successor_lineage()?;
-        let lineage = if forced { Beginning::Recovery.mark(lineage) } else { lineage };
-        Some(Snapshot { lineage, last, membership: sole(seat), commands })
+    /// Returns the log base for a new lineage that inherits this member's whole log.
+    pub(in crate::groups) fn fork_base(&mut self, beginning: Beginning) -> Option<Snapshot> {
+        let lineage = self.successor_lineage(beginning)?;
+        Some(rebased(self.raft()?, lineage, self.store.seat?))
+    }
+
+    /// GRP-16: creates the replica with which a diskless survivor joins an automatic fork. It keeps its
+    /// log, so that the data survives if the fork's only voter crashes next.
+    pub(in crate::groups) fn join_fork(
+        &mut self,
+        lineage: Lineage,
+        config: &GroupConfig,
+        bonds: &Bonds,
+        now: Instant,
+    ) -> Option<Replica> {
+        let (peer, leader) = bonds.leader_of(lineage).filter(|_| !config.durable)?;
+        let rng = self.fresh_rng();
+        let old = self.raft()?;
+        let extent = leader
+            .details
+            .inherited
+            .filter(|it| it.end >= old.log().last() && it.end.index >= old.commit())?;
+        let base = rebased(old, lineage, Seat { peer, id: leader.seat });
+        let config = raft_config(config, old.seat(), lineage);
+        let raft = RaftCore::join_fork(config, old, base.clone(), extent.end.index, rng, now);
+        let replica = Replica::new(raft, base.membership, base.commands);
+        Some(replica.with_parent(old.lineage(), Index(leader.commands), extent))
     }
 
     /// Returns the log base for a recovery that starts from a snapshot at log index `dispatched`.
@@ -72,8 +90,9 @@ impl ClusterState {
         &mut self,
         dispatched: raft::LogIndex,
         commands: Index,
+        beginning: Beginning,
     ) -> Option<Snapshot> {
-        let lineage = Beginning::Recovery.mark(self.successor_lineage()?);
+        let lineage = self.successor_lineage(beginning)?;
         let (raft, seat) = (self.raft()?, self.store.seat?);
         let last = raft::Position { term: raft.log().term_at(dispatched)?, index: dispatched };
         Some(Snapshot { lineage, last, membership: sole(seat), commands: commands.0 })
@@ -91,13 +110,18 @@ impl ClusterState {
         let seat = self.store.seat?;
         let (parent, commands) =
             self.replica().map(|it| (it.lineage(), it.raft().log().commands()))?;
-        let mark = Control::Fork { from: parent }.encode();
+        let extent = self.replica()?.extent();
+        let marks = [Control::Inherited { from: parent, extent }, Control::Fork { from: parent }];
+        let marks = marks.map(|mark| mark.encode());
         let (config, rng) = (raft_config(config, seat, base.lineage), self.fresh_rng());
-        let raft = RaftCore::fork_with_gap(config, self.raft()?, base.clone(), mark, gap, rng, now);
+        let raft =
+            RaftCore::fork_with_gap(config, self.raft()?, base.clone(), &marks, gap, rng, now);
         self.known_members.forget_unreachable();
-        Some(
-            Replica::new(raft, base.membership, base.commands).with_parent(parent, Index(commands)),
-        )
+        Some(Replica::new(raft, base.membership, base.commands).with_parent(
+            parent,
+            Index(commands),
+            extent,
+        ))
     }
 
     /// Creates the replica from the state loaded from storage.
@@ -144,7 +168,7 @@ impl ClusterState {
             let given_up = matches!(self.phase, Phase::Loading { given_up: true, .. });
             self.phase = Phase::Loading { anew: true, given_up };
         } else {
-            self.store.seat = Some(new_seat(self.me, &mut self.rng));
+            self.store.seat = Some(new_seat(self.me, self.process, &mut self.rng));
             self.phase = Phase::Empty;
         }
     }
@@ -173,6 +197,14 @@ impl ClusterState {
     pub(in crate::groups) fn forget_history(&mut self) {
         self.guard = BootstrapGuard::new();
         self.known_members = KnownMembers::new();
+        self.roster = Roster::default();
+        self.forced = false;
+    }
+
+    /// Revokes an operator's permission to bootstrap, because the member joins another lineage.
+    pub(in crate::groups) const fn revoke_force(&mut self) {
+        self.forced = false;
+        self.replaces_history = false;
     }
 
     /// Records that storage can currently be neither opened nor recreated.
@@ -182,11 +214,13 @@ impl ClusterState {
         }
     }
 
-    /// Returns the lineage id for a fork. It keeps the cluster's creation time, but ranks as
-    /// slightly older than its parent.
-    fn successor_lineage(&mut self) -> Option<Lineage> {
-        let created = self.replica()?.lineage().created();
-        Some(Lineage::new(half(&mut self.rng), UnixMillis(created.0.saturating_sub(1))))
+    /// Returns the lineage id for a fork. It keeps the cluster's creation time, but an operator's fork
+    /// ranks just above its parent, and an automatic one just below.
+    fn successor_lineage(&mut self, beginning: Beginning) -> Option<Lineage> {
+        let parent = self.replica()?.lineage().created().0;
+        let created =
+            if beginning == Beginning::Automatic { parent + 1 } else { parent.saturating_sub(1) };
+        Some(beginning.mark(Lineage::new(half(&mut self.rng), UnixMillis(created))))
     }
 
     fn fresh_rng(&mut self) -> Rng {
@@ -210,9 +244,17 @@ fn raft_config(config: &GroupConfig, seat: Seat, lineage: Lineage) -> raft::Conf
     }
 }
 
-/// Generates a random replica id for new storage.
-pub(in crate::groups) fn new_seat(me: PeerId, rng: &mut Rng) -> Seat {
-    Seat { peer: me, id: SeatId(half(rng)) }
+/// Returns the start of a log, for another lineage and its only voter.
+fn rebased(raft: &RaftCore, lineage: Lineage, voter: Seat) -> Snapshot {
+    let log = raft.log();
+    let commands = log.commands() - log.runs().map(Run::commands).sum::<u64>();
+    Snapshot { lineage, last: log.base(), membership: sole(voter), commands }
+}
+
+/// Generates a random id for a diskless replica.
+pub(in crate::groups) fn new_seat(me: PeerId, process: Option<ProcessId>, rng: &mut Rng) -> Seat {
+    let id = SeatId(half(rng));
+    Seat { peer: me, id: process.map_or(id, |process| process.mark(id)) }
 }
 
 /// Returns 128 random bits.

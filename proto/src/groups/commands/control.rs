@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    groups::split_brain::Decision,
+    groups::{log_extent::LogExtent, split_brain::Decision},
     ids::PeerId,
     raft::{Kind, Lineage, Run},
     time::UnixMillis,
@@ -50,6 +50,13 @@ pub(in crate::groups) enum Control {
         /// The leader's time.
         at: UnixMillis,
     },
+    /// Precedes `Fork`, and says how much of the parent's log the fork has (GRP-17). Older versions
+    /// ignore it.
+    Inherited {
+        /// The parent lineage.
+        from: Lineage,
+        extent: LogExtent,
+    },
 }
 
 impl Control {
@@ -63,6 +70,13 @@ impl Control {
     pub(in crate::groups) fn decode(data: &[u8]) -> Option<Self> {
         wire::decode(data).ok()
     }
+}
+
+/// Returns true if these entries count as a write in a [`LogExtent`].
+pub(in crate::groups) fn is_write(run: &Run) -> bool {
+    run.kind == Kind::Commands
+        || run.kind == Kind::Control
+            && matches!(Control::decode(&run.data), Some(Control::Decided(_)))
 }
 
 /// Returns true if every member takes a snapshot at this entry (GRP-41).

@@ -126,7 +126,11 @@ impl Deduplicator {
             Some(Control::Fork { .. }) => self.forked(run.first),
             Some(Control::Decided(decision)) => self.split_brain.apply(decision),
             Some(
-                Control::Mark | Control::Compare | Control::Yield { .. } | Control::Delete { .. },
+                Control::Mark
+                | Control::Compare
+                | Control::Yield { .. }
+                | Control::Delete { .. }
+                | Control::Inherited { .. },
             )
             | None => {}
         }

@@ -183,7 +183,11 @@ impl Pipeline {
             }
             Control::Fork { .. } => self.sessions.clear(),
             Control::Decided(decision) => self.sessions.split_brain.apply(*decision),
-            Control::Mark | Control::Compare | Control::Yield { .. } | Control::Delete { .. } => {}
+            Control::Mark
+            | Control::Compare
+            | Control::Yield { .. }
+            | Control::Delete { .. }
+            | Control::Inherited { .. } => {}
         }
     }
 

@@ -16,6 +16,7 @@ use crate::{
         cluster::{Leaving, Replica, Vote},
         commands::control::Control,
         context::Cx,
+        lifecycle::Discard,
         member::LocalMember,
         tombstone::LogEnd,
     },
@@ -193,11 +194,12 @@ impl Deletion {
             self.end_deletion(member, Ok(()), cx);
             member.fail_pending(Rejection::Deleted, cx);
             // A member without a replica closes at the end of this step.
-            member.leaving = Leaving::Until { end: cx.now(), led: false, vote: Vote::Kept };
+            member.leaving =
+                Leaving::Until { since: cx.now(), end: cx.now(), led: false, vote: Vote::Kept };
         } else {
             member.bonds.end_lineage(lineage, cx);
         }
-        member.reset_replica(cx);
+        member.discard_replica(Discard::Deleted, cx);
         member.cluster.forget_history();
     }
 
@@ -265,7 +267,7 @@ impl Deletion {
         // Deleting an empty lineage would succeed while the group's data is elsewhere.
         let lacks_founders = member.cluster.is_blank() && !raft.founders_are_here();
         let waits = lacks_founders && !closed_stores::is_gone(member, cx)
-            || member.cluster.delays_first_command(&member.bonds, cx)
+            || member.delays_first_command(cx)
             || closed_stores::closed_on(member, cx).is_some();
         if self.appended != term && !waits {
             // A full log must not refuse the entry that frees it.

@@ -3,19 +3,22 @@
 use super::Group;
 use crate::{
     groups::{
-        OperatorError, Output, Rejection,
+        ConsensusConfig, Notice, OperatorError, Output, Rejection,
         bonds::frames::Signal,
-        cluster::{Departure, Leaving, Vote},
+        cluster::{Departure, Leaving, Vote, successors},
         context::Cx,
         dirty_flags::Changes,
+        member::LocalMember,
     },
-    raft,
+    limits,
+    raft::{self, MIN_VOTERS_KEPT, Seat},
+    time::Instant,
 };
 
 impl Group {
-    /// GRP-24: starts a graceful leave. A durable voter normally stays listed and only transfers
-    /// leadership, so that a group whose members all stop can restart with any quorum.
-    pub(super) fn leave(&mut self, cx: &mut Cx<'_>) {
+    /// GRP-24: starts a graceful leave. A durable voter without a durable successor normally stays
+    /// listed, so that a group whose members all stop can restart with any quorum.
+    pub(in crate::groups) fn leave(&mut self, cx: &mut Cx<'_>) {
         let member = &mut self.member;
         if member.leaving.has_begun() {
             return;
@@ -26,28 +29,57 @@ impl Group {
             || member.options.retires_on_leave
             || member.cluster.should_resign(member.config.max_voters, &member.bonds);
         let vote = if resigns { Vote::Resigning } else { Vote::Kept };
-        member.leaving = Leaving::Until { end, led, vote };
+        member.leaving = Leaving::Until { since: cx.now(), end, led, vote };
         // Writes in flight stay valid after the vote is given up.
         member.options.writes_without_vote |= resigns && member.config.can_vote;
         member.on_options(member.options, cx);
         member.changes |= Changes::BONDS | Changes::STATUS;
         if resigns {
             member.raft(raft::Input::CanVote(false), cx);
-        } else {
+        } else if !awaits_replacement(member) {
             member.raft(raft::Input::Transfer(None), cx);
         }
     }
 
+    /// Closes the group without a handover, because the process is about to end.
+    pub(in crate::groups) fn leave_now(&mut self, cx: &mut Cx<'_>) {
+        self.close(cx);
+    }
+
     pub(super) fn leaving_timeout(&mut self, cx: &mut Cx<'_>) {
-        if self.member.leaving.deadline().is_some_and(|end| end <= cx.now()) {
-            self.close(cx);
+        let member = &mut self.member;
+        let Leaving::Until { since, end, led, vote } = member.leaving else { return };
+        let now = cx.now();
+        if now < end {
+            return;
         }
+        let is_default =
+            member.config.timing.leave_timeout == ConsensusConfig::default().leave_timeout;
+        let limit = cx.shared.leave_by.unwrap_or(since + limits::DELIVERY);
+        let heard = successor_heard_at(member, cx);
+        let progresses = member.cluster.leader().is_some()
+            && heard.is_some_and(|at| at > since && now.since(at) < limits::FETCH_SILENCE);
+        if is_default && progresses && now < limit {
+            member.leaving =
+                Leaving::Until { since, end: limit.min(now + limits::MEETING), led, vote };
+            return;
+        }
+        if heard.is_some() {
+            member.notice(Notice::HandoverFailed, cx);
+        }
+        self.close(cx);
     }
 
     /// Closes the group once no other member depends on this one.
     pub(super) fn advance_leave(&mut self, cx: &mut Cx<'_>) {
         let member = &mut self.member;
         if !member.leaving.has_begun() {
+            return;
+        }
+        if awaits_replacement(member) {
+            if let Leaving::Until { led, .. } = &mut member.leaving {
+                *led |= member.cluster.leads();
+            }
             return;
         }
         match member.leaving.next_step(&member.cluster, member.commands.is_idle(), &member.bonds) {
@@ -88,4 +120,37 @@ impl Group {
             self.member.reply(request, Err(OperatorError::Closed), cx);
         }
     }
+}
+
+/// Returns true if this durable voter can expect the leader to take it out of the voters.
+fn awaits_replacement(member: &LocalMember) -> bool {
+    let bonds = &member.bonds;
+    let Some(raft) = member.cluster.raft().filter(|it| it.holds() && member.seeks_replacement())
+    else {
+        return false;
+    };
+    // An older leader does not know that this member is leaving.
+    let leader = member.cluster.leader().and_then(|leader| bonds.get(&leader));
+    if leader.is_some_and(|leader| !leader.details.are_reported)
+        || successors(raft, bonds).next().is_none()
+    {
+        return false;
+    }
+    let voters = &raft.membership().voters;
+    let has_spare = successors(raft, bonds)
+        .any(|(peer, it)| it.is_durable() && !voters.contains(&Seat { peer, id: it.seat }));
+    // The members of both sets vote until a change is committed.
+    has_spare
+        || raft.is_changing_voters()
+        || member.options.autopilot && voters.len() > MIN_VOTERS_KEPT
+}
+
+/// Returns when a handover that is not complete last showed progress, or `None` if there is none.
+fn successor_heard_at(member: &LocalMember, cx: &Cx<'_>) -> Option<Instant> {
+    let hands_over = member.leaving.resigns() || awaits_replacement(member);
+    let raft = member.cluster.raft().filter(|raft| raft.holds() && hands_over)?;
+    let heard = |peer| member.bonds.last_data(&peer, cx);
+    let successor = successors(raft, &member.bonds).filter_map(|(peer, _)| heard(peer)).max()?;
+    // A follower hears only from its leader.
+    Some(member.cluster.leader().and_then(heard).unwrap_or(successor))
 }

@@ -60,6 +60,11 @@ impl Group {
                     member.changes |= Changes::STATUS;
                 }
             }
+            Control::Inherited { from, extent } => {
+                if let Some(replica) = member.cluster.replica_mut() {
+                    replica.on_inherited(from, extent);
+                }
+            }
             Control::Yield { to } => member.on_yield(to, cx),
             Control::Delete { at } => self.deletion.on_applied(member, at, cx),
             Control::Decided(decision) => member.on_decided(decision, cx),

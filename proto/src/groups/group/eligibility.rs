@@ -1,23 +1,15 @@
-//! Decides which connected members get the log, and which of them may vote.
+//! Tells Raft which connected members get the log, and what it needs to know to choose the voters.
 //!
-//! A member that runs an older version gets no log that it cannot read (COL-12, QUE-21). A durable
-//! sole voter promotes no in-memory writer (GRP-62): as the second voter, it would add no durability,
-//! and its crash would cost the quorum.
+//! A member that runs an older version gets no log that it cannot read (COL-12, QUE-21).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 
 use crate::{
     Short,
     discovery::Abilities,
-    groups::{
-        OperatorError, bonds::frames::Signal, context::Cx, dirty_flags::Changes,
-        member::LocalMember,
-    },
-    ids::PeerId,
-    raft::Founders,
+    groups::{OperatorError, context::Cx, dirty_flags::Changes, member::LocalMember},
+    ids::{GroupId, PeerId},
+    raft::{self, Placement, Profile, Seat},
 };
 
 /// The abilities that a log can require, and the features that require them.
@@ -32,15 +24,13 @@ const FEATURES: [(Abilities, &str); 5] = [
 /// What this member knows about the eligibility of the others.
 #[derive(Debug, Default)]
 pub(super) struct Eligibility {
-    /// In-memory writers that have to respond before they are promoted.
-    pinged: BTreeSet<PeerId>,
     /// The abilities that each voter last advertised. Its record goes when it stops.
     last_known: BTreeMap<PeerId, Abilities>,
 }
 
 impl Eligibility {
     /// Tells Raft about changes in the set of connected members.
-    pub(super) fn link_members(&self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+    pub(super) fn link_members(member: &mut LocalMember, cx: &mut Cx<'_>) {
         let legacy =
             member.bonds.peers().any(|(peer, announced)| announced.can_vote && cx.is_legacy(&peer));
         member.snapshots.fix_log_limit(legacy);
@@ -48,13 +38,10 @@ impl Eligibility {
         if let Some(met) = met {
             member.raft(met, cx);
         }
+        Self::place_members(member, cx);
         // A member that cannot decode the decision to stop this lineage must not become its leader.
         let stopped = member.commands.split_brain().is_stopped();
-        let ineligible_writers = self.ineligible_writers(member);
-        let reads = |peer: &PeerId| {
-            (!stopped || cx.supports_split_brain_decisions(peer))
-                && !ineligible_writers.contains(peer)
-        };
+        let reads = |peer: &PeerId| !stopped || cx.supports_split_brain_decisions(peer);
         let gap = member.cluster.has_gap();
         member.cluster.gap_excludes_member =
             gap && member.bonds.peers().any(|(peer, _)| cx.is_outdated(&peer));
@@ -64,6 +51,38 @@ impl Eligibility {
             member.cluster.replica_mut().map(|replica| replica.link(&member.bonds, admits, reads));
         for event in members.into_iter().flatten() {
             member.raft(event, cx);
+        }
+    }
+
+    /// RAFT-40: tells Raft the properties by which it ranks the members, if they have changed.
+    pub(super) fn place_members(member: &mut LocalMember, cx: &mut Cx<'_>) {
+        let Some(raft) = member.cluster.raft() else { return };
+        let group = member.config.id;
+        let writers = member.bonds.peers().filter(|(_, it)| it.can_vote || it.holds);
+        let others = writers.map(|(peer, announced)| {
+            let profile = Profile {
+                is_diskless: !announced.is_durable(),
+                is_leaving: announced.details.is_leaving,
+                is_usable: member.bonds.is_usable(&peer),
+                domain: announced.details.domain,
+                preference: preference(&group, &peer),
+            };
+            (Seat { peer, id: announced.seat }, profile)
+        });
+        let own = Profile {
+            is_diskless: !member.config.durable,
+            is_leaving: member.seeks_replacement(),
+            is_usable: true,
+            domain: member.failure_domain(),
+            preference: preference(&group, &cx.me),
+        };
+        let placement = Placement {
+            autopilot: member.options.autopilot,
+            members: others.chain([(raft.seat(), own)]).collect(),
+            dead: member.cluster.roster().dead().collect(),
+        };
+        if *raft.placement() != placement {
+            member.raft(raft::Input::Placement(placement), cx);
         }
     }
 
@@ -90,56 +109,6 @@ impl Eligibility {
         let voters = self.last_known.iter().filter(|(_, known)| !known.has(abilities));
         let away = voters.map(|(peer, _)| *peer).filter(|peer| !cx.has_ability(peer, abilities));
         lacking.chain(away).next().map_or(Ok(()), |peer| Err(OperatorError::Outdated(peer)))
-    }
-
-    /// Returns the in-memory writers that are currently not eligible as voters.
-    fn ineligible_writers(&self, member: &LocalMember) -> Vec<PeerId> {
-        let suffices = matches!(member.config.founders, Founders::Anybody | Founders::Count(..=1));
-        let writers =
-            || member.bonds.peers().filter(|(_, announced)| announced.can_vote && !announced.left);
-        let few = writers().filter(|(peer, _)| !self.pinged.contains(peer)).count() < 2;
-        let alone = suffices && few && Self::is_durable_sole_voter(member) && member.votes();
-        let silent = |peer: &PeerId| {
-            self.pinged.contains(peer)
-                && !member.cluster.replica().is_some_and(|replica| replica.lists(peer))
-        };
-        let in_memory =
-            writers().filter(|(_, announced)| !announced.is_durable()).map(|(peer, _)| peer);
-        in_memory.filter(|peer| alone || silent(peer)).collect()
-    }
-
-    /// Pings the in-memory writers before a new member makes them eligible as voters. A killed
-    /// writer stays connected until its connection times out.
-    pub(super) fn ping_in_memory_writers(
-        &mut self,
-        member: &mut LocalMember,
-        new: PeerId,
-        cx: &mut Cx<'_>,
-    ) {
-        self.pinged.retain(|peer| *peer != new && member.bonds.get(peer).is_some());
-        if !Self::is_durable_sole_voter(member) {
-            return;
-        }
-        let ineligible_writers = member
-            .bonds
-            .peers()
-            .filter(|(_, announced)| announced.can_vote && !announced.is_durable());
-        for peer in
-            ineligible_writers.map(|(peer, _)| peer).filter(|peer| *peer != new).collect::<Vec<_>>()
-        {
-            if member.bonds.signal(&peer, Signal::Ping, cx) {
-                self.pinged.insert(peer);
-            }
-        }
-    }
-
-    fn is_durable_sole_voter(member: &LocalMember) -> bool {
-        member.config.durable
-            && member.cluster.raft().is_some_and(|raft| raft.membership().seats() == [raft.seat()])
-    }
-
-    pub(super) fn on_pong(&mut self, member: &mut LocalMember, peer: &PeerId) {
-        member.changes |= Changes::BONDS.when(self.pinged.remove(peer));
     }
 
     /// Replicates only to members that have all these abilities.
@@ -198,4 +167,11 @@ impl Eligibility {
         let voters = member.cluster.raft().ok_or(OperatorError::NoQuorum)?.membership().seats();
         Ok(voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me).collect())
     }
+}
+
+/// Orders the peers differently in each group. Both ids are uniformly distributed, so one
+/// multiplication mixes them well enough.
+fn preference(group: &GroupId, peer: &PeerId) -> u64 {
+    let prefix = |id: &[u8; 32]| u64::from_le_bytes(core::array::from_fn(|at| id[at]));
+    (prefix(group.as_bytes()) | 1).wrapping_mul(prefix(peer.as_bytes()))
 }

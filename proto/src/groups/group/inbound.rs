@@ -1,7 +1,8 @@
 //! Routes what arrives from other members to the part of the group that it concerns.
 
 use super::{
-    Group, eligibility::Eligibility, readiness::Readiness, redundancy_checks::RedundancyChecks,
+    Group, eligibility::Eligibility, inquiries::Inquiries, readiness::Readiness,
+    redundancy_checks::RedundancyChecks,
 };
 use crate::{
     groups::{
@@ -30,12 +31,16 @@ impl Group {
                 if self.member.cluster.is_blank() {
                     self.member.bonds.send_floor(&peer, cx);
                 }
-                self.eligibility.ping_in_memory_writers(&mut self.member, peer, cx);
+                self.inquiries.on_bonds_changed();
                 Eligibility::warn_if_outdated(&self.member, &peer, cx);
                 self.member.on_announcement(peer, cx);
             }
-            BondEvent::Changed(peer) => self.member.on_announcement(peer, cx),
+            BondEvent::Changed(peer) => {
+                Inquiries::on_announcement(&mut self.member, peer, cx);
+                self.member.on_announcement(peer, cx);
+            }
             BondEvent::Down(peer) => {
+                self.inquiries.on_bonds_changed();
                 self.checks.forget_evidence(&peer);
                 Readiness::on_bond_down(&mut self.member, &peer, cx.now());
                 self.member.cluster.forget(&peer);
@@ -54,6 +59,7 @@ impl Group {
             }
             Frame::Told(Told::RolledBack) => self.member.on_rollback_warning(peer, cx),
             Frame::Signal(signal) => self.on_signal(peer, signal, cx),
+            Frame::Death(death) => _ = Inquiries::on_death(&mut self.member, death, cx),
             Frame::NoChunk { chunk } if chunk >= FIRST_PROBE => {
                 self.checks.on_probe_response(&mut self.member, peer, chunk - FIRST_PROBE);
             }
@@ -86,8 +92,9 @@ impl Group {
         // Process pending announcements first, because the previous frame may have changed the
         // sender's.
         self.sync_members(cx);
-        if let Some(replica) =
-            self.member.cluster.replica_mut().filter(|replica| replica.lineage() == lineage)
+        if let Some(replica) = self.member.cluster.replica_mut()
+            && replica.lineage() == lineage
+            && !replica.stale_copies.contains_key(&from.peer)
         {
             replica.hear(from, &message, cx.now());
             self.member.raft(raft::Input::Message { from, message }, cx);
@@ -113,13 +120,12 @@ impl Group {
             Signal::Released if member.cluster.leader() == Some(peer) => {
                 member.leaving.advance(Vote::Released)
             }
-            Signal::Pong => {
-                member.bonds.on_pong(&peer);
-                self.eligibility.on_pong(member, &peer);
-            }
+            Signal::Pong => member.bonds.on_pong(&peer),
+            Signal::Missing(replica) => self.inquiries.on_missing(member, peer, replica, cx),
             Signal::Usable(usable) => {
                 member.bonds.on_usable(&peer, usable);
                 member.changes |= Changes::STATUS;
+                Eligibility::place_members(member, cx);
             }
             Signal::Room(room) => {
                 member.bonds.on_room(&peer, room);

@@ -48,7 +48,7 @@ impl Group {
     /// GRP-65: returns true while the first command has to wait. If initial members are configured,
     /// Raft's check for them comes first.
     pub(super) fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
-        self.member.cluster.delays_first_command(&self.member.bonds, cx)
+        self.member.delays_first_command(cx)
             && self.member.cluster.raft().is_some_and(raft::RaftCore::founders_are_here)
     }
 

@@ -65,11 +65,12 @@ impl Readiness {
         }
         reclaim.share_room(member, changed, cx);
         let seeds = cx.shared.seeds.clone();
+        let cluster = &member.cluster;
+        let is_undecided = cluster.leader().is_none() || cluster.leads() && cluster.is_blank();
         let view = View {
             seeds: seeds.as_ref(),
             was_online: self.published.is_online(),
-            unconfirmed: member.cluster.leads()
-                && member.cluster.delays_first_command(&member.bonds, cx),
+            decision: is_undecided.then(|| member.decision(cx)),
             config: &member.config,
             bonds: &member.bonds,
             cluster: &member.cluster,

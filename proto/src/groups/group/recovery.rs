@@ -1,12 +1,12 @@
-//! Forced recovery: continuing in a new lineage without the voters that are lost (GRP-17).
+//! Recovery: continuing in a new lineage without the voters that are lost (GRP-16, GRP-17).
 
 use alloc::{boxed::Box, collections::BTreeSet};
 
 use crate::{
     Digest,
     groups::{
-        FrozenHead, OperatorError, Output, Report, context::Cx, member::LocalMember,
-        snapshots::header,
+        FrozenHead, OperatorError, Output, Report, context::Cx, dirty_flags::Changes,
+        lifecycle::Discard, member::LocalMember, precedence::Beginning, snapshots::header,
     },
     ids::{PeerId, RequestId},
     raft::{LogIndex, Snapshot},
@@ -18,14 +18,41 @@ pub(super) struct Recovery {
     /// A recovery that waits for the entries which it copies to the new lineage.
     loading: Option<Loading>,
     /// A recovery that waits for this snapshot to be written. It has no timeout.
-    freezing: Option<(RequestId, Snapshot)>,
+    freezing: Option<(Cause, Snapshot)>,
 }
 
 #[derive(Debug)]
 struct Loading {
-    request: RequestId,
-    gone: BTreeSet<PeerId>,
+    cause: Cause,
     tenure: u64,
+}
+
+#[derive(Debug)]
+enum Cause {
+    Operator { request: RequestId, gone: BTreeSet<PeerId> },
+    DeadMajority,
+}
+
+impl Cause {
+    const fn beginning(&self) -> Beginning {
+        match self {
+            Self::Operator { .. } => Beginning::Recovery,
+            Self::DeadMajority => Beginning::Automatic,
+        }
+    }
+
+    const fn request(&self) -> Option<RequestId> {
+        match self {
+            Self::Operator { request, .. } => Some(*request),
+            Self::DeadMajority => None,
+        }
+    }
+
+    fn reply(&self, member: &LocalMember, result: Result<(), OperatorError>, cx: &mut Cx<'_>) {
+        if let Some(request) = self.request() {
+            member.reply(request, result, cx);
+        }
+    }
 }
 
 impl Recovery {
@@ -37,8 +64,12 @@ impl Recovery {
         gone: &BTreeSet<PeerId>,
         cx: &mut Cx<'_>,
     ) {
-        if let Some(result) = member.cluster.release(&member.config, &member.bonds, cx) {
+        let decision = member.decision(cx);
+        if let Some(result) =
+            member.cluster.check_forced_bootstrap(&decision, &member.config, &member.bonds)
+        {
             if result.is_ok() {
+                member.cluster.force_bootstrap(&decision);
                 member.bonds.clear_awaited();
                 // An empty replica is discarded first, which is asynchronous for a durable member.
                 member.found(cx);
@@ -50,41 +81,68 @@ impl Recovery {
         {
             return member.override_stop(request, leader, cx);
         }
-        let result = member.cluster.check_recovery(gone, &member.bonds);
-        if result.is_ok() && Self::missing_for_fork(member).is_some() {
-            return self.load_for_recovery(member, request, gone, cx);
+        match member.cluster.check_recovery(gone, &member.bonds) {
+            Ok(()) => self.fork(member, Cause::Operator { request, gone: gone.clone() }, cx),
+            refused => member.reply(request, refused, cx),
+        }
+    }
+
+    /// GRP-16: recovers from a majority that is proven dead.
+    pub(super) fn recover_automatically(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        if !self.is_pending()
+            && !member.snapshots.is_installing()
+            && member.faults.store().is_none()
+        {
+            self.fork(member, Cause::DeadMajority, cx);
+        }
+    }
+
+    fn fork(&mut self, member: &mut LocalMember, cause: Cause, cx: &mut Cx<'_>) {
+        if Self::missing_for_fork(member).is_some() {
+            let loading = Loading { cause, tenure: member.cluster.tenure() };
+            if let Some(earlier) = self.loading.replace(loading) {
+                earlier.cause.reply(member, Err(OperatorError::TimedOut), cx);
+            }
+            return;
         }
         // The stored snapshot belongs to the old lineage, so durable storage needs a new snapshot
         // to start the new lineage from.
         let stored = member.config.durable && member.config.snapshots;
-        if result.is_err() || !stored || member.commands.dispatched() == LogIndex(0) {
-            if result.is_ok() {
-                member.fork(true, cx);
+        if !stored || member.commands.dispatched() == LogIndex(0) {
+            if let Some(base) = member.cluster.fork_base(cause.beginning()) {
+                member.fork(base, cx);
             }
-            return member.reply(request, result, cx);
+            return cause.reply(member, Ok(()), cx);
         }
-        match self.freeze_for_fork(member, cx) {
-            Some(snapshot) => self.freezing = Some((request, snapshot)),
-            None => member.reply(request, Err(OperatorError::TimedOut), cx),
+        match self.freeze_for_fork(member, cause.beginning(), cx) {
+            Some(snapshot) => self.freezing = Some((cause, snapshot)),
+            None => cause.reply(member, Err(OperatorError::TimedOut), cx),
         }
     }
 
     /// STORE-86: has the driver replace the empty storage of a member that waits for lost data.
     pub(super) fn salvage(member: &mut LocalMember, request: RequestId, cx: &mut Cx<'_>) {
-        let result = member.cluster.check_release(&member.config, &member.bonds, cx);
+        let decision = member.decision(cx);
+        let result =
+            member.cluster.check_forced_bootstrap(&decision, &member.config, &member.bonds);
         let result = result.filter(|_| member.config.durable);
         let result = result.unwrap_or(Err(OperatorError::NothingToRecover));
         if result.is_ok() {
             member.bonds.clear_awaited();
             cx.shared.reports.push(Report::Salvage { group: member.config.id });
-            member.reset_replica(cx);
+            member.discard_replica(Discard::Empty, cx);
         }
         member.reply(request, result, cx);
     }
 
-    fn freeze_for_fork(&self, member: &mut LocalMember, cx: &mut Cx<'_>) -> Option<Snapshot> {
+    fn freeze_for_fork(
+        &self,
+        member: &mut LocalMember,
+        beginning: Beginning,
+        cx: &mut Cx<'_>,
+    ) -> Option<Snapshot> {
         let (dispatched, commands) = (member.commands.dispatched(), member.commands.index());
-        let snapshot = member.cluster.frozen_base(dispatched, commands)?;
+        let snapshot = member.cluster.frozen_base(dispatched, commands, beginning)?;
         let head = header::encode(&snapshot, &member.commands.encoded_sessions(dispatched))?;
         if member.snapshots.is_busy() || self.freezing.is_some() {
             return None;
@@ -109,7 +167,7 @@ impl Recovery {
             && Self::missing_for_fork(member).is_none();
         let head = header::encode(snapshot, &member.commands.encoded_sessions(at));
         let head = head.filter(|_| unchanged).ok_or(OperatorError::NothingToRecover)?;
-        member.fork_after(snapshot.clone(), true, cx);
+        member.fork(snapshot.clone(), cx);
         member.snapshots.begin_with(snapshot.clone(), &FrozenHead { head, bytes, digest });
         Ok(())
     }
@@ -121,31 +179,18 @@ impl Recovery {
         member.cluster.raft()?.log().first_missing(after)
     }
 
-    /// Delays a recovery until the entries that it copies are in memory.
-    fn load_for_recovery(
-        &mut self,
-        member: &LocalMember,
-        request: RequestId,
-        gone: &BTreeSet<PeerId>,
-        cx: &mut Cx<'_>,
-    ) {
-        let recovery = Loading { request, gone: gone.clone(), tenure: member.cluster.tenure() };
-        if let Some(earlier) = self.loading.replace(recovery) {
-            member.reply(earlier.request, Err(OperatorError::TimedOut), cx);
-        }
-    }
-
     pub(super) fn poll(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         if self.loading.is_none() || Self::missing_for_fork(member).is_some() {
             return;
         }
-        let Some(Loading { request, gone, tenure }) = self.loading.take() else {
-            return;
-        };
-        if tenure == member.cluster.tenure() {
-            self.recover(member, request, &gone, cx);
-        } else {
-            member.reply(request, Err(OperatorError::NothingToRecover), cx);
+        let Some(Loading { cause, tenure }) = self.loading.take() else { return };
+        // The conditions are checked again.
+        match cause {
+            Cause::DeadMajority => member.changes |= Changes::CLUSTER,
+            Cause::Operator { request, gone } if tenure == member.cluster.tenure() => {
+                self.recover(member, request, &gone, cx);
+            }
+            Cause::Operator { .. } => cause.reply(member, Err(OperatorError::NothingToRecover), cx),
         }
     }
 
@@ -158,23 +203,23 @@ impl Recovery {
         digest: Digest,
         cx: &mut Cx<'_>,
     ) -> bool {
-        let Some((request, _)) = self.freezing.take_if(|(_, it)| it == snapshot) else {
+        let Some((cause, _)) = self.freezing.take_if(|(_, it)| it == snapshot) else {
             return false;
         };
         let result = Self::recover_after(member, snapshot, bytes, digest, cx);
-        member.reply(request, result, cx);
+        cause.reply(member, result, cx);
         true
     }
 
     pub(super) fn on_freeze_failed(&mut self, member: &LocalMember, at: LogIndex, cx: &mut Cx<'_>) {
-        if let Some((request, _)) = self.freezing.take_if(|(_, it)| it.last.index == at) {
-            member.reply(request, Err(OperatorError::SnapshotFailed), cx);
+        if let Some((cause, _)) = self.freezing.take_if(|(_, it)| it.last.index == at) {
+            cause.reply(member, Err(OperatorError::SnapshotFailed), cx);
         }
     }
 
     pub(super) fn on_read_failed(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
-        if let Some(Loading { request, .. }) = self.loading.take() {
-            member.reply(request, Err(OperatorError::SnapshotFailed), cx);
+        if let Some(Loading { cause, .. }) = self.loading.take() {
+            cause.reply(member, Err(OperatorError::SnapshotFailed), cx);
         }
     }
 
@@ -191,6 +236,7 @@ impl Recovery {
     /// Removes and returns all requests, because the group is closing.
     pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         let Self { loading, freezing } = core::mem::take(self);
-        freezing.map(|(request, _)| request).into_iter().chain(loading.map(|it| it.request))
+        let causes = [freezing.map(|(cause, _)| cause), loading.map(|it| it.cause)];
+        causes.into_iter().filter_map(|cause| cause?.request())
     }
 }

@@ -1,26 +1,38 @@
-//! Entering and leaving lineages: bootstrap, join and fork.
+//! Carries out the decisions of the [life cycle](crate::groups::lifecycle): bootstrap, join and fork.
 
 use super::{LocalMember, write_time::WriteTime};
 use crate::{
     discovery::Abilities,
     groups::{
         Index, Notice, Output,
-        cluster::{Deferral, Replica, Verdict},
+        cluster::Replica,
         commit_point::CommitReports,
         context::Cx,
         dirty_flags::Changes,
+        lifecycle::{self, Decision, Discard, Origin, Policy, Step, View},
         precedence,
     },
-    limits,
     raft::{self, Lineage, Snapshot},
 };
 
 impl LocalMember {
     // --- deciding --------------------------------------------------------------------------
 
-    /// Decides from all announcements whether to bootstrap, fork, join or stay, and acts on that.
-    pub(in crate::groups) fn decide(&mut self, cx: &mut Cx<'_>) {
-        self.cluster.look(&self.config, &self.bonds);
+    /// Returns what this member would do now, and changes nothing.
+    pub(in crate::groups) fn decision(&self, cx: &Cx<'_>) -> Decision {
+        self.evaluate(cx).0
+    }
+
+    /// GRP-10: true if this member leads an empty log, and must not accept a command yet.
+    pub(in crate::groups) fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
+        self.cluster.is_blank() && self.cluster.leads() && !self.decision(cx).allows_first_write()
+    }
+
+    /// Takes the next step of the life cycle. Returns true if that is a recovery, which is left to
+    /// the caller.
+    pub(in crate::groups) fn decide(&mut self, cx: &mut Cx<'_>) -> bool {
+        self.review_stale_copies(cx);
+        self.cluster.observe(&self.config, &self.bonds, cx);
         let has_commands = self.cluster.last_stored_index().is_some_and(|last| !last.is_zero());
         self.bonds.check_zone(has_commands, cx);
         if self.cluster.is_blank() {
@@ -28,108 +40,84 @@ impl LocalMember {
         }
         self.bonds.expire_awaited(&self.config, cx);
         if self.cluster.is_loading() || self.leaving.has_begun() || self.withdrawn {
-            return self.cluster.stop_waiting();
+            self.cluster.stop_waiting();
+            return false;
         }
-        if self.cluster.must_bootstrap_again(&self.bonds) && !self.bonds.awaits_store() {
-            return self.found(cx);
-        }
-        let (votes, stopped) = (self.votes(), self.commands.split_brain().is_stopped());
-        let deferral = self.cluster.defer_restore(votes, stopped, &self.bonds, cx);
-        let leadership_blocked = self.enforce_majority(deferral.is_some(), cx);
-        match deferral {
-            Some(Deferral::Wait) => return,
-            Some(Deferral::Join(lineage)) => {
-                self.leave_lineage(u64::MAX, cx);
-                return self.follow(lineage, cx);
-            }
-            None => {}
-        }
-        let says = (self.votes(), leadership_blocked);
-        let verdict = self.cluster.decide(says, &self.config, &self.bonds, cx);
-        match verdict {
-            Verdict::Found => self.found(cx),
-            Verdict::Fork => self.fork(false, cx),
-            Verdict::Drop => self.leave_lineage(0, cx),
-            Verdict::Follow(lineage) => self.follow(lineage, cx),
-            Verdict::Stay | Verdict::Wait | Verdict::Conflict(..) => {}
-        }
-        if self.cluster.note_conflict(verdict) {
+        let (mut decision, mut view) = self.evaluate(cx);
+        if view.own.lineage.is_some() && view.replica.has_stepped_down == decision.may_lead {
             self.changes |= Changes::STATUS;
-            if let Verdict::Conflict(_, lineage) = verdict {
+            self.raft(raft::Input::BlockLeadership(!decision.may_lead), cx);
+            (decision, view) = self.evaluate(cx);
+        }
+        self.cluster.set_timers(&decision, &view, &self.config.timing, cx);
+        match decision.step {
+            Step::Start(Origin::Empty) => self.found(cx),
+            Step::Join(lineage, reason) => self.follow(lineage, reason, cx),
+            Step::Start(Origin::OwnLog) | Step::Stay | Step::Wait(_) | Step::Conflict(..) => {}
+        }
+        if self.cluster.note_conflict(&decision.step) {
+            self.changes |= Changes::STATUS;
+            if let Step::Conflict(_, lineage) = decision.step {
                 self.notice(Notice::Conflict(lineage), cx);
             }
         }
         self.negotiate_conflicts(cx);
+        decision.step == Step::Start(Origin::OwnLog)
     }
 
-    /// GRP-57: lets Raft lead only while most known members are reachable. Returns true if this
-    /// member must not lead.
-    fn enforce_majority(&mut self, defers: bool, cx: &mut Cx<'_>) -> bool {
-        let back = defers || self.cluster.must_not_lead(&self.bonds);
-        // GRP-130: a replica that outlived a deletion does not lead either, but stays in its lineage.
-        let blocks = back || self.cluster.replica().is_some_and(|own| own.deleted_on.is_some());
-        if self.cluster.raft().is_some_and(|raft| raft.leadership_blocked() != blocks) {
-            self.changes |= Changes::STATUS;
-            self.raft(raft::Input::BlockLeadership(blocks), cx);
-        }
-        back
-    }
-
-    /// Announces this member's state to the others if it changed.
-    pub(in crate::groups) fn announce(&mut self, cx: &mut Cx<'_>) {
-        let says = (self.votes(), self.is_closed(), self.commands.split_brain().is_stopped());
-        let announced = self.cluster.announcement(
-            says,
-            self.operator.is_yielding(),
-            &self.config,
-            self.bonds.mine(),
-        );
-        if let Some(announced) =
-            announced.filter(|_| !self.withdrawn && !self.faults.is_boot_pending())
-        {
-            self.bonds.announce(announced, cx);
-        }
+    fn evaluate(&self, cx: &Cx<'_>) -> (Decision, View) {
+        let view = self.cluster.view(self.state(cx.me), &self.config, &self.bonds, cx);
+        let policy = Policy { is_durable: self.config.durable, autopilot: self.options.autopilot };
+        (lifecycle::decide(&view, &policy), view)
     }
 
     // --- entering --------------------------------------------------------------------------
 
     /// GRP-10: bootstraps a new lineage with this member as its only voter.
     pub(in crate::groups) fn found(&mut self, cx: &mut Cx<'_>) {
-        self.leave_lineage(0, cx);
+        if self.cluster.replica().is_some() {
+            self.discard_replica(Discard::Empty, cx);
+        }
         if let Some(replica) = self.cluster.found(&self.config, &self.bonds, cx.env.now) {
             self.enter(replica, cx);
             self.raft(raft::Input::Timeout, cx);
         }
     }
 
-    /// GRP-15: joins another member's lineage as an empty replica.
-    fn follow(&mut self, lineage: Lineage, cx: &mut Cx<'_>) {
-        let mine = self.cluster.replica().map(Replica::lineage);
-        let heirs = self.bonds.peers().filter(|(_, announced)| {
-            announced.lineage == Some(lineage) && announced.parent == mine
-        });
-        // A restore skips indexes, so a far higher count proves nothing.
-        let limit =
-            self.cluster.replica().map_or(0, Replica::commands_at_risk) + limits::RESTORE_GAP / 2;
-        let inherited =
-            heirs.map(|(_, announced)| announced.commands).filter(|count| *count < limit).max();
-        self.leave_lineage(inherited.unwrap_or(0), cx);
+    /// GRP-15: joins another member's lineage.
+    fn follow(&mut self, lineage: Lineage, reason: Discard, cx: &mut Cx<'_>) {
+        self.cluster.revoke_force();
+        if let Some(committed) = self.cluster.replica().map(Replica::commit_position) {
+            let leader = self.bonds.leader_of(lineage).map(|(_, announced)| announced);
+            let fork = leader
+                .filter(|it| precedence::is_automatic(lineage) && it.parent == self.lineage());
+            if let Some(fork) = fork {
+                self.notice(Notice::Recovered { through: Index(fork.commands) }, cx);
+                if reason == Discard::Covered
+                    && !self.snapshots.is_installing()
+                    && let Some(replica) =
+                        self.cluster.join_fork(lineage, &self.config, &self.bonds, cx.now())
+                {
+                    self.commands.on_fork();
+                    self.enter(replica, cx);
+                    self.raft(raft::Input::Committed(committed), cx);
+                    return;
+                }
+            }
+            self.discard_replica(reason, cx);
+        }
         if let Some(replica) = self.cluster.follow(lineage, &self.config, cx.now()) {
             self.enter(replica, cx);
         }
     }
 
-    /// GRP-16, GRP-17: starts a new lineage from this member's log. `forced` is true for an operator's
-    /// recovery.
-    pub(in crate::groups) fn fork(&mut self, forced: bool, cx: &mut Cx<'_>) {
-        if let Some(base) = self.cluster.fork_base(forced) {
-            self.fork_after(base, forced, cx);
+    /// GRP-16, GRP-17: starts a new lineage from the snapshot `base` and the log entries after it.
+    pub(in crate::groups) fn fork(&mut self, base: Snapshot, cx: &mut Cx<'_>) {
+        if precedence::is_automatic(base.lineage) {
+            let through = self.cluster.last_stored_index().unwrap_or_default();
+            self.notice(Notice::Recovered { through }, cx);
         }
-    }
-
-    /// Starts a new lineage from the snapshot `base` and the log entries after it.
-    pub(in crate::groups) fn fork_after(&mut self, base: Snapshot, forced: bool, cx: &mut Cx<'_>) {
-        let gap = if forced { self.gap_after(0, cx) } else { 0 };
+        let gap = self.gap_after(0, cx);
         if let Some(replica) = self.cluster.fork(base, gap, &self.config, cx.now()) {
             self.commands.on_fork();
             self.enter(replica, cx);
@@ -156,31 +144,32 @@ impl LocalMember {
 
     // --- leaving a lineage -----------------------------------------------------------------
 
-    /// Leaves this lineage for one that shares its first `inherited` commands, and reports any lost
-    /// writes.
-    fn leave_lineage(&mut self, inherited: u64, cx: &mut Cx<'_>) {
+    /// Reports the commands that go with the replica.
+    fn report_discarded(&self, reason: Discard, cx: &mut Cx<'_>) {
         let Some(replica) = self.cluster.replica() else { return };
-        let (lineage, lost) = (replica.lineage(), replica.raft().log().commands());
+        let lineage = replica.lineage();
+        let lost = replica.raft().log().commands();
+        let through = match reason {
+            Discard::Empty => return assert_eq!(lost, 0, "INV-GRP-5"),
+            // These have notices of their own.
+            Discard::Deleted | Discard::Corrupt => return,
+            Discard::Covered | Discard::UnusedRestore => Index::ZERO,
+            Discard::Cache | Discard::Provisional | Discard::Yielded => {
+                Index(replica.commands_at_risk())
+            }
+        };
         if lost > 0 {
             self.notice(Notice::Superseded { lineage, lost }, cx);
         }
-        if replica.commands_at_risk() > inherited {
-            self.notice(
-                Notice::WritesDiscarded { lineage, through: Index(replica.commands_at_risk()) },
-                cx,
-            );
+        if !through.is_zero() {
+            self.notice(Notice::WritesDiscarded { lineage, through }, cx);
         }
-        self.reset_replica(cx);
-    }
-
-    /// Discards this replica with everything in it.
-    pub(super) fn give_up(&mut self, cx: &mut Cx<'_>) {
-        self.leave_lineage(0, cx);
     }
 
     /// GRP-19: restarts as an empty member with a new replica id. A durable member waits for its
-    /// storage to be wiped.
-    pub(in crate::groups) fn reset_replica(&mut self, cx: &mut Cx<'_>) {
+    /// storage to be wiped. No other function discards a replica.
+    pub(in crate::groups) fn discard_replica(&mut self, reason: Discard, cx: &mut Cx<'_>) {
+        self.report_discarded(reason, cx);
         self.cluster.keep_loss();
         self.commit_reports = CommitReports::default();
         self.write_time = WriteTime::default();

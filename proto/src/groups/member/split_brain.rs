@@ -8,6 +8,7 @@ use crate::{
         commands::control::Control,
         context::Cx,
         dirty_flags::Changes,
+        lifecycle::{Blocker, Discard},
         split_brain::Decision,
     },
     ids::{PeerId, RequestId},
@@ -92,6 +93,12 @@ impl LocalMember {
 
     /// GRP-14: discards this lineage in favour of `to`, at an operator's request.
     pub(in crate::groups) fn yield_to(&mut self, request: RequestId, to: Lineage, cx: &mut Cx<'_>) {
+        // GRP-18: the other history is an older copy of this lineage.
+        if self.lineage() == Some(to) && self.decision(cx).waits_for(Blocker::OtherCluster(to)) {
+            self.cluster.forget_boots();
+            self.discard_replica(Discard::Yielded, cx);
+            return self.reply(request, Ok(()), cx);
+        }
         // A lineage that is provisional or has stopped confirms nothing.
         let confirms = self.bonds.leader_of(to).map(|(_, it)| it.established && it.commands > 0);
         let Some(raft) =
@@ -106,7 +113,7 @@ impl LocalMember {
             // Without a leader the decision cannot be logged, so only this member leaves.
             None => {
                 self.report_lone_yield(to, cx);
-                self.give_up(cx);
+                self.discard_replica(Discard::Yielded, cx);
                 self.reply(request, Ok(()), cx);
             }
             Some(_) => {
@@ -133,7 +140,7 @@ impl LocalMember {
     /// entry does so.
     pub(in crate::groups) fn on_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
         let done = self.operator.yielded(to);
-        self.give_up(cx);
+        self.discard_replica(Discard::Yielded, cx);
         if let Some(done) = done {
             self.reply(done, Ok(()), cx);
         }

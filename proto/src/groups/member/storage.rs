@@ -4,7 +4,7 @@ use super::{LocalMember, write_time::WriteTime};
 use crate::{
     groups::{
         CommitPoint, Loaded, Notice, Output, Rejection, Report, SetAside, StoreFault,
-        cluster::Phase, context::Cx, dirty_flags::Changes,
+        cluster::Phase, context::Cx, dirty_flags::Changes, lifecycle::Discard,
     },
     ids::PeerId,
     raft::{self, Lineage, LogIndex, Stored, Ticket, Write},
@@ -136,7 +136,7 @@ impl LocalMember {
     /// Restarts as an empty member because storage was corrupt or rolled back.
     pub(super) fn lose_store(&mut self, cx: &mut Cx<'_>) {
         let reached = self.cluster.last_stored_index();
-        self.reset_replica(cx);
+        self.discard_replica(Discard::Corrupt, cx);
         self.cluster.lose(reached);
     }
 

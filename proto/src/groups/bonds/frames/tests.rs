@@ -4,6 +4,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
+    groups::{log_extent::LogExtent, precedence::Beginning},
+    raft::{FailureDomain, Position},
+    support::fixtures::seat,
+};
+use crate::{
     ids::PeerId,
     raft::{
         Ack, Append, Kind, Origin, Outcome, Run, Voters,
@@ -389,7 +394,7 @@ fn grp_08_the_largest_frames_fit() {
     round_trip(&said(Message::Append(append)), u32::MAX);
     let outcome = Outcome::Conflict { at: LogIndex(NUMBER_MAX - 1), hint: last };
     round_trip(&said(Message::Ack(Ack { term, round: u64::MAX, outcome })), u32::MAX);
-    let sealed = [&[1; PROOF][..], &wire::encode(&largest_announcement())].concat();
+    let sealed = [&[1; PROOF][..], &largest_announcement().encode(true)].concat();
     assert!(sealed.len() <= limit(Class::Bond, true, ANNOUNCE).unwrap_or(0) as usize);
     let open = Open { group: digest, class: Class::Snapshot, serial: u64::MAX };
     let mut length = 0;
@@ -400,6 +405,7 @@ fn grp_08_the_largest_frames_fit() {
 }
 
 fn largest_announcement() -> Announcement {
+    let last = Position { term: Term(u64::MAX), index: LogIndex(u64::MAX) };
     Announcement {
         lineage: Some(Lineage([255; 16])),
         seat: SeatId([255; 16]),
@@ -410,10 +416,28 @@ fn largest_announcement() -> Announcement {
         follows: Some(PeerId::from_bytes([255; 32])),
         established: true,
         commands: u64::MAX,
-        end: Position { term: Term(u64::MAX), index: LogIndex(u64::MAX) },
+        end: last,
         parent: Some(Lineage([255; 16])),
         left: true,
+        details: Details {
+            are_reported: true,
+            domain: Some(FailureDomain([255; 8])),
+            inherited: Some(LogExtent { end: last, last_write: last }),
+            committed: last,
+            successors: vec![seat(1); limits::VOTERS],
+            ..Details::default()
+        },
     }
+}
+
+#[test]
+fn grp_138_older_versions_get_neither_details_nor_the_parent_of_an_automatic_fork() {
+    let mut mine = largest_announcement();
+    assert_eq!(Announcement::decode(&mine.encode(true)), Ok(mine.clone()));
+    let as_older = |it: &Announcement| wire::decode::<Announcement>(&it.encode(false)).unwrap();
+    assert_eq!(as_older(&mine), Announcement { details: Details::default(), ..mine.clone() });
+    mine.lineage = mine.lineage.map(|lineage| Beginning::Automatic.mark(lineage));
+    assert_eq!(as_older(&mine).parent, None);
 }
 
 /// A channel takes the frames of its class and direction, and no others.

@@ -114,7 +114,7 @@ fn grp_02_every_announcement_is_proved() {
     let bond = harness.sides[0].bonds.peers.get_mut(&second).and_then(|p| p.bond.as_mut());
     let bytes = wire::encode(&announcement(1, Some(8)));
     let stranger = Prover::new(config().id, &Digest::from("a guess"));
-    let sealed = seal(&stranger, bond.as_ref().expect("a bond"), first, &bytes);
+    let sealed = proof::seal(&stranger, bond.as_ref().expect("a bond"), first, &bytes);
     harness.sides[0].act(|bonds, cx| {
         let bond = bonds.bond_mut(&second).expect("a bond");
         bond.main.put_announce(&sealed, cx);
@@ -312,7 +312,7 @@ fn grp_03_the_larger_id_opens_nothing() {
     let now = harness.sides[0].now.mono;
     let prover = Prover::new(config().id, &config().secret);
     let bond = Bond::new(Phase::Opening, 1, prover, link.binding, channel_state, now);
-    let sealed = seal(&prover, &bond, second, &wire::encode(&announcement(2, None)));
+    let sealed = proof::seal(&prover, &bond, second, &wire::encode(&announcement(2, None)));
     let open = Open { group: config().id, class: Class::Bond, serial: 1 };
     let bytes = encode_open(&open, &sealed);
     harness.collect();

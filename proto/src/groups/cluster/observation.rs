@@ -1,0 +1,165 @@
+//! Puts together the [`View`] from which a member's life cycle is decided.
+
+use alloc::vec::Vec;
+
+use super::{
+    ClusterState, Replica, backup_restore::unused_restore, bootstrap_guard::BootstrapGuard,
+};
+use crate::{
+    groups::{
+        GroupConfig,
+        bonds::{Bonds, frames::Announcement},
+        context::{Cx, Search},
+        lifecycle::{Census, Fate, MemberState, Quorum, ReplicaState, View, Waits},
+        precedence::Beginning,
+    },
+    ids::PeerId,
+    raft::{Founders, RaftCore, Role, Seat},
+};
+
+impl ClusterState {
+    /// Records what has to be remembered of the present announcements.
+    pub(in crate::groups) fn observe(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
+        self.update_established(config);
+        self.forced &= self.is_loading() || self.is_blank();
+        if self.holds() {
+            self.guard = BootstrapGuard::new();
+        } else if bonds.peers().any(|(_, it)| it.established && it.lineage.is_some()) {
+            self.guard.meet();
+        }
+        let Some((raft, leader)) = self.raft().zip(self.leader()) else { return };
+        let voters = raft.membership().seats();
+        // Silence alone removes nobody. But a working cluster shows who has no vote, and the catalog
+        // whom no other node hears either.
+        self.roster.forget_absent(config.timing.dead_voter_timeout, cx.now(), |peer| {
+            cx.env.catalog.get(peer).is_none() && voters.iter().all(|voter| voter.peer != *peer)
+        });
+        let has_durable_voter = voters.iter().any(|voter| self.roster.had_disk(&voter.peer));
+        if let Some((replica, leader)) = self.replica_mut().zip(bonds.get(&leader)) {
+            replica.has_durable_voter = has_durable_voter || leader.is_durable();
+            replica.had_provisional_leader = !leader.established;
+        }
+    }
+
+    /// Returns the view of this member, whose own state is `own`.
+    pub(in crate::groups) fn view(
+        &self,
+        own: MemberState,
+        config: &GroupConfig,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) -> View {
+        let present = bonds.peers().filter(|(_, announced)| !announced.left);
+        let peers: Vec<_> = present.map(|(peer, it)| state_of(peer, it, cx)).collect();
+        let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        let waits = Waits {
+            knows_cluster: self.is_refilling() || self.guard.has_met(),
+            seeds: cx.shared.seeds.is_some(),
+            search: cx.shared.search == Search::Running,
+            stores: bonds.awaits_store(),
+            zone: bonds.may_be_hidden(),
+            members: bonds.awaited().len() > 0,
+            handshakes: bonds.awaited().any(|peer| cx.env.catalog.get(&peer).is_some()),
+            possible_voters: self.roster.has_absent()
+                || voters.iter().any(|voter| self.fate(voter, config, bonds) == Fate::Unknown),
+        };
+        let writers = || peers.iter().chain([&own]).filter(|it| it.can_vote).map(|it| it.peer);
+        let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);
+        let census = Census {
+            ready: 1 + self.raft().map_or(0, |raft| raft.caught_up().filter(votes).count()),
+            is_calling_roll: self.raft().is_some_and(RaftCore::is_calling_roll),
+            lacks_founders: match &config.founders {
+                Founders::Named(named) => {
+                    writers().filter(|it| named.contains(it)).count() < named.len()
+                }
+                founders => writers().count() < founders.count(),
+            },
+            ..self.known_members.census(bonds.awaited())
+        };
+        let replica = self.replica().map(|it| self.replica_state(it, &own, config, bonds));
+        let replica = replica.unwrap_or_default();
+        View {
+            own,
+            peers,
+            replica,
+            waits,
+            census,
+            elapsed: self.timer.elapsed(),
+            is_forced: self.forced,
+        }
+    }
+
+    fn replica_state(
+        &self,
+        replica: &Replica,
+        own: &MemberState,
+        config: &GroupConfig,
+        bonds: &Bonds,
+    ) -> ReplicaState {
+        let raft = replica.raft();
+        let membership = raft.membership();
+        let fate = |voter: &Seat| self.fate(voter, config, bonds);
+        let gone = membership.voters.iter().filter(|voter| fate(voter).is_gone());
+        let mut abandoned_by: Vec<PeerId> = gone.map(|voter| voter.peer).collect();
+        if replica.commands_at_risk() > 0 || abandoned_by.len() * 2 < membership.voters.len() {
+            abandoned_by.clear();
+        }
+        let leads = |peer| bonds.get(peer).is_some_and(|announced| announced.leads);
+        // A leader may already have been chosen by the other restores.
+        let may_merge = raft.role() == Role::Follower || own.is_stopped;
+        ReplicaState {
+            last_write: if raft.leader().is_none() { replica.extent().last_write } else { own.end },
+            quorum: Quorum::of(membership, fate),
+            is_provisional: if own.holds || own.leads {
+                !own.established
+            } else {
+                replica.had_provisional_leader
+            },
+            abandoned_by,
+            is_sole_voter: replica.is_sole_voter(),
+            has_stepped_down: raft.leadership_blocked(),
+            needs_new_id: bonds.gave_up_on_store()
+                && !own.established
+                && Beginning::of(replica.lineage()).is_none(),
+            is_deleted_elsewhere: replica.deleted_on.is_some(),
+            has_stale_leader: replica.stale_copies.keys().any(leads),
+            unused_restore: may_merge.then(|| unused_restore(raft)).flatten(),
+        }
+    }
+
+    fn fate(&self, voter: &Seat, config: &GroupConfig, bonds: &Bonds) -> Fate {
+        let lost = |had_disk| if had_disk { Fate::LostDisk } else { Fate::Dead };
+        let lineage = self.replica().map(Replica::lineage);
+        match bonds.get(&voter.peer) {
+            _ if self.store.seat == Some(*voter) => Fate::Connected,
+            _ if self.roster.proof(voter).is_some() => Fate::Dead,
+            _ if voter.peer == self.me => lost(config.durable),
+            // Replica ids have no order, so this proof holds only while the bond does.
+            Some(it) if it.seat != voter.id => {
+                lost(it.is_durable() || self.roster.had_disk(&voter.peer))
+            }
+            Some(it) if it.lineage == lineage && !it.left => Fate::Connected,
+            _ => Fate::Unknown,
+        }
+    }
+}
+
+fn state_of(peer: PeerId, announced: &Announcement, cx: &Cx<'_>) -> MemberState {
+    MemberState {
+        peer,
+        can_vote: announced.can_vote,
+        lineage: announced.lineage,
+        holds: announced.holds,
+        leads: announced.leads,
+        follows: announced.follows.is_some(),
+        established: announced.established,
+        is_stopped: announced.details.is_stopped,
+        is_cache: announced.details.is_cache,
+        commands: announced.commands,
+        end: announced.end,
+        parent: announced.parent,
+        inherited: announced.details.inherited,
+        ranks_by_count: cx.is_legacy(&peer),
+        knows_proofs: announced.details.are_reported,
+    }
+}

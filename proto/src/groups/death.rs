@@ -1,0 +1,32 @@
+//! Proofs that a diskless replica will never act again (GRP-140).
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use crate::raft::{Seat, SeatId};
+
+/// A random id of one run of a node. The ids of its diskless replicas end with it, so the end of that
+/// run proves the death of them all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ProcessId(pub [u8; 8]);
+
+impl ProcessId {
+    /// Returns the run that has created a diskless replica. For any other, it is one that never existed.
+    pub(super) fn of(replica: SeatId) -> Self {
+        Self(core::array::from_fn(|at| replica.0[8 + at]))
+    }
+
+    pub(super) fn mark(self, mut replica: SeatId) -> SeatId {
+        replica.0[8..].copy_from_slice(&self.0);
+        replica
+    }
+}
+
+/// The proven end of a diskless replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Death {
+    pub(super) replica: Seat,
+    /// The voters at the end of its log, if it has left gracefully.
+    pub(super) successors: Vec<Seat>,
+}

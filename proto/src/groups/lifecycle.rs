@@ -1,0 +1,175 @@
+//! The life cycle of a member, as one pure function: [`decide`].
+//!
+//! Silence may move a vote, but only proof may discard data or bypass a quorum. The function asks, in
+//! this order:
+//!
+//! 1. Is there a cluster to join, and a reason that allows discarding the replica? See [`joining`].
+//! 2. May data exist elsewhere, is the search unfinished, or are too few members present? See
+//!    [`waiting`].
+//! 3. If not, and no cluster can continue, the member starts one: empty, or from its own log.
+//!
+//! Bootstrap, the first write, the status and `recover` all act on its result. A leader's choice of
+//! voters is [`select_voters`](crate::raft::select_voters), which Raft calls within its step, because
+//! the first command and its change of voters must be one write. The `model` submodule checks both.
+
+mod joining;
+mod view;
+mod waiting;
+
+use alloc::vec::Vec;
+
+pub(super) use self::view::{Census, Fate, MemberState, Policy, Quorum, ReplicaState, View, Waits};
+use crate::{ids::PeerId, raft::Lineage};
+
+/// What a member does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Decision {
+    pub(super) step: Step,
+    /// False if the member must neither lead nor campaign.
+    pub(super) may_lead: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The member's cluster works, or can elect a leader once its voters are connected.
+    Stay,
+    Join(Lineage, Discard),
+    /// The member starts no cluster, and accepts no first write.
+    Wait(Vec<Blocker>),
+    Start(Origin),
+    /// Split brain: this peer leads another established lineage.
+    Conflict(PeerId, Lineage),
+}
+
+/// What a new cluster starts from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Empty,
+    /// The member's own log (GRP-16).
+    OwnLog,
+}
+
+/// The reasons for which a replica may be discarded (GRP-19). There is no other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Discard {
+    /// It has no commands.
+    Empty,
+    /// The cluster that the member joins has its writes.
+    Covered,
+    /// It is a restored backup that has not been written to (STORE-29).
+    UnusedRestore,
+    /// It is a cache of other replicas.
+    Cache,
+    /// Its cluster never had a second voter or a disk, or never committed a command.
+    Provisional,
+    /// An operator has yielded it.
+    Yielded,
+    /// An operator has deleted the group.
+    Deleted,
+    /// It is corrupt, or an older copy.
+    Corrupt,
+}
+
+/// A reason to wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Blocker {
+    // Data may exist elsewhere.
+    /// This durable member has seen or stored an established cluster, or a voter has lost a disk.
+    KnownCluster,
+    /// This member or a connected one has commands.
+    Commands,
+    /// A peer has the group on its disk, and has not opened it.
+    Stores,
+    /// A known member is neither connected nor proven dead.
+    Members,
+    /// The leader of this lineage may lack this member's writes.
+    OtherCluster(Lineage),
+
+    // The search is unfinished.
+    Seeds,
+    Search,
+    /// Peers may hide the group from this node.
+    Zone,
+    Delay(Delay),
+
+    // Too few members are present.
+    /// Less than half of the known members are reachable.
+    Minority,
+    /// Too few writers are ready to store the first command, or to be the founders.
+    Writers,
+    /// It is for another member to lead, or to start a cluster.
+    AnotherMember,
+}
+
+/// A wait that ends by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Delay {
+    /// Gives other members time to appear.
+    Bootstrap,
+    /// Gives other restores of the same backup time to appear.
+    Restore,
+    /// Gives programs time to recover by themselves.
+    Recovery,
+}
+
+impl Decision {
+    pub(super) fn blockers(&self) -> &[Blocker] {
+        match &self.step {
+            Step::Wait(blockers) => blockers,
+            _ => &[],
+        }
+    }
+
+    pub(super) fn waits_for(&self, blocker: Blocker) -> bool {
+        self.blockers().contains(&blocker)
+    }
+
+    /// Returns true if the leader of a log without commands may accept one.
+    pub(super) const fn allows_first_write(&self) -> bool {
+        matches!(self.step, Step::Stay | Step::Conflict(..))
+    }
+}
+
+/// Decides what a member does next. See the module documentation.
+pub(super) fn decide(view: &View, policy: &Policy) -> Decision {
+    if let Some(step) = joining::defer_restore(view) {
+        return Decision { step, may_lead: false };
+    }
+    // A founder that has stepped down has nothing to lose, and acts as a learner does.
+    let steps_down = waiting::founder_steps_down(view);
+    let is_voter = view.own.holds && !steps_down;
+    let step =
+        joining::join(view, is_voter).unwrap_or_else(|| start_or_wait(view, policy, is_voter));
+    // GRP-130: a replica that has outlived a deletion stays in its lineage.
+    Decision { step, may_lead: !steps_down && !view.replica.is_deleted_elsewhere }
+}
+
+fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
+    let own = &view.own;
+    let unless_blocked = |blockers: Vec<Blocker>, step| {
+        if blockers.is_empty() { step } else { Step::Wait(blockers) }
+    };
+    if is_voter && own.leads {
+        if own.commands > 0 {
+            return Step::Stay;
+        }
+        // GRP-91: only a new lineage id can record that a store which never joined takes precedence.
+        if view.replica.needs_new_id && !view.waits.stores {
+            return Step::Start(Origin::Empty);
+        }
+        return unless_blocked(waiting::first_write(view, policy), Step::Stay);
+    }
+    if own.follows {
+        return Step::Stay;
+    }
+    if waiting::may_recover(view, policy) {
+        return unless_blocked(waiting::recovery(view, policy), Step::Start(Origin::OwnLog));
+    }
+    if is_voter {
+        return Step::Stay;
+    }
+    unless_blocked(waiting::bootstrap(view, policy), Step::Start(Origin::Empty))
+}
+
+#[cfg(test)]
+mod tests;
