@@ -315,7 +315,9 @@ pub(super) fn not_redundant(voters: usize, missing: &[PeerId]) -> String {
     } else if voters < 3 {
         format!("not redundant: that takes three voters, and there are {voters}")
     } else {
-        "not redundant: this member is offline, or the voters are changing".into()
+        "not redundant: this member is offline, or the voters are changing or are not yet \
+         spread over the failure domains"
+            .into()
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
     },
     ids::{PeerId, RequestId},
     limits,
-    raft::{self, RaftCore, Seat},
+    raft::{self, FailureDomain, RaftCore, Seat},
     time::Instant,
 };
 
@@ -147,13 +147,26 @@ impl RedundancyChecks {
             0 => candidates.iter().filter(|seat| counts(seat)).count() >= 3,
             // The status lists the voters of both sets, and one of them is about to end.
             _ if raft.is_changing_voters() => false,
-            _ => spare(raft.membership(), counts) > 0,
+            _ => spare(raft.membership(), counts) > 0 && Self::is_spread(raft, counts),
         };
         if redundant && readiness.is_online() {
             return Ok(());
         }
         let missing = candidates.iter().filter(|seat| !counts(seat)).map(|seat| seat.peer);
         Err(OperatorError::NotRedundant { voters: candidates.len(), missing: missing.collect() })
+    }
+
+    /// Returns true if the working voters would outlast any one failure domain, or the writers that
+    /// could take their votes are in too few domains for that.
+    fn is_spread(raft: &RaftCore, works: impl Fn(&Seat) -> bool) -> bool {
+        let members = &raft.placement().members;
+        let voters = &raft.membership().voters;
+        let working = || voters.iter().filter(|it| works(it)).filter_map(|it| members.get(it));
+        let needs_disk = working().all(|voter| !voter.is_diskless);
+        let eligible = members.values().filter(|member| !(needs_disk && member.is_diskless));
+        let domains: Vec<_> = working().map(|voter| voter.domain).collect();
+        !FailureDomain::are_enough(eligible.map(|member| member.domain))
+            || FailureDomain::any_may_fail(&domains, voters.len())
     }
 
     // --- answering -------------------------------------------------------------------------
