@@ -245,6 +245,7 @@ impl GroupsCore {
         }
         group.member.bonds.close_all(CloseCode::GRACEFUL_SHUTDOWN, cx);
         cx.set_timer(Timer::Group(id), None);
+        cx.shared.led.remove(&id);
         self.groups.remove(&id);
         if let Some(config) = self.rejoin.remove(&id) {
             self.join(env, config, out);

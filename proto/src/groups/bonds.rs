@@ -183,6 +183,14 @@ impl Bonds {
         sent
     }
 
+    /// Sends a frame to all members that have the ability `MEMBER_DETAILS`.
+    pub(super) fn broadcast(&mut self, frame: &Frame, cx: &mut Cx<'_>) {
+        let peers = self.peers().map(|(peer, _)| peer);
+        for peer in peers.filter(|peer| cx.reads_details(peer)).collect::<Vec<_>>() {
+            self.send(&peer, frame, cx);
+        }
+    }
+
     /// Returns this member's latest announcement.
     pub(super) const fn mine(&self) -> Option<&Announcement> {
         self.mine.as_ref()

@@ -1,6 +1,9 @@
 //! The context that all groups of a node share within a step: connections, channels and timers.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 use bytes::Bytes;
 
@@ -86,6 +89,9 @@ pub(super) struct Shared {
     pub(super) process: Option<ProcessId>,
     /// The end of the node's shutdown, once that has begun.
     pub(super) leave_by: Option<Instant>,
+    /// The groups that this node leads and could hand over, and when the next transfer is due (GRP-141).
+    pub(super) led: BTreeSet<GroupId>,
+    pub(super) next_transfer: Instant,
     pub(super) probes: Probes,
     pub(super) tombstones: Tombstones,
     pub(super) refusals: Refusals<(GroupId, PeerId)>,
@@ -113,6 +119,8 @@ impl Shared {
             is_rolled_back: false,
             process: None,
             leave_by: None,
+            led: BTreeSet::new(),
+            next_transfer: Instant::ZERO,
             probes: Probes::new(),
             tombstones: Tombstones::new(),
             refusals: Refusals::new(),

@@ -8,6 +8,7 @@
 //! | [`Eligibility`] | which connected members get the log, and which may vote |
 //! | [`Failover`] | the leader that is being probed |
 //! | [`Inquiries`] | the questions about replicas that may be dead |
+//! | [`LeaderBalance`] | when this member may hand its leadership to the preferred voter |
 //! | [`Removals`], [`Recovery`], [`Deletion`], [`RedundancyChecks`] | an operator's requests |
 //! | [`Reclaim`] | the reasons for a snapshot that frees space |
 //! | [`Postponement`] | the entries that the disk has no room for |
@@ -27,6 +28,7 @@ mod erasure;
 mod failover;
 mod inbound;
 mod inquiries;
+mod leader_balance;
 mod log_on_disk;
 mod postponement;
 mod proposals;
@@ -43,8 +45,9 @@ use alloc::vec::Vec;
 
 use self::{
     deletion::Deletion, eligibility::Eligibility, failover::Failover, inquiries::Inquiries,
-    log_on_disk::LogOnDisk, postponement::Postponement, readiness::Readiness, reclaim::Reclaim,
-    recovery::Recovery, redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
+    leader_balance::LeaderBalance, log_on_disk::LogOnDisk, postponement::Postponement,
+    readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
+    redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
     session_state::Sessions,
 };
 use super::{
@@ -67,6 +70,7 @@ pub(super) struct Group {
     eligibility: Eligibility,
     failover: Failover,
     inquiries: Inquiries,
+    balance: LeaderBalance,
     removals: Removals,
     recovery: Recovery,
     deletion: Deletion,
@@ -88,6 +92,7 @@ impl Group {
             eligibility: Eligibility::default(),
             failover: Failover::default(),
             inquiries: Inquiries::default(),
+            balance: LeaderBalance::default(),
             removals: Removals::default(),
             recovery: Recovery::default(),
             deletion: Deletion::default(),
@@ -122,6 +127,7 @@ impl Group {
         self.repair.on_timeout(&mut self.member, cx);
         self.member.on_timeout(cx);
         self.inquiries.on_timeout(&mut self.member, cx);
+        self.balance.on_timeout(&mut self.member, cx);
         Readiness::step_down_if_stalled(&mut self.member);
         self.leaving_timeout(cx);
     }
@@ -296,6 +302,7 @@ impl Group {
             if member.decide(cx) {
                 self.recovery.recover_automatically(member, cx);
             }
+            LeaderBalance::count(member, cx);
             self.inquiries.watch(member, cx.now());
             self.failover.watch_voters(member, cx);
         }

@@ -358,6 +358,7 @@ impl LocalMember {
                 if let Some(earlier) = self.operator.transfer(request, self.until(cx)) {
                     self.reply(earlier, Err(OperatorError::TimedOut), cx);
                 }
+                self.bonds.broadcast(&Frame::Signal(Signal::Transferring), cx);
                 self.raft(raft::Input::Transfer(seat), cx);
             }
             Err(error) => self.reply(request, Err(error), cx),

@@ -161,6 +161,10 @@ pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
 pub(crate) const ROLL_CALL: Duration = LEADER_PROBE.saturating_mul(LEADER_PROBES + 1);
 /// How long a member has to be healthy before it takes the vote or the leadership of a healthy one.
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// The groups that a node without the preset leads before it hands any to other members.
+pub(crate) const LED_GROUPS: usize = 8;
+/// The average time between two such transfers of one node.
+pub(crate) const TRANSFER_SPACING: Duration = Duration::from_millis(20);
 /// The proofs of death that a member keeps: more than the voters of a joint configuration.
 pub(crate) const DEATHS: usize = 2 * VOTERS + 2;
 /// The first and the longest wait before a member asks for proofs of death.

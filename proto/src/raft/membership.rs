@@ -190,6 +190,27 @@ impl RaftCore {
         others.max_by_key(rank).map(|member| member.seat)
     }
 
+    /// GRP-141: returns the willing voter that this group prefers to its leader, if all voters are
+    /// stable and that one could take over at once.
+    pub(crate) fn preferred_leader(
+        &self,
+        is_willing: impl Fn(&Seat) -> bool,
+        now: Instant,
+    ) -> Option<Seat> {
+        let State::Leader(leader) = &self.state else { return None };
+        let others = || leader.members.iter().filter(|member| member.voter && member.linked);
+        if self.is_changing_voters()
+            || self.is_handing_over()
+            || !others().all(|it| it.is_stable(now))
+        {
+            return None;
+        }
+        let willing = others().filter(|member| member.may_lead() && is_willing(&member.seat));
+        let best = willing.max_by_key(|member| member.profile.preference)?;
+        let own = leader.member(&self.config.seat)?.profile.preference;
+        (best.profile.preference > own && best.up_to_date).then_some(best.seat)
+    }
+
     /// Asks the chosen successor to campaign once it has the whole log.
     pub(super) fn transfer_if_ready(&mut self, seat: Seat, out: &mut Outbox<Action>) {
         let last = self.log.last().index;

@@ -195,6 +195,8 @@ pub(in crate::groups) enum Signal {
     Sessions(SessionState),
     /// Asks for a proof of this replica's death. Needs `MEMBER_DETAILS` (GRP-140).
     Missing(Seat),
+    /// An operator is transferring leadership. Needs `MEMBER_DETAILS` (GRP-141).
+    Transferring,
 }
 
 /// The description of a snapshot that can be fetched.

@@ -107,6 +107,7 @@ impl Group {
             Signal::Ping => {
                 member.bonds.signal(&peer, Signal::Pong, cx);
             }
+            Signal::Transferring => self.balance.pin(member),
             Signal::Writes => member.bonds.allow_writes(&peer),
             Signal::Remove(voter) => drop(member.raft(raft::Input::Evict(voter), cx)),
             Signal::Leaving => {

@@ -60,7 +60,7 @@ impl Inquiries {
             check_on_host(*replica, cx);
             let is_connected = member.bonds.get(&replica.peer).is_some();
             if member.cluster.leads() || is_leaderless && !is_connected {
-                broadcast(member, &Frame::Signal(Signal::Missing(*replica)), cx);
+                member.bonds.broadcast(&Frame::Signal(Signal::Missing(*replica)), cx);
             }
         }
         if is_leaderless && !suspects.is_empty() {
@@ -104,7 +104,7 @@ impl Inquiries {
                 && ProcessId::of(replica.id) == process
                 && Self::on_death(member, death.clone(), cx)
             {
-                broadcast(member, &Frame::Death(death), cx);
+                member.bonds.broadcast(&Frame::Death(death), cx);
             }
         }
     }
@@ -161,12 +161,5 @@ fn check_on_host(replica: Seat, cx: &mut Cx<'_>) {
     if cx.shared.process.is_some() {
         let process = ProcessId::of(replica.id);
         cx.shared.reports.push(Report::CheckProcess { peer: replica.peer, process });
-    }
-}
-
-fn broadcast(member: &mut LocalMember, frame: &Frame, cx: &mut Cx<'_>) {
-    let peers = member.bonds.peers().map(|(peer, _)| peer);
-    for peer in peers.filter(|peer| cx.reads_details(peer)).collect::<Vec<_>>() {
-        member.bonds.send(&peer, frame, cx);
     }
 }

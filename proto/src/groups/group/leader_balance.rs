@@ -1,0 +1,73 @@
+//! Spreads the leaders of many groups over their members (GRP-141).
+//!
+//! Each group prefers one of its voters, by a hash. A node that leads too many groups hands them to
+//! those, which never hand them on, so nodes need not compare their loads.
+
+use crate::{
+    groups::{context::Cx, member::LocalMember},
+    limits,
+    raft::{self, MIN_VOTERS_KEPT, Seat, Term},
+    time::Instant,
+};
+
+/// What keeps this member from handing its leadership to the preferred voter.
+#[derive(Debug, Default)]
+pub(super) struct LeaderBalance {
+    /// The term whose leader an operator has chosen.
+    pinned: Option<Term>,
+    /// A transfer that fails delays writes, so it is not repeated before this time.
+    not_before: Instant,
+}
+
+impl LeaderBalance {
+    /// Records that an operator is choosing the leader of the next term.
+    pub(super) fn pin(&mut self, member: &LocalMember) {
+        self.pinned = member.cluster.raft().map(|raft| raft.term().next());
+    }
+
+    /// Counts this group towards the node's load if the member could hand it over.
+    pub(super) fn count(member: &LocalMember, cx: &mut Cx<'_>) {
+        let is_redundant = member
+            .cluster
+            .raft()
+            .is_some_and(|raft| raft.membership().voters.len() >= MIN_VOTERS_KEPT);
+        if member.cluster.leads()
+            && is_redundant
+            && member.shares_leadership()
+            && !member.leaving.has_begun()
+        {
+            cx.shared.led.insert(member.config.id);
+        } else {
+            cx.shared.led.remove(&member.config.id);
+        }
+    }
+
+    /// Starts a transfer if one is due. A leader's heartbeats provide the timeouts.
+    pub(super) fn on_timeout(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        let now = cx.now();
+        let limit = if member.options.autopilot { 1 } else { limits::LED_GROUPS };
+        // The heartbeats of a node's groups may coincide, so one interval's transfers can too.
+        let is_paced = cx.shared.next_transfer > now + member.config.timing.heartbeat_interval;
+        if cx.shared.led.len() <= limit
+            || is_paced
+            || now < self.not_before
+            || !cx.shared.led.contains(&member.config.id)
+        {
+            return;
+        }
+        let shares = |voter: &Seat| {
+            member
+                .bonds
+                .get(&voter.peer)
+                .is_some_and(|announced| announced.details.shares_leadership)
+        };
+        let raft = member.cluster.raft().filter(|raft| Some(raft.term()) != self.pinned);
+        let Some(preferred) = raft.and_then(|raft| raft.preferred_leader(shares, now)) else {
+            return;
+        };
+        self.not_before = now + member.config.timing.dead_voter_timeout;
+        cx.shared.led.remove(&member.config.id);
+        cx.shared.next_transfer = cx.shared.next_transfer.max(now) + limits::TRANSFER_SPACING;
+        member.raft(raft::Input::Transfer(Some(preferred)), cx);
+    }
+}
