@@ -13,7 +13,7 @@ use mosaik_proto::{
     discovery::{Catalog, LocalEntry, SignedPeerEntry},
     groups::{
         CoreInput, CoreOutput, Counter, Cursor, Env, Fact, GroupConfig, GroupsCore, Input, Notice,
-        OperatorError, Outcome, Output, Report, Status,
+        OperatorError, Outcome, Output, ProcessId, Report, Status,
     },
     ids::{ChannelId, GroupId, RequestId, Side},
     limits,
@@ -44,6 +44,8 @@ pub(crate) struct Host {
     pub(crate) config: GroupConfig,
     /// The group's legacy id, if this host knows it.
     pub(crate) former: Option<GroupId>,
+    /// The id of the host's next run, if its driver can prove the end of others.
+    pub(crate) process: Option<ProcessId>,
     pub(crate) disk: Disk,
     pub(crate) machine: Machine,
     later: VecDeque<(Instant, Input)>,
@@ -175,6 +177,7 @@ impl Cluster {
             groups: None,
             config: config(at),
             former: None,
+            process: None,
             disk: Disk::new(rng.fork(&format!("disk {at}"))),
             machine: Machine::default(),
             later: VecDeque::new(),
@@ -241,6 +244,9 @@ impl Cluster {
             self.known_to(at).into_iter().map(|it| self.hosts[it].entry.signed().clone()).collect();
         all.into_iter().for_each(|entry| self.hosts[at].catalog.set(entry));
         self.know(at, &entry);
+        if let Some(process) = self.hosts[at].process {
+            self.learn(at, Fact::Process(process));
+        }
         if let Some(former) = former {
             self.learn(at, Fact::FormerId { group: id, former });
         }

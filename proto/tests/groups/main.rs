@@ -7,6 +7,7 @@ mod cluster_merges;
 mod cluster_queries;
 mod commands;
 mod copied_storage;
+mod deaths;
 mod delayed_bootstrap;
 mod deletion;
 mod disk;
@@ -16,6 +17,7 @@ mod formation;
 mod index_gaps;
 mod invariants;
 mod joining_and_leaving;
+mod kept_replicas;
 mod lifecycle;
 #[cfg(mosaik_mutants)]
 mod mutants;
@@ -31,6 +33,7 @@ mod status_reports;
 mod storage_faults;
 mod stored_data;
 mod traces;
+mod voter_choice;
 mod writer_liveness;
 
 const SECOND: std::time::Duration = std::time::Duration::from_secs(1);

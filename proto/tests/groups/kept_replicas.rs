@@ -1,0 +1,97 @@
+//! Situations in which a member must not discard its replica.
+
+use mosaik_proto::{
+    groups::{Blocked, GroupConfig, Input},
+    ids::RequestId,
+};
+
+use crate::{
+    SECOND,
+    cluster::{Cluster, config, peer},
+    restarts::{durable, formed, holds_all},
+};
+
+const REQUEST: RequestId = RequestId(1);
+
+/// Host 2 is cut off and recovered, while the others commit the returned command.
+fn mistaken_recovery() -> (Cluster, u64) {
+    let (mut cluster, _) = formed(1, 3, |_| durable());
+    cluster.partition(&[2]);
+    cluster.run(5 * SECOND);
+    cluster.input(2, Input::Recover { request: REQUEST, gone: [peer(0), peer(1)].into() });
+    let command = cluster.commit(0);
+    cluster.run(SECOND);
+    (cluster, command)
+}
+
+/// Checks that a member has kept a command, and that it rejoins once it does what its status says.
+fn keeps_until_it_yields(cluster: &mut Cluster, at: usize, command: u64) {
+    cluster.run(90 * SECOND);
+    assert!(cluster.hosts[at].machine.commands().contains(&command));
+    let Some(Blocked::OtherCluster { lineage, .. }) = cluster.hosts[at].status().blocked else {
+        panic!("{}", cluster.describe());
+    };
+    cluster.input(at, Input::Yield { request: REQUEST, to: lineage });
+    assert_eq!(cluster.replies(at), [(REQUEST, Ok(()))]);
+    cluster.until("it has joined", 10 * SECOND, Cluster::is_converged);
+}
+
+#[test]
+fn grp_10_learners_that_are_cut_off_keep_their_replicas() {
+    let mut cluster = Cluster::elected(1, 7, |_| GroupConfig { max_voters: 3, ..config() });
+    let command = cluster.commit(0);
+    cluster.run(SECOND);
+    let learners: Vec<_> = (0..7).filter(|at| !cluster.is_voter(*at)).collect();
+    cluster.partition(&learners);
+    cluster.restart_all([learners[0]]);
+    cluster.run(100 * SECOND);
+    for at in &learners[1..] {
+        assert_eq!(cluster.hosts[*at].machine.commands(), [command]);
+        assert!(matches!(cluster.hosts[*at].status().blocked, Some(Blocked::HistoryAway { .. })));
+    }
+    assert_eq!(cluster.hosts[learners[0]].lineage(), None);
+    cluster.heal();
+    cluster.commit(learners[0]);
+    cluster.run(SECOND);
+    holds_all(&cluster, &[command]);
+}
+
+#[test]
+fn grp_15_the_winner_of_a_split_brain_keeps_its_writes_through_elections() {
+    let (mut cluster, command) = mistaken_recovery();
+    cluster.heal();
+    for at in [0, 1, 0, 1] {
+        cluster.run(5 * SECOND);
+        cluster.restart_all([at]);
+    }
+    cluster.commit(0);
+    cluster.run(SECOND);
+    assert!((0..2).all(|at| cluster.hosts[at].machine.commands().contains(&command)));
+}
+
+#[test]
+fn grp_15_a_voter_keeps_the_writes_that_a_recovery_lacks() {
+    let (mut cluster, command) = mistaken_recovery();
+    cluster.crash(1);
+    cluster.run(5 * SECOND);
+    cluster.heal();
+    keeps_until_it_yields(&mut cluster, 0, command);
+}
+
+#[test]
+fn grp_18_neither_side_is_wiped_when_older_copies_have_elected_a_leader() {
+    let (mut cluster, _) = formed(1, 3, |_| durable());
+    let copies = [0, 1].map(|at| cluster.hosts[at].disk.copy());
+    cluster.restart_all(0..3);
+    let original = cluster.commit(2);
+    cluster.run(SECOND);
+    cluster.partition(&[2]);
+    cluster.crash_all([0, 1]);
+    for (at, copy) in copies.into_iter().enumerate() {
+        cluster.restart_from(at, copy);
+    }
+    let later = cluster.commit(0);
+    cluster.heal();
+    keeps_until_it_yields(&mut cluster, 2, original);
+    holds_all(&cluster, &[later]);
+}

@@ -1,0 +1,177 @@
+//! Votes follow the living: the roll call, failure domains, handovers and slow disks.
+
+use mosaik_proto::{
+    Digest,
+    groups::{Fact, GroupConfig, Input, MemberOptions, MissingSeeds, Notice},
+    ids::RequestId,
+};
+use mosaik_testkit::size;
+
+use crate::{
+    SECOND,
+    cluster::{Cluster, config, group},
+    restarts::{durable, holds_all, led, settles},
+};
+
+/// Turns the preset on, and puts the host into one of three zones.
+fn use_autopilot(cluster: &mut Cluster, at: usize) {
+    let mut options = MemberOptions::default();
+    options.autopilot = true;
+    options.failure_domain = Some(Digest::from(["a", "b", "c"][at % 3]));
+    cluster.learn(at, Fact::Options { group: group(), options });
+}
+
+fn nine_in_three_zones(seed: u64) -> Cluster {
+    let mut cluster = Cluster::elected(seed, 9, |_| durable());
+    (0..9).for_each(|at| use_autopilot(&mut cluster, at));
+    cluster.run(SECOND);
+    cluster.commit(0);
+    cluster.run(SECOND);
+    cluster
+}
+
+fn is_redundant(cluster: &mut Cluster, at: usize) -> bool {
+    cluster.learn(at, Fact::CheckRedundancy { group: group(), request: RequestId(1) });
+    cluster.until("a reply", 3 * SECOND, |c| !c.replies(at).is_empty());
+    cluster.hosts[at].replies.remove(0).1.is_ok()
+}
+
+/// A paused host stands for a crashed one whose connections have not timed out.
+#[test]
+fn raft_39_a_crash_loop_occupies_one_seat() {
+    for seed in 0..size::pick(6, 30) {
+        let mut cluster = Cluster::without(seed, 7, &[2, 3, 4, 5, 6], |_| config());
+        let command = cluster.commit(0);
+        settles(&mut cluster, "a pair", SECOND, &[command]);
+        for run in 2..7 {
+            cluster.start(run);
+            cluster.run(SECOND / 5 * (seed as u32 % 6 + 1));
+            cluster.paused.insert(run);
+            cluster.commit_within(0, SECOND / 10);
+        }
+        cluster.crash_all(2..7);
+        cluster.commit(1);
+    }
+}
+
+#[test]
+fn raft_39_the_first_command_promotes_no_dead_predecessor() {
+    let mut cluster = Cluster::without(1, 4, &[2, 3], |_| config());
+    cluster.run(SECOND);
+    cluster.start(2);
+    cluster.run(SECOND / 5);
+    cluster.paused.insert(2);
+    cluster.start(3);
+    cluster.run(SECOND / 5);
+    cluster.commit(cluster.leader().unwrap());
+    cluster.crash_all([2, 3]);
+    cluster.commit(0);
+}
+
+#[test]
+fn raft_39_a_paused_voter_of_a_pair_is_not_replaced() {
+    let mut cluster = Cluster::without(1, 3, &[2], |_| config());
+    let command = cluster.commit(0);
+    settles(&mut cluster, "a pair", SECOND, &[command]);
+    cluster.paused.insert(1 - cluster.leader().unwrap());
+    cluster.start(2);
+    cluster.run(SECOND * 3 / 2);
+    cluster.crash(2);
+    cluster.paused.clear();
+    cluster.commit(0);
+}
+
+#[test]
+fn raft_40_any_zone_may_be_lost_once_the_group_is_redundant() {
+    for seed in 0..size::pick(1, 10) {
+        let mut cluster = nine_in_three_zones(seed);
+        for zone in 0..3 {
+            let survivor = (zone + 1) % 3;
+            assert!(is_redundant(&mut cluster, survivor));
+            cluster.partition(&[zone, zone + 3, zone + 6]);
+            cluster.commit(survivor);
+            cluster.run(5 * SECOND);
+            cluster.heal();
+            cluster.run(SECOND);
+            assert!(!is_redundant(&mut cluster, survivor), "the voters are in two zones");
+            cluster.run(10 * SECOND);
+        }
+    }
+}
+
+#[test]
+fn raft_41_six_of_nine_stop_at_once() {
+    for seed in 0..size::pick(4, 40) {
+        let mut cluster = nine_in_three_zones(seed);
+        let stays = seed as usize % 7;
+        let leavers: Vec<_> = (0..9).filter(|at| !(stays..stays + 3).contains(at)).collect();
+        for at in &leavers {
+            cluster.input(*at, Input::Leave);
+            cluster.run(SECOND / 1_000 * (seed as u32 % 5));
+        }
+        cluster
+            .until("they have left", 2 * SECOND, |c| leavers.iter().all(|at| c.hosts[*at].closed));
+        cluster.crash_all(leavers);
+        let command = cluster.commit(stays);
+        settles(&mut cluster, "three voters", SECOND, &[command]);
+    }
+}
+
+#[test]
+fn grp_56_with_the_preset_a_first_write_waits_for_the_seeds() {
+    let mut cluster = Cluster::elected(1, 3, |_| durable());
+    let leader = cluster.leader().unwrap();
+    use_autopilot(&mut cluster, leader);
+    let seeds = MissingSeeds { reached: 1, needed: 2, missing: vec!["seed:4400".into()] };
+    cluster.learn(leader, Fact::AwaitingSeeds(Some(seeds)));
+    let command = cluster.execute(leader);
+    cluster.run(10 * SECOND);
+    assert!(!cluster.committed(leader, command));
+    cluster.learn(leader, Fact::AwaitingSeeds(None));
+    cluster.until("it is committed", SECOND, |c| c.committed(leader, command));
+}
+
+#[test]
+fn grp_24_durable_voters_that_stop_together_hand_over_to_learners() {
+    for seed in 0..size::count(10) {
+        let mut cluster = Cluster::elected(seed, 6, |_| GroupConfig { max_voters: 3, ..durable() });
+        let command = cluster.commit(0);
+        cluster.run(SECOND);
+        let voters: Vec<_> = (0..6).filter(|at| cluster.is_voter(*at)).collect();
+        voters.iter().for_each(|at| cluster.input(*at, Input::Leave));
+        cluster
+            .until("they have left", SECOND / 2, |c| voters.iter().all(|at| c.hosts[*at].closed));
+        cluster.crash_all(voters);
+        settles(&mut cluster, "the learners vote", 5 * SECOND, &[command]);
+    }
+}
+
+#[test]
+fn grp_24_a_handover_uses_the_time_of_the_shutdown_or_reports_failure() {
+    for (seconds, fails) in [(30, false), (2, true)] {
+        let mut cluster = Cluster::without(1, 2, &[1], |_| config());
+        let command = cluster.commit(0);
+        cluster.start(1);
+        cluster.until("a bond", SECOND, |c| !c.hosts[0].status().bonds.is_empty());
+        cluster.queueing.insert(1, SECOND * 9 / 10);
+        cluster.learn(0, Fact::LeaveWithin(seconds * SECOND));
+        cluster.leave(0, seconds * SECOND);
+        assert_eq!(cluster.hosts[0].notices.contains(&Notice::HandoverFailed), fails);
+        if !fails {
+            cluster.commit(1);
+            holds_all(&cluster, &[command]);
+        }
+    }
+}
+
+#[test]
+fn raft_38_slow_disks_elect_a_leader() {
+    for seed in 0..size::pick(8, 40) {
+        let (mut cluster, leader) = led(seed, 3, |_| durable());
+        let sync = SECOND / 10 * [13, 15, 25, 40][seed as usize % 4];
+        cluster.disk_delay = (sync, sync);
+        cluster.crash(leader);
+        cluster.until("a leader", 15 * sync, Cluster::has_leader);
+        cluster.commit_within((leader + 1) % 3, 30 * SECOND);
+    }
+}
