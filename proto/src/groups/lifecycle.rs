@@ -172,4 +172,6 @@ fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
 }
 
 #[cfg(test)]
+mod model;
+#[cfg(test)]
 mod tests;

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::raft::Lineage;
 
 /// The priority of an established lineage in a split brain. The higher weight continues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(in crate::groups) struct Weight {
     /// How many times an operator has overridden the outcome. This is compared first.
     pub(in crate::groups) said: u32,
@@ -60,7 +60,7 @@ pub(in crate::groups) enum Decision {
 }
 
 /// The split-brain state that results from the decisions in a log prefix.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(in crate::groups) struct SplitBrainState {
     /// The highest weight with which this lineage has claimed to continue.
     pub(in crate::groups) claimed: Option<Weight>,
