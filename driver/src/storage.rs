@@ -49,7 +49,7 @@ mod active_segment;
 mod background_work;
 mod commit_file;
 mod contents;
-mod copy_detection;
+pub(crate) mod copy_detection;
 pub(crate) mod directory;
 pub mod disk;
 mod disk_file;

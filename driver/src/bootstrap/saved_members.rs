@@ -2,6 +2,7 @@
 //! voters without a seed (DISC-59).
 
 mod file;
+mod origin;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,6 +22,7 @@ use mosaik_proto::{
 };
 
 use self::file::Member;
+pub(crate) use self::origin::SeedAddresses;
 use crate::{
     shared::{Lifecycle, Shared},
     sync::watch::Watched,
@@ -50,6 +52,7 @@ impl SavedMembers {
     pub(crate) fn new(
         shared: &Arc<Shared>,
         transport: Weak<Endpoint>,
+        seeds: SeedAddresses,
     ) -> Option<(Self, impl Future<Output = ()> + Send + use<>)> {
         let path = shared.data_dir.as_ref()?.dir().join(FILE);
         let (shared, requests) = (Arc::clone(shared), Arc::default());
@@ -58,7 +61,7 @@ impl SavedMembers {
             let stopped = shared
                 .lifecycle
                 .until(|lifecycle| (*lifecycle != Lifecycle::Running).then_some(()));
-            select(pin!(stopped), pin!(serve(&shared, &transport, &requests, path))).await;
+            select(pin!(stopped), pin!(serve(&shared, &transport, &requests, path, seeds))).await;
         }))
     }
 
@@ -93,9 +96,15 @@ async fn serve(
     transport: &Weak<Endpoint>,
     requests: &Watched<Requests>,
     path: PathBuf,
+    seeds: SeedAddresses,
 ) {
     let source = path.clone();
-    let read = move || file::read(&source).unwrap_or_default();
+    let read = move || {
+        if origin::forget_if_cloned(&source, &seeds) {
+            return Vec::new();
+        }
+        file::read(&source).unwrap_or_default()
+    };
     let mut saved = shared.background.run_and_wait(read).await;
     let (mut retry_at, mut probes) = (BTreeMap::<PeerId, Instant>::new(), FuturesUnordered::new());
     loop {

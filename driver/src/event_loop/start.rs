@@ -17,7 +17,13 @@ use super::{
     EventLoop, deferred_start, link_handler, node_requests::NodeRequests, timer::LoopTimer,
 };
 use crate::{
-    bootstrap::{self, address_book::Books, dns, saved_members::SavedMembers, seed::Name},
+    bootstrap::{
+        self,
+        address_book::Books,
+        dns,
+        saved_members::{SavedMembers, SeedAddresses},
+        seed::Name,
+    },
     eventual, functions, groups,
     network::{
         Network, access,
@@ -194,11 +200,10 @@ pub(super) fn start_with(
 ) -> Result<Network, Error> {
     check(&mut config)?;
     let metrics_addr = serve_metrics(&config)?;
-    let now = runtime.now();
     let has_fixed_port = config.listen_addrs().any(|addr| addr.socket().port() != 0);
     let interfaces = transport.local_addrs();
     bind_tcp(&runtime, &transport, sockets.as_mut(), &mut config)?;
-    let entry = first_entry(&config, &interfaces, sockets.is_some(), now.wall)?;
+    let entry = first_entry(&config, &interfaces, sockets.is_some(), runtime.now().wall)?;
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
@@ -237,6 +242,7 @@ pub(super) fn start_with(
     );
     network.serve_readiness(metrics_addr);
     let pending = PendingLoop {
+        seeds: SeedAddresses::new(&discovery.bootstrap, &sources.names),
         core: node::Config { discovery },
         memory_budget: config.memory_budget,
         seed,
@@ -260,6 +266,7 @@ pub(super) fn start_with(
 /// The parts of an event loop that has not been started yet.
 struct PendingLoop {
     core: node::Config,
+    seeds: SeedAddresses,
     memory_budget: u64,
     seed: [u8; 32],
     runtime: DynRuntime,
@@ -302,8 +309,8 @@ impl PendingLoop {
         // A loop that is never polled is stalled too.
         shared.monitor.on_round(clock.now.mono, || ());
         let searches = !core.discovery.no_automatic_bootstrap;
-        let saved = SavedMembers::new(&shared, Arc::downgrade(&transport)).filter(|_| searches);
-        let (members, task) = saved.unzip();
+        let saved = SavedMembers::new(&shared, Arc::downgrade(&transport), self.seeds);
+        let (members, task) = saved.filter(|_| searches).unzip();
         task.into_iter().for_each(|task| runtime.spawn(task));
         shared.metrics.memory_budget.set(self.memory_budget as f64);
         // A quarter of the budget is left to the transport's send buffers.

@@ -54,6 +54,8 @@ use crate::{
 const KEY: &str = "key";
 const PEER: &str = "key.pub";
 const RESTORED: &str = "restored";
+/// The seeds that the saved addresses of members belong to.
+pub(crate) const SEEDS: &str = "peers.seeds";
 /// The time between two attempts to take the lock.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a process that has just taken the lock to write the `holder` file.
@@ -286,6 +288,7 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         KEY,
         PEER,
         RESTORED,
+        SEEDS,
         incarnation::FILE,
         lock::LOCK,
         lock::HOLDER,

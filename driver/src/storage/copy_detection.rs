@@ -73,7 +73,7 @@ fn write(dir: &Path, seat: SeatId, copied: Option<(Index, Duration)>) -> io::Res
     fs::rename(temporary, dir.join(IDENTITY))
 }
 
-fn file_id(file: &File) -> io::Result<FileId> {
+pub(crate) fn file_id(file: &File) -> io::Result<FileId> {
     let metadata = file.metadata()?;
     // Windows gives a file the birth time of the one that it replaces.
     let born = metadata.created.filter(|_| !cfg!(windows));

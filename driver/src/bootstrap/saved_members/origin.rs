@@ -1,0 +1,140 @@
+//! Records the seeds that the saved members belong to, so that a clone with other seeds does not dial
+//! the cluster that it was copied from (STORE-90).
+//!
+//! The first line of the file is its own inode and birth time, which copying does not preserve. Each
+//! further line is a seed.
+
+use std::{
+    collections::BTreeSet,
+    io::{self, Read as _, Write as _},
+    path::Path,
+};
+
+use mosaik_proto::{
+    Fsync,
+    discovery::EndpointAddr,
+    host::fs::{self, File},
+};
+
+use crate::{bootstrap::seed::Name, shared::data_dir::SEEDS, storage::copy_detection::file_id};
+
+/// The maximum number of bytes read from the file.
+const FILE_BYTES: u64 = 1 << 20;
+/// The first line in a copy that still has the original's members. It is the identity of no file.
+const COPY: &str = "copy";
+
+/// The hosts and ports of a node's seeds. Keys are left out, because a clone has the same ones.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct SeedAddresses(BTreeSet<String>);
+
+impl SeedAddresses {
+    pub(crate) fn new<'a>(
+        peers: impl IntoIterator<Item = &'a EndpointAddr>,
+        names: &[Name],
+    ) -> Self {
+        let addrs = peers.into_iter().flat_map(|peer| &peer.addrs);
+        let addrs = addrs.map(|addr| format!("{}:{}", addr.ip(), addr.port()));
+        let names = names.iter().map(|name| format!("{}:{}", name.host, name.port));
+        Self(addrs.chain(names).collect())
+    }
+}
+
+/// Records the seeds beside the file `members`. If the directory is a clone, deletes that file and
+/// returns true. Blocks.
+pub(super) fn forget_if_cloned(members: &Path, seeds: &SeedAddresses) -> bool {
+    // Without seeds, the saved members are the only way for a moved node to find its cluster.
+    if seeds.0.is_empty() {
+        return false;
+    }
+    let path = members.with_file_name(SEEDS);
+    let recorded = read(&path);
+    if recorded.as_ref().is_some_and(|(_, recorded)| recorded == seeds) {
+        return false;
+    }
+    let inherited = recorded.and_then(|(is_copy, recorded)| is_copy.then_some(recorded));
+    let is_clone = inherited.as_ref().is_some_and(|inherited| inherited.0.is_disjoint(&seeds.0));
+    let updated = if is_clone {
+        tracing::warn!(
+            file = ?members,
+            "the data directory is a copy and all its seeds were replaced, so it forgets the saved \
+             addresses of its members. If the original still runs, give the copy another network secret"
+        );
+        // In this order, so that the next start detects the clone again after a crash or an error.
+        remove(members).and_then(|()| write(&path, seeds, false))
+    } else {
+        write(&path, seeds, inherited.is_some())
+    };
+    if let Err(error) = updated {
+        tracing::debug!(?path, %error, "cannot record the seeds");
+    }
+    is_clone
+}
+
+/// Returns whether the directory is a copy, and the recorded seeds, if there are any.
+fn read(path: &Path) -> Option<(bool, SeedAddresses)> {
+    let file = File::open(path).ok()?;
+    let identity = identity(&file).ok()?;
+    let mut text = String::new();
+    file.take(FILE_BYTES).read_to_string(&mut text).ok()?;
+    let mut lines = text.lines();
+    let is_copy = lines.next()? != identity;
+    let seeds: BTreeSet<_> = lines.map(str::to_owned).collect();
+    (!seeds.is_empty()).then_some((is_copy, SeedAddresses(seeds)))
+}
+
+fn remove(members: &Path) -> io::Result<()> {
+    match fs::remove_file(members) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => members.parent().map_or(Ok(()), Fsync::directory),
+    }
+}
+
+fn write(path: &Path, seeds: &SeedAddresses, is_copy: bool) -> io::Result<()> {
+    let temporary = path.with_added_extension("tmp");
+    let mut file = File::create(&temporary)?;
+    let first = if is_copy { COPY.to_owned() } else { identity(&file)? };
+    let text: String =
+        [&first].into_iter().chain(&seeds.0).flat_map(|line| [line.as_str(), "\n"]).collect();
+    file.write_all(text.as_bytes())?;
+    // Any other record can be written again at the next start.
+    if is_copy {
+        file.sync_data()?;
+    }
+    fs::rename(temporary, path)
+}
+
+fn identity(file: &File) -> io::Result<String> {
+    let (inode, born) = file_id(file)?;
+    Ok(format!("{} {}", inode.unwrap_or(0), born.unwrap_or_default().as_nanos()))
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use mosaik_testkit::TempDir;
+
+    use super::*;
+
+    /// Starts a node that has saved members, and returns true if it forgets them.
+    fn forgets(dir: &TempDir, seeds: &str) -> bool {
+        let members = dir.join("peers");
+        fs::write(&members, "").expect("a file");
+        let seeds = SeedAddresses(seeds.split_whitespace().map(str::to_owned).collect());
+        let is_clone = forget_if_cloned(&members, &seeds);
+        assert_eq!(fs::is_present(&members), !is_clone);
+        is_clone
+    }
+
+    #[test]
+    fn store_90_only_a_copy_without_any_of_its_seeds_forgets_its_members() {
+        let original = TempDir::new();
+        assert!(!forgets(&original, "x"), "no seeds were recorded");
+        assert!(!forgets(&original, "a b"), "not a copy");
+        for earlier_starts in [&[][..], &["", "a b", "b c"]] {
+            let copy = TempDir::new();
+            fs::write(copy.join(SEEDS), fs::read(original.join(SEEDS)).unwrap()).unwrap();
+            assert!(earlier_starts.iter().all(|seeds| !forgets(&copy, seeds)));
+            assert!(forgets(&copy, "d e"));
+            assert!(!forgets(&copy, "d e") && !forgets(&copy, "f"), "these members are its own");
+        }
+    }
+}
