@@ -55,7 +55,7 @@ mod online;
 pub(crate) mod prefix;
 mod rebuild;
 mod reinsert;
-mod restoring;
+pub(crate) mod restoring;
 mod saving;
 mod single_group;
 

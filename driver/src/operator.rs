@@ -35,6 +35,7 @@ pub use self::{
     recovery::{recover, yield_to},
     target::Target,
 };
+pub use crate::shared::data_dir::unfinished::RestoreMark;
 
 /// Compiles only if every command can be spawned on a runtime with several threads.
 #[cfg(test)]

@@ -126,6 +126,8 @@ impl Restore {
         if self.file != Path::new("-") {
             return exit_code(self.restore(&self.file));
         }
+        // The transfer may be the longest step of the restore.
+        let _mark = self.dir.as_deref().filter(|_| !self.check).map(operator::RestoreMark::new);
         let spool = Spool::of_standard_input()?;
         exit_code(self.restore(&spool.path).map_err(|failure| spool.rename_in(failure)))
     }

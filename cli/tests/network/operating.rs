@@ -203,3 +203,12 @@ async fn compact_replaces_the_logs_of_all_collections() {
     soon(node.shutdown()).await;
     host.assert_refused("compact data", "no node is running").await;
 }
+
+#[tokio::test]
+async fn store_91_groups_reports_an_interrupted_restore() {
+    let host = Host::new();
+    fs::create_dir_all(host.0.join("data/restore.tmp")).unwrap();
+    for words in ["groups data", "groups data --wait online --timeout 100ms", "members data"] {
+        host.assert_refused(words, "repeat `mosaik restore`").await;
+    }
+}

@@ -21,7 +21,11 @@ use super::{
 };
 use crate::{
     groups::persist::{store_dir, store_label::About},
-    shared::data_dir::{self, atomic_swap::Swap},
+    shared::data_dir::{
+        self,
+        atomic_swap::{self, Swap},
+        unfinished::RestoreMark,
+    },
     storage::Wal,
 };
 
@@ -127,8 +131,8 @@ pub struct Restored {
 /// voter. See [Restoring a cluster](super#restoring-a-cluster).
 ///
 /// The node must be stopped. This function blocks until the new data is durable. The whole file is
-/// verified before anything is written, and after a crash the node starts with either all old
-/// groups or all new ones.
+/// verified before any data is written, and after a crash the directory has either all old groups
+/// or all new ones. If that leaves it without data, no node starts there until the restore is repeated.
 ///
 /// A directory that does not exist is created for the calling user only. If root restores into an
 /// existing directory, the new files belong to that directory's owner.
@@ -150,8 +154,11 @@ pub fn restore(
     mut progress: impl FnMut(Progress),
 ) -> Result<Restored, Error> {
     let (file, dir) = (file.as_ref(), dir.as_ref());
+    let _mark = RestoreMark::new(dir);
     let manifest = verify(file, &mut progress)?;
     check_restore(&manifest, dir, options)?;
+    // Decided here, because taking the lock finishes the earlier attempt.
+    let options = &options.clone().with_replace(may_replace(dir, options));
     let swap = lock(dir)?;
     // A node may have run between the first check and the lock.
     check_contents(&manifest, dir, options)?;
@@ -224,6 +231,7 @@ pub fn force_new_cluster(
         Some(group) => Error::NoSuchGroup { dir: dir.to_owned(), group },
         None => Error::NoGroups { dir: dir.to_owned() },
     };
+    finish_interrupted(dir)?;
     let chosen = |source: &Source| group.is_none_or(|group| group == source.id);
     if !Source::all(dir)?.iter().any(chosen) {
         return Err(no_data());
@@ -262,13 +270,23 @@ pub fn holder(dir: impl AsRef<Path>) -> Result<Option<String>, Error> {
     data_dir::user(dir.as_ref()).map_err(Error::io(dir.as_ref()))
 }
 
+/// Puts the stores of an interrupted command into place, if they are complete.
+pub(crate) fn finish_interrupted(dir: &Path) -> Result<(), Error> {
+    if atomic_swap::is_committed(dir) { lock(dir).map(drop) } else { Ok(()) }
+}
+
+/// STORE-91: a repeated restore needs no permission to replace what its last attempt has left.
+fn may_replace(dir: &Path, options: &RestoreOptions) -> bool {
+    options.replace || atomic_swap::is_committed(dir) && !data_dir::was_used(dir)
+}
+
 fn check_contents(manifest: &Manifest, dir: &Path, options: &RestoreOptions) -> Result<(), Error> {
     let sources = Source::all(dir)?;
     let networks: Vec<_> = sources.iter().filter_map(|it| About::read(&it.path).network).collect();
     check_network(manifest, &networks)?;
     if let Some(group) = options.chosen(manifest)? {
         single_group::check(manifest, group, dir, options.replace)?;
-    } else if !options.replace && data_dir::has_data(dir).map_err(Error::io(dir))? {
+    } else if !may_replace(dir, options) && data_dir::has_data(dir).map_err(Error::io(dir))? {
         return Err(Error::NotEmpty { dir: dir.to_owned() });
     }
     match (data_dir::peer(dir), options.peer) {
@@ -383,7 +401,7 @@ impl Target {
     fn commit(mut self, dir: &Path, mut groups: Vec<GroupInfo>) -> Result<Restored, Error> {
         self.finish_group()?;
         self.swap.commit().map_err(Error::io(dir))?;
-        let kept = data_dir::atomic_swap::finish(dir);
+        let kept = atomic_swap::finish(dir);
         let kept = kept.map_err(|error| Error::Interrupted { dir: dir.to_owned(), error })?;
         groups.retain(|group| self.only.is_none_or(|only| only == group.id));
         groups.retain(|group| {

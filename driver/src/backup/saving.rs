@@ -1,6 +1,7 @@
 //! Saves, verifies and lists backups without changing the data directory.
 
 use std::{
+    io,
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
 };
@@ -65,6 +66,11 @@ pub(crate) struct Saving {
 
 impl Saving {
     pub(crate) fn begin(dir: &Path) -> Result<Self, Error> {
+        // Some groups would be missing from the backup.
+        if data_dir::atomic_swap::is_committed(dir) {
+            let error = io::Error::other("a restore or recovery has not finished");
+            return Err(Error::Interrupted { dir: dir.to_owned(), error });
+        }
         let created = now();
         let peer = data_dir::peer(dir);
         let items = Items::new(&Source::all(dir)?, Phase::Saving);

@@ -19,6 +19,7 @@ use crate::{
     backup::{self, GroupInfo, Manifest, RestoreOptions, Restored, Saving},
     groups::control::{GroupState, Operation, Response, Scope},
     repair,
+    shared::data_dir::unfinished::RestoreMark,
 };
 
 /// Saves a running or stopped member to `file`. Unless `allow_stale` is set, a running member first
@@ -191,6 +192,7 @@ pub async fn restore(
     dir: &Path,
     options: &RestoreOptions,
 ) -> Result<Restored, Failure> {
+    let _mark = RestoreMark::new(dir);
     let manifest = backup::verify(file, console.progress())?;
     let (options, groups) = &select_groups(&manifest, options)?;
     backup::check_restore(&manifest, dir, options)?;

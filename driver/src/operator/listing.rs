@@ -36,6 +36,7 @@ pub struct Listing {
 /// Returns the selected groups, and where their members are.
 pub async fn members(console: &dyn Console, target: &Target) -> Result<Listing, Failure> {
     let session = Session { console, target };
+    warn_if_unfinished(&session).await?;
     let (groups, advertised) = session.all_with_addresses().await?;
     // Only the file still has a member that is lost.
     let mut addresses = session.on_disk(|target| Ok(saved_members::addresses(&target.dir))).await?;
@@ -53,6 +54,7 @@ pub async fn groups(
     goal: Option<Goal>,
 ) -> Result<Vec<GroupState>, Failure> {
     let session = Session { console, target };
+    warn_if_unfinished(&session).await?;
     let (groups, late) = match goal {
         None => return session.all().await,
         Some(Goal::Online) => {
@@ -66,4 +68,12 @@ pub async fn groups(
         return Ok(groups);
     }
     Err(Failure::TimedOut { groups, late: format::list(late) })
+}
+
+/// STORE-91: explains why groups may be missing, or why the node does not start.
+async fn warn_if_unfinished(session: &Session<'_>) -> Result<(), Failure> {
+    if let Some(why) = session.on_disk(|target| Ok(target.unfinished())).await? {
+        session.console.err(&format!("Warning: {why}."));
+    }
+    Ok(())
 }

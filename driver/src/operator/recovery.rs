@@ -148,6 +148,7 @@ async fn recover_offline(console: &dyn Console, target: &Target) -> Fallible<()>
     target.stopped()?;
     let (mut groups, prefixes) = {
         let _waiting = console.waiting("the disk");
+        backup::restoring::finish_interrupted(&target.dir)?;
         let prefixes = backup::prefixes(&target.dir)?;
         (recoverable(target, &prefixes)?, prefixes)
     };

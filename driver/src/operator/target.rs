@@ -14,6 +14,7 @@ use crate::{
         control::{Condition, GroupState, MemberState},
         persist::{closed_store, store_label::About, tombstone_file},
     },
+    shared::data_dir::unfinished::Unfinished,
     storage::directory::Directory,
 };
 
@@ -44,6 +45,11 @@ impl Target {
             format::clean(&holder)
         )
         .into())
+    }
+
+    /// Describes a restore or recovery of the directory that has not finished.
+    pub(super) fn unfinished(&self) -> Option<String> {
+        Unfinished::find(&self.dir).map(|state| state.describe(&self.dir))
     }
 
     /// All groups that have storage in the directory. A corrupt one is marked as blocked.

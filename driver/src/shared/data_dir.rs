@@ -21,6 +21,7 @@ pub(crate) mod atomic_swap;
 mod incarnation;
 mod lock;
 mod lock_owner;
+pub(crate) mod unfinished;
 
 use std::{
     io,
@@ -43,6 +44,7 @@ pub(crate) use self::lock::check_in_place;
 use self::{
     lock::{Busy, Lock},
     lock_owner::Holder,
+    unfinished::Unfinished,
 };
 
 use crate::{
@@ -145,7 +147,7 @@ impl DataDirectory {
         create_private_dir(dir).map_err(failed)?;
         let path = fs::canonicalize(dir).map_err(failed)?;
         let me = Holder::me();
-        let lock_state = match try_take(&path, &me).map_err(failed)? {
+        let lock_state = match try_take_for_node(&path, &me).map_err(failed)? {
             Ok(lock) => LockState::Held(lock),
             Err(busy) if waited < lock_timeout(&path, &me, &busy) => return Ok(None),
             Err(Busy { holder: Some(holder), here: true, .. }) => {
@@ -157,7 +159,7 @@ impl DataDirectory {
             Err(busy) => LockState::Waiting(describe_conflict(&path, &busy)),
         };
         let key = load_key(&path, given)?;
-        let was_used = fs::metadata(path.join(incarnation::FILE)).is_ok();
+        let was_used = was_used(&path);
         let incarnation =
             matches!(lock_state, LockState::Held(_)).then(|| incarnation::advance(&path));
         let mut key_files = KeptFiles::default();
@@ -257,7 +259,7 @@ impl DataDirectory {
     }
 
     fn retry(&self, me: &Holder) {
-        let lock_state = match try_take(&self.dir, me) {
+        let lock_state = match try_take_for_node(&self.dir, me) {
             Ok(Ok(lock)) => LockState::Held(lock),
             Ok(Err(busy)) => LockState::Waiting(describe_conflict(&self.dir, &busy)),
             Err(error) => LockState::Waiting(format!("{}: {error}", self.dir.display())),
@@ -276,6 +278,11 @@ pub(crate) fn peer(dir: &Path) -> Option<PeerId> {
     public.or_else(|| Some(SecretKey::load(dir.join(KEY)).ok()?.public()))
 }
 
+/// Returns true if a node has run on a directory.
+pub(crate) fn was_used(dir: &Path) -> bool {
+    fs::metadata(dir.join(incarnation::FILE)).is_ok()
+}
+
 /// Describes the process that is using a directory.
 pub(crate) fn user(dir: &Path) -> io::Result<Option<String>> {
     Ok(Busy::find(dir, &Holder::me())?.map(|busy| busy.name()))
@@ -292,6 +299,7 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         incarnation::FILE,
         lock::LOCK,
         lock::HOLDER,
+        atomic_swap::BEGUN,
         atomic_swap::STAGING,
         crate::groups::persist::tombstone_file::FILE,
         crate::groups::persist::log_end_file::FILE,
@@ -300,7 +308,11 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
         let name = name.to_string_lossy();
-        if !expected.contains(&&*name) && !name.starts_with("control.") {
+        // A process that is killed while it replaces one of these files leaves a temporary one.
+        let replaced = name.strip_suffix(".new").and_then(|name| Some(name.rsplit_once('.')?.0));
+        let replaced = replaced.or_else(|| name.strip_suffix(".tmp"));
+        let is_expected = expected.iter().any(|it| *it == name || Some(*it) == replaced);
+        if !is_expected && !name.starts_with("control.") {
             return Ok(true);
         }
     }
@@ -365,6 +377,17 @@ fn try_take(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
     let lock = Lock::take(dir, me)?;
     if lock.is_ok() {
         atomic_swap::finish(dir)?;
+    }
+    Ok(lock)
+}
+
+/// Like [`try_take`], but fails if the node would start without the data of a restore (STORE-91).
+fn try_take_for_node(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
+    let lock = try_take(dir, me)?;
+    if lock.is_ok()
+        && let Some(warning) = Unfinished::check(dir)?
+    {
+        tracing::warn!("{warning}");
     }
     Ok(lock)
 }

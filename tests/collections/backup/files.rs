@@ -107,3 +107,57 @@ async fn a_node_with_an_external_key_is_restored_by_its_id() -> anyhow::Result<(
     assert_eq!(Host { map: Map::new(&node, "config"), node }.sync().await, [0, 1]);
     Ok(())
 }
+
+#[tokio::test]
+async fn store_91_no_node_starts_empty_after_an_interrupted_restore() -> anyhow::Result<()> {
+    let site = Deployment::with_backup().await;
+    let options = RestoreOptions::default();
+    // Each copy is what a process leaves that is killed at that point.
+    let mut copies = Vec::new();
+    backup::restore(site.path("file"), site.path("new"), &options, |_| {
+        let name = format!("killed-{}", copies.len());
+        site.copy("new", &name);
+        copies.push(name);
+    })?;
+    assert!(copies.len() >= 2 && !site.path("new/restore.begun").exists());
+    for name in &copies {
+        let dir = site.path(name);
+        fs::write(dir.join("holder.0123456789abcdef.new"), "")?;
+        assert!(backup::restore(site.path("missing"), &dir, &options, |_| {}).is_err());
+        let Err(error) = Network::builder(site.id).with_data_dir(&dir).build().await else {
+            panic!("{name} has started");
+        };
+        assert!(error.to_string().contains("repeat `mosaik restore`"), "{error}");
+        site.restore(name);
+    }
+    assert_eq!(site.start(&copies[0]).await.sync().await, [0, 1]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn store_91_a_node_with_data_starts_after_an_interrupted_command() -> anyhow::Result<()> {
+    let site = Deployment::with_backup().await;
+    fs::create_dir(site.path("old/restore.tmp"))?;
+    assert_eq!(site.start("old").await.sync().await, [0, 1]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn store_91_a_command_can_be_repeated_after_its_commit() -> anyhow::Result<()> {
+    let site = Deployment::with_backup().await;
+    site.restore("new");
+    let dir = site.path("new");
+    let group = backup::list(&dir)?[0].id.to_string();
+    let interrupt = || {
+        fs::create_dir(dir.join("restore.ready"))?;
+        fs::rename(dir.join(&group), dir.join("restore.ready").join(&group))
+    };
+    interrupt()?;
+    let saved = backup::save(&dir, site.path("partial"), |_| {});
+    assert!(matches!(saved, Err(Error::Interrupted { .. })));
+    backup::force_new_cluster(&dir, None, |_| {})?;
+    interrupt()?;
+    site.restore("new");
+    assert_eq!(site.start("new").await.sync().await, [0, 1]);
+    Ok(())
+}

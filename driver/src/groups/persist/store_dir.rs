@@ -33,10 +33,13 @@ use super::{
     schema::{Record, Versioned, has_commands},
     store_label::{About, Label, Labels, misplaced, store_id},
 };
-use crate::storage::{
-    Wal,
-    directory::{LOCK, Owner},
-    file_lock::FileLock,
+use crate::{
+    shared::data_dir::{self, unfinished::Unfinished},
+    storage::{
+        Wal,
+        directory::{LOCK, Owner},
+        file_lock::FileLock,
+    },
 };
 
 /// The directory of one group's store within a data directory.
@@ -253,9 +256,14 @@ impl Owner for StoreDir {
     /// Adopts the store that an earlier version left under another name. Fails with `WouldBlock`
     /// while that is in use, and with an explanation if it is unclear which store is this group's.
     fn settle(&self) -> io::Result<()> {
-        crate::shared::data_dir::check_in_place(&self.data_dir)?;
+        data_dir::check_in_place(&self.data_dir)?;
         if fs::is_present(self.path()) {
             return Ok(());
+        }
+        // No node has checked a directory that only groups use.
+        let checked = Unfinished::check(&self.data_dir);
+        if let Some(warning) = checked.map_err(|why| misplaced(why.to_string()))? {
+            tracing::warn!(group = self.about.name(), "{warning}");
         }
         let CandidateStores { mut of_key, unlabelled } = self.others()?;
         if self.take_over_version(&mut of_key)? {

@@ -19,6 +19,8 @@ use super::{
     peer, take,
 };
 
+/// An empty file that exists from the start of a restore, which reads the backup before it locks.
+pub(super) const BEGUN: &str = "restore.begun";
 pub(super) const STAGING: &str = "restore.tmp";
 const READY: &str = "restore.ready";
 /// Collects the old stores until the swap is finished.
@@ -92,6 +94,11 @@ impl Drop for Swap {
     }
 }
 
+/// Returns true if a swap is committed, and not finished.
+pub(crate) fn is_committed(dir: &Path) -> bool {
+    fs::is_present(dir.join(READY))
+}
+
 /// Completes a committed swap in a locked directory. Returns where the replaced stores are.
 pub(crate) fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     let (ready, old) = (dir.join(READY), dir.join(OLD));
@@ -117,6 +124,9 @@ pub(crate) fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     if let Some(kept) = &kept {
         Fsync::directory(&old)?;
         fs::rename(old, kept)?;
+    }
+    if fs::is_present(dir.join(BEGUN)) {
+        fs::remove_file(dir.join(BEGUN))?;
     }
     fs::remove_dir(ready)?;
     Fsync::directory(dir)?;
