@@ -20,6 +20,9 @@ use crate::{
     storage::{LogStore, StoreError, directory::Directory, salvage::Salvage, verifier::Verifier},
 };
 
+const INTACT: &str =
+    "the store is intact, but was set aside as an older copy or for another cluster";
+
 /// What is left of a group whose store is corrupt: its snapshot, and its log up to the damage.
 /// `Display` says what a recovery keeps and loses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +30,7 @@ use crate::{
 pub struct Prefix {
     /// The group as it is at the end of the prefix. All writes after [`GroupInfo::last`] are lost.
     pub group: GroupInfo,
-    /// The corrupt file, and what is wrong with it.
+    /// The corrupt file, and what is wrong with it; or a note that the store was set aside intact.
     pub damage: String,
     /// The number of later log entries that the store is known to have had. There may have been more.
     pub lost_entries: u64,
@@ -36,7 +39,7 @@ pub struct Prefix {
 /// Lists the groups of a data directory that a recovery would continue from a [`Prefix`], ordered by
 /// id. Reads all stores, and changes nothing.
 ///
-/// Their stores are corrupt, or were set aside as corrupt and have not been refilled by other members.
+/// Their stores are corrupt, or were set aside and have not been refilled by other members.
 /// A group is left out if no write of it is left, usually because its snapshot is corrupt.
 ///
 /// ```no_run
@@ -73,7 +76,7 @@ pub(crate) struct Salvaged {
 }
 
 impl Salvaged {
-    /// Reads the prefix of the store at `path`, if it is corrupt and a command is left. Blocks.
+    /// Reads the prefix of the store at `path`, if it is corrupt or set aside and a command is left. Blocks.
     pub(crate) fn find(id: GroupId, path: &Path) -> Option<Self> {
         let contents = Salvage::find(&Directory::read_only(path))?;
         let header = GroupHeader {
@@ -92,7 +95,7 @@ impl Salvaged {
         if group.last.is_zero() {
             return None;
         }
-        let damage = contents.damage.to_string();
+        let damage = contents.damage.as_ref().map_or_else(|| INTACT.into(), ToString::to_string);
         let prefix = Prefix { group, damage, lost_entries: contents.lost_entries };
         let types = Record::read(path).filter(|_| header.is_eventual());
         Some(Self { prefix, header, types, contents })
@@ -129,7 +132,7 @@ impl Salvaged {
 impl Prefix {
     /// Logs that a recovery has continued from this prefix.
     pub(crate) fn warn(&self) {
-        tracing::warn!(group = %self.group.id, name = self.group.name, "recovered from a corrupt store: {self}");
+        tracing::warn!(group = %self.group.id, name = self.group.name, "recovered from a corrupt store, or one that was set aside: {self}");
     }
 }
 

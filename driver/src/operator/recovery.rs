@@ -134,7 +134,7 @@ fn salvage_step(prefix: &Prefix, target: &Target) -> Result<String, &'static str
         Ok(clean(&prefix.to_string()))
     } else {
         Err(
-            "its store was corrupt, and other voters may have its data; name it with --group to continue from the intact part",
+            "its store was corrupt or discarded, and other voters may have its data; name it with --group to continue from the intact part",
         )
     }
 }

@@ -29,20 +29,25 @@ pub(super) fn set_aside<'a>(disk: &dyn Disk, names: impl Iterator<Item = &'a Str
         }
     }
     if !kept.is_empty() {
-        tracing::warn!(files = ?kept, "the store was corrupt or rolled back; its files were renamed and kept. If no other member has its data, `mosaik recover` keeps the intact part of a corrupt one");
-        bound(disk);
+        tracing::warn!(files = ?kept, "the store was corrupt or rolled back; its files were renamed and kept. If no other member has its data, `mosaik recover` continues from their intact part");
     }
     if let Err(error) = disk.sync_names() {
         tracing::warn!(%error, "cannot sync the directory after renaming the replaced store's files");
     }
 }
 
-/// Deletes the oldest quarantined stores, keeping [`limits::STORES_SET_ASIDE`].
-fn bound(disk: &dyn Disk) {
+/// Deletes the quarantined stores, except the last [`limits::STORES_SET_ASIDE`] and the one that
+/// `spare` chooses.
+pub(super) fn bound(disk: &dyn Disk, spare: fn(&dyn Disk) -> Option<SetAside<'_>>) {
     let Ok(names) = disk.list() else { return };
     let store_of = |name: &str| parse(name).map(|(_, store)| store);
-    let stores: BTreeSet<u64> = names.iter().filter_map(|name| store_of(name)).collect();
-    let kept: BTreeSet<u64> = stores.into_iter().rev().take(limits::STORES_SET_ASIDE).collect();
+    let stores = numbers(&names);
+    if stores.len() <= limits::STORES_SET_ASIDE {
+        return;
+    }
+    let Some(spared) = spare(disk) else { return };
+    let recent = stores.into_iter().rev().take(limits::STORES_SET_ASIDE);
+    let kept: BTreeSet<u64> = recent.chain([spared.store]).collect();
     for name in &names {
         if store_of(name).is_some_and(|store| !kept.contains(&store)) {
             tracing::warn!(
@@ -52,6 +57,11 @@ fn bound(disk: &dyn Disk) {
             remove(disk, name);
         }
     }
+}
+
+/// Returns the numbers of the quarantined stores among these files.
+pub(super) fn numbers(names: &[String]) -> BTreeSet<u64> {
+    names.iter().filter_map(|name| parse(name)).map(|(_, store)| store).collect()
 }
 
 fn name_aside(name: &str, next: u64) -> String {
@@ -72,11 +82,9 @@ pub(super) struct SetAside<'a> {
 }
 
 impl<'a> SetAside<'a> {
-    /// Returns the store that was set aside last.
-    pub(super) fn latest(disk: &'a dyn Disk) -> Option<Self> {
-        let names = disk.list().ok()?;
-        let store = names.iter().filter_map(|name| parse(name)).map(|(_, store)| store).max()?;
-        Some(Self { disk, store })
+    /// Returns the stores that were set aside, oldest first.
+    pub(super) fn all(disk: &'a dyn Disk) -> impl Iterator<Item = Self> {
+        numbers(&disk.list().unwrap_or_default()).into_iter().map(move |store| Self { disk, store })
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use mosaik_proto::raft::{Log, LogIndex, Run, Snapshot, Term};
+use mosaik_proto::raft::{Lineage, Log, LogIndex, Run, Snapshot, Term};
 
 use super::{
     SnapshotReader, StoreError,
@@ -22,9 +22,10 @@ use super::{
     verifier::Verifier,
 };
 
-/// What can be read of a corrupt store.
+/// What can be read of a store that is corrupt, or was set aside.
 pub(crate) struct Salvage {
-    pub(crate) damage: StoreError,
+    /// `None` if the store was set aside although it is intact.
+    pub(crate) damage: Option<StoreError>,
     pub(crate) base: Snapshot,
     pub(crate) term: Term,
     pub(crate) snapshot: Option<Box<dyn SnapshotReader>>,
@@ -48,20 +49,27 @@ struct Stretch {
 type Sizes = BTreeMap<u64, u64>;
 
 impl Salvage {
-    /// Reads the store in a directory if it is corrupt, or else the corrupt one that it has replaced,
+    /// Reads the store in a directory if it is corrupt, or else the one that it has replaced,
     /// as long as it has no commands. Returns `None` if there is neither, or nothing is left of it.
     pub(crate) fn find(disk: &dyn Disk) -> Option<Self> {
         if let Some(damage) = Verifier::find_damage(disk) {
-            return Self::read(disk, damage);
+            return Self::read(disk, Some(damage));
         }
         if !is_empty_replacement(disk).unwrap_or(false) {
             return None;
         }
-        let old = SetAside::latest(disk)?;
-        Self::read(&old, Verifier::find_damage(&old)?)
+        let old = most_complete(disk)?;
+        Self::read(&old, Verifier::find_damage(&old))
     }
 
-    fn read(disk: &dyn Disk, damage: StoreError) -> Option<Self> {
+    /// Returns the lineage and the last index of a store's intact prefix, if that has a command.
+    fn extent(disk: &dyn Disk) -> Option<(Lineage, LogIndex)> {
+        let Self { base, runs, .. } = Self::read(disk, None)?;
+        let has_commands = base.commands > 0 || runs.iter().any(|run| run.commands() > 0);
+        has_commands.then(|| (base.lineage, runs.last().map_or(base.last, Run::end).index))
+    }
+
+    fn read(disk: &dyn Disk, damage: Option<StoreError>) -> Option<Self> {
         let names = disk.list().ok()?;
         let mut sizes = Sizes::new();
         let stretches = stretches(disk, &names, &mut sizes);
@@ -84,6 +92,19 @@ impl Salvage {
         let snapshot = snapshot.map(|reader| Box::new(reader) as Box<dyn SnapshotReader>);
         Some(Self { damage, base, term, snapshot, runs, lost_entries })
     }
+}
+
+/// STORE-92: returns the first store that was set aside and that no later one has caught up with. A
+/// member may lose several replacements in a row, and then only the first store has its data.
+pub(super) fn most_complete(disk: &dyn Disk) -> Option<SetAside<'_>> {
+    SetAside::all(disk)
+        .reduce(|best, later| if has_caught_up(&later, &best) { later } else { best })
+}
+
+fn has_caught_up(later: &dyn Disk, earlier: &dyn Disk) -> bool {
+    let Some((lineage, last)) = Salvage::extent(later) else { return false };
+    // The indexes of different lineages cannot be compared, and the member has left the earlier.
+    Salvage::extent(earlier).is_none_or(|(other, end)| lineage != other || last >= end)
 }
 
 /// Returns true if a store has replaced a lost one, and has no commands.

@@ -36,6 +36,7 @@ use super::{
     record::Record,
     recovery,
     reserve::Reserve,
+    salvage,
     scan::{ReadOnly, Scan},
     segment::{self, is_ours},
     snapshot_file::{Reader, Staged, Writer},
@@ -288,12 +289,15 @@ impl Wal {
         }
         let names = self.disk.list().map_err(StoreError::io("listing the directory"))?;
         let numbers = names.iter().filter_map(|name| segment::number_of(name, ".wal"));
+        // If the log is missing, a number must not repeat that of a store which was set aside.
+        let numbers = numbers.chain(quarantine::numbers(&names));
         let number = numbers.max().map_or(1, |highest| highest.saturating_add(1));
         initialize(&*self.disk, number, &State::begun(seat_of(self.disk.entropy()), lost))?;
         let kept = segment::name(number);
         let old = names.iter().filter(|name| is_ours(name) && **name != kept);
         if lost {
             quarantine::set_aside(&*self.disk, old, number);
+            quarantine::bound(&*self.disk, salvage::most_complete);
         } else {
             old.for_each(|name| remove(&*self.disk, name));
         }

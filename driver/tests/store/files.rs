@@ -144,6 +144,25 @@ fn store_14_files_of_a_lost_store_are_kept() {
     assert_eq!(wal(&copied).load().unwrap().stored.runs.len(), 1);
 }
 
+#[test]
+fn store_92_the_first_lost_store_is_kept_until_a_replacement_has_caught_up() {
+    let dir = store_dir();
+    let mut store = wal(&dir);
+    let mut keeps_first_after = |count| {
+        store.load().unwrap();
+        if count > 0 {
+            Model::default().step(&Step::Append { count, size: 10, terms: 1 }, &mut store).unwrap();
+        }
+        store.sync().unwrap();
+        store.set_aside().unwrap();
+        let names = file_names(&dir);
+        assert!(names.iter().filter(|name| name.ends_with(".damaged")).count() <= 3);
+        names[0].starts_with("0000000000000001.wal.before-")
+    };
+    assert!([3, 0, 0, 2, 1, 0].into_iter().all(&mut keeps_first_after));
+    assert!(!keeps_first_after(3));
+}
+
 /// A reader keeps its snapshot while later ones replace it.
 #[test]
 fn a_snapshot_is_readable_while_it_is_replaced() {

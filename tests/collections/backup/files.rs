@@ -6,6 +6,7 @@ use mosaik::{
     Network, SecretKey,
     backup::{self, Error, RestoreOptions},
     collections::Map,
+    driver::storage::{LogStore as _, Wal},
 };
 
 use super::test_hosts::{Deployment, Host, files};
@@ -159,5 +160,22 @@ async fn store_91_a_command_can_be_repeated_after_its_commit() -> anyhow::Result
     interrupt()?;
     site.restore("new");
     assert_eq!(site.start("new").await.sync().await, [0, 1]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn store_92_a_recovery_continues_from_intact_files_that_were_set_aside() -> anyhow::Result<()>
+{
+    let site = Deployment::with_backup().await;
+    let dir = site.path("old");
+    let mut store = Wal::new(dir.join(backup::list(&dir)?[0].id.to_string()));
+    for _ in 0..4 {
+        store.load()?;
+        store.set_aside()?;
+    }
+    drop(store);
+    let recovered = backup::force_new_cluster(&dir, None, |_| {})?;
+    assert!(recovered.prefixes[0].damage.contains("intact"));
+    assert_eq!(site.start("old").await.sync().await, [0, 1]);
     Ok(())
 }
