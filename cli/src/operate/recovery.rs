@@ -22,7 +22,7 @@ pub(crate) struct Recover {
 pub(crate) struct Yield {
     #[command(flatten)]
     target: Target,
-    /// The id (lineage) of the cluster to join; needed only if this cluster is not read-only
+    /// The id (lineage) of the cluster to join; needed only if the group is neither read-only nor diverged
     #[arg(long, value_name = "LINEAGE", requires = "group", value_parser = input::name)]
     to: Option<String>,
     #[command(flatten)]

@@ -106,6 +106,7 @@ pub const fn state(group: &GroupState) -> &'static str {
         Condition::NoQuorum => "no-quorum",
         Condition::Waiting => "waiting",
         Condition::ReadOnly => "read-only",
+        Condition::Diverged => "diverged",
         Condition::Closed => "closed",
         Condition::Eventual => "eventual",
         Condition::Offline => "offline",

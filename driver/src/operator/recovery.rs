@@ -122,6 +122,9 @@ fn step(group: &GroupState, named: bool) -> Result<String, &'static str> {
         Condition::ReadOnly => {
             Err("use `mosaik yield`, or name it with --group to stop the other cluster")
         }
+        Condition::Diverged => Err(
+            "a connected leader lacks its writes; use `mosaik yield` to discard them, or stop that leader's cluster and retry",
+        ),
         Condition::Online | Condition::Redundant => Err("it has a quorum"),
         Condition::Eventual => Err("it needs no quorum"),
         Condition::Offline | Condition::Closed => Err("`mosaik groups` shows the reason"),
@@ -212,10 +215,11 @@ fn forced(group: &GroupState, dropped: &str) -> String {
     format!("continue from index {}; drop voters: {dropped}", group.last)
 }
 
-/// Resolves a split brain by discarding the writes of this member's cluster.
+/// Resolves a split brain by discarding the writes of this member's cluster, or only of this
+/// member if it has diverged.
 ///
 /// `to` is the lineage of the cluster to join, or a prefix of it, and needs a target that names a
-/// group. Without it, only read-only groups yield.
+/// group. Without it, only read-only and diverged groups yield.
 pub async fn yield_to(
     console: &dyn Console,
     target: &Target,
@@ -236,11 +240,7 @@ pub async fn yield_to(
             problems.report(console, format!("{name}: skipped: run this on the leader ({leader})"));
             continue;
         }
-        let own = join(group.lineage);
-        steps.push(format!(
-            "{name}: discard cluster {own} with its writes up to index {}; join cluster {to}",
-            group.last
-        ));
+        steps.push(format!("{name}: {}", yield_step(&group, to)));
         plan.push((group, Operation::Yield(to)));
     }
     if plan.is_empty() {
@@ -250,16 +250,35 @@ pub async fn yield_to(
                 .into(),
         );
     }
-    let text = "This discards acknowledged writes on every member of this cluster.";
+    let text = if plan.iter().all(|(group, _)| group.condition == Condition::Diverged) {
+        "This discards writes on this member, which may have been acknowledged and may exist nowhere else."
+    } else {
+        "This discards acknowledged writes on every member of this cluster."
+    };
     ask(console, text, &steps).await?;
     save_and_recheck(&session, &node, &plan, "yield").await?;
     problems.and(session.execute(&node, &plan, "yielded").await?).into_result()
 }
 
+fn yield_step(group: &GroupState, to: Lineage) -> String {
+    let own = join(group.lineage);
+    let writes = format!("with its writes up to index {}", group.last);
+    if group.condition != Condition::Diverged {
+        format!("discard cluster {own} {writes}; join cluster {to}")
+    } else if group.lineage == Some(to) {
+        format!(
+            "discard this replica {writes}; follow the leader, which has an older copy of cluster {to}"
+        )
+    } else {
+        format!("discard this replica of cluster {own} {writes}; join cluster {to}")
+    }
+}
+
 /// Returns the cluster that a group is to join, if any.
 fn lineage(group: &GroupState, to: Option<&str>) -> Fallible<Option<Lineage>> {
     let Some(text) = to else {
-        return Ok(group.other_cluster.filter(|_| group.condition == Condition::ReadOnly));
+        let must_yield = matches!(group.condition, Condition::ReadOnly | Condition::Diverged);
+        return Ok(group.other_cluster.filter(|_| must_yield));
     };
     // The cluster that continues does not list the other one, so a complete id is taken as it is.
     let complete = text.len() == 2 * size_of::<Lineage>() && !text.starts_with('+');
@@ -295,11 +314,9 @@ async fn save_and_recheck(
         }
     };
     let now = session.open(node).await?;
-    let key =
-        |group: &GroupState| (group.id, group.lineage, group.condition == Condition::ReadOnly);
     for (group, _) in plan {
         let name = title(group);
-        if !now.iter().any(|other| key(other) == key(group)) {
+        if !now.iter().any(|other| has_same_effect(group, other)) {
             return Err(format!("{name} is in a different state now; nothing was changed").into());
         }
         if group.last > 0 && !saved.iter().any(|saved| saved.id == group.id) {
@@ -307,4 +324,37 @@ async fn save_and_recheck(
         }
     }
     Ok(())
+}
+
+/// Returns true if a request means the same in both states. For example, a diverged member that has
+/// become the leader would discard its whole cluster.
+fn has_same_effect(planned: &GroupState, now: &GroupState) -> bool {
+    let key = |group: &GroupState| {
+        let diverged_from = group.other_cluster.filter(|_| group.condition == Condition::Diverged);
+        (group.id, group.lineage, group.condition == Condition::ReadOnly, diverged_from)
+    };
+    key(planned) == key(now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adm_13_a_diverged_member_yields_alone_and_only_while_it_is_diverged() {
+        let own = Lineage([1; 16]);
+        for (to, text) in [(own, "older copy"), (Lineage([2; 16]), "this replica of cluster")] {
+            let group = GroupState {
+                condition: Condition::Diverged,
+                lineage: Some(own),
+                other_cluster: Some(to),
+                ..target::named("orders".into(), None, false)
+            };
+            assert_eq!(lineage(&group, None).unwrap(), Some(to));
+            assert!(yield_step(&group, to).contains(text));
+            assert!(step(&group, true).unwrap_err().contains("mosaik yield"));
+            let elected = GroupState { condition: Condition::Online, ..group.clone() };
+            assert!(has_same_effect(&group, &group) && !has_same_effect(&group, &elected));
+        }
+    }
 }

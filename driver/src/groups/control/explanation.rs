@@ -5,19 +5,22 @@ use mosaik_proto::{
     raft::Role,
 };
 
-use crate::groups::member::LocalMember;
+use crate::groups::member::{LocalMember, problem::Problem};
 
 const CHECK_VOTERS: &str =
     "start the voters that are down, and run `mosaik groups` on the others to see why";
 const FREE_SPACE: &str = "so it does not count as redundant; free space or remove entries";
 
 /// Returns the reason why the member is offline.
-pub(super) fn blocked(status: &Status) -> Option<String> {
+pub(super) fn blocked(member: &LocalMember, status: &Status) -> Option<String> {
     status.blocked.as_ref().map(|blocked| match blocked {
         Blocked::NoLeader if status.role == Role::Leader => {
             format!(
                 "elected leader, but no quorum has stored its log; if this lasts, {CHECK_VOTERS}"
             )
+        }
+        Blocked::NoQuorum { .. } if !member.settings.durable => {
+            Problem::Blocked(blocked.clone()).to_string()
         }
         _ => blocked.to_string(),
     })

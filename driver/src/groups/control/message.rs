@@ -151,6 +151,8 @@ pub enum Condition {
     Closed,
     /// The storage belongs to an eventual collection, which has no quorum to operate on.
     Eventual,
+    /// The member keeps writes that the connected leader lacks, and so does not follow it.
+    Diverged,
     /// Offline for another reason, such as an election.
     #[serde(other)]
     Offline,
@@ -193,6 +195,7 @@ impl GroupState {
                 | Blocked::AwaitingMembers(_),
             ) => Condition::Waiting,
             Some(Blocked::Stopped(_)) => Condition::ReadOnly,
+            Some(Blocked::OtherCluster { .. }) => Condition::Diverged,
             _ if admin.member.published.view.read(View::seems_redundant) => Condition::Redundant,
             _ if admin.when().online().now_or_never().is_some() => Condition::Online,
             _ => Condition::Offline,
@@ -201,6 +204,7 @@ impl GroupState {
             Some(
                 Blocked::Stopped(lineage)
                 | Blocked::Conflict(lineage)
+                | Blocked::OtherCluster { lineage, .. }
                 | Blocked::Undecided { lineage, .. },
             ) => Some(lineage),
             _ => None,
@@ -216,7 +220,7 @@ impl GroupState {
             members,
             condition,
             other_cluster,
-            blocked: explanation::blocked(&status),
+            blocked: explanation::blocked(&admin.member, &status),
             warning: explanation::warning(&admin.member, &status),
         }
     }

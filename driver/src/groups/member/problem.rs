@@ -7,6 +7,11 @@ use mosaik_proto::{
     groups::{Blocked, Rejection, Status},
 };
 
+/// A member does not know which voters had a disk, and a restart brings back only those.
+const AWAIT_OR_RECOVER: &str = "writes fail until they return. If they are permanently lost, or have \
+                                stopped and had no data directory, run `mosaik recover` \
+                                (`admin().recover`) on the member with the most up-to-date log";
+
 /// A condition that needs an operator if it lasts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Problem {
@@ -53,12 +58,21 @@ impl fmt::Display for Problem {
                  remove-member` (`admin().remove_member`)",
                 list(missing)
             ),
+            // A change of voters needs a majority of both sets, so a count of all would mislead.
+            Self::NoQuorum { voters, missing } if 2 * missing.len() < *voters => write!(
+                f,
+                "no quorum: the group's membership is changing, which needs the unreachable voters {}; {AWAIT_OR_RECOVER}",
+                list(missing)
+            ),
             Self::NoQuorum { voters, missing } => write!(
                 f,
-                "no quorum: {} of {voters} voters reachable, missing {}; writes fail until they return. If \
-                 they are permanently lost, run `mosaik recover` (`admin().recover`)",
+                "no quorum: {} of {voters} voters reachable, missing {}; {AWAIT_OR_RECOVER}",
                 voters - missing.len(),
                 list(missing)
+            ),
+            Self::Blocked(Blocked::NoQuorum { linked, needed }) => write!(
+                f,
+                "no quorum: {linked} of the required {needed} voters reachable, and the others are missing; {AWAIT_OR_RECOVER}"
             ),
             Self::NoVoters => Rejection::NoMembers.fmt(f),
             Self::Blocked(blocked) => blocked.fmt(f),
@@ -82,4 +96,19 @@ pub(crate) fn unreachable_voters(status: &Status) -> Vec<PeerId> {
 /// Formats peers with their full ids, which `recover` and `remove_member` need.
 pub(crate) fn list(peers: &[PeerId]) -> String {
     peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_quorum_shows_no_reachable_majority_and_advises_no_restart() {
+        let missing = vec![PeerId::from_bytes([1; 32])];
+        let text = |voters| Problem::NoQuorum { voters, missing: missing.clone() }.to_string();
+        assert!(text(2).contains("1 of 2 voters reachable"));
+        assert!(text(3).contains("is changing") && !text(3).contains("2 of 3"));
+        let unnamed = Problem::Blocked(Blocked::NoQuorum { linked: 1, needed: 2 });
+        assert!(!unnamed.to_string().contains("restart"));
+    }
 }

@@ -97,7 +97,7 @@ impl StatusLog {
         let Some((problem, _)) = state.pending.take_if(|(_, due)| *due <= now) else {
             return self.arm(state);
         };
-        if matches!(problem, Problem::Blocked(Blocked::Stopped(_))) {
+        if matches!(problem, Problem::Blocked(Blocked::Stopped(_) | Blocked::OtherCluster { .. })) {
             tracing::error!(%group, "{problem}");
         } else {
             tracing::warn!(%group, "{problem}");
