@@ -7,6 +7,8 @@ mod commands;
 mod deleting;
 mod diagnosis;
 #[cfg(unix)]
+mod diskless;
+#[cfg(unix)]
 mod eventual;
 mod inspection;
 mod names_and_queues;

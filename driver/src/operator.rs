@@ -6,6 +6,7 @@
 //! the task that runs the command, unless it runs in the node for a [`remote`] administrator.
 
 mod backups;
+mod blocked_nodes;
 mod compaction;
 mod connection;
 mod console;
@@ -25,6 +26,7 @@ mod target;
 
 pub use self::{
     backups::{backup, backup_to_pipe, check_backup, restore},
+    blocked_nodes::blocked_node,
     compaction::compact,
     console::Console,
     deletion::delete,

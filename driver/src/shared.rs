@@ -3,6 +3,7 @@
 pub(crate) mod catalog;
 pub(crate) mod catalog_event;
 pub(crate) mod catch_panics;
+pub(crate) mod control_demand;
 pub(crate) mod data_dir;
 pub(crate) mod env_flags;
 #[cfg(feature = "conformance")]
@@ -151,6 +152,7 @@ pub(crate) struct Shared {
     /// The data directory, if the node has one.
     pub(crate) data_dir: Option<Arc<DataDirectory>>,
     pub(crate) repairs: Arc<Repairs>,
+    pub(crate) control: Arc<Watched<control_demand::ControlDemand>>,
     /// The default founders (initial members) for groups that do not set their own.
     pub(crate) founders: Founders,
     /// The timing of groups and the backoff of consumers that do not set their own.
@@ -204,6 +206,7 @@ impl Shared {
         Self {
             budget: Budget::shared(&monitor),
             monitor,
+            control: Arc::default(),
             repairs: Arc::new(Repairs::new(background.clone(), dir, metrics.repairs.clone())),
             network,
             me: entry.id(),

@@ -70,7 +70,7 @@ impl Groups {
         });
         let terminal = Terminal::new();
         let Source { group, access, .. } = &self.source;
-        let Answer { node, result } = match self.source.local()? {
+        let Answer { node, result } = match self.source.local("groups")? {
             Some(target) => {
                 let result = block_on(operator::groups(&terminal, &target, goal));
                 Answer { node: target.peer(), result }
@@ -96,7 +96,7 @@ impl Members {
     pub(super) fn run(&self) -> Outcome {
         let terminal = Terminal::new();
         let Source { group, access, .. } = &self.source;
-        let Answer { node, result } = match self.source.local()? {
+        let Answer { node, result } = match self.source.local("members")? {
             Some(target) => Answer {
                 result: block_on(operator::members(&terminal, &target)),
                 node: target.peer(),

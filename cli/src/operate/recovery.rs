@@ -6,14 +6,14 @@ use mosaik::driver::operator;
 use super::{
     console::{Consent, block_on},
     outcome::exit_code,
-    target::Target,
+    target::AnyNode,
 };
 use crate::{input, process::Outcome};
 
 #[derive(Args)]
 pub(crate) struct Recover {
     #[command(flatten)]
-    target: Target,
+    target: AnyNode,
     #[command(flatten)]
     consent: Consent,
 }
@@ -21,7 +21,7 @@ pub(crate) struct Recover {
 #[derive(Args)]
 pub(crate) struct Yield {
     #[command(flatten)]
-    target: Target,
+    target: AnyNode,
     /// The id (lineage) of the cluster to join; needed only if the group is neither read-only nor diverged
     #[arg(long, value_name = "LINEAGE", requires = "group", value_parser = input::name)]
     to: Option<String>,
@@ -31,7 +31,7 @@ pub(crate) struct Yield {
 
 impl Recover {
     pub(super) fn run(&self) -> Outcome {
-        let target = self.target.resolve();
+        let target = self.target.resolve(&["recover"])?;
         let terminal = self.consent.terminal();
         exit_code(block_on(operator::recover(&terminal, &target)))
     }
@@ -39,7 +39,9 @@ impl Recover {
 
 impl Yield {
     pub(super) fn run(&self) -> Outcome {
-        let target = self.target.resolve();
+        let mut command = vec!["yield"];
+        command.extend(self.to.iter().flat_map(|to| ["--to", to.as_str()]));
+        let target = self.target.resolve(&command)?;
         let terminal = self.consent.terminal();
         exit_code(block_on(operator::yield_to(&terminal, &target, self.to.as_deref())))
     }

@@ -13,7 +13,10 @@ use mosaik::{
     proto::streams::Predicate,
 };
 
-use super::{console::Terminal, target::Target};
+use super::{
+    console::Terminal,
+    target::{Target, locate},
+};
 use crate::{
     connect::{Guest, Stay},
     data::Nodes,
@@ -40,8 +43,8 @@ pub(super) struct Access {
 // The arguments of a command that only reads, locally or remotely.
 #[derive(Args)]
 pub(super) struct Source {
-    /// The node's data directory; omit it with --remote
-    #[arg(value_name = "DATA_DIR", required_unless_present_any = REMOTE)]
+    /// The node's data directory; omit it with --remote, or for a blocked node on this host that has none
+    #[arg(value_name = "DATA_DIR")]
     dir: Option<PathBuf>,
     /// Only this group or collection: its name, or a prefix of its id [default: all]
     #[arg(short, long, value_parser = input::name)]
@@ -61,9 +64,13 @@ impl Access {
         self.nodes.options.timeout()
     }
 
+    fn has_remote_option(&self) -> bool {
+        self.remote || self.nodes.has_node()
+    }
+
     /// Returns true for a remote command. Fails unless exactly the local ones have a directory.
     pub(super) fn is_remote(&self, has_dir: bool) -> Fallible<bool> {
-        match (self.remote || self.nodes.has_node(), has_dir) {
+        match (self.has_remote_option(), has_dir) {
             (true, true) => {
                 Err("a remote command takes no DATA_DIR; omit it, or omit --remote and --node"
                     .into())
@@ -122,11 +129,13 @@ impl Access {
 }
 
 impl Source {
-    /// Returns the data directory of a local command.
-    pub(super) fn local(&self) -> Fallible<Option<operator::Target>> {
-        self.access.is_remote(self.dir.is_some())?;
-        let timeout = self.access.timeout();
-        Ok(self.dir.clone().map(|dir| operator::Target { dir, group: self.group.clone(), timeout }))
+    /// Returns the node of a local command.
+    pub(super) fn local(&self, command: &str) -> Fallible<Option<operator::Target>> {
+        if self.access.has_remote_option() {
+            return self.access.is_remote(self.dir.is_some()).map(|_| None);
+        }
+        locate(&[command], self.dir.as_deref(), self.group.as_deref(), self.access.timeout())
+            .map(Some)
     }
 }
 

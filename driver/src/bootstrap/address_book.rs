@@ -202,6 +202,11 @@ impl Books {
         self
     }
 
+    /// Returns the book in the runtime directory.
+    pub(crate) const fn host_book(&self) -> Option<&HostBook> {
+        self.host.as_ref()
+    }
+
     /// Returns the mDNS book, the only one that other hosts can read.
     pub(super) const fn lan(&self) -> Option<&LanBook> {
         self.lan.as_ref()

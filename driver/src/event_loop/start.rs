@@ -312,6 +312,8 @@ impl PendingLoop {
         let saved = SavedMembers::new(&shared, Arc::downgrade(&transport), self.seeds);
         let (members, task) = saved.filter(|_| searches).unzip();
         task.into_iter().for_each(|task| runtime.spawn(task));
+        let eventual = Arc::clone(&self.eventual);
+        groups::control::on_demand::spawn(&runtime, &self.groups, eventual, &books);
         shared.metrics.memory_budget.set(self.memory_budget as f64);
         // A quarter of the budget is left to the transport's send buffers.
         let budget = self.memory_budget - self.memory_budget / 4;

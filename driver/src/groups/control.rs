@@ -1,6 +1,7 @@
 //! The local control channel, through which the `mosaik` CLI operates a running node. Not a stable API.
 //!
 //! A node creates two files in its data directory, with mode 0600. Access to them is the authorization.
+//! A node without a data directory has them in the runtime directory, while one of its groups is blocked.
 //!
 //! | file | holds | is locked by |
 //! |---|---|---|
@@ -13,11 +14,14 @@
 //! Unlike a Unix socket, regular files have no limit on the length of their path, do not break tools that copy the
 //! directory, and need neither a reactor nor a dedicated thread.
 
+pub(crate) mod channel_dir;
 mod client;
 mod clock;
+pub(crate) mod command_line;
 mod explanation;
 mod mailbox;
 mod message;
+pub(crate) mod on_demand;
 mod responder;
 mod server;
 mod transfer;

@@ -163,8 +163,7 @@ impl LocalMember {
             jobs: Arc::clone(&jobs),
             committed,
         };
-        let status_log =
-            StatusLog::new(settings.title(), Arc::clone(&published), shared.background.clone());
+        let status_log = StatusLog::new(&settings, Arc::clone(&published), shared);
         Self {
             status_log: Arc::new(status_log),
             me: shared.me,

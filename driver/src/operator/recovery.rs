@@ -20,7 +20,7 @@ use crate::{
         prefix::{Salvaged, describe_intact},
     },
     groups::{
-        control::{Condition, GroupState, Operation},
+        control::{Condition, GroupState, Operation, channel_dir::is_channel},
         persist::store_label::store_id,
     },
 };
@@ -84,7 +84,7 @@ async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallibl
     if plan.is_empty() {
         return Err("no group to recover; nothing was changed".into());
     }
-    ask(console, &text, &steps).await?;
+    ask(console, &with_backup_note(&text, target), &steps).await?;
     save_and_recheck(session, node, &plan, "recover").await?;
     problems.and(session.execute(node, &plan, "recovered").await?).into_result()
 }
@@ -255,7 +255,7 @@ pub async fn yield_to(
     } else {
         "This discards acknowledged writes on every member of this cluster."
     };
-    ask(console, text, &steps).await?;
+    ask(console, &with_backup_note(text, target), &steps).await?;
     save_and_recheck(&session, &node, &plan, "yield").await?;
     problems.and(session.execute(&node, &plan, "yielded").await?).into_result()
 }
@@ -288,6 +288,13 @@ fn lineage(group: &GroupState, to: Option<&str>) -> Fallible<Option<Lineage>> {
     }
 }
 
+fn with_backup_note(text: &str, target: &Target) -> String {
+    if is_channel(&target.dir) {
+        return format!("{text}\nThe node has no data directory, so its old state is not saved.");
+    }
+    text.to_owned()
+}
+
 /// Saves the state that a plan replaces, then checks that the plan still applies: the same request has
 /// another effect on a group whose condition changed while the user was deciding.
 async fn save_and_recheck(
@@ -299,13 +306,18 @@ async fn save_and_recheck(
     let Session { console, target } = *session;
     let millis = fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let file = target.dir.join(format!("before-{command}-{millis}.backup"));
-    let save = || ready(backup::save(&target.dir, &file, console.progress()));
+    let save = || {
+        if is_channel(&target.dir) {
+            return ready(Err(backup::Error::NoDataDir));
+        }
+        ready(backup::save(&target.dir, &file, console.progress()))
+    };
     let saved = match save_repairing(session, save).await {
         Ok(manifest) => {
             console.out(&format!("The old state is in {file:?}."));
             manifest.groups
         }
-        Err(backup::Error::NoGroups { .. }) => Vec::new(),
+        Err(backup::Error::NoGroups { .. } | backup::Error::NoDataDir) => Vec::new(),
         Err(error) => {
             return Err(format!(
                 "nothing was changed, because the old state cannot be saved: {error}"

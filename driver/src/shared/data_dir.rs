@@ -54,7 +54,7 @@ use crate::{
 };
 
 const KEY: &str = "key";
-const PEER: &str = "key.pub";
+pub(crate) const PEER: &str = "key.pub";
 const RESTORED: &str = "restored";
 /// The seeds that the saved addresses of members belong to.
 pub(crate) const SEEDS: &str = "peers.seeds";

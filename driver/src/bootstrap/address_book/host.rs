@@ -183,6 +183,16 @@ impl HostBook {
         nodes
     }
 
+    /// Returns the runtime directories that exist, and that only this user can change. Blocks.
+    pub(crate) fn trusted_dirs(&self) -> impl Iterator<Item = &Path> {
+        self.0.directories.existing()
+    }
+
+    /// Returns the preferred one of those, which is created if necessary. Blocks.
+    pub(crate) fn create_trusted_dir(&self) -> io::Result<&Path> {
+        self.0.directories.create_first()
+    }
+
     fn wake(&self) -> u64 {
         worker::wake(self.0.clone())
     }

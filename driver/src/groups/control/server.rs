@@ -33,49 +33,66 @@ pub(in crate::groups) fn spawn(
 ) {
     let Some(data_dir) = registry.shared.data_dir.as_ref().filter(|_| cfg!(unix)) else { return };
     let responder = Responder::new(Arc::clone(registry), eventual);
-    let server = Server { runtime: runtime.clone(), dir: data_dir.dir().into(), responder };
-    runtime.spawn(server.run());
+    let server = Server { runtime: runtime.clone(), responder };
+    runtime.spawn(server.run(data_dir.dir().into()));
 }
 
-struct Server {
-    runtime: DynRuntime,
-    dir: Arc<Path>,
-    responder: Responder,
+pub(super) struct Server {
+    pub(super) runtime: DynRuntime,
+    pub(super) responder: Responder,
+}
+
+/// The state of the polling of one channel.
+pub(super) struct Polling {
+    last: MessageId,
+    /// The time until the next poll.
+    pub(super) interval: Duration,
+}
+
+impl Polling {
+    pub(super) const START: Self = Self { last: [0; 32], interval: limits::CONTROL_POLL_MIN };
 }
 
 impl Server {
-    async fn run(self) {
-        let Some(files) = self.open().await else { return };
-        let background = &self.responder.shared().background;
-        let (mut last, mut interval) = (MessageId::default(), limits::CONTROL_POLL_MIN);
-        while self.pause(interval).await {
-            interval = Backoff::double(interval, limits::CONTROL_POLL_MAX);
-            let (polled, files) = (Arc::clone(&files), Arc::clone(&files));
-            let Some((id, received)) = background.run_and_wait(move || polled.receive(&last)).await
-            else {
-                continue;
-            };
-            last = id;
-            interval = limits::CONTROL_POLL_MIN;
-            let response = match received {
-                Received::Request(request) => Some(Ok(self.responder.respond(request).await)),
-                Received::Rejected(why) => Some(Err(why)),
-                Received::Piece => {
-                    interval = PIECE_POLL;
-                    None
-                }
-            };
-            if let Err(error) = background.run_and_wait(move || files.reply(&id, response)).await {
-                tracing::warn!(%error, "cannot respond on the control channel");
-            }
+    async fn run(self, dir: Arc<Path>) {
+        let Some(files) = self.open(dir).await else { return };
+        let mut polling = Polling::START;
+        while self.pause(polling.interval).await {
+            self.poll(&files, &mut polling).await;
         }
     }
 
+    /// Responds to a new message. Returns false if there is none.
+    pub(super) async fn poll(&self, files: &Arc<Files>, polling: &mut Polling) -> bool {
+        let background = &self.responder.shared().background;
+        let last = polling.last;
+        let polled = Arc::clone(files);
+        let Some((id, received)) = background.run_and_wait(move || polled.receive(&last)).await
+        else {
+            polling.interval = Backoff::double(polling.interval, limits::CONTROL_POLL_MAX);
+            return false;
+        };
+        *polling = Polling { last: id, ..Polling::START };
+        let response = match received {
+            Received::Request(request) => Some(Ok(self.responder.respond(request).await)),
+            Received::Rejected(why) => Some(Err(why)),
+            Received::Piece => {
+                polling.interval = PIECE_POLL;
+                None
+            }
+        };
+        let files = Arc::clone(files);
+        if let Err(error) = background.run_and_wait(move || files.reply(&id, response)).await {
+            tracing::warn!(%error, "cannot respond on the control channel");
+        }
+        true
+    }
+
     /// Opens the files, and retries while the node runs: a full disk may get space again.
-    async fn open(&self) -> Option<Arc<Files>> {
+    async fn open(&self, dir: Arc<Path>) -> Option<Arc<Files>> {
         let (mut warned, mut interval) = (false, Duration::ZERO);
         while self.pause(interval).await {
-            let dir = Arc::clone(&self.dir);
+            let dir = Arc::clone(&dir);
             match self.responder.shared().background.run_and_wait(move || Files::create(&dir)).await
             {
                 Ok(Some(files)) => return Some(Arc::new(files)),
@@ -91,7 +108,7 @@ impl Server {
     }
 
     /// Sleeps, or returns false as soon as the node shuts down.
-    async fn pause(&self, time: Duration) -> bool {
+    pub(super) async fn pause(&self, time: Duration) -> bool {
         let ended = self.responder.stopping();
         matches!(select(pin!(ended), pin!(self.sleep(time))).await, Either::Right(_))
     }
@@ -104,7 +121,7 @@ impl Server {
 }
 
 /// The two mailboxes. All methods block.
-struct Files {
+pub(super) struct Files {
     requests: Mailbox,
     responses: Mailbox,
     transfer: Mutex<Transfer>,
@@ -120,7 +137,7 @@ enum Received {
 
 impl Files {
     /// Returns `None` while the previous node, or a client that looks for one, holds the lock.
-    fn create(dir: &Path) -> io::Result<Option<Self>> {
+    pub(super) fn create(dir: &Path) -> io::Result<Option<Self>> {
         let requests = Mailbox::create(&dir.join(REQUEST))?;
         let responses = Mailbox::create(&dir.join(RESPONSE))?;
         Ok(responses.try_lock()?.then_some(Self {

@@ -47,6 +47,11 @@ impl Problem {
             Some(blocked) => Some(Self::Blocked(blocked.clone())),
         }
     }
+
+    /// Returns true if the group is unavailable, and not merely degraded or absent.
+    pub(crate) const fn is_blocking(&self) -> bool {
+        !matches!(self, Self::MissingVoters(_) | Self::NoVoters | Self::Blocked(Blocked::Deleted))
+    }
 }
 
 impl fmt::Display for Problem {

@@ -4,16 +4,24 @@ use std::sync::{Arc, Mutex};
 
 use mosaik_proto::{
     groups::{Blocked, Notice, Status},
+    ids::GroupId,
     limits,
     time::Instant,
 };
 
 use super::{problem::Problem, view::Published};
-use crate::{runtime::blocking::Background, sync::watch::lock};
+use crate::{
+    groups::{config::GroupConfig, control::command_line},
+    runtime::blocking::Background,
+    shared::{Shared, control_demand::ControlDemand},
+    sync::watch::{Watched, lock},
+};
 
 /// Logs the state of one group. Problems are logged after [`limits::PROBLEM_GRACE`].
 pub(crate) struct StatusLog {
+    id: GroupId,
     title: String,
+    control: Arc<Watched<ControlDemand>>,
     published: Arc<Published>,
     background: Background,
     state: Mutex<State>,
@@ -29,8 +37,15 @@ struct State {
 }
 
 impl StatusLog {
-    pub(crate) fn new(title: String, published: Arc<Published>, background: Background) -> Self {
-        Self { title, published, background, state: Mutex::default() }
+    pub(crate) fn new(settings: &GroupConfig, published: Arc<Published>, shared: &Shared) -> Self {
+        Self {
+            id: settings.id,
+            title: settings.title(),
+            control: Arc::clone(&shared.control),
+            published,
+            background: shared.background.clone(),
+            state: Mutex::default(),
+        }
     }
 
     pub(crate) fn on_notice(&self, notice: &Notice) {
@@ -68,6 +83,9 @@ impl StatusLog {
             tracing::info!(%group, "group is online");
         }
         let problem = Problem::of(status);
+        if problem.as_ref().is_some_and(Problem::is_blocking) {
+            self.control.change_if(|control| !std::mem::replace(&mut control.is_wanted, true));
+        }
         if problem.is_none() && status.online && state.logged.take().is_some() {
             tracing::info!(%group, "group is healthy: all voters are reachable");
         }
@@ -97,10 +115,14 @@ impl StatusLog {
         let Some((problem, _)) = state.pending.take_if(|(_, due)| *due <= now) else {
             return self.arm(state);
         };
+        let mut text = problem.to_string();
+        if let Some(dir) = self.control.read(|control| control.dir.clone()) {
+            text = command_line::complete(&text, &dir, self.id);
+        }
         if matches!(problem, Problem::Blocked(Blocked::Stopped(_) | Blocked::OtherCluster { .. })) {
-            tracing::error!(%group, "{problem}");
+            tracing::error!(%group, "{text}");
         } else {
-            tracing::warn!(%group, "{problem}");
+            tracing::warn!(%group, "{text}");
         }
         state.logged = Some(problem);
     }
