@@ -169,8 +169,8 @@ impl<T: Value> Queue<T, true> {
     }
 
     /// Sets for how long the queue remembers the [`once`](NewJob::once) keys that this handle
-    /// pushes. The default is 10 minutes. After [`enable_sessions`](Self::enable_sessions), a job's
-    /// delay is added to it.
+    /// pushes. The default is 10 minutes. It counts from the push, so a job that pushes its
+    /// successor under the same key needs a window that is shorter than its period.
     #[must_use]
     pub const fn with_dedup_window(mut self, window: Duration) -> Self {
         self.1.dedup_window = window;
@@ -246,14 +246,7 @@ impl<T: Value> Queue<T, true> {
     }
 
     fn encode(&self, job: &NewJob<T>, now: UnixMillis) -> Result<queue::NewJob, EncodeError> {
-        let mut job = job.encode(self.1.retries, self.1.dedup_window, now)?;
-        // The key has to outlast the delay, or the job could not be replaced.
-        if let Some((_, window_ms)) = job.once.as_mut().filter(|_| job.delay_ms > 0)
-            && self.0.has_sessions()
-        {
-            *window_ms = window_ms.saturating_add(job.delay_ms);
-        }
-        Ok(job)
+        job.encode(self.1.retries, self.1.dedup_window, now)
     }
 }
 
