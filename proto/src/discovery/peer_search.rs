@@ -33,6 +33,8 @@ pub enum SearchEvent {
     Seed(NamedSeed),
     /// A packet from this address was meant for an earlier process on our port.
     Stray(SocketAddr),
+    /// Groups always wait for a majority of the seeds, unless [`Solo`](Self::Solo) is reported too.
+    Majority,
 }
 
 /// The state of the search.
@@ -161,6 +163,7 @@ impl Search {
             SearchEvent::Reading(true) => self.sources = Sources::Reading,
             SearchEvent::Reading(false) => self.sources = Sources::Read(cx.now.mono),
             SearchEvent::Solo => self.solo = true,
+            SearchEvent::Majority => self.seeds.require_majority(),
             SearchEvent::FixedPort => self.fixed_port = true,
             SearchEvent::Seed(seed) => self.seeds.update(seed),
             SearchEvent::Stray(addr) => {

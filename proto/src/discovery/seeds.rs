@@ -24,6 +24,8 @@ pub(super) struct Seeds {
     admitted: BTreeSet<PeerId>,
     /// True once enough seeds were reached at the same time.
     joined: bool,
+    /// True if a majority of all seeds is needed at all times, even by a node that is no seed.
+    needs_majority: bool,
 }
 
 impl Seeds {
@@ -36,6 +38,10 @@ impl Seeds {
     pub(super) fn update(&mut self, seed: NamedSeed) {
         self.by_name.insert(seed.name.clone(), seed);
         self.index();
+    }
+
+    pub(super) const fn require_majority(&mut self) {
+        self.needs_majority = true;
     }
 
     pub(super) fn contains(&self, peer: &PeerId) -> bool {
@@ -69,7 +75,14 @@ impl Seeds {
         contact: impl Fn(&PeerId) -> Contact,
     ) -> Option<MissingSeeds> {
         let (mut reached, mut missing) = (0, Vec::from_iter(&self.unknown));
-        let established = self.joined && connected;
+        // A majority allows no exceptions: a departed seed may have a successor beyond a partition.
+        let established = self.joined && connected && !self.needs_majority;
+        // In a large network, a node that is no seed syncs with only one of them.
+        let has_admitted =
+            |peer| self.admitted.contains(peer) || matches!(contact(peer), Contact::Synced);
+        let counts_gossip = self.needs_majority
+            && !self.contains(&me)
+            && (self.joined || self.known.keys().any(has_admitted));
         for (peer, text) in &self.known {
             match contact(peer) {
                 _ if *peer == me => reached += 1,
@@ -77,7 +90,9 @@ impl Seeds {
                     self.admitted.insert(*peer);
                     reached += 1;
                 }
-                Contact::Alive if connected && self.admitted.contains(peer) => reached += 1,
+                Contact::Alive if connected && (counts_gossip || self.admitted.contains(peer)) => {
+                    reached += 1
+                }
                 // A seed that shut down is not on the other side of a partition.
                 Contact::Departed if established => {}
                 Contact::Alive | Contact::Departed | Contact::None => missing.push(text),
@@ -90,7 +105,8 @@ impl Seeds {
         } else if unpinned().any(|seed| seed.addrs.is_none()) {
             // The name may stand for any number of seeds.
             total
-        } else if self.contains(&me) || unpinned().any(NamedSeed::is_pending) {
+        } else if self.needs_majority || self.contains(&me) || unpinned().any(NamedSeed::is_pending)
+        {
             total / 2 + 1
         } else {
             1

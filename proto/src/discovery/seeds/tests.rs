@@ -73,3 +73,26 @@ fn disc_56_a_host_counts_once() {
     assert_eq!((shortfall.reached, shortfall.needed), (1, 2));
     assert_eq!(shortfall.missing, ["all (10.0.0.2)", "all (10.0.0.3)"]);
 }
+
+#[test]
+fn disc_56_the_preset_needs_a_majority_on_every_node_and_at_all_times() {
+    let seeds = &mut by_id(&[1, 2, 3]);
+    seeds.require_majority();
+    assert!(seeds.review(id(ME), true, |_| Contact::Alive).is_some(), "no seed has admitted it");
+    assert_eq!(waits(seeds, &[1]), Some((1, 2)));
+    assert!(seeds.review(id(ME), true, |_| Contact::Alive).is_none());
+    assert_eq!(waits(seeds, &[1, 2]), None);
+    assert_eq!(waits(seeds, &[1, 9]), Some((1, 2)));
+    assert!(seeds.review(id(ME), true, |_| Contact::Departed).is_some());
+}
+
+#[test]
+fn disc_56_a_new_key_at_the_address_of_a_seed_takes_its_place_in_the_majority() {
+    let seeds = &mut by_id(&[1, 2]);
+    seeds.require_majority();
+    for key in 3..6 {
+        seeds.update(name("c", &[("10.0.0.3", Peer(id(key)))]));
+        assert_eq!(waits(seeds, &[1]), Some((1, 2)));
+        assert_eq!(waits(seeds, &[1, key]), None);
+    }
+}
