@@ -21,8 +21,11 @@
 
 mod deferred_start;
 mod execute;
+mod exit_hook;
+mod farewell;
 mod link_handler;
 mod node_requests;
+mod process_locks;
 mod shutdown;
 mod start;
 pub(crate) mod start_quic;
@@ -41,7 +44,7 @@ use mosaik_proto::{
     Core, Outbox,
     invariants::{Invariants, Pace},
     node::{self, NodeCore},
-    time::earliest,
+    time::{Instant, earliest},
 };
 
 pub use self::start::start;
@@ -84,7 +87,10 @@ struct EventLoop {
     reach: nat_traversal::loop_handler::Handler,
     /// The graceful shutdown in progress, from its request until everything is delivered.
     shutdown: Option<Shutdown>,
+    /// The earliest deadline that any call has given the shutdown.
+    leave_by: Option<Instant>,
     stopped: bool,
+    process_locks: process_locks::ProcessLocks,
     invariant_checks: Pace,
     #[cfg(feature = "conformance")]
     tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
@@ -199,6 +205,7 @@ impl EventLoop {
         let shared = Arc::clone(&self.requests.shared);
         let mut timer = self.clock.runtime.timer();
         timer.arm(Some(self.clock.now.mono + SHUTDOWN_GRACE));
+        let reported = self.groups.report_closed_stores(self.leave_by);
         let unmapped =
             portmap::unmapped(self.clock.runtime.clone(), Arc::clone(self.reach.state()));
         self.clock.runtime.spawn(async move {
@@ -206,6 +213,7 @@ impl EventLoop {
             let timeout = std::future::poll_fn(move |cx| timer.poll_fired(cx));
             futures_util::future::select(pin!(closing), timeout).await;
             stored.await;
+            reported.await;
             unmapped.await;
             shared.stopped();
         });
@@ -253,6 +261,7 @@ impl EventLoop {
         // Writes and closes have events of their own.
         more |= self.on_transport();
         more |= self.links.direct().is_some_and(|polled| polled.flush(self.clock.now.mono));
+        self.groups.diskless_voters.on_flushed();
         self.eventual.publish(&self.node, self.clock.now.mono);
         self.streams.sample_queues(&self.node, self.clock.now.mono);
         self.members.iter_mut().for_each(|members| members.follow(&self.node));

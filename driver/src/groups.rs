@@ -44,6 +44,7 @@ mod config;
 #[doc(hidden)]
 pub mod control;
 mod defaults;
+mod diskless_voters;
 mod error;
 mod group;
 pub(crate) mod loop_handler;
@@ -55,6 +56,7 @@ pub(crate) mod persist;
 pub(crate) mod registry;
 mod retire;
 mod sessions;
+mod shutdown_audit;
 mod singleton;
 mod state_machine;
 mod state_sync;

@@ -11,7 +11,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `allocator` | returning freed memory to the system; the crate's only foreign function |
+//! | `allocator` | returning freed memory to the system |
 //! | `sync` | queues and notifications between handles and the event loop |
 //! | [`runtime`] | the interface to an async runtime, clocks, and the pool for blocking work |
 //! | `journal` | the recent changes of a collection, for its watchers |

@@ -6,6 +6,7 @@ pub(crate) mod builder;
 pub(crate) mod config;
 mod diagnose;
 pub(crate) mod error;
+mod failure_domain;
 pub mod inspect;
 pub(crate) mod readiness;
 mod retire;
@@ -49,6 +50,13 @@ use crate::{
 /// last items may be lost. Producers, consumers and other handles may outlive the node; they then
 /// report that they are closed. They do not keep it running: a warning is logged if some are still
 /// open when the last clone has been dropped.
+///
+/// # Exiting without a shutdown
+/// Dropping never blocks. If the process exits or the runtime is dropped before the node has stopped,
+/// its voters without a data directory tell their connected peers that they are gone, so that those
+/// groups can continue. That waits up to 100 ms for the peers, and hands over no data. It needs the
+/// default transport, and does not happen on an [`embed::Driver`](crate::embed::Driver) or when a
+/// signal kills the process. On Linux, a member on the same host detects those cases.
 ///
 /// # Sharing threads with the node
 /// A handle that has stayed ready for 1 ms while the node's event loop has not run makes its task
@@ -194,6 +202,9 @@ impl Network {
     /// Eventual collections use the rest of that time, and at least two seconds, to pass on the writes
     /// that no other member has. A warning counts those that are left.
     ///
+    /// Groups use the same time to hand their data and votes to successors that respond. If it is too
+    /// short, they log an error and raise [`Notice::HandoverFailed`](groups::Notice::HandoverFailed).
+    ///
     /// The node's port is free once this resolves, unless the program still holds the transport.
     ///
     /// # Cancel safety
@@ -213,10 +224,11 @@ impl Network {
     }
 
     /// Like [`shutdown`](Self::shutdown), but waits at most `deliveries` for calls in flight,
-    /// running jobs and undelivered items. Zero does not wait for them.
+    /// running jobs, undelivered items and the successors of its group members. Zero does not wait
+    /// for them. Allow enough time for a new member to download the groups' data.
     ///
     /// Notifying peers afterwards takes up to two more seconds. A later call can shorten the
-    /// timeout, but cannot extend it.
+    /// timeout, but cannot extend it. Dropping the `Network` does not change it.
     pub fn shutdown_within(
         &self,
         deliveries: Duration,

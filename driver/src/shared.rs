@@ -31,6 +31,7 @@ use mosaik_proto::{
         Command, CommandError, Draft, EndpointAddr, EntryError, LocalEntry, NamedSeed,
         PeerEntryVersion, SearchEvent, SignedPeerEntry, Tombstone,
     },
+    groups::{Fact, MemberOptions},
     ids::{RequestId, StreamId, TypeMark},
     links::{LinkLimits, Policy},
     node::{self, NodeCore},
@@ -132,6 +133,8 @@ struct PendingInput {
     end: Option<(Option<Tombstone>, Instant)>,
     /// Failed and finished dials, bounded by `limits::DIALS`.
     dials: VecDeque<node::Event>,
+    /// Inputs for all groups, bounded by the checks that the event loop has started.
+    facts: Vec<Fact>,
 }
 
 /// The node-wide state that all handles share with the event loop.
@@ -148,6 +151,8 @@ pub(crate) struct Shared {
     pub(crate) budget: Arc<Budget>,
     pub(crate) catalog: CatalogMirror,
     pub(crate) lifecycle: Watched<Lifecycle>,
+    /// True once the event loop has ended, which is before the node has stopped.
+    pub(crate) has_ended: Watched<bool>,
     pub(crate) metrics: NodeMetrics,
     /// The data directory, if the node has one.
     pub(crate) data_dir: Option<Arc<DataDirectory>>,
@@ -155,6 +160,8 @@ pub(crate) struct Shared {
     pub(crate) control: Arc<Watched<control_demand::ControlDemand>>,
     /// The default founders (initial members) for groups that do not set their own.
     pub(crate) founders: Founders,
+    /// The options that all members on this node have: the preset and the failure domain.
+    pub(crate) member_options: MemberOptions,
     /// The timing of groups and the backoff of consumers that do not set their own.
     pub(crate) timing: mosaik_proto::groups::ConsensusConfig,
     pub(crate) backoff: mosaik_proto::streams::Backoff,
@@ -216,9 +223,11 @@ impl Shared {
             inbox: Arc::default(),
             catalog,
             lifecycle: Watched::new(Lifecycle::Running),
+            has_ended: Watched::new(false),
             metrics,
             data_dir,
             founders,
+            member_options: MemberOptions::default(),
             timing: Default::default(),
             backoff: Default::default(),
             strict: false,
@@ -477,6 +486,10 @@ impl Shared {
         });
     }
 
+    pub(crate) fn report_fact(&self, fact: Fact) {
+        self.post(|input| input.facts.push(fact));
+    }
+
     pub(crate) fn dial_failed(&self, event: node::Event) {
         self.post(|input| input.dials.push_back(event));
     }
@@ -512,6 +525,7 @@ impl Shared {
     /// Resolves all waiting requests, because the loop has ended.
     pub(crate) fn end(&self) {
         self.monitor.on_end();
+        self.has_ended.change(|has_ended| *has_ended = true);
         self.queue.replies.close();
         self.catalog.events.close();
     }
@@ -574,6 +588,7 @@ impl Shared {
         events.extend(input.policy.map(node::Event::Admission));
         events.extend(input.limits.map(node::Event::Limits));
         events.extend(input.dials);
+        events.extend(input.facts.into_iter().map(node::Event::Groups));
         events.extend(input.seeds.into_values().map(SearchEvent::Seed).map(node::Event::Search));
         if !input.found.is_empty() {
             events.push_back(node::Event::Found(input.found));

@@ -170,6 +170,15 @@ fn disc_56_a_refused_node_bootstraps_only_if_it_may_start_alone() -> Result<(), 
     Ok(())
 }
 
+#[test]
+fn disc_56_with_the_preset_a_zone_that_has_one_seed_of_three_waits() -> Result<(), Failure> {
+    let mut cluster =
+        Cluster::new(4, |host, builder| by_address::<3>(host, builder).with_autopilot());
+    cluster.split(2);
+    assert_eq!(cluster.writers(40_000)?, [0, 1]);
+    Ok(())
+}
+
 /// DISC-57, DISC-58: the survivors find a seed that restarts at the same address with a new key and
 /// no data.
 #[test]

@@ -190,6 +190,11 @@ impl Books {
         Self { process: ProcessBook::standard(), host: None, lan: None }
     }
 
+    /// Returns the book that knows the node's runtime directory, even if the node is not listed there.
+    pub(crate) fn host_or_standard(&self) -> HostBook {
+        self.host.clone().unwrap_or_else(HostBook::standard)
+    }
+
     /// Returns true if one of the books works on another thread.
     pub(crate) const fn needs_threads(&self) -> bool {
         self.host.is_some() || self.lan.is_some()

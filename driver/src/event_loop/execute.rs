@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use mosaik_proto::{
     PeerId,
     address::Address,
-    discovery,
+    discovery, groups,
     node::{Action, Event, Output},
     reach::{Request, race::Transports},
     streams::{Change, Report},
@@ -26,6 +26,9 @@ impl EventLoop {
                 self.books.on_admission();
                 // The tasks for the DHT and port mapping read the policy when they wake.
                 self.reach.state().status.change(|_| ());
+            }
+            Event::Group { input: groups::Input::Join(config), .. } if !config.durable => {
+                self.process_locks.acquire();
             }
             Event::Limits(limits) => self.links.set_limits(*limits),
             _ => {}
@@ -52,6 +55,9 @@ impl EventLoop {
     fn execute_one(&mut self, output: Output) {
         match output {
             Output::Action(action) => self.execute_action(action),
+            Output::Groups(groups::Report::CheckProcess { peer, process }) => {
+                self.process_locks.check(peer, process);
+            }
             Output::Groups(report) => self.groups.report(report),
             Output::Eventual { collection, report } => self.eventual.report(collection, report),
             Output::Streams(report) => self.streams.report(report),

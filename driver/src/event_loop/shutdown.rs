@@ -4,7 +4,7 @@
 //! items. The node stays in the network until its peers' transports have acknowledged the last responses and items, or the
 //! time is over. Only then the core is told to shut down.
 
-use mosaik_proto::{discovery::Tombstone, eventual, limits, node, time::Instant};
+use mosaik_proto::{discovery::Tombstone, eventual, groups::Fact, limits, node, time::Instant};
 
 use super::EventLoop;
 use crate::{groups::Stopping, sync::event_source::Source};
@@ -44,6 +44,13 @@ impl EventLoop {
     /// only move the deadline earlier.
     pub(super) fn begin_shutdown(&mut self, tombstone: Option<Tombstone>, by: Instant) {
         let first = tombstone.is_some();
+        if first {
+            self.groups.audit_closed_stores();
+        }
+        if self.leave_by.is_none_or(|before| by < before) {
+            self.leave_by = Some(by);
+            self.step(node::Event::Groups(Fact::LeaveWithin(by.since(self.clock.now.mono))));
+        }
         if let Some(tombstone) = tombstone {
             let workers = Stopping::new(self.clock.now.mono, by);
             self.shutdown = Some(Shutdown { tombstone, by, close_producers: Some(by), workers });

@@ -14,7 +14,8 @@ use mosaik_proto::{
 };
 
 use super::{
-    EventLoop, deferred_start, link_handler, node_requests::NodeRequests, timer::LoopTimer,
+    EventLoop, deferred_start, link_handler, node_requests::NodeRequests,
+    process_locks::ProcessLocks, timer::LoopTimer,
 };
 use crate::{
     bootstrap::{
@@ -147,6 +148,9 @@ fn prepare_search(
     if peer_sources.solo {
         shared.report_search(SearchEvent::Solo);
     }
+    if shared.member_options.autopilot {
+        shared.report_search(SearchEvent::Majority);
+    }
     if has_fixed_port {
         shared.report_search(SearchEvent::FixedPort);
     }
@@ -211,6 +215,7 @@ pub(super) fn start_with(
     let (policy, dir) = (config.policy, config.identity.opened_dir);
     let mut shared =
         Shared::new(entry, policy, config.network, services, catalog, dir, config.founders);
+    shared.member_options = config.member_options;
     shared.strict = config.strict;
     shared.timing = config.groups.timing;
     shared.backoff = config.streams.backoff;
@@ -334,10 +339,12 @@ impl PendingLoop {
                 Arc::clone(&self.eventual) as _,
             ),
             eventual: eventual::loop_handler::LoopHandler::new(self.eventual),
+            process_locks: ProcessLocks::new(&shared, &runtime, &books, seed),
             books: bootstrap::loop_handler::Handler::new(&shared, books, is_tcp_only),
             members,
             reach,
             shutdown: None,
+            leave_by: None,
             stopped: false,
             invariant_checks: Pace::default(),
             #[cfg(feature = "conformance")]
@@ -345,7 +352,7 @@ impl PendingLoop {
         };
         shared.wake_loop();
         task.links.accept();
-        runtime.spawn(task);
+        task.spawn();
     }
 }
 

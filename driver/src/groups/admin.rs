@@ -57,6 +57,13 @@ impl Admin {
         self.member.published.current(|view| view.is_online())
     }
 
+    /// Returns true if the node was built `with_autopilot`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_autopilot(&self) -> bool {
+        self.member.has_autopilot()
+    }
+
     /// Returns the node's monotonic time.
     #[doc(hidden)]
     #[must_use]

@@ -100,8 +100,8 @@ impl<'a> Audit<'a> {
         this
     }
 
-    /// Returns the data that would be lost with this node, apart from its open Raft groups.
-    pub(crate) async fn of_retirement(&self) -> Vec<DataAtRisk> {
+    /// Returns the closed stores that need this node.
+    pub(super) fn of_closed_stores(&self) -> Vec<DataAtRisk> {
         let mut risks = Vec::from_iter(self.failure.clone());
         for store in self.closed.iter().filter(|store| self.is_needed(store)) {
             let why = match &store.content {
@@ -111,6 +111,12 @@ impl<'a> Audit<'a> {
             };
             risks.push(at_risk(store, &why));
         }
+        risks
+    }
+
+    /// Returns the data that would be lost with this node, apart from its open Raft groups.
+    pub(crate) async fn of_retirement(&self) -> Vec<DataAtRisk> {
+        let mut risks = self.of_closed_stores();
         let mut eventual = self.eventual.list();
         eventual.retain(|group| group.is_durable && !group.is_blank);
         let waits = eventual

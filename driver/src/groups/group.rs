@@ -1,5 +1,7 @@
 //! The application's handle of a group.
 
+mod upgrade;
+
 use std::{fmt, sync::Arc};
 
 use mosaik_proto::{

@@ -17,6 +17,7 @@ use mosaik_proto::{
 use super::{
     audit::Eventual,
     client::command_queue::NextPoll,
+    diskless_voters::DisklessVoters,
     member::{
         LocalMember,
         health_metrics::HealthGauges,
@@ -27,6 +28,7 @@ use super::{
     persist::store::Store,
     registry::{Registry, deletion::NO_GROUP},
     sessions::drain::Stopping,
+    shutdown_audit::ShutdownAudit,
 };
 use crate::runtime::{DynRuntime, Runtime};
 
@@ -47,6 +49,9 @@ pub(crate) struct LoopHandler {
     leaving: BTreeMap<GroupId, Arc<Store>>,
     /// Groups that wait until another version of their types is closed.
     waiting: BTreeSet<GroupId>,
+    pub(crate) diskless_voters: DisklessVoters,
+    eventual: Arc<dyn Eventual>,
+    audit: Option<ShutdownAudit>,
 }
 
 /// The state of one group's turn in the event loop.
@@ -68,7 +73,7 @@ impl LoopHandler {
         registry: Arc<Registry>,
         eventual: Arc<dyn Eventual>,
     ) -> Self {
-        super::control::spawn(runtime, &registry, eventual);
+        super::control::spawn(runtime, &registry, Arc::clone(&eventual));
         runtime.spawn(Arc::clone(&registry).check_files());
         registry.finish_deletions().into_iter().for_each(|task| runtime.spawn(task));
         Self {
@@ -80,6 +85,9 @@ impl LoopHandler {
             held_until: None,
             leaving: BTreeMap::new(),
             waiting: BTreeSet::new(),
+            diskless_voters: DisklessVoters::default(),
+            eventual,
+            audit: None,
         }
     }
 
@@ -122,8 +130,11 @@ impl LoopHandler {
             Some(schema) => Fact::Schema { group, family: former, schema },
             None => Fact::FormerId { group, former },
         };
+        let mut first = VecDeque::from([Event::Groups(alias), Event::Group { group, input: join }]);
+        // The options precede the store's reports, so that no decision is made without them.
+        first.extend(member.next_role().and_then(|options| event(&member, options)));
         self.groups.insert(group, member);
-        Some([Event::Groups(alias), Event::Group { group, input: join }].into())
+        Some(first)
     }
 
     /// Returns true if the group must wait until another version of its types is closed. A node is
@@ -321,6 +332,9 @@ impl LoopHandler {
 
     pub(crate) fn output(&mut self, group: GroupId, output: Output) {
         let Some(member) = self.groups.get(&group) else { return };
+        if !member.settings.durable {
+            self.diskless_voters.on_output(group, &output);
+        }
         if !member.output(output) {
             return;
         }
@@ -356,6 +370,29 @@ impl LoopHandler {
     }
 
     // --- shutdown --------------------------------------------------------------------------
+
+    /// Starts to look for closed stores that need this node, before the shutdown closes the others.
+    pub(crate) fn audit_closed_stores(&mut self) {
+        let shared = &self.registry.shared;
+        if shared.member_options.autopilot && shared.data_dir.is_some() {
+            self.audit =
+                Some(ShutdownAudit::begin(Arc::clone(&self.registry), Arc::clone(&self.eventual)));
+        }
+    }
+
+    /// Resolves when those stores are logged, or soon after the shutdown's deadline `by`.
+    pub(crate) fn report_closed_stores(
+        &mut self,
+        by: Option<Instant>,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let audit = self.audit.take().zip(by);
+        let runtime = self.runtime.clone();
+        async move {
+            if let Some((audit, by)) = audit {
+                audit.finish(&runtime, by).await;
+            }
+        }
+    }
 
     /// Starts to end the workers of all groups, or moves their deadlines.
     pub(crate) fn drain(&self, stopping: Stopping) {

@@ -61,7 +61,7 @@ use crate::{
     runtime::{blocking::Background, clock::Clock},
     shared::Shared,
     storage::{self, LogStore},
-    sync::watch::lock,
+    sync::watch::{Watched, lock},
     telemetry::trace::Tracer,
 };
 
@@ -116,6 +116,8 @@ pub(crate) struct LocalMember {
     pub(super) find_hidden: OnceLock<FindHidden>,
     /// Set if the group is a collection or a store, for its deletion.
     pub(super) find_holders: OnceLock<FindHolders>,
+    /// Set once an automatic upgrade has started, and true after its first attempt.
+    pub(super) upgrade_attempted: OnceLock<Arc<Watched<bool>>>,
     pub(super) me: PeerId,
     pub(super) background: Background,
     pub(super) clock: Clock,
@@ -182,11 +184,12 @@ impl LocalMember {
             snapshots,
             jobs,
             idle: Mutex::new(Some(Idle { runner, env, store })),
-            handles: Mutex::default(),
+            handles: Mutex::new(HandleCounts::new(shared.member_options)),
             gauges: OnceLock::new(),
             delete_collection: OnceLock::new(),
             find_hidden: OnceLock::new(),
             find_holders: OnceLock::new(),
+            upgrade_attempted: OnceLock::new(),
             serials: AtomicU64::new(0),
         }
     }
@@ -383,6 +386,10 @@ impl LocalMember {
     /// Counts a clone of a live handle.
     pub(crate) fn join(&self, access: Access) {
         *lock(&self.handles).count(access) += 1;
+    }
+
+    pub(super) fn has_autopilot(&self) -> bool {
+        lock(&self.handles).has_autopilot()
     }
 
     pub(crate) fn has_handles(&self) -> bool {

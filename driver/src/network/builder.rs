@@ -16,7 +16,7 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
-use super::{Network, config::Config, inspect::Inspection};
+use super::{Network, config::Config, failure_domain, inspect::Inspection};
 use crate::{
     bootstrap::{address_book::Books, seed::Seeds},
     discovery::ConfigBuilder,
@@ -281,8 +281,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// while one of its nodes is not connected.
     ///
     /// A new group or collection does not bootstrap until one of these seeds has admitted the node.
-    /// If the node is one of the seeds, it waits for a majority of them. See
-    /// [`with_solo_bootstrap`](Self::with_solo_bootstrap).
+    /// If the node is one of the seeds, or has [`with_autopilot`](Self::with_autopilot), it waits for
+    /// a majority of them. See [`with_solo_bootstrap`](Self::with_solo_bootstrap).
     ///
     /// Any authenticated node of the same network is accepted at a host name. Write `"<peer
     /// id>@seed.example:4400"` to accept only that peer.
@@ -314,6 +314,63 @@ impl<L: Launch> NetworkBuilder<L> {
     /// [`GroupBuilder::with_founders`](crate::groups::GroupBuilder::with_founders).
     pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
         self.config.founders = founders.into().0;
+        self
+    }
+
+    /// Lets all groups and Raft collections of the node manage their voters without an operator.
+    /// Recommended for every service; set it on all of its nodes.
+    ///
+    /// - A group with more than two voters has an odd number of them, and the leaders of many groups
+    ///   spread over the members.
+    /// - A member without a data directory waits 10 s for a vote, and gets none beside durable voters.
+    /// - A durable voter that [shuts down](Network::shutdown) gives up its vote, if three remain.
+    ///   The shutdown logs an error for each closed store that still needs this node.
+    /// - A new group waits for a majority of the [seeds](Self::with_bootstrap). Give names or
+    ///   addresses that outlive their hosts, without peer ids. If one name stands for all hosts and
+    ///   lists only those that run, also set the [founders](Self::with_founders).
+    /// - A job queue enables sessions once it is in use and all members support them.
+    ///
+    /// Explicit settings, such as [`with_solo_bootstrap`](Self::with_solo_bootstrap), take
+    /// precedence in any order of the calls. Between restarts, still wait until the groups are
+    /// [redundant](crate::groups::Admin::redundant).
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let network = mosaik::Network::builder("my-app")
+    ///     .with_secret_file("network.secret")
+    ///     .with_addresses(([0, 0, 0, 0], 4400))
+    ///     .with_bootstrap("a.example,b.example,c.example")
+    ///     .with_data_dir("data")
+    ///     .with_autopilot()
+    ///     .build()
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub const fn with_autopilot(mut self) -> Self {
+        self.config.member_options.autopilot = true;
+        self
+    }
+
+    /// Names the set of hosts that may fail together with this one, such as an availability zone or
+    /// a rack. Groups spread their voters over the domains, and need three to survive the loss of any.
+    ///
+    /// Case and surrounding white space are ignored. An empty name means no domain, which is the
+    /// default. A domain is unrelated to a [`Zone`], which controls access.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let zone = std::env::var("MOSAIK_FAILURE_DOMAIN").unwrap_or_default();
+    /// let builder = mosaik::Network::builder("my-app").with_autopilot();
+    /// let network = builder.with_failure_domain(zone).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("availability_zone", "rack"))]
+    pub fn with_failure_domain(mut self, name: impl AsRef<str>) -> Self {
+        self.config.member_options.failure_domain = failure_domain::id(name.as_ref());
         self
     }
 

@@ -7,6 +7,7 @@ use mosaik_proto::{
     address::Address,
     crypto::SecretKey,
     discovery::Location,
+    groups::MemberOptions,
     ids::Tag,
     limits,
     links::{LinkLimits, Policy},
@@ -47,6 +48,7 @@ pub struct Config {
     pub(crate) strict: bool,
     pub(crate) limits: LinkLimits,
     pub(crate) founders: Founders,
+    pub(crate) member_options: MemberOptions,
     pub(crate) streams: streams::Config,
     pub(crate) groups: groups::Config,
     /// The log size that triggers a snapshot and the size kept after one, unless the defaults apply.
@@ -134,6 +136,7 @@ impl Config {
             strict: false,
             limits: LinkLimits::default(),
             founders: Founders::Anybody,
+            member_options: MemberOptions::default(),
             streams: streams::Config::default(),
             groups: groups::Config::default(),
             log_bytes: None,

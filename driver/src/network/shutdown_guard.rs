@@ -52,9 +52,10 @@ impl ShutdownGuard {
 
 impl Drop for ShutdownGuard {
     fn drop(&mut self) {
+        // A shutdown that has begun keeps the time that the program has given it.
         if self.node.shared.lifecycle.read(|now| *now == Lifecycle::Running) {
             self.warn_of_open_handles();
+            self.node.shared.shut_down(limits::DELIVERY);
         }
-        self.node.shared.shut_down(limits::DELIVERY);
     }
 }

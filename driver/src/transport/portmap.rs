@@ -46,6 +46,10 @@ pub(crate) async fn run(runtime: DynRuntime, state: Arc<ReachState>, config: Con
     let (mut timer, mut out) = (runtime.timer(), Outbox::new());
     loop {
         let (changed, running) = (state.status.listen(), state.is_running());
+        if !running {
+            // Deliveries and handovers use the mapped port until the end of the shutdown.
+            state.shared.has_ended.until(|has_ended| has_ended.then_some(())).await;
+        }
         let open = state.shared.policy(Policy::is_open);
         let mut next = Some(if running { Event::Admission { open } } else { Event::Shutdown });
         while let Some(event) = next.take() {

@@ -147,6 +147,16 @@ impl HostBook {
         STANDARD.clone()
     }
 
+    /// Returns the first runtime directory that exists or can be created. Blocks.
+    pub(crate) fn create_directory(&self) -> io::Result<&Path> {
+        self.0.directories.create_first()
+    }
+
+    /// Returns the runtime directories that exist, and that only this user can write to. Blocks.
+    pub(crate) fn directories(&self) -> impl Iterator<Item = &Path> {
+        self.0.directories.existing()
+    }
+
     /// Creates a book that is stored in `dir`. The directory is created on first use.
     #[must_use]
     pub fn at(dir: impl Into<PathBuf>) -> Self {

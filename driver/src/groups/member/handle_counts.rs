@@ -35,6 +35,15 @@ pub(crate) struct HandleCounts {
 }
 
 impl HandleCounts {
+    /// Starts without handles, and with the options that the node gives all its members.
+    pub(crate) fn new(options: MemberOptions) -> Self {
+        Self { options, ..Self::default() }
+    }
+
+    pub(crate) const fn has_autopilot(&self) -> bool {
+        self.options.autopilot
+    }
+
     /// Counts a handle from a new `join`. Returns false if the member is leaving.
     pub(crate) const fn adopt(&mut self, access: Access) -> bool {
         if self.left || self.retired {

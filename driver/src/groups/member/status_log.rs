@@ -50,7 +50,13 @@ impl StatusLog {
 
     pub(crate) fn on_notice(&self, notice: &Notice) {
         let group = &self.title;
-        if matches!(notice, Notice::WritesDiscarded { .. } | Notice::Stopped(_)) {
+        if matches!(
+            notice,
+            Notice::WritesDiscarded { .. }
+                | Notice::Stopped(_)
+                | Notice::Recovered { .. }
+                | Notice::HandoverFailed
+        ) {
             tracing::error!(%group, "{notice}");
         } else if matches!(notice, Notice::Deleted(_)) {
             tracing::info!(%group, "{notice}");

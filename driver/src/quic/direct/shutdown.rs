@@ -8,7 +8,7 @@ use std::{
 
 use mosaik_proto::{links::DialError, time::Instant, wire::CloseCode};
 
-use super::PolledDriver;
+use super::{PolledDriver, system::System};
 use crate::runtime::{DynRuntime, Runtime, Timer as _};
 
 impl PolledDriver {
@@ -29,6 +29,22 @@ impl PolledDriver {
             }
         })
         .await;
+    }
+
+    /// Returns true if a flush puts packets on the wire without help from the program.
+    pub(crate) fn has_real_sockets(&self) -> bool {
+        matches!(self.local.system, System::Real(_))
+    }
+
+    /// Reads the packets of the links and runs their timers, although no runtime may watch the
+    /// sockets any more. Starts no connection.
+    pub(crate) fn receive_without_runtime(&mut self, now: Instant) {
+        self.now = now;
+        for link in self.links.keys() {
+            self.engine.read_eagerly(*link);
+        }
+        self.engine.receive(now);
+        self.engine.on_timeout(now);
     }
 
     fn close_all(&mut self, now: Instant, code: CloseCode) {

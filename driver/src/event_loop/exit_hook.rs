@@ -1,0 +1,76 @@
+//! Runs work for a bounded time when the process returns from `main` or calls `exit`.
+
+use std::{
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+use crate::sync::watch::lock;
+
+/// The longest delay of an exit. The work may need a lock that the exiting thread holds.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+static HOOKS: Mutex<Vec<Arc<Hook>>> = Mutex::new(Vec::new());
+/// The id of the process that has installed the handler.
+static OWNER: OnceLock<u32> = OnceLock::new();
+
+/// Work for the exit of the process, which is cancelled on drop.
+pub(super) struct ExitHook(Arc<Hook>);
+
+struct Hook {
+    is_needed: Arc<AtomicBool>,
+    work: Box<dyn Fn() + Send + Sync>,
+}
+
+impl ExitHook {
+    /// Registers `work`, which runs only if `is_needed` is set at the exit.
+    pub(super) fn new(is_needed: Arc<AtomicBool>, work: impl Fn() + Send + Sync + 'static) -> Self {
+        OWNER.get_or_init(|| {
+            install();
+            std::process::id()
+        });
+        let hook = Arc::new(Hook { is_needed, work: Box::new(work) });
+        lock(&HOOKS).push(Arc::clone(&hook));
+        Self(hook)
+    }
+}
+
+impl Drop for ExitHook {
+    fn drop(&mut self) {
+        lock(&HOOKS).retain(|hook| !Arc::ptr_eq(hook, &self.0));
+    }
+}
+
+#[allow(unsafe_code, reason = "the standard library has no wrapper for this function")]
+fn install() {
+    // SAFETY: this is the declaration in C's `stdlib.h`. The function is thread-safe, and accepts
+    // any function that does not unwind.
+    unsafe extern "C" {
+        safe fn atexit(handler: extern "C" fn()) -> std::ffi::c_int;
+    }
+    atexit(on_exit);
+}
+
+extern "C" fn on_exit() {
+    // A forked child inherits the handler, and must not speak for a parent that still runs.
+    if OWNER.get() == Some(&std::process::id()) {
+        _ = std::panic::catch_unwind(run_hooks);
+    }
+}
+
+fn run_hooks() {
+    let hooks = lock(&HOOKS).clone();
+    let needed = hooks.into_iter().filter(|hook| hook.is_needed.load(Ordering::SeqCst));
+    // The work gets new threads, because this one's thread-local values are already destroyed.
+    let threads: Vec<_> = needed
+        .filter_map(|hook| thread::Builder::new().spawn(move || (hook.work)()).ok())
+        .collect();
+    let started = Instant::now();
+    while !threads.iter().all(JoinHandle::is_finished) && started.elapsed() < TIMEOUT {
+        thread::sleep(Duration::from_millis(1));
+    }
+}

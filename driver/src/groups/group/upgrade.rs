@@ -1,0 +1,121 @@
+//! Commits a command that older members cannot apply, once the group has none of them (QUE-32).
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use futures_util::future::{Either, select};
+use mosaik_proto::{discovery::Abilities, groups::Index};
+
+use super::Group;
+use crate::{
+    groups::{
+        admin::Admin,
+        client::{command_queue::Until, encoding},
+        state_machine::StateMachine,
+        wait_conditions::GroupFuture,
+    },
+    sync::watch::Watched,
+};
+
+/// The time for which an attempt waits for its command, and the time between two attempts.
+const RETRY: Duration = Duration::from_secs(5);
+
+impl<M: StateMachine> Group<M> {
+    /// With the autopilot preset, sends an idempotent command in the background until `is_done`
+    /// holds. It waits until the group has other commands, and all members have the abilities.
+    /// A member has one such upgrade, which does not keep it in the group.
+    ///
+    /// The future resolves after the first attempt, or when the member is offline. It may be dropped.
+    #[doc(hidden)]
+    pub fn upgrade_automatically(
+        &self,
+        abilities: Abilities,
+        command: fn() -> M::Command,
+        is_done: fn(&M) -> bool,
+    ) -> GroupFuture<()> {
+        if !self.member.has_autopilot() || !self.writes() {
+            return Box::pin(async {});
+        }
+        let attempted = self.member.upgrade_attempted.get_or_init(|| {
+            let member = Arc::clone(&self.member);
+            let machine_lock = Arc::clone(&self.machine_lock);
+            let upgrade = Upgrade {
+                admin: self.admin(),
+                abilities,
+                send: Box::new(move || {
+                    let command = command();
+                    let encode = encoding::prepare(&command, &member.callers.tracer);
+                    if member.callers.commands.call(Until::Applied, encode).is_ok() {
+                        member.out.notify();
+                    }
+                }),
+                is_done: Box::new(move || is_done(&machine_lock.read().machine)),
+            };
+            upgrade.spawn()
+        });
+        let attempted = Arc::clone(attempted);
+        let offline = self.when.offline();
+        Box::pin(async move {
+            select(pin!(attempted.until(|is_over| is_over.then_some(()))), offline).await;
+        })
+    }
+}
+
+/// An upgrade, without the type of the state machine.
+struct Upgrade {
+    admin: Admin,
+    abilities: Abilities,
+    send: Box<dyn Fn() + Send + Sync>,
+    is_done: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl Upgrade {
+    /// Returns a flag that is set after the first attempt.
+    fn spawn(self) -> Arc<Watched<bool>> {
+        let attempted = Arc::new(Watched::new(false));
+        let flag = Arc::clone(&attempted);
+        let background = self.admin.member.background.clone();
+        background.spawn(async move {
+            select(self.admin.when().closed(), pin!(self.run(&flag))).await;
+        });
+        attempted
+    }
+
+    async fn run(&self, attempted: &Watched<bool>) {
+        let when = self.admin.when();
+        loop {
+            // A first command would make an unused collection exist, and bar its restore.
+            when.committed().reaches(Index(1)).await;
+            when.online().await;
+            self.attempt().await;
+            attempted.change(|is_over| *is_over = true);
+            if (self.is_done)() {
+                return;
+            }
+            self.sleep().await;
+        }
+    }
+
+    async fn attempt(&self) {
+        if (self.is_done)() || self.admin.check_abilities(self.abilities).await.is_err() {
+            return;
+        }
+        (self.send)();
+        let mut timeout = pin!(self.sleep());
+        loop {
+            let changed = self.admin.when().committed().changed();
+            if (self.is_done)() || matches!(select(&mut timeout, changed).await, Either::Left(_)) {
+                return;
+            }
+        }
+    }
+
+    /// Waits for [`RETRY`], with a timer that does not outlive the member.
+    async fn sleep(&self) {
+        let background = &self.admin.member.background;
+        let over = Arc::new(Watched::new(false));
+        let alarm = Arc::clone(&over);
+        let ring = move || alarm.change(|over| *over = true);
+        background.call_at(background.now() + RETRY, self.admin.when().closed(), ring);
+        over.until(|over| over.then_some(())).await;
+    }
+}
