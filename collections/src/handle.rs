@@ -11,8 +11,10 @@ use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Lease, Session, Table,
+        queue::Queue,
         table::v2::{Command, Condition, Step},
     },
+    discovery::Abilities,
     ids::{GroupId, StoreId},
 };
 
@@ -86,6 +88,11 @@ impl<C: Content> Handle<C> {
         if origin.writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
             // The member may be that of an earlier handle, with another number.
             group.admin().announce_session(group.read(Replica::session));
+        }
+        if let Some(enable) = C::ENABLE_SESSIONS.filter(|_| origin.writes) {
+            let is_done =
+                |replica: &Replica<C>| replica.content().queue().is_some_and(Queue::is_gated);
+            drop(group.upgrade_automatically(Abilities::SESSIONS, enable, is_done));
         }
         let when = When::new(group.when());
         Self { peer: origin.peer, location: Location::Standalone(group), when, origin }

@@ -7,8 +7,11 @@ use mosaik_driver::groups::Blocked;
 use mosaik_proto::{discovery::Abilities, groups::Rejection};
 
 use crate::{
-    Admin, Error, OperatorError, SyncError, When, content::Content, handle::Handle,
-    store_machine::StoreMachine, write::WriteFuture,
+    Admin, Error, OperatorError, SyncError, When,
+    content::Content,
+    handle::Handle,
+    store_machine::{Command, StoreMachine},
+    write::WriteFuture,
 };
 
 /// The time between two attempts to create a collection while the other members start.
@@ -69,7 +72,14 @@ impl<C: Content> Handle<C> {
             exists: &|| binding.has_data(),
             write: &|| self.write((), Ok(open(&binding.reported_name()))),
         };
-        creation.run().await
+        creation.run().await?;
+        if C::ENABLE_SESSIONS.is_some() {
+            let enable = || Command::EnableSessions;
+            store
+                .upgrade_automatically(Abilities::SESSIONS, enable, StoreMachine::has_sessions)
+                .await;
+        }
+        Ok(())
     }
 }
 

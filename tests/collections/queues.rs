@@ -1,5 +1,6 @@
 //! The job queue, standalone and in a store, over real connections.
 
+mod autopilot;
 mod deployments;
 mod faults;
 mod refusals;

@@ -1,5 +1,8 @@
 //! The gate of the job rules that older versions of mosaik cannot apply (QUE-23).
 
+use std::{pin::pin, time::Duration};
+
+use futures_util::future::select;
 use mosaik_driver::groups::{Group, GroupFuture, WriteOptions};
 use mosaik_proto::{collections::queue::Command, discovery::Abilities};
 
@@ -13,6 +16,9 @@ use crate::{
     store_machine::{self, StoreMachine},
     write::{WriteFuture, execute},
 };
+
+/// How long a write waits for the gate.
+const ENABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Store<true> {
     /// Enables the current job rules for all queues of this store, permanently. Call it at each start,
@@ -29,6 +35,10 @@ impl Store<true> {
     ///
     /// Nodes that run a version of mosaik without this method can no longer join the store, including
     /// those that are down now.
+    ///
+    /// A node [with the autopilot preset](mosaik_driver::NetworkBuilder::with_autopilot) does this by
+    /// itself once a queue is in use and all members can. Until then, `postpone`, `pause` and
+    /// `replace` try it first, and so send nothing unless they are awaited.
     ///
     /// # Cancel safety
     /// If the future is dropped, the rules may or may not be enabled.
@@ -55,20 +65,7 @@ impl<T: Value> Queue<T, true> {
     /// As [`Store::enable_sessions`].
     #[must_use = "the rules are enabled when the future is awaited"]
     pub fn enable_sessions(&self) -> GroupFuture<Result<(), OpenError>> {
-        if let Some((group, _)) = self.0.store() {
-            return Box::pin(enable_in_store(group.clone()));
-        }
-        let queue = self.0.clone();
-        Box::pin(async move {
-            let creation = Creation {
-                admin: queue.admin(),
-                when: queue.when(),
-                abilities: Some(Abilities::SESSIONS),
-                exists: &|| queue.has_sessions(),
-                write: &|| queue.write((), Ok(Command::EnableSessions)),
-            };
-            creation.run().await
-        })
+        self.0.enable_sessions()
     }
 }
 
@@ -97,6 +94,43 @@ impl<T: Value> Handle<Jobs<T>> {
             Some((store, _)) => store.read(StoreMachine::has_sessions),
             None => self.read(|jobs| jobs.queue.is_gated()),
         }
+    }
+
+    fn enable_sessions(&self) -> GroupFuture<Result<(), OpenError>> {
+        if let Some((group, _)) = self.store() {
+            return Box::pin(enable_in_store(group.clone()));
+        }
+        let queue = self.clone();
+        Box::pin(async move {
+            let creation = Creation {
+                admin: queue.admin(),
+                when: queue.when(),
+                abilities: Some(Abilities::SESSIONS),
+                exists: &|| queue.has_sessions(),
+                write: &|| queue.write((), Ok(Command::EnableSessions)),
+            };
+            creation.run().await
+        })
+    }
+
+    /// Starts a write that needs the gate. With the autopilot preset it first tries to pass the gate,
+    /// because this may be the first use of the queue (QUE-32).
+    pub(super) fn after_gate<I: 'static, R: 'static>(
+        &self,
+        write: impl FnOnce() -> WriteFuture<I, R> + Send + Sync + 'static,
+    ) -> WriteFuture<I, R> {
+        let admin = self.admin();
+        if self.has_sessions() || !admin.has_autopilot() {
+            return write();
+        }
+        let enabled = self.enable_sessions();
+        Box::pin(async move {
+            // Enabling waits for a new group without a time limit, which a write must not.
+            if admin.sync_unless_new().await.is_ok() {
+                select(enabled, pin!(admin.pause(ENABLE_TIMEOUT))).await;
+            }
+            write().await
+        })
     }
 
     /// Fails a write that needs the gate.

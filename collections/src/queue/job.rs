@@ -118,6 +118,10 @@ impl<T: Value> Job<T> {
     /// it fails with [`Error::Unavailable`], and the job counts as dropped.
     #[doc(alias = "snooze")]
     pub fn postpone(self, delay: Duration) -> WriteFuture<JobId> {
+        Arc::clone(&self.claim.handle).after_gate(move || self.send_postpone(delay))
+    }
+
+    fn send_postpone(self, delay: Duration) -> WriteFuture<JobId> {
         if !self.claim.handle.has_sessions() {
             return self.claim.handle.needs_sessions(self.id());
         }

@@ -78,6 +78,11 @@ impl<T: Value> Queue<T, true> {
     /// [`enable_sessions`](Self::enable_sessions). The earlier job then stays.
     pub fn replace(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
         let job = job.into();
+        let queue = self.clone();
+        self.0.after_gate(move || queue.send_replace(job))
+    }
+
+    fn send_replace(&self, job: NewJob<T>) -> WriteFuture<NewJob<T>, JobId> {
         if !self.0.has_sessions() {
             return self.0.needs_sessions(job);
         }
@@ -116,9 +121,12 @@ impl<T: Value> Queue<T, true> {
     }
 
     fn set_paused(&self, is_paused: bool) -> WriteFuture<()> {
-        if !self.0.has_sessions() {
-            return self.0.needs_sessions(());
-        }
-        self.0.write((), Ok(Command::SetPaused(is_paused)))
+        let queue = self.0.clone();
+        self.0.after_gate(move || {
+            if !queue.has_sessions() {
+                return queue.needs_sessions(());
+            }
+            queue.write((), Ok(Command::SetPaused(is_paused)))
+        })
     }
 }
