@@ -53,6 +53,13 @@ pub(crate) struct Serve {
     /// majority of --bootstrap and at least 2, or 1 without it]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
     founders: Option<u8>,
+    /// Manage the voters without an operator: a member that stops gives up its vote if three remain,
+    /// and a new cluster waits for a majority of --bootstrap; set it on all members
+    #[arg(long, env = "MOSAIK_AUTOPILOT")]
+    autopilot: bool,
+    /// The availability zone or rack of this host; the voters are spread over these
+    #[arg(long, env = "MOSAIK_FAILURE_DOMAIN", value_name = "NAME")]
+    failure_domain: Option<String>,
     #[command(flatten)]
     node: node::Arguments,
     #[command(flatten)]
@@ -143,6 +150,12 @@ impl Serve {
         let founders = self.founders.map_or_else(|| default_founders(seeds), usize::from);
         Ok(move |builder: NetworkBuilder| {
             let mut builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
+            if self.autopilot {
+                builder = builder.with_autopilot();
+            }
+            if let Some(name) = &self.failure_domain {
+                builder = builder.with_failure_domain(name);
+            }
             if self.audiences.limits_members() {
                 builder = builder.with_tags(LIMITED_MEMBERS);
             }
