@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The examples that exit by themselves, each with text that its output must contain.
-const EXAMPLES: [(&str, &str); 8] = [
+const EXAMPLES: [(&str, &str); 9] = [
     ("quickstart", "21.5"),
     ("orderbook", "10 orders, 7 trades, the same on 3 matchers"),
     ("quickstart_smol", "21.5"),
@@ -18,8 +18,11 @@ const EXAMPLES: [(&str, &str); 8] = [
     ("leaderboard", "1. player 77  255 points"),
     ("order-pipeline", "20 orders shipped for 5000 cents"),
     ("rate-limiter", "with a budget of 500 a second"),
+    ("autopilot", "no acknowledged write was lost"),
 ];
 const EXAMPLE_LIMIT: Duration = Duration::from_secs(60);
+/// After most of its steps, `autopilot` waits for the voters to be spread again.
+const AUTOPILOT_LIMIT: Duration = Duration::from_secs(600);
 
 /// Checks that everything is formatted.
 pub(crate) fn fmt(root: &Path) -> Vec<Finding> {
@@ -76,7 +79,8 @@ pub(crate) fn examples(root: &Path) -> Vec<Finding> {
     }
     for (name, expected) in EXAMPLES {
         let program = command::target(root).join("debug/examples").join(name);
-        match command::capture_within(root, &program.display().to_string(), &[], EXAMPLE_LIMIT) {
+        let limit = if name == "autopilot" { AUTOPILOT_LIMIT } else { EXAMPLE_LIMIT };
+        match command::capture_within(root, &program.display().to_string(), &[], limit) {
             Ok(printed) if printed.contains(expected) => print!("{printed}"),
             Ok(printed) => {
                 found.push(Finding::new(name, format!("printed {printed:?}, not {expected}")))
