@@ -62,6 +62,13 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app: kv
       affinity:
         # A preference, so that a cluster of one node works. In production, require it.
         podAntiAffinity:
@@ -83,6 +90,13 @@ spec:
               value: kv
             - name: MOSAIK_BOOTSTRAP
               value: kv:4400
+            # The voters are spread over the zones. Kubernetes copies this label from the node if its
+            # feature PodTopologyLabelsAdmission is on. Otherwise the pod has no failure domain; use
+            # `spec.nodeName` then, to spread the voters over the nodes.
+            - name: MOSAIK_FAILURE_DOMAIN
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: MOSAIK_SECRET_FILE
               value: /etc/kv/network.secret
             - name: MOSAIK_STRICT

@@ -52,11 +52,14 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn join(dir: &str) -> anyhow::Result<Network> {
-    let mut builder = Network::builder("kv").with_data_dir(dir);
+    let mut builder = Network::builder("kv").with_data_dir(dir).with_autopilot();
     if let Ok(seeds) = env::var("MOSAIK_BOOTSTRAP") {
         // A seed needs a known port. Two founders are a majority of three servers.
         builder = builder.with_bootstrap(seeds).with_addresses(([0, 0, 0, 0], 4400));
         builder = builder.with_founders(2);
+    }
+    if let Ok(zone) = env::var("MOSAIK_FAILURE_DOMAIN") {
+        builder = builder.with_failure_domain(zone);
     }
     if let Ok(addr) = env::var("KV_LISTEN_TCP") {
         builder = builder.with_tcp_address(addr.parse()?);

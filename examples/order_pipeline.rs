@@ -218,7 +218,7 @@ async fn demo() -> anyhow::Result<()> {
 async fn main() -> anyhow::Result<()> {
     let Some(role) = Args::parse().role else { return demo().await };
     let discovery = Config::builder().with_local_discovery(true);
-    let mut builder = Network::builder("order-pipeline").with_discovery(discovery);
+    let mut builder = Network::builder("order-pipeline").with_discovery(discovery).with_autopilot();
     if let Role::Serve { dir } = &role {
         builder = builder.with_data_dir(dir);
     }

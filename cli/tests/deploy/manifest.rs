@@ -24,6 +24,14 @@ pub(crate) fn text(value: &Yaml) -> &str {
     value.as_str().unwrap_or_else(|| panic!("{value:?} is not a string"))
 }
 
+/// Returns the name and value of a container's variable. A label that the pod lacks is empty.
+pub(crate) fn variable(item: &Yaml) -> (String, String) {
+    let field = item["valueFrom"]["fieldRef"]["fieldPath"].as_str();
+    let is_label = field.is_some_and(|path| path.starts_with("metadata.labels["));
+    let value = if is_label { "" } else { text(&item["value"]) };
+    (text(&item["name"]).into(), value.into())
+}
+
 pub(crate) fn number(value: &Yaml) -> u32 {
     value.as_i64().unwrap_or_else(|| panic!("{value:?} is not a number")) as u32
 }

@@ -7,7 +7,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::deploy::{
     host::{self, Host, Spec, set_access},
-    manifest::{list, text},
+    manifest::{list, text, variable},
     stateful_set::secret,
     tutorial,
 };
@@ -83,7 +83,6 @@ fn the_unit_runs_three_members() {
 #[test]
 fn the_manifest_runs_three_members() {
     let container = container(MANIFEST);
-    let variable = |item: &Yaml| (text(&item["name"]).into(), text(&item["value"]).into());
     let command: Vec<_> = list(&container["command"]).iter().map(text).collect();
     run_members(&command, &list(&container["env"]).iter().map(variable).collect());
 }

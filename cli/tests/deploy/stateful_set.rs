@@ -17,7 +17,7 @@ use yaml_rust2::Yaml;
 use crate::deploy::{
     console::{DEPLOYING, steps},
     host::{self, Host, Spec, set_access},
-    manifest::{self, container, list, named, number, object, seconds, text},
+    manifest::{self, container, list, named, number, object, seconds, text, variable},
 };
 
 /// The number of addresses. The first is the kubelet's, and pods reuse the others.
@@ -223,7 +223,6 @@ impl StatefulSet {
     fn spec(&self, pod: u32) -> Spec {
         let container = container();
         let security = &manifest::pod()["spec"]["securityContext"];
-        let variable = |it: &Yaml| (text(&it["name"]).into(), text(&it["value"]).into());
         let mount = |it: &Yaml| (self.volume(pod, &it["name"]), text(&it["mountPath"]).into());
         // The runtime sets HOME to `/` for a user that the image does not know.
         let mut env = BTreeMap::from([("HOME".into(), "/".into())]);
