@@ -170,7 +170,8 @@ impl<T: Value> Queue<T, true> {
 
     /// Sets for how long the queue remembers the [`once`](NewJob::once) keys that this handle
     /// pushes. The default is 10 minutes. It counts from the push, so a job that pushes its
-    /// successor under the same key needs a window that is shorter than its period.
+    /// successor under the same key needs a window that is shorter than its period. After
+    /// [`enable_sessions`](Self::enable_sessions), a key lasts at least as long as its job's delay.
     #[must_use]
     pub const fn with_dedup_window(mut self, window: Duration) -> Self {
         self.1.dedup_window = window;
@@ -246,7 +247,14 @@ impl<T: Value> Queue<T, true> {
     }
 
     fn encode(&self, job: &NewJob<T>, now: UnixMillis) -> Result<queue::NewJob, EncodeError> {
-        job.encode(self.1.retries, self.1.dedup_window, now)
+        let mut job = job.encode(self.1.retries, self.1.dedup_window, now)?;
+        // The key ends when the job is due, so that the job can push its successor.
+        if let Some((_, window_ms)) = job.once.as_mut().filter(|_| job.delay_ms > 0)
+            && self.0.has_sessions()
+        {
+            *window_ms = job.delay_ms.max(*window_ms);
+        }
+        Ok(job)
     }
 }
 
