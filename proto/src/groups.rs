@@ -422,7 +422,7 @@ impl GroupsCore {
         }
     }
 
-    /// GRP-124: updates the groups whose access to their zone may have changed with a record.
+    /// GRP-56: updates the groups whose access to their zone may have changed with a record.
     fn check_zones(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         let Some(own) = env.catalog.local() else { return };
         for id in own.hidden_groups() {

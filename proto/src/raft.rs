@@ -160,7 +160,7 @@ pub struct RaftCore {
     expired_candidacies: u32,
     /// The minimum election timeout that the leader's heartbeat interval requires.
     min_leader_timeout: Duration,
-    /// True while the host does not let this member lead (GRP-57).
+    /// True while the host does not let this member lead (GRP-10).
     leadership_blocked: bool,
     /// The position that a log must reach to get this member's vote (GRP-93).
     vote_floor: Position,

@@ -29,7 +29,7 @@ fn open(network: &Network, founders: usize) -> Map<u32, u32> {
 }
 
 #[test]
-fn grp_124_a_node_outside_the_zone_starts_no_second_cluster() {
+fn grp_56_a_node_outside_the_zone_starts_no_second_cluster() {
     for founders in [1, 2] {
         let mut nodes = modelled(1);
         let members = nodes.connected::<2>();
@@ -55,7 +55,7 @@ fn grp_124_a_node_outside_the_zone_starts_no_second_cluster() {
 }
 
 #[test]
-fn grp_124_nodes_that_all_start_without_tickets_form_one_cluster() {
+fn grp_56_nodes_that_all_start_without_tickets_form_one_cluster() {
     let mut nodes = modelled(2);
     let members = nodes.connected::<3>();
     let maps = members.each_ref().map(|member| open(member, 1));
@@ -71,7 +71,7 @@ fn grp_124_nodes_that_all_start_without_tickets_form_one_cluster() {
 }
 
 #[test]
-fn grp_124_a_lone_node_needs_no_ticket_until_it_meets_a_peer() {
+fn grp_56_a_lone_node_needs_no_ticket_until_it_meets_a_peer() {
     let mut nodes = modelled(3);
     let lone = nodes.start_node(|builder| builder).network;
     let map = open(&lone, 1);
@@ -86,7 +86,7 @@ fn grp_124_a_lone_node_needs_no_ticket_until_it_meets_a_peer() {
 }
 
 #[test]
-fn grp_124_a_partition_that_holds_back_the_ticket_causes_no_empty_read() {
+fn grp_56_a_partition_that_holds_back_the_ticket_causes_no_empty_read() {
     let mut nodes = modelled(4);
     let members = nodes.connected::<2>();
     pass().grant(&members);
@@ -106,7 +106,7 @@ fn grp_124_a_partition_that_holds_back_the_ticket_causes_no_empty_read() {
 }
 
 #[test]
-fn grp_125_an_empty_member_waits_for_the_ticket_of_the_node_with_the_data() {
+fn grp_91_an_empty_member_waits_for_the_ticket_of_the_node_with_the_data() {
     let mut nodes = modelled(5);
     let host = nodes.add_node(Role::Server, |builder| builder);
     let stored = open(&nodes.start(host), 1);
@@ -128,7 +128,7 @@ fn grp_125_an_empty_member_waits_for_the_ticket_of_the_node_with_the_data() {
 }
 
 #[test]
-fn grp_125_the_wait_for_a_ticket_ends() {
+fn grp_91_the_wait_for_a_ticket_ends() {
     let mut nodes = modelled(5);
     let host = nodes.add_node(Role::Server, |builder| builder);
     let outsider = open(&nodes.start(host), 1);
@@ -161,7 +161,7 @@ fn start_holder(nodes: &mut Cluster, is_in_zone: bool) -> Network {
 }
 
 #[test]
-fn grp_137_an_empty_member_waits_for_a_closed_store_whose_node_lacks_a_ticket() {
+fn grp_91_an_empty_member_waits_for_a_closed_store_whose_node_lacks_a_ticket() {
     for is_in_zone in [false, true] {
         let mut nodes = modelled(7);
         let holder = start_holder(&mut nodes, is_in_zone);
@@ -180,7 +180,7 @@ fn grp_137_an_empty_member_waits_for_a_closed_store_whose_node_lacks_a_ticket() 
 }
 
 #[test]
-fn grp_137_peers_without_tickets_share_one_timeout() {
+fn grp_91_peers_without_tickets_share_one_timeout() {
     let mut nodes = modelled(8);
     let [first, second] = [(); 2].map(|()| {
         let host = nodes.add_node(Role::Server, |builder| builder);
@@ -202,7 +202,7 @@ fn grp_137_peers_without_tickets_share_one_timeout() {
 }
 
 #[test]
-fn grp_137_a_peer_without_a_ticket_holds_back_no_deletion() {
+fn grp_91_a_peer_without_a_ticket_holds_back_no_deletion() {
     let mut nodes = modelled(10);
     let _holder = start_holder(&mut nodes, false);
     let member = nodes.start_node(|builder| builder).network;
@@ -215,7 +215,7 @@ fn grp_137_a_peer_without_a_ticket_holds_back_no_deletion() {
 }
 
 #[test]
-fn grp_137_the_wait_begins_again_when_the_ticket_arrives() {
+fn grp_91_the_wait_begins_again_when_the_ticket_arrives() {
     let mut nodes = modelled(11);
     let holder = start_holder(&mut nodes, false);
     let member = nodes.start_node(|builder| builder).network;
@@ -230,7 +230,7 @@ fn grp_137_the_wait_begins_again_when_the_ticket_arrives() {
 }
 
 #[test]
-fn grp_137_a_closed_store_in_another_zone_delays_no_member() {
+fn grp_91_a_closed_store_in_another_zone_delays_no_member() {
     let mut nodes = modelled(9);
     let _outsider = start_holder(&mut nodes, true);
     let member = nodes.start_node(|builder| builder).network;
@@ -241,7 +241,7 @@ fn grp_137_a_closed_store_in_another_zone_delays_no_member() {
 }
 
 #[test]
-fn grp_125_an_outsider_without_data_delays_no_member() {
+fn grp_91_an_outsider_without_data_delays_no_member() {
     let mut nodes = modelled(6);
     let [member, outsider] = nodes.connected();
     pass().grant([&member]);

@@ -176,7 +176,7 @@ impl Registry {
         unlist(&lock(&self.groups), member, &self.shared);
     }
 
-    /// GRP-125: sets whether an open group has data that its zone's members must wait for.
+    /// GRP-91: sets whether an open group has data that its zone's members must wait for.
     pub(super) fn set_outside_zone(&self, group: GroupId, has_data: bool) {
         self.change_stored(|stored| stored.set_outside_zone(group, has_data));
     }

@@ -151,7 +151,7 @@ pub enum Fact {
     IndexFloors(Vec<DeletionClaim>),
     /// This member's previous storage was quarantined because it was damaged or rolled back. Report
     /// this before each [`Input::Loaded`](super::Input::Loaded) while the files exist. The member
-    /// then does not bootstrap a new cluster (GRP-55).
+    /// then does not bootstrap a new cluster (GRP-10).
     SetAside {
         /// The group that the storage belonged to.
         group: GroupId,
@@ -421,7 +421,7 @@ pub enum Report {
         is_pending: bool,
     },
     /// This member has begun or ceased to hold commands that its zone's members cannot get, because it
-    /// has no valid ticket. Meanwhile a driver advertises a store in a zone (GRP-125).
+    /// has no valid ticket. Meanwhile a driver advertises a store in a zone (GRP-91).
     OutsideZone {
         /// The id of the group.
         group: GroupId,

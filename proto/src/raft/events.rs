@@ -360,7 +360,7 @@ pub enum Input {
     SuspectLeader,
     /// A quorum has no leader: start a pre-vote without waiting for the election timeout (GRP-61).
     Campaign,
-    /// Whether to keep this member, the only voter of a log without commands, from leading (GRP-57).
+    /// Whether to keep this member, the only voter of a log without commands, from leading (GRP-10).
     BlockLeadership(bool),
     /// Remove this voter if it is unreachable (GRP-63).
     Evict(PeerId),

@@ -29,7 +29,7 @@ fn grp_56_bootstrap_waits_for_the_search_and_the_seeds() {
 }
 
 #[test]
-fn grp_60_a_known_member_is_awaited_until_an_operator_overrides() {
+fn grp_56_a_known_member_is_awaited_until_an_operator_overrides() {
     let mut cluster = Cluster::apart(1, 2, |_| durable());
     cluster.introduce(0, 1);
     cluster.run(200 * SECOND);
@@ -39,7 +39,7 @@ fn grp_60_a_known_member_is_awaited_until_an_operator_overrides() {
 }
 
 #[test]
-fn grp_65_a_partition_around_the_first_write_loses_nothing() {
+fn grp_10_a_partition_around_the_first_write_loses_nothing() {
     for seed in 0..40 {
         let mut cluster = Cluster::new(seed, 3, |_| durable());
         cluster.until("a leader", SECOND, Cluster::has_leader);

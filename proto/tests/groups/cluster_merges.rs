@@ -59,7 +59,7 @@ fn provisional_with_commands_meets_established() {
 }
 
 #[test]
-fn grp_65_an_uncommitted_command_yields_to_acknowledged_ones() {
+fn grp_10_an_uncommitted_command_yields_to_acknowledged_ones() {
     // A bootstraps with B as a learner. The command and the change to {A, B} are appended but not
     // committed. B restarts in isolation and bootstraps, so only B's cluster has acknowledged
     // commands.
@@ -84,7 +84,7 @@ fn grp_65_an_uncommitted_command_yields_to_acknowledged_ones() {
 }
 
 #[test]
-fn grp_65_an_uncommitted_command_yields_before_the_other_leader_is_connected() {
+fn grp_10_an_uncommitted_command_yields_before_the_other_leader_is_connected() {
     let founded = |_| GroupConfig { durable: true, founders: Founders::Count(2), ..config() };
     for seed in 0..size::count(30) {
         let mut cluster = Cluster::apart(seed, 3, founded);
@@ -115,7 +115,7 @@ fn grp_65_an_uncommitted_command_yields_before_the_other_leader_is_connected() {
 }
 
 #[test]
-fn grp_65_a_command_does_not_yield_to_an_empty_lineage_that_its_leader_has_joined() {
+fn grp_10_a_command_does_not_yield_to_an_empty_lineage_that_its_leader_has_joined() {
     for seed in 0..size::count(30) {
         let mut cluster = Cluster::apart(seed, 3, |_| config());
         cluster.join(&[0, 1]);

@@ -21,7 +21,7 @@ fn waits(cluster: &Cluster, at: usize) -> bool {
 }
 
 #[test]
-fn grp_55_a_lone_voter_that_lost_its_store_begins_nothing_by_itself() {
+fn grp_10_a_lone_voter_that_lost_its_store_begins_nothing_by_itself() {
     for seed in 0..size::count(10) {
         let mut cluster = Cluster::new(seed, 1, |_| durable());
         cluster.until("it leads", 10 * SECOND, Cluster::has_leader);
@@ -50,7 +50,7 @@ fn grp_55_a_lone_voter_that_lost_its_store_begins_nothing_by_itself() {
 }
 
 #[test]
-fn grp_55_members_that_all_lost_their_stores_wait_for_an_operator() {
+fn grp_10_members_that_all_lost_their_stores_wait_for_an_operator() {
     for seed in 0..size::count(10) {
         let (mut cluster, _) = formed(seed, 3, |_| durable());
         (0..3).for_each(|at| cluster.damage(at));
@@ -70,7 +70,7 @@ fn grp_55_members_that_all_lost_their_stores_wait_for_an_operator() {
 }
 
 #[test]
-fn grp_55_a_member_that_lost_its_store_recovers_from_its_peers() {
+fn grp_10_a_member_that_lost_its_store_recovers_from_its_peers() {
     for seed in 0..size::count(10) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         // The other two members keep their data, but are down.
@@ -86,7 +86,7 @@ fn grp_55_a_member_that_lost_its_store_recovers_from_its_peers() {
 /// A voter restarts with its old key and an empty disk, and the others go down before it has any
 /// data.
 #[test]
-fn grp_55_a_member_that_saw_a_cluster_bootstraps_no_second() {
+fn grp_10_a_member_that_saw_a_cluster_bootstraps_no_second() {
     for seed in 0..size::count(20) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         cluster.restart_from(2, None);

@@ -35,7 +35,7 @@ fn durable_members_form_too() {
     }
 }
 
-/// GRP-11: two hosts that know each other wait for their link before they bootstrap. Otherwise each
+/// GRP-10: two hosts that know each other wait for their link before they bootstrap. Otherwise each
 /// could create a cluster and commit commands before they connect.
 #[test]
 fn nobody_founds_while_others_are_about_to_be_linked() {

@@ -37,7 +37,7 @@ fn run(cluster: &mut Cluster, time: Duration) {
 }
 
 #[test]
-fn grp_57_a_leader_without_commands_needs_most_of_those_it_met() {
+fn grp_10_a_leader_without_commands_needs_most_of_those_it_met() {
     for (seed, hosts) in (0..size::count(20)).flat_map(|seed| [2, 3, 4].map(|hosts| (seed, hosts)))
     {
         let mut cluster = Cluster::elected(seed, hosts, |_| config());
@@ -57,7 +57,7 @@ fn grp_57_a_leader_without_commands_needs_most_of_those_it_met() {
 }
 
 #[test]
-fn grp_57_one_of_two_leaders_that_stepped_down_leads_again() {
+fn grp_10_one_of_two_leaders_that_stepped_down_leads_again() {
     for seed in 0..size::count(10) {
         let mut cluster = Cluster::elected(seed, 3, |_| config());
         let mut former = Vec::new();
@@ -75,7 +75,7 @@ fn grp_57_one_of_two_leaders_that_stepped_down_leads_again() {
 }
 
 #[test]
-fn grp_57_a_smaller_part_founds_nothing() {
+fn grp_10_a_smaller_part_founds_nothing() {
     for seed in 0..size::count(20) {
         let mut cluster = Cluster::elected(seed, 5, |_| config());
         run(&mut cluster, SECOND);
@@ -87,7 +87,7 @@ fn grp_57_a_smaller_part_founds_nothing() {
 }
 
 #[test]
-fn grp_57_the_last_member_leads_when_the_others_are_declared_dead() {
+fn grp_10_the_last_member_leads_when_the_others_are_declared_dead() {
     let mut cluster = Cluster::elected(1, 2, |_| config());
     let leader = cluster.leader().unwrap();
     cluster.crash(1 - leader);
@@ -98,7 +98,7 @@ fn grp_57_the_last_member_leads_when_the_others_are_declared_dead() {
 }
 
 #[test]
-fn grp_57_a_member_that_left_gracefully_is_not_waited_for() {
+fn grp_10_a_member_that_left_gracefully_is_not_waited_for() {
     for durable in [false, true] {
         let mut cluster = Cluster::elected(1, 3, |_| GroupConfig { durable, ..config() });
         let leader = cluster.leader().unwrap();

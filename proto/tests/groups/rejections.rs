@@ -85,7 +85,7 @@ fn grp_02_a_peer_with_another_secret_is_not_a_member() {
         _ => config(),
     };
     let mut cluster = Cluster::new(1, 3, stranger);
-    // GRP-60: a wrong proof looks like a member that is still loading its store.
+    // GRP-56: a wrong proof looks like a member that is still loading its store.
     cluster.run(70 * SECOND);
     assert_eq!(cluster.hosts[0].lineage(), cluster.hosts[1].lineage());
     assert_ne!(cluster.hosts[0].lineage(), cluster.hosts[2].lineage());

@@ -38,7 +38,7 @@ pub(crate) struct StoredGroups {
     eventual: BTreeMap<GroupId, StoredGroup>,
     /// True once the program has opened a durable group.
     pub(crate) has_opened: bool,
-    /// The open groups that have commands while this node is outside their zone (GRP-125).
+    /// The open groups that have commands while this node is outside their zone (GRP-91).
     outside_zone: BTreeSet<GroupId>,
     /// The tombstones that were found, until the registry takes them.
     pub(crate) tombstones: StoredTombstones,

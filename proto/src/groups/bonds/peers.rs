@@ -18,7 +18,7 @@ use crate::{
     wire::CloseCode,
 };
 
-/// The wait for a peer that may have the group's data (GRP-60).
+/// The wait for a peer that may have the group's data (GRP-56).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Awaited {
     since: Instant,
@@ -162,12 +162,12 @@ impl Bonds {
         self.peers().find(|(_, announced)| announced.leads && announced.lineage == Some(lineage))
     }
 
-    /// GRP-60: returns the unconnected peers that may have the group's data.
+    /// GRP-56: returns the unconnected peers that may have the group's data.
     pub(in crate::groups) fn awaited(&self) -> impl ExactSizeIterator<Item = PeerId> + '_ {
         self.awaited.keys().copied()
     }
 
-    /// GRP-60: stops waiting for peers that left, and for those whose timeout applies and has passed.
+    /// GRP-56: stops waiting for peers that left, and for those whose timeout applies and has passed.
     pub(in crate::groups) fn expire_awaited(&mut self, config: &GroupConfig, cx: &mut Cx<'_>) {
         let writers = 1 + self.peers().filter(|(_, announced)| announced.can_vote).count();
         self.renew_waits_for_tickets(writers, cx);

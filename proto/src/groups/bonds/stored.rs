@@ -27,7 +27,7 @@ pub(super) struct StoredPeers {
     pub(super) key: GroupId,
     timeout: Duration,
     waits: BTreeMap<PeerId, Wait>,
-    /// The peers in `waits` that lack a ticket (GRP-137).
+    /// The peers in `waits` that lack a ticket (GRP-91).
     unadmitted: BTreeSet<PeerId>,
     /// The common end of their waits, once one has begun.
     unadmitted_until: Option<Instant>,
@@ -65,7 +65,7 @@ impl StoredPeers {
         self.unadmitted.remove(peer);
     }
 
-    /// GRP-137: returns the latest end of a new wait for a peer that lacks a ticket, if one may begin.
+    /// GRP-91: returns the latest end of a new wait for a peer that lacks a ticket, if one may begin.
     /// Anybody can claim a store, so such peers share one timeout, and leave room for the others.
     fn note_unadmitted(&mut self, peer: PeerId, now: Instant) -> Option<Instant> {
         let end = *self.unadmitted_until.get_or_insert(now + self.timeout);
@@ -135,7 +135,7 @@ impl Bonds {
     }
 
     /// Starts to wait for a peer if it may have a store of the group, and would be admitted or only
-    /// lacks a ticket (GRP-125, GRP-137).
+    /// lacks a ticket (GRP-91).
     fn note_store(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) {
         let (peer, now) = (entry.id(), cx.now());
         if peer == cx.me
@@ -188,8 +188,8 @@ impl Bonds {
         }
     }
 
-    /// GRP-125: restarts the waits for connected peers that have the group open and only lack their
-    /// tickets. As in GRP-60, that does not apply if the `writers` outnumber them.
+    /// GRP-91: restarts the waits for connected peers that have the group open and only lack their
+    /// tickets. As in GRP-56, that does not apply if the `writers` outnumber them.
     pub(super) fn renew_waits_for_tickets(&mut self, writers: usize, cx: &mut Cx<'_>) {
         let catalog = cx.env.catalog;
         let mut holders: Vec<PeerId> = self.awaited_stores().collect();

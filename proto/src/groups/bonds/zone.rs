@@ -1,5 +1,5 @@
 //! Tracks whether this node is in the group's zone. Peers hide the group from a node that is not, so
-//! their silence does not show that the group is new (GRP-124).
+//! their silence does not show that the group is new (GRP-56).
 
 use super::Bonds;
 use crate::{

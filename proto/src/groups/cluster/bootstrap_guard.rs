@@ -3,7 +3,7 @@
 
 use crate::groups::{Index, SetAside, store_marks::Loss};
 
-/// What a member knows about an existing cluster that forbids it to bootstrap (GRP-55).
+/// What a member knows about an existing cluster that forbids it to bootstrap (GRP-10).
 #[derive(Debug)]
 pub(super) struct BootstrapGuard {
     /// True if this member's storage replaced storage that was, or may have been, lost.

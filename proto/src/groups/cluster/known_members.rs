@@ -2,7 +2,7 @@
 //!
 //! Before its first command a lineage has a single voter, whose own vote says nothing about the
 //! others. It therefore leads only while it is connected to a majority of the known members, and a
-//! member that lost its leader bootstraps again only if it reaches at least half of them (GRP-57).
+//! member that lost its leader bootstraps again only if it reaches at least half of them (GRP-10).
 //! At most one side of a partition can satisfy its condition.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn grp_57_an_unreachable_member_counts_until_it_expires() {
+    fn grp_10_an_unreachable_member_counts_until_it_expires() {
         let peer = |n: u8| PeerId::from_bytes([n; 32]);
         let at = |seconds: u64| Instant::from_millis(seconds * 1_000);
         let timing = ConsensusConfig::default();

@@ -45,7 +45,7 @@ impl Group {
         appended.ok_or(RefusalReason::NotLeader)?.map_err(RefusalReason::from)
     }
 
-    /// GRP-65: returns true while the first command has to wait. If initial members are configured,
+    /// GRP-10: returns true while the first command has to wait. If initial members are configured,
     /// Raft's check for them comes first.
     pub(super) fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
         self.member.delays_first_command(cx)
