@@ -18,6 +18,7 @@ use super::{
     process_locks::ProcessLocks, timer::LoopTimer,
 };
 use crate::{
+    groups::registry::Registry as GroupRegistry,
     bootstrap::{
         self,
         address_book::Books,
@@ -228,8 +229,7 @@ pub(super) fn start_with(
     configure_transport(&transport, &shared);
     let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
     let seed = runtime.entropy();
-    let stored = config.identity.stored;
-    let mut groups = groups::registry::Registry::new(Arc::clone(&shared), seed, stored);
+    let mut groups = GroupRegistry::new(Arc::clone(&shared), seed, config.identity.stored);
     groups.log_bytes = config.log_bytes;
     #[cfg(feature = "conformance")]
     let groups = groups.with_stores(config.stores);
@@ -279,7 +279,7 @@ struct PendingLoop {
     shared: Arc<Shared>,
     streams: Arc<streams::registry::Registry>,
     functions: Arc<functions::registry::Registry>,
-    groups: Arc<groups::registry::Registry>,
+    groups: Arc<GroupRegistry>,
     eventual: Arc<eventual::Registry>,
     books: Books,
     reach: loop_handler::Handler,

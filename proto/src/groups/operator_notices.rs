@@ -89,12 +89,8 @@ impl fmt::Display for Notice {
                     "split brain resolved: cluster {other} won, and this replica is now read-only"
                 )
             }
-            Self::Diverged { at } => {
-                write!(
-                    f,
-                    "the state machine diverged from the other replicas at log index {}",
-                    at.0
-                )
+            Self::Diverged { at: LogIndex(at) } => {
+                write!(f, "the state machine diverged from the other replicas at log index {at}")
             }
             Self::Faulty(peer) => {
                 write!(

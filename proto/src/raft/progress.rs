@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::{Config, Health, Lag, LogIndex, Profile, Seat, roll_call::RollCall};
+use super::{Config, Health, Lag, LogIndex, Profile, Seat};
 use crate::{
     limits,
     support::{
@@ -25,6 +25,22 @@ pub(super) enum ReplicationMode {
     Pipeline,
     /// The next entries are only in a snapshot, which the member fetches.
     Snapshot,
+}
+
+/// A member's part in the current roll call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RollCall {
+    NotAsked,
+    /// The member has to acknowledge this heartbeat round.
+    Asked {
+        round: u64,
+        since: Instant,
+    },
+    /// The member has been silent for too long since it was asked.
+    Missed {
+        round: u64,
+    },
+    Answered,
 }
 
 /// The leader's view of one member's replication progress.

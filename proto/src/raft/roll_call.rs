@@ -3,24 +3,12 @@
 //! A crashed process stays connected for seconds. Without the check, each start of a process in a
 //! crash loop would add a voter beside its dead predecessor.
 
-use super::{Action, RaftCore, Seat, State, Voters, progress::Progress, replication::Leader};
+use super::{
+    Action, RaftCore, Seat, State, Voters,
+    progress::{Progress, RollCall},
+    replication::Leader,
+};
 use crate::{core::Outbox, limits, time::Instant};
-
-/// A member's part in the current roll call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RollCall {
-    NotAsked,
-    /// The member has to acknowledge this heartbeat round.
-    Asked {
-        round: u64,
-        since: Instant,
-    },
-    /// The member has been silent for too long since it was asked.
-    Missed {
-        round: u64,
-    },
-    Answered,
-}
 
 impl Progress {
     /// Handles an acknowledgement. Returns true if it has changed the member's part in a roll call.
