@@ -162,13 +162,13 @@ fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
     if own.follows {
         return Step::Stay;
     }
-    if waiting::may_recover(view, policy) {
-        return unless_blocked(waiting::recovery(view, policy), Step::Start(Origin::OwnLog));
+    if waiting::may_recover(view) {
+        return unless_blocked(waiting::recovery(view), Step::Start(Origin::OwnLog));
     }
     if is_voter {
         return Step::Stay;
     }
-    unless_blocked(waiting::bootstrap(view, policy), Step::Start(Origin::Empty))
+    unless_blocked(waiting::bootstrap(view), Step::Start(Origin::Empty))
 }
 
 #[cfg(test)]

@@ -39,6 +39,8 @@ pub(crate) struct Published {
     pub(crate) outages: Outages,
     /// True if the state machine wants its upkeep to run when the member is online.
     pub(crate) upkeep_when_online: AtomicBool,
+    /// True if the last notice was that of an automatic recovery.
+    pub(super) has_just_recovered: AtomicBool,
 }
 
 impl Published {
@@ -53,6 +55,7 @@ impl Published {
             probes: Probes::default(),
             outages: Outages::default(),
             upkeep_when_online: AtomicBool::new(false),
+            has_just_recovered: AtomicBool::new(false),
         }
     }
 

@@ -115,6 +115,7 @@ impl ClusterState {
             } else {
                 replica.had_provisional_leader
             },
+            has_proof: self.roster.dead().any(|replica| membership.lists(&replica)),
             abandoned_by,
             is_sole_voter: replica.is_sole_voter(),
             has_stepped_down: raft.leadership_blocked(),
@@ -148,6 +149,7 @@ fn state_of(peer: PeerId, announced: &Announcement, cx: &Cx<'_>) -> MemberState 
     MemberState {
         peer,
         can_vote: announced.can_vote,
+        is_durable: announced.is_durable(),
         lineage: announced.lineage,
         holds: announced.holds,
         leads: announced.leads,

@@ -164,7 +164,10 @@ fn grp_16_the_most_up_to_date_writer_recovers() {
         lost(learner(2, L, 5), &[empty(1), learner(3, L, 5), reader(4, L, 6)], None),
         recover
     );
-    for ahead in [learner(1, L, 5), learner(3, L, 6)] {
+    let resigning = MemberState { can_vote: false, ..voter(1, L, 5) };
+    assert_eq!(lost(resigning, &[], Some(Delay::Recovery)), recover);
+    let durable = MemberState { is_durable: true, ..learner(3, L, 5) };
+    for ahead in [learner(1, L, 5), learner(3, L, 6), durable] {
         assert_eq!(lost(learner(2, L, 5), &[ahead], None), wait(Blocker::AnotherMember));
     }
     assert_eq!(lost(voter(1, L, 5), &[], None), wait(Blocker::Delay(Delay::Recovery)));

@@ -27,7 +27,6 @@ pub(in crate::groups) struct View {
 /// The settings of a member that its life cycle depends on.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::groups) struct Policy {
-    pub(in crate::groups) is_durable: bool,
     pub(in crate::groups) autopilot: bool,
 }
 
@@ -36,6 +35,7 @@ pub(in crate::groups) struct Policy {
 pub(in crate::groups) struct MemberState {
     pub(in crate::groups) peer: PeerId,
     pub(in crate::groups) can_vote: bool,
+    pub(in crate::groups) is_durable: bool,
     /// The lineage whose log the member has.
     pub(in crate::groups) lineage: Option<Lineage>,
     /// True if the member's own log lists it as a voter.
@@ -68,6 +68,7 @@ impl MemberState {
         Self {
             peer,
             can_vote: true,
+            is_durable: false,
             lineage: None,
             holds: false,
             leads: false,
@@ -100,6 +101,8 @@ pub(in crate::groups) struct ReplicaState {
     /// See [`LogExtent::last_write`].
     pub(in crate::groups) last_write: Position,
     pub(in crate::groups) quorum: Quorum,
+    /// True if a voter is proven dead in a way that older versions do not know.
+    pub(in crate::groups) has_proof: bool,
     /// True if the member's last leader, which may be itself, led a provisional lineage.
     pub(in crate::groups) is_provisional: bool,
     /// The voters that have lost their replicas, if they are at least half of all and no command is

@@ -9,7 +9,7 @@ use core::cmp::Reverse;
 use super::{Blocker, Delay, MemberState, Policy, Quorum, View};
 
 /// Returns what keeps a member without a leader from starting an empty cluster.
-pub(super) fn bootstrap(view: &View, policy: &Policy) -> Vec<Blocker> {
+pub(super) fn bootstrap(view: &View) -> Vec<Blocker> {
     let View { own, peers, waits, census, .. } = view;
     let is_free = view.is_forced && !own.holds;
     let knows_cluster = waits.knows_cluster || own.established || own.commands > 0;
@@ -17,7 +17,7 @@ pub(super) fn bootstrap(view: &View, policy: &Policy) -> Vec<Blocker> {
     let has_commands = own.commands > 0 || peers.iter().any(MemberState::keeps_commands);
     let is_taken = own.holds || peers.iter().any(|peer| peer.holds || peer.has_leader());
     let mut blockers = rows([
-        (Blocker::KnownCluster, policy.is_durable && knows_cluster && !is_free),
+        (Blocker::KnownCluster, own.is_durable && knows_cluster && !is_free),
         (Blocker::Commands, has_commands),
         (Blocker::Stores, waits.stores && !is_free),
         (Blocker::Members, waits.members && !is_free),
@@ -49,24 +49,35 @@ pub(super) fn first_write(view: &View, policy: &Policy) -> Vec<Blocker> {
 }
 
 /// Returns true if the quorum is proven lost, and no disk that might return is involved.
-pub(super) fn may_recover(view: &View, policy: &Policy) -> bool {
+pub(super) fn may_recover(view: &View) -> bool {
     let Quorum::Lost { has_lost_disk, .. } = view.replica.quorum else { return false };
-    let has_data = view.own.can_vote && view.own.commands > 0 && !view.replica.is_deleted_elsewhere;
-    has_data && (!has_lost_disk || is_last_copy(view, policy))
+    let has_data = (view.own.can_vote || view.own.holds)
+        && view.own.commands > 0
+        && !view.replica.is_deleted_elsewhere;
+    has_data && (!has_lost_disk || is_last_copy(view))
 }
 
 /// Returns what keeps a survivor from starting a cluster from its own log.
-pub(super) fn recovery(view: &View, policy: &Policy) -> Vec<Blocker> {
+pub(super) fn recovery(view: &View) -> Vec<Blocker> {
     let View { own, peers, waits, census, .. } = view;
-    let order = |member: &MemberState| (member.end, Reverse(member.peer));
-    let is_ahead = |peer: &MemberState| (peer.can_vote || peer.holds) && order(peer) > order(own);
+    let order = |member: &MemberState| (member.end, member.is_durable, Reverse(member.peer));
+    let is_ahead = |peer: &MemberState| {
+        let would_recover = peer.knows_proofs || !view.replica.has_proof;
+        (peer.can_vote || peer.holds)
+            && order(peer) > order(own)
+            && (would_recover || peer.end > own.end)
+    };
+    // A member of the parent may have been too late to join this fork.
+    let is_inherited = |peer: &MemberState| {
+        peer.lineage == own.parent && own.inherited.is_some_and(|it| it.end >= peer.end)
+    };
     let is_taken = peers.iter().any(MemberState::has_leader) || view.fellows().any(is_ahead);
-    let is_immediate = is_last_copy(view, policy);
+    let is_immediate = is_last_copy(view);
     // An older voter would never follow the fork.
     let is_mixed = peers.iter().any(|peer| peer.can_vote && !peer.knows_proofs);
     let has_waited = view.elapsed == Some(Delay::Recovery);
     let mut blockers = rows([
-        (Blocker::Commands, view.strangers().any(MemberState::keeps_commands)),
+        (Blocker::Commands, view.strangers().any(|it| it.keeps_commands() && !is_inherited(it))),
         // The dead may have handed their votes to any of these.
         (Blocker::Members, waits.possible_voters || waits.handshakes),
         (Blocker::Writers, census.lacks_founders || is_mixed && !is_immediate),
@@ -107,9 +118,9 @@ fn search(view: &View) -> Vec<Blocker> {
 }
 
 /// True if no voter is left, and the data now exists only in the memory of learners.
-fn is_last_copy(view: &View, policy: &Policy) -> bool {
+fn is_last_copy(view: &View) -> bool {
     matches!(view.replica.quorum, Quorum::Lost { has_survivor: false, .. })
-        && !policy.is_durable
+        && !view.own.is_durable
         && !view.own.holds
         && !view.fellows().any(|peer| peer.holds)
 }

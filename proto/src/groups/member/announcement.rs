@@ -26,7 +26,11 @@ impl LocalMember {
 
     /// Returns this member's exact state.
     pub(super) fn state(&self, me: PeerId) -> MemberState {
-        let empty = MemberState { can_vote: self.votes(), ..MemberState::empty(me) };
+        let empty = MemberState {
+            can_vote: self.votes(),
+            is_durable: self.config.durable,
+            ..MemberState::empty(me)
+        };
         let Some(replica) = self.cluster.replica() else { return empty };
         let raft = replica.raft();
         let holds = raft.holds();

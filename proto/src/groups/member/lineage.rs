@@ -67,7 +67,7 @@ impl LocalMember {
 
     fn evaluate(&self, cx: &Cx<'_>) -> (Decision, View) {
         let view = self.cluster.view(self.state(cx.me), &self.config, &self.bonds, cx);
-        let policy = Policy { is_durable: self.config.durable, autopilot: self.options.autopilot };
+        let policy = Policy { autopilot: self.options.autopilot };
         (lifecycle::decide(&view, &policy), view)
     }
 

@@ -143,6 +143,7 @@ impl Process {
         };
         MemberState {
             can_vote: !setup.is(at, b'r'),
+            is_durable: setup.is(at, b'd'),
             lineage: self.lineage(),
             holds,
             leads: self.role == Role::Leader,

@@ -24,7 +24,7 @@ const LIVELOCK: u8 = 40;
 
 impl State {
     pub(super) fn decision(&self, at: usize, setup: &Setup) -> Decision {
-        let policy = Policy { is_durable: setup.is(at, b'd'), autopilot: setup.autopilot };
+        let policy = Policy { autopilot: setup.autopilot };
         decide(&self.view(at, setup), &policy)
     }
 
