@@ -4,7 +4,7 @@
 
 use core::ops::Range;
 
-use crate::{limits, raft::Lineage};
+use crate::{limits, raft::Lineage, time::UnixMillis};
 
 /// The bytes of a lineage id that hold its [`Beginning`].
 const TAG: Range<usize> = 4..7;
@@ -32,6 +32,19 @@ impl Beginning {
     pub(super) fn mark(self, mut lineage: Lineage) -> Lineage {
         lineage.0[TAG].copy_from_slice(&self.tag());
         lineage
+    }
+
+    /// Returns the id for a fork. It keeps the cluster's creation time, but an operator's fork ranks
+    /// just above its parent, and an automatic one just below.
+    pub(super) fn fork_of(self, parent: Lineage, random: [u8; 16]) -> Lineage {
+        let UnixMillis(created) = parent.created();
+        let created = match self {
+            Self::Automatic => created + 1,
+            // Such a parent would lose to anything older, however many voters it has.
+            _ if is_automatic(parent) => created,
+            _ => created.saturating_sub(1),
+        };
+        self.mark(Lineage::new(random, UnixMillis(created)))
     }
 
     const fn tag(self) -> [u8; 3] {
@@ -80,7 +93,6 @@ pub(super) fn wins_by_age(older: Lineage, commands: u64, younger: Lineage) -> bo
 #[cfg(test)]
 mod tests {
     use super::{Beginning::*, *};
-    use crate::time::UnixMillis;
 
     const START: u64 = 1_800_000_000_000;
 
@@ -98,6 +110,19 @@ mod tests {
             assert!(wins(beginning, Some(Automatic)));
             assert!(wins(None, beginning));
             assert!(!wins_by_age(lineage(beginning, 2), u64::MAX, lineage(None, 1)));
+        }
+    }
+
+    #[test]
+    fn grp_92_no_fork_wins_against_its_parent_by_age() {
+        for parent in
+            [None, Some(Restore), Some(Recovery), Some(Automatic)].map(|it| lineage(it, 1))
+        {
+            for beginning in [Recovery, Automatic] {
+                let fork = beginning.fork_of(parent, [9; 16]);
+                assert!(!wins_by_age(fork, (START + 50) * 1_000, parent));
+                assert_eq!(wins_by_age(parent, 9, fork), beginning == Automatic);
+            }
         }
     }
 

@@ -47,8 +47,7 @@ impl Restore {
     /// unrelated, so that a trial restore cannot attract members of the original.
     #[must_use]
     pub fn into_successor(mut self) -> Self {
-        let older = UnixMillis(self.old.created().0.saturating_sub(1));
-        self.base.lineage = Beginning::Recovery.mark(Lineage::new(self.base.lineage.0, older));
+        self.base.lineage = Beginning::Recovery.fork_of(self.old, self.base.lineage.0);
         Self { succeeds: true, ..self }
     }
 

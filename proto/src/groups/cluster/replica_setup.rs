@@ -20,7 +20,7 @@ use crate::{
     ids::PeerId,
     raft::{self, Lineage, Membership, RaftCore, Run, Seat, SeatId, Snapshot, Stored, sole},
     rng::Rng,
-    time::{Instant, Now, UnixMillis},
+    time::{Instant, Now},
 };
 
 impl ClusterState {
@@ -214,13 +214,9 @@ impl ClusterState {
         }
     }
 
-    /// Returns the lineage id for a fork. It keeps the cluster's creation time, but an operator's fork
-    /// ranks just above its parent, and an automatic one just below.
     fn successor_lineage(&mut self, beginning: Beginning) -> Option<Lineage> {
-        let parent = self.replica()?.lineage().created().0;
-        let created =
-            if beginning == Beginning::Automatic { parent + 1 } else { parent.saturating_sub(1) };
-        Some(beginning.mark(Lineage::new(half(&mut self.rng), UnixMillis(created))))
+        let parent = self.replica()?.lineage();
+        Some(beginning.fork_of(parent, half(&mut self.rng)))
     }
 
     fn fresh_rng(&mut self) -> Rng {

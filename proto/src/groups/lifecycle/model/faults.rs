@@ -9,7 +9,6 @@ use super::{
 use crate::{
     groups::{lifecycle::Fate, precedence::Beginning},
     raft::Occasion,
-    time::UnixMillis,
 };
 
 /// States, each with the name and the argument of the step that leads to it.
@@ -140,10 +139,10 @@ impl State {
         // No check applies, as for `recover` on a stopped member.
         if self.budget.recoveries > 0
             && process.role == Role::Leaderless
-            && let Some(log) = process.log.filter(|log| log.writes > 0 && !setup.is(at, b'r'))
+            && process.log.is_some_and(|log| log.writes > 0 && !setup.is(at, b'r'))
         {
             let mut next = self.with(|it| it.budget.recoveries -= 1);
-            next.start(at, UnixMillis(log.lineage.created().0 - 1), Some(Beginning::Recovery));
+            next.start(at, Some(Beginning::Recovery));
             all.push((("recover", at), next));
         }
     }

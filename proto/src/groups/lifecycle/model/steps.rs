@@ -46,11 +46,11 @@ impl State {
             Step::Start(Origin::Empty) => {
                 self.check_empty_start(at, setup)?;
                 self.replace_log(at, Log::default());
-                self.start(at, UnixMillis(200 + 10 * at as u64), None);
+                self.start(at, None);
             }
             Step::Start(Origin::OwnLog) => {
                 self.check_recovery(at, setup)?;
-                self.start(at, UnixMillis(log.lineage.created().0 + 1), Some(Beginning::Automatic));
+                self.start(at, Some(Beginning::Automatic));
             }
         }
         Ok(true)
@@ -107,15 +107,15 @@ impl State {
     }
 
     /// Makes a process the only voter of a new lineage, which inherits its log.
-    pub(super) fn start(&mut self, at: usize, created: UnixMillis, beginning: Option<Beginning>) {
+    pub(super) fn start(&mut self, at: usize, beginning: Option<Beginning>) {
         let process = &mut self.processes[at];
         let old = process.log.unwrap_or_default();
         let mut id = [0; 16];
         id[..3].copy_from_slice(&[at as u8, process.replica, old.end]);
-        let lineage = Lineage::new(id, created);
+        let lineage = Lineage::new(id, UnixMillis(200 + 10 * at as u64));
         process.role = Role::Leader;
         process.log = Some(Log {
-            lineage: beginning.map_or(lineage, |beginning| beginning.mark(lineage)),
+            lineage: beginning.map_or(lineage, |beginning| beginning.fork_of(old.lineage, id)),
             end: old.end + 1,
             voters: core::array::from_fn(|other| (other == at).then_some(process.replica)),
             established: beginning.is_some(),
