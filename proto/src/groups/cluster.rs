@@ -237,7 +237,10 @@ impl ClusterState {
     /// Records which voting members are currently connected.
     pub(super) fn note_members(&mut self, bonds: &Bonds, now: Instant) {
         self.known_members.note(bonds, now);
-        self.roster.note(bonds, now);
+        let stored = self.raft().filter(|_| self.store.life.boot > 0);
+        let mut voters = stored.map(|raft| raft.membership().seats()).unwrap_or_default();
+        voters.retain(|voter| self.roster.proof(voter).is_none());
+        self.roster.note(bonds, &voters, now);
     }
 
     pub(super) const fn roster(&self) -> &Roster {

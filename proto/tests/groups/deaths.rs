@@ -67,12 +67,18 @@ fn grp_16_a_dead_majority_is_recovered_from_after_the_timeout() {
 
 #[test]
 fn grp_16_lost_disks_need_an_operator() {
-    let (mut cluster, _) = formed(1, 3, |_| durable());
-    cluster.crash_all([0, 1]);
-    (0..2).for_each(|at| cluster.hosts[at].config.durable = false);
-    cluster.start_all([0, 1]);
-    cluster.run(200 * SECOND);
-    assert!(matches!(cluster.hosts[2].status().blocked, Some(Blocked::NeedsRecovery { .. })));
+    for (is_graceful, survivor_restarts) in [(false, false), (true, false), (false, true)] {
+        let (mut cluster, _) = formed(1, 3, |_| durable());
+        if is_graceful {
+            exit(&mut cluster, &[0, 1]);
+        }
+        cluster.crash_all([0, 1]);
+        cluster.restart_all(survivor_restarts.then_some(2));
+        (0..2).for_each(|at| cluster.hosts[at].config.durable = false);
+        cluster.start_all([0, 1]);
+        cluster.run(100 * SECOND);
+        assert!(matches!(cluster.hosts[2].status().blocked, Some(Blocked::NeedsRecovery { .. })));
+    }
 }
 
 #[test]

@@ -50,16 +50,22 @@ impl Roster {
         self.members.values().any(|entry| entry.absent_since.is_some())
     }
 
-    /// Records which members are connected now.
-    pub(super) fn note(&mut self, bonds: &Bonds, now: Instant) {
+    /// Records which members are connected now. The `stored_voters` of a durable log count as durable
+    /// if they are replaced before this process has seen them.
+    pub(super) fn note(&mut self, bonds: &Bonds, stored_voters: &[Seat], now: Instant) {
         for entry in self.members.values_mut() {
             entry.absent_since.get_or_insert(now);
         }
         for (peer, announced) in bonds.peers() {
             if announced.left {
-                self.members.remove(&peer);
+                if !(announced.is_durable() && announced.holds) {
+                    self.members.remove(&peer);
+                }
             } else if announced.can_vote || announced.holds || self.members.contains_key(&peer) {
-                let had_disk = announced.is_durable() || self.had_disk(&peer);
+                let replaces_voter =
+                    || stored_voters.iter().any(|it| it.peer == peer && it.id != announced.seat);
+                let had_disk = announced.is_durable()
+                    || self.members.get(&peer).map_or_else(replaces_voter, |entry| entry.had_disk);
                 self.members
                     .insert(peer, Entry { replica: announced.seat, had_disk, absent_since: None });
             }
