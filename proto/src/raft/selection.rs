@@ -141,15 +141,17 @@ fn eligible(candidates: &[Candidate], policy: &VoterPolicy) -> Vec<Candidate> {
             None => pool.push(*learner),
         }
     }
-    let responsive = || pool.iter().filter(|it| it.responds());
-    let durable = responsive().filter(|it| !it.profile.is_diskless).count();
-    let needed = if policy.occasion == Occasion::Later { 1 } else { policy.founders };
+    let durable = pool.iter().filter(|it| it.responds() && !it.profile.is_diskless).count();
+    let diskless = candidates.iter().filter(|it| it.profile.is_diskless && it.is_voter()).count();
+    // One durable process must not take the votes of several diskless ones.
+    let needed = match policy.occasion {
+        Occasion::FirstCommand { .. } => policy.founders,
+        Occasion::Later => diskless.clamp(1, MIN_VOTERS_KEPT),
+    };
     if policy.autopilot && durable >= needed {
-        // One durable process must not take the votes of several healthy ones.
-        let diskless = responsive().filter(|it| it.profile.is_diskless && it.is_voter()).count();
-        let keep_votes = durable < diskless.min(MIN_VOTERS_KEPT);
-        let is_required = |it: &Candidate| it.is_founder && policy.occasion != Occasion::Later;
-        pool.retain(|it| !it.profile.is_diskless || it.is_voter() && keep_votes || is_required(it));
+        pool.retain(|it| {
+            !it.profile.is_diskless || it.is_founder && policy.occasion != Occasion::Later
+        });
     }
     pool
 }

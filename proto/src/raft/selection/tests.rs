@@ -107,6 +107,7 @@ fn raft_41_the_preset_keeps_sets_odd_and_durable() {
             ("V Sm Sm", "x.."),
             ("V V Vu Sm", "xxx."),
             ("Vm Vm N", "xxx"),
+            ("V Vm Vmu Sm", "xx.x"),
             ("Vm Vm Vm N N N", "...xxx"),
         ],
     );
