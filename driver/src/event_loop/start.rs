@@ -18,7 +18,6 @@ use super::{
     process_locks::ProcessLocks, timer::LoopTimer,
 };
 use crate::{
-    groups::registry::Registry as GroupRegistry,
     bootstrap::{
         self,
         address_book::Books,
@@ -27,6 +26,7 @@ use crate::{
         seed::Name,
     },
     eventual, functions, groups,
+    groups::registry::Registry as GroupRegistry,
     network::{
         Network, access,
         config::{BootstrapConfig, Config},

@@ -354,9 +354,15 @@ fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
     } else {
         let _ = write!(text, "; connected non-voters: {}", names.join(", "));
     }
+    let is_bystander = aside.is_none() && has == Index::ZERO && !linked.is_empty();
     text.push_str(
         ". Start a voter. Only if all are permanently lost, run `mosaik recover --group NAME` (or call \
-         `recover`) to continue with the data on this member",
+         `recover`) ",
     );
+    text.push_str(if is_bystander {
+        "on the member with the most up-to-date log"
+    } else {
+        "to continue with the data on this member"
+    });
     text
 }

@@ -5,14 +5,12 @@
 //! delay and every wait that can expire may have passed. From each state the network can heal, so the
 //! states in which nothing more happens are those that must work, or have a true reason not to.
 
-extern crate std;
-
 mod faults;
 mod state;
 mod steps;
 
 use alloc::{collections::BTreeSet, string::String, vec, vec::Vec};
-use core::hash::{Hash as _, Hasher as _};
+use core::hash::{Hash as _, Hasher};
 
 use mosaik_testkit::size;
 
@@ -25,6 +23,27 @@ const SMALL: Budget =
     Budget { writes: 1, crashes: 2, partitions: 1, recoveries: 0, elections: 0, delays: 0 };
 const MISTAKE: Budget = Budget { crashes: 0, recoveries: 1, elections: 1, delays: 1, ..SMALL };
 const FULL: Budget = Budget { writes: 2, recoveries: 1, ..SMALL };
+
+/// Mixes each field into the hash with the finalizer of SplitMix64.
+#[derive(Default)]
+struct Fingerprint(u64);
+
+impl Hasher for Fingerprint {
+    fn write(&mut self, bytes: &[u8]) {
+        for chunk in bytes.chunks(8) {
+            let mut word = [0; 8];
+            word[..chunk.len()].copy_from_slice(chunk);
+            let mut hash = (self.0 ^ u64::from_le_bytes(word)).wrapping_add(0x9e37_79b9_7f4a_7c15);
+            hash = (hash ^ hash >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+            hash = (hash ^ hash >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+            self.0 = hash ^ hash >> 31;
+        }
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 /// Returns the number of states, or the first violation with the steps that lead to it.
 fn explore(setup: &Setup, budget: Budget) -> Result<usize, String> {
@@ -39,7 +58,7 @@ fn explore(setup: &Setup, budget: Budget) -> Result<usize, String> {
             .map_err(|violation| alloc::format!("{violation}: {setup:?} {path:?}\n{state:?}"))?;
         for (step, state) in next {
             // Fingerprints save memory. A collision among 10⁸ states has a chance of 1 in 3,000.
-            let mut hasher = std::hash::DefaultHasher::new();
+            let mut hasher = Fingerprint::default();
             state.hash(&mut hasher);
             if seen.insert(hasher.finish()) {
                 stack.push((depth + 1, step, state));
@@ -81,7 +100,7 @@ fn the_life_cycle_keeps_its_invariants() {
     ];
     for (setup, budget) in size::pick(small, full) {
         let states = explore(&setup, budget).unwrap_or_else(|violation| panic!("{violation}"));
-        std::println!("{states} states: {setup:?}");
+        assert!(states > size::pick(100, 10_000), "only {states} states: {setup:?}");
     }
 }
 
