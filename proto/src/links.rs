@@ -45,7 +45,8 @@
 //! **Dialling.** The other cores register their interest in peers. A wanted peer without a
 //! connection is dialled with jittered exponential backoff ([`limits::REDIAL_MIN`] to
 //! [`limits::REDIAL_MAX`]). The dialler closes a connection that is unwanted and has no channels.
-//! The listener never does, because it cannot know what the dialler needs (LINK-07).
+//! The listener never does, because it cannot know what the dialler needs (LINK-07). A node that
+//! is short of processor time pauses between its dials (LINK-42).
 //!
 //! **Keep-alives.** The transport pings idle connections, in a mode that this core chooses from
 //! what each is used for ([`KeepAlive`], LINK-25).
@@ -75,6 +76,7 @@ mod keep_alive;
 mod lifecycle;
 mod link_limits;
 mod nat_traversal;
+mod pacing;
 mod policy;
 mod priority_peers;
 mod proof;
@@ -124,6 +126,8 @@ enum Timer {
     Handshake(LinkId),
     /// Dial this peer again.
     Dial(PeerId),
+    /// The pause between two dials has ended.
+    Pace,
     /// Close this connection if it is still unused.
     Idle(LinkId),
     /// Close this connection, whose peer sent a leave message.
@@ -391,6 +395,7 @@ impl LinksCore {
                 reason,
                 DownReason::Closed(CloseCode::DUPLICATE) | DownReason::Local(CloseCode::DUPLICATE)
             );
+            let is_excused = self.dialing.excuses_failure(&peer, env.now.mono);
             self.dialing.on_ended(&peer, link, env.now.mono, !duplicate);
             if !duplicate && !self.chosen.contains_key(&peer) {
                 let foreign = matches!(
@@ -399,7 +404,7 @@ impl LinksCore {
                         | DownReason::Local(CloseCode::DIFFERENT_NETWORK)
                 );
                 // A peer that refuses the connection is still reachable.
-                if foreign || !matches!(reason, DownReason::Closed(_)) {
+                if foreign || !(is_excused || matches!(reason, DownReason::Closed(_))) {
                     out.push(Output::Unreachable { peer, foreign });
                 }
             }
@@ -452,12 +457,13 @@ impl LinksCore {
         self.paths.set_dialling(peer, None);
         let answered = matches!(reason, DialError::Closed(_));
         let urgent = !answered && self.urgent.contains(&peer);
+        let is_excused = self.dialing.excuses_failure(&peer, env.now.mono);
         let wanted = self.dialing.on_failed(&peer, env.now.mono, urgent);
         if reason == DialError::WrongPeer {
             self.on_wrong_peer(env, &peer);
         }
         self.not_reached(peer, reason, env.now.mono);
-        if wanted && !answered && !self.chosen.contains_key(&peer) {
+        if wanted && !answered && !is_excused && !self.chosen.contains_key(&peer) {
             out.push(Output::Unreachable { peer, foreign: false });
         }
         self.arm_dial(peer);
@@ -543,6 +549,7 @@ impl Core for LinksCore {
             Input::Steer(steer) => self.on_steer(env, steer, out),
             Input::Role(link, role) => self.on_role(env, link, role, out),
             Input::AwaitedSeeds(seeds) => self.awaited_seeds = seeds,
+            Input::Lag(lag) => self.dialing.on_lag(lag, env.now.mono),
             Input::Shutdown => self.on_shutdown(env, out),
         }
         self.review_refusals(out);

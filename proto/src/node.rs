@@ -86,6 +86,7 @@ pub struct NodeCore {
     resources: Resources,
     router: Router,
     scratch: Scratch,
+    last_step: Instant,
 }
 
 /// One reusable action buffer for each core.
@@ -124,6 +125,7 @@ impl NodeCore {
             resources: Resources::new(),
             router: Router::default(),
             scratch: Scratch::default(),
+            last_step: now.mono,
         }
         .share_resources()
     }
@@ -284,6 +286,16 @@ impl NodeCore {
         self.reach.transports(peer)
     }
 
+    /// Tells the links core if the timer has fired late (LINK-42).
+    fn report_lag(&mut self, now: Instant) {
+        let Some(deadline) = self.deadline() else { return };
+        // The last step may have set a deadline in the past.
+        let lag = now.since(deadline.max(self.last_step));
+        if lag > limits::LAG_MIN {
+            self.router.queue.push_back(Routed::Links(links::Input::Lag(lag)));
+        }
+    }
+
     /// Runs one step of one core, and routes its outputs.
     fn dispatch(&mut self, now: Now, input: Routed, out: &mut Outbox<Output>) {
         let Self { links, discovery, router, scratch, .. } = self;
@@ -354,6 +366,10 @@ impl Core for NodeCore {
             self.router.queue.is_empty() && self.router.deferred.is_empty(),
             "INV-NODE-1"
         );
+        if matches!(event, Event::Timeout) {
+            self.report_lag(now.mono);
+        }
+        self.last_step = now.mono;
         while matches!(event, Event::Timeout)
             && let Some(channel) = self.router.channels.pop_expired(now.mono, None)
         {

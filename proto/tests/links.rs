@@ -392,6 +392,29 @@ fn link_10_dials_wait_their_turn() {
     assert_eq!((dialled, crowd.core.deadline()), (all, None));
 }
 
+#[test]
+fn link_42_a_lagging_node_reports_a_peer_after_its_second_failed_dial() {
+    let mut crowd = Crowd::new();
+    let interest = CoreId::Discovery;
+    for n in 0..31 {
+        crowd.step(Input::Want { interest, peer: stranger(n).id(), addrs: Vec::new() });
+    }
+    crowd.step(Input::Timeout);
+    for is_reported in [false, true] {
+        crowd.up(1, Side::Dialer);
+        crowd.now = crowd.now + limits::HANDSHAKE_TIMEOUT;
+        crowd.step(Input::Lag(Duration::from_secs(1)));
+        let no_answer = Input::DialFailed { peer: stranger(0).id(), reason: DialError::Timeout };
+        for failure in [no_answer, Input::Timeout] {
+            let actions = crowd.step(failure);
+            let reports = actions.iter().any(|action| matches!(action, Output::Unreachable { .. }));
+            assert_eq!(reports, is_reported, "{actions:?}");
+        }
+        crowd.now = crowd.now + limits::REDIAL_MAX;
+        assert_eq!(crowd.step(Input::Timeout).len(), 2, "both peers are dialled again");
+    }
+}
+
 /// LINK-13: random event sequences from a correct driver and malicious peers never break the
 /// invariants.
 #[test]

@@ -3,6 +3,8 @@
 
 mod common;
 
+#[path = "node/pacing.rs"]
+mod pacing;
 #[path = "node/secrets.rs"]
 mod secrets;
 

@@ -63,6 +63,12 @@ pub const DIALS: usize = 128;
 /// The maximum concurrent dials to peers known only from gossip, so that fake peers cannot block
 /// reconnects to known ones.
 pub const STRANGER_DIALS: usize = 96;
+/// A timer that fires later than this indicates that the node is short of processor time.
+pub(crate) const LAG_MIN: Duration = Duration::from_millis(100);
+/// The longest pause between two dials of such a node.
+pub(crate) const DIAL_PAUSE_MAX: Duration = Duration::from_secs(4);
+/// The most that these pauses add up to if each wanted peer is dialled once.
+pub(crate) const DIAL_PAUSES_TOTAL: Duration = Duration::from_secs(120);
 /// The maximum recently disconnected peers that are redialled ahead of unknown ones.
 pub const LOST_PEERS: usize = LINKS;
 /// The bytes that a connection must echo before it replaces a working one. They take several hundred

@@ -4,8 +4,9 @@ use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
-use core::net::SocketAddr;
+use core::{net::SocketAddr, time::Duration};
 
+use super::pacing::Pacer;
 use crate::{
     ids::{LinkId, PeerId},
     limits,
@@ -61,6 +62,9 @@ pub(super) struct Dialing {
     /// The peers whose dial is queued, in the order in which they will start.
     queue: BTreeMap<QueuePosition, PeerId>,
     next_position: u64,
+    pacer: Pacer,
+    /// True if the latest dial had low priority.
+    was_low_priority: bool,
     /// The last [`limits::LOST_PEERS`] peers whose connection was lost.
     lost: BTreeSet<PeerId>,
     lost_order: VecDeque<PeerId>,
@@ -75,6 +79,8 @@ impl Dialing {
             low_priority_dials: 0,
             queue: BTreeMap::new(),
             next_position: 0,
+            pacer: Pacer::new(),
+            was_low_priority: true,
             lost: BTreeSet::new(),
             lost_order: VecDeque::new(),
             rng,
@@ -205,13 +211,34 @@ impl Dialing {
     }
 
     /// Returns the next peer to dial, if the concurrency limits allow another dial.
-    pub(super) fn next(&mut self) -> Option<PeerId> {
+    pub(super) fn next(&self, now: Instant) -> Option<PeerId> {
         if self.dialing.len() >= limits::DIALS {
             return None;
         }
-        let (position, peer) = self.queue.first_key_value()?;
-        (!position.low_priority || self.low_priority_dials < limits::STRANGER_DIALS)
-            .then_some(*peer)
+        let boundary = QueuePosition { low_priority: true, number: 0 };
+        let high = self.queue.range(..boundary).next();
+        let has_room = self.low_priority_dials < limits::STRANGER_DIALS;
+        let low = self.queue.range(boundary..).next().filter(|_| has_room);
+        // Paced dials alternate, or the redials of a few dead members would take every turn.
+        let prefers_low = !self.was_low_priority && self.paced_until(now).is_some();
+        let (_, peer) = if prefers_low { low.or(high) } else { high.or(low) }?;
+        Some(*peer)
+    }
+
+    /// Returns the earliest start of the next dial, or `None` if dials are not paced.
+    pub(super) fn paced_until(&self, now: Instant) -> Option<Instant> {
+        self.pacer.next_dial(self.targets.len(), now)
+    }
+
+    /// Returns true if a failed dial would be the peer's first, and dials are paced. The cause may
+    /// then be local, and discovery would remove the peer before the next dial has had its turn.
+    pub(super) fn excuses_failure(&self, peer: &PeerId, now: Instant) -> bool {
+        self.paced_until(now).is_some() && !self.has_failed(peer)
+    }
+
+    /// See [`Pacer::on_lag`].
+    pub(super) fn on_lag(&mut self, lag: Duration, now: Instant) {
+        self.pacer.on_lag(lag, now);
     }
 
     /// Removes a dial from the queue and reschedules it for `until`.
@@ -243,6 +270,8 @@ impl Dialing {
         }
         self.dialing.insert(*peer, position.low_priority);
         self.low_priority_dials += usize::from(position.low_priority);
+        self.was_low_priority = position.low_priority;
+        self.pacer.on_dial(now);
         let mut addrs = target.addrs.clone();
         addrs.extend(known.into_iter().flatten().filter(|addr| !target.addrs.contains(addr)));
         addrs.truncate(limits::ADDRS_PER_PEER);

@@ -87,6 +87,9 @@ pub enum Input {
     Role(LinkId, LinkRole),
     /// The node's seeds while it has not reached enough of them, and `None` afterwards (LINK-27).
     AwaitedSeeds(Option<BTreeSet<PeerId>>),
+    /// A timer of the node has fired this long after its deadline (LINK-42).
+    #[doc(hidden)]
+    Lag(Duration),
 }
 
 /// An action that [`LinksCore`](super::LinksCore) asks the transport, another core or the driver to

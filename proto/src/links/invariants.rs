@@ -72,6 +72,8 @@ impl LinksCore {
             }
             Timer::Drain(id) => self.draining.contains(*id),
             Timer::Dial(peer) => self.dialing.is_wanted(peer),
+            // It does nothing if the queue has emptied.
+            Timer::Pace => true,
             // A peer can pass the policy and then be refused as a duplicate. Its timer does nothing.
             Timer::Recheck(_) => true,
         }

@@ -119,6 +119,7 @@ impl LinksCore {
                 Timer::Secret(link) => self.refuse(env, link, CloseCode::SECRET_MISMATCH, out),
                 Timer::Challenge(link) => self.review_keep_alive(link, out),
                 Timer::Recheck(peer) => self.recheck(env, &peer, out),
+                Timer::Pace => self.start_waiting(env, out),
                 Timer::Idle(link) => {
                     if self.links.get(&link).is_some_and(|state| self.is_idle(link, state)) {
                         self.close(env, link, CloseCode::IDLE, out);
@@ -137,14 +138,18 @@ impl LinksCore {
         }
     }
 
-    /// Starts queued dials, up to the concurrency limits (LINK-17).
+    /// Starts queued dials, up to the concurrency limits and the pace (LINK-17, LINK-42).
     pub(super) fn start_waiting(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
-        while let Some(peer) = self.dialing.next() {
+        while let Some(peer) = self.dialing.next(env.now.mono) {
             // The peer has connected to us or been denied in the meantime.
             if self.chosen.contains_key(&peer) || !self.policy.may_try(&peer) {
                 self.dialing.put_off(&peer, env.now.mono + limits::REDIAL_MAX);
                 self.arm_dial(peer);
                 continue;
+            }
+            if let Some(at) = self.dialing.paced_until(env.now.mono).filter(|at| *at > env.now.mono)
+            {
+                return self.timers.set(Timer::Pace, Some(at));
             }
             let known = env.catalog.get(&peer).map(|entry| &entry.address().addrs);
             let last = self.urgent.members.get(&peer);

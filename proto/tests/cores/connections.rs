@@ -107,6 +107,7 @@ fn links_connect_carry_channels_and_report_refusals() {
         pair.send(0, Input::AwaitedSeeds(Some([id("d")].into()))).take(0),
         Output::RefusalsChanged
     );
+    assert!(pair.send(0, Input::Lag(Duration::from_secs(1))).take(0).is_empty());
     pair.send(0, Input::Shutdown);
     assert_reached_all(include_str!("../../src/links/events.rs"), ["Input", "Output"]);
 }
