@@ -30,6 +30,8 @@ mod groups;
 mod host;
 #[path = "hostile/main.rs"]
 mod hostile;
+#[path = "overload/main.rs"]
+mod overload;
 #[path = "preferences/main.rs"]
 mod preferences;
 #[path = "processes/main.rs"]

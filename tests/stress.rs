@@ -9,4 +9,6 @@ mod cuts;
 mod flood;
 #[path = "hostile/main.rs"]
 mod hostile;
+#[path = "overload/main.rs"]
+mod overload;
 mod support;

@@ -30,8 +30,7 @@ fn all_discovered(all: &[impl AnyNetwork]) -> bool {
 /// `sim/tests/worlds/discovery.rs` bounds the time that this takes.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_join_through_one_seed() {
-    // 32 nodes make 496 connections at once. A busy machine cannot finish that many handshakes
-    // within the fixed timeout of a dial.
+    // 32 nodes make 496 connections, which takes long on a busy machine (`tests/overload`).
     let count = pick(10, 32);
     let id = NetworkId::random();
     let before = memory();
