@@ -476,8 +476,8 @@ impl<M: StateMachine> Group<M> {
         self.admin().yield_to(lineage)
     }
 
-    /// Leaves the group permanently. Unlike [`leave`](Self::leave), this also removes a durable
-    /// member from the voters.
+    /// Leaves the group permanently. Unlike [`leave`](Self::leave), this removes a durable
+    /// member from the voters even if it has no successor.
     ///
     /// Resolves when the removal is committed and all other handles have been dropped; there is no
     /// timeout. Dropping the future has the effect of `leave`. The files stay on disk, and joining

@@ -134,7 +134,8 @@ impl When {
 
     /// Resolves when this member is online and the group can lose any one voter and keep its
     /// quorum. That needs at least three voters. In a rolling restart, await it before restarting
-    /// the next node.
+    /// the next node. If the connected writers are in three or more failure domains, the group must
+    /// also be able to lose any one domain.
     ///
     /// A voter counts only if, after the future was first polled, it has stored all acknowledged
     /// writes and completed a write to its disk. That takes a round trip, so the first poll is

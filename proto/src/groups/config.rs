@@ -35,9 +35,11 @@ pub struct ConsensusConfig {
     /// How long a command may take, from the call to its outcome.
     pub command_timeout: Duration,
     /// How long a voter may be unresponsive before it is removed without a replacement, provided at
-    /// least three voters remain.
+    /// least three voters remain. Also the delay before a group recovers from a majority of diskless
+    /// voters that are proven dead.
     pub dead_voter_timeout: Duration,
-    /// How long a leaving member waits to transfer its leadership and vote.
+    /// How long a leaving member waits to transfer its leadership and vote. The default is extended
+    /// while a successor responds, at most until the shutdown's deadline.
     pub leave_timeout: Duration,
 }
 

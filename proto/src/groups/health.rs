@@ -37,7 +37,7 @@ pub struct Status {
     /// The lineage (cluster id) that this member belongs to.
     pub lineage: Option<Lineage>,
     /// The parent lineage and the index of its last inherited command, if this lineage was forked
-    /// by [`Input::Recover`](super::Input::Recover) or from an in-memory replica. `None` on a
+    /// by [`Input::Recover`](super::Input::Recover) or by an automatic recovery. `None` on a
     /// member that joined or restarted from a snapshot after the fork.
     pub forked_from: Option<(Lineage, Index)>,
     /// The current voters.
