@@ -39,5 +39,6 @@ mod streams;
 mod support;
 mod targeted_faults;
 mod tcp;
+mod unattended;
 mod volume;
 mod workers;
