@@ -83,6 +83,7 @@ pub(super) fn yield_to(fleet: &mut Fleet, host: HostId, winner: Lineage) -> Flow
 const fn yield_target(blocked: &Blocked) -> Option<Lineage> {
     match blocked {
         Blocked::Stopped(lineage) => Some(*lineage),
+        Blocked::OtherCluster { lineage, .. } => Some(*lineage),
         _ => None,
     }
 }

@@ -72,7 +72,7 @@ impl Demand {
             }
         }
         let Some(lineage) = held.pop_first() else {
-            // GRP-55: a durable member waits for a cluster of which it has only heard.
+            // GRP-10: a durable member waits for a cluster of which it has only heard.
             let is_blank = |it: &Member| !it.is_durable && it.view.voters.len() <= 1;
             return writers().all(is_blank).then_some(Self::NEW);
         };
