@@ -8,7 +8,7 @@ use std::{
 };
 
 use mosaik_driver::storage::disk::{Disk, DiskFile};
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{rng::Rng, time::Instant};
 
 use super::file_contents::{Change, Contents};
 use crate::slowdown::Hangs;
@@ -33,6 +33,8 @@ pub(super) struct Device {
     pub(super) latency: Duration,
     /// The time that is added to every batch, besides `latency`.
     pub(super) throttle: Duration,
+    /// The time before which the latest write of a group cannot be durable.
+    pub(super) busy_until: Option<Instant>,
     pub(super) hangs: Hangs,
 }
 

@@ -190,7 +190,7 @@ impl Host {
     fn wired(&self, process: Process, config: Config) -> Config {
         let (books, observes) = self.kernel.with(|state| (state.books.clone(), state.observes));
         let (config, kernel) = (config.without_real_host().or_books(books), self.kernel.clone());
-        if observes { config.or_tap(Arc::new(Recorder { kernel, process })) } else { config }
+        config.or_tap(Arc::new(Recorder { kernel, process, observes }))
     }
 
     /// Schedules a check that no driver task outlives the network.

@@ -5,6 +5,7 @@ use std::fmt;
 use mosaik_driver::conformance::Tap;
 use mosaik_proto::{
     discovery::Change,
+    groups::Output,
     node::{Action, Event},
     time::Now,
 };
@@ -21,10 +22,15 @@ const TRIAL: &[u8] = &[4, 0, 0, 0x40, 0];
 pub(super) struct Recorder {
     pub(super) kernel: Kernel,
     pub(super) process: Process,
+    /// False if the tap only times the writes to a throttled disk.
+    pub(super) observes: bool,
 }
 
 impl Tap for Recorder {
     fn event(&self, _: Now, event: &Event) {
+        if !self.observes {
+            return;
+        }
         self.kernel.with(|state| {
             state.trace.event(state.now, self.process.host, event);
             if let Event::LocalEntry(entry) = event {
@@ -55,6 +61,15 @@ impl Tap for Recorder {
     }
 
     fn action(&self, _: Now, action: &Action) {
+        if let Action::Group { output: Output::Persist { .. }, .. } = action {
+            self.kernel.with(|state| {
+                let device = &mut state.hosts[self.process.host.0].device;
+                device.busy_until = Some(state.now + device.throttle);
+            });
+        }
+        if !self.observes {
+            return;
+        }
         self.kernel.with(|state| {
             state.trace.action(state.now, self.process.host, action);
             let (now, process) = (state.now, self.process);

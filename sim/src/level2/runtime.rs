@@ -54,8 +54,18 @@ impl Runtime for SimRuntime {
         let delay = self.kernel.with(|state| state.blocking_delay(self.process.host));
         let mut timer = self.timer();
         timer.arm(Some(self.now().mono + delay));
+        let this = self.clone();
         self.spawn(async move {
             if !delay.is_zero() {
+                poll_fn(|cx| timer.poll_fired(cx)).await;
+            }
+            // A write that has joined this batch meanwhile also takes the whole time of a sync.
+            let rest = this.kernel.with(|state| {
+                let until = state.hosts[this.process.host.0].device.busy_until?;
+                (until > state.now).then(|| until.since(state.now))
+            });
+            if let Some(rest) = rest {
+                timer.arm(Some(this.now().mono + rest));
                 poll_fn(|cx| timer.poll_fired(cx)).await;
             }
             work();
