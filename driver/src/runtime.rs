@@ -123,6 +123,12 @@ pub trait Runtime: Send + Sync + 'static {
         waker.wake_by_ref();
     }
 
+    /// Returns true if a task that is dropped now must do nothing, because that stands for a kill.
+    #[doc(hidden)]
+    fn drops_to_kill(&self) -> bool {
+        false
+    }
+
     /// Returns true if no time passes while a task runs, so that none has to yield.
     #[doc(hidden)]
     fn has_virtual_time(&self) -> bool {

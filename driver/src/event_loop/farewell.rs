@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The task of an event loop, which an exiting process can take away between two polls.
 struct LoopTask {
     slot: Arc<Slot>,
-    _hook: ExitHook,
+    _hook: Option<ExitHook>,
 }
 
 type Slot = Mutex<Option<Box<EventLoop>>>;
@@ -42,27 +42,41 @@ impl EventLoop {
     /// Spawns the loop as a task.
     pub(super) fn spawn(self) {
         let runtime = self.clock.runtime.clone();
-        // A simulator drops tasks to crash a node, and the hook needs a thread.
-        let is_simulated = runtime.has_virtual_time() || simulation::current().is_some();
-        if is_simulated || runtime.machines() == Machines::InTasks {
+        let is_simulated = runtime.has_virtual_time();
+        // The hook needs a thread.
+        if !is_simulated
+            && (simulation::current().is_some() || runtime.machines() == Machines::InTasks)
+        {
             return runtime.spawn(self);
         }
         let is_needed = self.groups.diskless_voters.flag();
         let slot = Arc::new(Mutex::new(Some(Box::new(self))));
         let at_exit = Arc::clone(&slot);
         // Dropping the loop would release the data directory while other threads still write to it.
-        let hook = ExitHook::new(is_needed, move || std::mem::forget(end(&at_exit)));
+        let hook = (!is_simulated)
+            .then(|| ExitHook::new(is_needed, move || std::mem::forget(end(&at_exit))));
         runtime.spawn(LoopTask { slot, _hook: hook });
     }
 
     /// Closes all groups and then the connections, without help from the runtime.
     fn send_farewell(&mut self) {
         let has_sockets = self.links.direct().is_some_and(|polled| polled.has_real_sockets());
-        if self.stopped || !has_sockets || self.groups.diskless_voters.is_empty() {
+        let can_send =
+            has_sockets || self.clock.runtime.has_virtual_time() && self.links.direct().is_some();
+        if self.stopped
+            || !can_send
+            || self.groups.diskless_voters.is_empty()
+            || self.clock.runtime.drops_to_kill()
+        {
             return;
         }
         self.clock.read_clocks();
         self.step(Event::Groups(Fact::LeaveNow));
+        if !has_sockets {
+            // Virtual time stands still, so nothing can be acknowledged.
+            _ = (0..EVENTS).all(|_| self.transmit());
+            return;
+        }
         let deadline = process::monotonic() + ACK_TIMEOUT;
         loop {
             let more = self.transmit();

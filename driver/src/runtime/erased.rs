@@ -85,6 +85,10 @@ impl Runtime for DynRuntime {
         self.0.defer(waker);
     }
 
+    fn drops_to_kill(&self) -> bool {
+        self.0.drops_to_kill()
+    }
+
     fn has_virtual_time(&self) -> bool {
         self.0.has_virtual_time()
     }
@@ -122,6 +126,7 @@ trait Erased: Send + Sync {
     fn tcp(&self) -> Option<Arc<dyn Tcp>>;
     fn checks_invariants(&self) -> bool;
     fn defer(&self, waker: &Waker);
+    fn drops_to_kill(&self) -> bool;
     fn has_virtual_time(&self) -> bool;
     fn entropy(&self) -> [u8; 32];
 }
@@ -171,6 +176,10 @@ impl<R: Runtime> Erased for Typed<R> {
 
     fn defer(&self, waker: &Waker) {
         self.0.defer(waker);
+    }
+
+    fn drops_to_kill(&self) -> bool {
+        self.0.drops_to_kill()
     }
 
     fn has_virtual_time(&self) -> bool {

@@ -96,6 +96,11 @@ impl Runtime for SimRuntime {
         true
     }
 
+    fn drops_to_kill(&self) -> bool {
+        std::thread::panicking()
+            || self.kernel.read(|state| !state.hosts[self.process.host.0].is_exiting)
+    }
+
     fn has_virtual_time(&self) -> bool {
         true
     }

@@ -106,6 +106,8 @@ pub(super) struct HostState {
     pub(super) alive: bool,
     /// True if the application was asked to shut down gracefully.
     pub(super) leaving: bool,
+    /// True while the event loops of a program that has returned are dropped.
+    pub(super) is_exiting: bool,
     /// True if the application starts again when it has ended.
     pub(super) again: bool,
     pub(super) frozen_until: Instant,
@@ -240,6 +242,7 @@ impl Kernel {
                 boots: 0,
                 alive: false,
                 leaving: false,
+                is_exiting: false,
                 again: false,
                 frozen_until: Instant::ZERO,
                 stalled_until: Instant::ZERO,

@@ -482,7 +482,7 @@ impl World {
             (true, Owner::Host(host)) if running.main => {
                 drop(running);
                 self.kernel.with(|state| state.trace.note(state.now, format_args!("{host} exits")));
-                self.crash(host);
+                self.exit(host);
                 if self.kernel.with(|state| state.hosts[host.0].again) {
                     self.start(host);
                 }

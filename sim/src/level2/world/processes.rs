@@ -69,6 +69,25 @@ impl World {
         value.ok_or_else(|| Failure::Liveness(format!("{host} lost power during a command")))
     }
 
+    /// Ends a program that has returned. As on a real runtime, the tasks of its nodes are dropped while
+    /// they can still send (NODE-05).
+    pub(super) fn exit(&mut self, host: HostId) {
+        // The modelled transport sends no farewell.
+        if self.kernel.read(|state| state.packets.is_none()) {
+            return self.crash(host);
+        }
+        self.adopt();
+        self.kernel.with(|state| state.hosts[host.0].is_exiting = true);
+        let loops = self.tasks.extract_if(
+            ..,
+            |_, task| matches!(task.owner, Owner::Node(process) if process.host == host),
+        );
+        let loops: Vec<_> = loops.collect();
+        Host::enter(None, || drop(loops));
+        self.kernel.with(|state| state.hosts[host.0].is_exiting = false);
+        self.crash(host);
+    }
+
     /// Ends all processes of a host, and loses some of what they have not synced.
     pub(super) fn cut_power(&mut self, host: HostId) {
         self.kernel.with(|state| state.hosts[host.0].system.lose_power());
