@@ -1,7 +1,7 @@
 //! Situations in which a member must not discard its replica.
 
 use mosaik_proto::{
-    groups::{Blocked, GroupConfig, Input},
+    groups::{Blocked, GroupConfig, Input, OperatorError},
     ids::RequestId,
 };
 
@@ -94,4 +94,16 @@ fn grp_18_neither_side_is_wiped_when_older_copies_have_elected_a_leader() {
     cluster.heal();
     keeps_until_it_yields(&mut cluster, 2, original);
     holds_all(&cluster, &[later]);
+}
+
+#[test]
+fn grp_17_a_repeated_recovery_is_refused_before_the_fork_has_a_leader() {
+    let (mut cluster, _) = formed(1, 2, |_| durable());
+    cluster.crash(1);
+    cluster.run(5 * SECOND);
+    for gone in [vec![peer(1)], Vec::new()] {
+        cluster.input(0, Input::Recover { request: REQUEST, gone: gone.into_iter().collect() });
+    }
+    let expected = [Ok(()), Err(OperatorError::NothingToRecover)];
+    assert_eq!(cluster.replies(0), expected.map(|result| (REQUEST, result)));
 }

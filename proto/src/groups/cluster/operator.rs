@@ -159,7 +159,10 @@ impl ClusterState {
         bonds: &Bonds,
     ) -> Result<(), OperatorError> {
         let raft = self.raft().ok_or(OperatorError::NothingToRecover)?;
-        if raft.leader().is_some() || raft.log().last().index.0 == 0 {
+        // A repeated request must not replace the snapshot from which the first fork has just begun.
+        let elects_itself =
+            raft.membership().seats() == [raft.seat()] && !raft.leadership_blocked();
+        if raft.leader().is_some() || elects_itself || raft.log().last().index.0 == 0 {
             return Err(OperatorError::NothingToRecover);
         }
         let seats = self.seats(bonds);
