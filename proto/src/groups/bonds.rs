@@ -324,7 +324,10 @@ impl Bonds {
         let open = Open { group: prover.group, class: Class::Bond, serial };
         bond.main.put_open(&open, &sealed, cx);
         kept.bond = Some(bond);
-        cx.set_timer(Timer::Bond(self.group, *peer), Some(cx.now() + limits::BOND_TIMEOUT));
+        cx.set_timer(
+            Timer::Bond(self.group, *peer),
+            Some(cx.now() + kept.retry.handshake_timeout()),
+        );
     }
 
     /// Accepts a channel that a peer opened, or returns the code to close it with.
@@ -373,12 +376,14 @@ impl Bonds {
         bond.count.announced = 1;
         bond.count.moved = 1;
         cx.shared.channels.assign(channel, (self.group, peer));
-        self.peers.entry(peer).or_default().bond = Some(bond);
+        let kept = self.peers.entry(peer).or_default();
+        kept.bond = Some(bond);
+        let timeout = kept.retry.handshake_timeout();
         self.send_schema(&peer, cx);
         if let Some(bond) = self.bond_mut(&peer) {
             bond.main.put_announce(&sealed, cx);
         }
-        cx.set_timer(Timer::Bond(self.group, peer), Some(cx.now() + limits::BOND_TIMEOUT));
+        cx.set_timer(Timer::Bond(self.group, peer), Some(cx.now() + timeout));
         Ok(())
     }
 
@@ -585,6 +590,8 @@ impl Bonds {
         let was_up = bond.is_up();
         if was_up && cx.now().since(bond.since) >= limits::BOND_RETRY_MAX {
             kept.retry = Retry::default();
+        } else if !was_up {
+            kept.retry.on_failed_handshake(cx.now().since(bond.since));
         }
         bond.close(code, cx);
         let declined = !was_up && code == CloseCode::CANCELLED;

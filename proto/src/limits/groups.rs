@@ -145,6 +145,8 @@ pub const DELETION_CLAIMS: usize = 8 * TOMBSTONES;
 pub const BONDS: usize = 1_024;
 /// Time for the handshake of a bond, and for the first frame of a channel.
 pub const BOND_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for the handshake of a bond after several have timed out.
+pub(crate) const BOND_TIMEOUT_MAX: Duration = Duration::from_secs(16);
 /// Wait between the end of the node's search and the bootstrap of a lone member, with the default bootstrap delay:
 /// time for a concurrent advertisement to arrive. Also the interval at which a delayed bootstrap is reconsidered.
 pub const MEETING: Duration = Duration::from_millis(400);

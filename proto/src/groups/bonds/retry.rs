@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use crate::{
-    limits::{BOND_RETRY_MAX, BOND_RETRY_MIN},
+    limits::{BOND_RETRY_MAX, BOND_RETRY_MIN, BOND_TIMEOUT, BOND_TIMEOUT_MAX},
     time::Backoff,
 };
 
@@ -16,9 +16,21 @@ const FAST_RETRIES: u32 = 5;
 pub(super) struct Retry {
     early: u32,
     failures: u32,
+    slow_handshakes: u32,
 }
 
 impl Retry {
+    /// Returns the time for the next handshake. On overloaded nodes, each would otherwise fail.
+    pub(super) fn handshake_timeout(&self) -> Duration {
+        Backoff { min: BOND_TIMEOUT, max: BOND_TIMEOUT_MAX }.delay(self.slow_handshakes)
+    }
+
+    /// Notes how long a handshake has taken to fail. The peer's timeout may have come first.
+    pub(super) fn on_failed_handshake(&mut self, duration: Duration) {
+        self.slow_handshakes =
+            self.slow_handshakes.saturating_add((duration >= BOND_TIMEOUT / 2).into());
+    }
+
     /// Counts a failure, and returns the wait until the next attempt.
     pub(super) fn after(&mut self, declined: bool) -> Duration {
         if declined && self.failures == 0 && self.early < FAST_RETRIES {
@@ -34,6 +46,16 @@ impl Retry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn grp_03_only_slow_handshakes_lengthen_the_timeout() {
+        let mut retry = Retry::default();
+        let timeouts = [0, 2, 4, 8, 16].map(|seconds| {
+            retry.on_failed_handshake(Duration::from_secs(seconds));
+            retry.handshake_timeout().as_secs()
+        });
+        assert_eq!(timeouts, [2, 4, 8, 16, 16]);
+    }
 
     #[test]
     fn only_the_first_declined_attempts_are_repeated_early() {

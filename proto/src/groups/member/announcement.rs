@@ -70,8 +70,17 @@ impl LocalMember {
     fn announcement(&self, me: PeerId) -> Option<Announcement> {
         let state = self.state(me);
         let replica = self.cluster.replica();
-        let leader = self.cluster.leader();
         let before = self.bonds.mine().filter(|before| before.lineage == state.lineage);
+        // A learner's timeout starts no election. Announcing each one to every member would add to the
+        // overload that has caused it.
+        let still_leads = |peer: &PeerId| {
+            !state.holds
+                && self
+                    .bonds
+                    .get(peer)
+                    .is_some_and(|it| it.leads && !it.left && it.lineage == state.lineage)
+        };
+        let leader = self.cluster.leader().or_else(|| before?.follows.filter(still_leads));
         let earlier = before.filter(|_| leader.is_some() && state.established);
         let fork = replica.and_then(Replica::parent).filter(|_| state.leads && state.established);
         let commands = CommandCount {
