@@ -215,6 +215,7 @@ fn the_winner_of_a_split_brain_keeps_its_writes_through_elections() {
     group.assert_writes(winners[0], ENTRIES + 1, secs(30));
 }
 
+/// RAFT-40, GRP-141.
 #[test]
 fn the_leaders_and_voters_of_many_maps_spread_over_the_nodes() {
     let mut world = World::new(1);
