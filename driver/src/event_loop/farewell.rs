@@ -120,7 +120,13 @@ impl Future for LoopTask {
 
 impl Drop for LoopTask {
     fn drop(&mut self) {
-        drop(end(&self.slot));
+        let Some(ended) = end(&self.slot) else { return };
+        let runtime = ended.clock.runtime.clone();
+        // Dropping the loop closes its connections, which in virtual time would overtake the farewell.
+        // This task never runs, and is dropped when the host can no longer send.
+        if runtime.has_virtual_time() && !runtime.drops_to_kill() {
+            runtime.spawn(async move { drop(ended) });
+        }
     }
 }
 

@@ -150,6 +150,6 @@ mod tests {
         });
         world.run_for(Duration::from_secs(1)).unwrap();
         let names: Vec<_> = world.task_names(host).collect();
-        assert!(names.iter().any(|name| name.ends_with("::EventLoop")), "{names:?}");
+        assert!(names.iter().any(|name| name.ends_with("::LoopTask")), "{names:?}");
     }
 }

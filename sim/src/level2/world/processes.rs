@@ -69,7 +69,7 @@ impl World {
         value.ok_or_else(|| Failure::Liveness(format!("{host} lost power during a command")))
     }
 
-    /// Ends a program that has returned. As on a real runtime, the tasks of its nodes are dropped while
+    /// Ends a program that has returned. As on a real runtime, its event loops are dropped while
     /// they can still send (NODE-05).
     pub(super) fn exit(&mut self, host: HostId) {
         // The modelled transport sends no farewell.
@@ -78,10 +78,9 @@ impl World {
         }
         self.adopt();
         self.kernel.with(|state| state.hosts[host.0].is_exiting = true);
-        let loops = self.tasks.extract_if(
-            ..,
-            |_, task| matches!(task.owner, Owner::Node(process) if process.host == host),
-        );
+        let loops = self.tasks.extract_if(.., |_, task| {
+            task.owner.host() == Some(host) && task.name.ends_with("::LoopTask")
+        });
         let loops: Vec<_> = loops.collect();
         Host::enter(None, || drop(loops));
         self.kernel.with(|state| state.hosts[host.0].is_exiting = false);
