@@ -115,6 +115,17 @@ impl SplitBrainState {
         self.stopped.is_some()
     }
 
+    /// Returns the weight with which a lineage of this many voters enters a conflict. An earlier claim
+    /// still counts, but a fork has inherited the same one, so each side adds to it in its own name.
+    pub(in crate::groups) fn opening_weight(&self, own: Weight, voters: usize) -> Weight {
+        let raise = |claimed: Weight| Weight {
+            standing: claimed.standing.saturating_add(voters as u64),
+            lineage: own.lineage,
+            ..claimed
+        };
+        self.claimed.map(raise).map_or(own, |raised| raised.max(own))
+    }
+
     /// Returns the decision to append in response to another leader's message. `self` is the state
     /// at the end of this leader's log, and `mine` is the weight that it sent.
     pub(in crate::groups) fn decide(&self, mine: Weight, theirs: &Negotiation) -> Option<Decision> {

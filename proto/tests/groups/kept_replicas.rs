@@ -107,3 +107,21 @@ fn grp_17_a_repeated_recovery_is_refused_before_the_fork_has_a_leader() {
     let expected = [Ok(()), Err(OperatorError::NothingToRecover)];
     assert_eq!(cluster.replies(0), expected.map(|result| (REQUEST, result)));
 }
+
+#[test]
+fn grp_14_a_second_mistaken_recovery_loses_as_the_first_did() {
+    let (mut cluster, _) = formed(1, 3, |_| durable());
+    let to = cluster.hosts[0].lineage().unwrap();
+    for _ in 0..2 {
+        cluster.partition(&[2]);
+        cluster.run(5 * SECOND);
+        cluster.input(2, Input::Recover { request: REQUEST, gone: [peer(0), peer(1)].into() });
+        cluster.commit(0);
+        cluster.heal();
+        cluster.run(5 * SECOND);
+        assert_eq!(cluster.hosts[2].status().blocked, Some(Blocked::Stopped(to)));
+        cluster.input(2, Input::Yield { request: REQUEST, to });
+        cluster.until("one cluster", 5 * SECOND, Cluster::is_settled);
+        cluster.run(SECOND);
+    }
+}

@@ -178,6 +178,7 @@ impl ClusterState {
     ) -> Option<Control> {
         let SplitBrainStates { applied, logged, index } = states;
         let weight = self.weight_against((peer, lineage), applied, bonds, cx);
+        let weight = applied.opening_weight(weight, self.voters());
         let theirs = self.conflicts.received.get(&peer).copied();
         let senior = self
             .raft()

@@ -235,7 +235,7 @@ impl State {
             let gives_way = wins_by_age(against.lineage, 0, log.lineage);
             let weight =
                 if gives_way { Weight { several: false, standing: 0, ..weight } } else { weight };
-            log.split_brain.claimed.map_or(weight, |claimed| claimed.max(weight))
+            log.split_brain.opening_weight(weight, log.membership().voters.len())
         };
         let decision =
             leaders.filter(|it| it.established && it.lineage != ours.lineage).find_map(|theirs| {
