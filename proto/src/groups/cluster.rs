@@ -237,9 +237,8 @@ impl ClusterState {
     /// Records which voting members are currently connected.
     pub(super) fn note_members(&mut self, bonds: &Bonds, now: Instant) {
         self.known_members.note(bonds, now);
-        let stored = self.raft().filter(|_| self.store.life.boot > 0);
-        let mut voters = stored.map(|raft| raft.membership().seats()).unwrap_or_default();
-        voters.retain(|voter| self.roster.proof(voter).is_none());
+        let mut voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        voters.retain(|voter| self.boots.is_durable(voter));
         self.roster.note(bonds, &voters, now);
     }
 

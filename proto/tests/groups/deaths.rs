@@ -56,7 +56,7 @@ fn grp_16_a_dead_majority_is_recovered_from_after_the_timeout() {
         let member = |at| GroupConfig { durable: has_disk && at == 2, snapshots: true, ..config() };
         let (mut cluster, commands) = formed(1, 3, member);
         let before = cluster.hosts[2].log.index();
-        cluster.restart_all([0, 1]);
+        cluster.restart_all(0..if has_disk { 3 } else { 2 });
         cluster.run(55 * SECOND);
         assert!(!cluster.has_leader());
         settles(&mut cluster, "a recovery", 10 * SECOND, &commands);

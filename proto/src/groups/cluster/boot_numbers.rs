@@ -68,6 +68,11 @@ impl BootNumbers {
         met
     }
 
+    /// Returns true if this replica has announced a boot number, which only durable ones have.
+    pub(super) fn is_durable(&self, seat: &Seat) -> bool {
+        self.seen.get(seat).is_some_and(|last| last.boot > 0)
+    }
+
     pub(super) fn accept(&mut self, seat: Seat, id: BootId) {
         self.remember(seat, id.boot, Some(id.start));
     }

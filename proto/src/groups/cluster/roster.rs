@@ -50,9 +50,9 @@ impl Roster {
         self.members.values().any(|entry| entry.absent_since.is_some())
     }
 
-    /// Records which members are connected now. The `stored_voters` of a durable log count as durable
-    /// if they are replaced before this process has seen them.
-    pub(super) fn note(&mut self, bonds: &Bonds, stored_voters: &[Seat], now: Instant) {
+    /// Records which members are connected now. The `durable_voters` may have been replaced before
+    /// this process has seen them.
+    pub(super) fn note(&mut self, bonds: &Bonds, durable_voters: &[Seat], now: Instant) {
         for entry in self.members.values_mut() {
             entry.absent_since.get_or_insert(now);
         }
@@ -63,7 +63,7 @@ impl Roster {
                 }
             } else if announced.can_vote || announced.holds || self.members.contains_key(&peer) {
                 let replaces_voter =
-                    || stored_voters.iter().any(|it| it.peer == peer && it.id != announced.seat);
+                    || durable_voters.iter().any(|it| it.peer == peer && it.id != announced.seat);
                 let had_disk = announced.is_durable()
                     || self.members.get(&peer).map_or_else(replaces_voter, |entry| entry.had_disk);
                 self.members
