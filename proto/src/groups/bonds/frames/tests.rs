@@ -5,13 +5,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     groups::{log_extent::LogExtent, precedence::Beginning},
-    raft::{FailureDomain, Position},
-    support::fixtures::seat,
-};
-use crate::{
     ids::PeerId,
     raft::{
-        Ack, Append, Kind, Origin, Outcome, Run, Voters,
+        Ack, Append, FailureDomain, Kind, Origin, Outcome, Position, Run, Voters,
         codec::{AppendHead, NUMBER_MAX, RunHead},
     },
     support::fixtures::seat,
