@@ -242,7 +242,9 @@ fn the_leaders_and_voters_of_many_maps_spread_over_the_nodes() {
     }
     // The means are 4 and 20. A uniform choice exceeds these bounds less than once in 100 runs.
     assert!(leads.len() >= 7 && leads.values().all(|count| *count <= 12), "{leads:?}");
-    assert!(votes.len() == 10 && votes.values().all(|count| (8..=32).contains(count)), "{votes:?}");
+    // The smallest id has founded every group, and a present voter outranks the hash.
+    votes.pop_first();
+    assert!(votes.len() == 9 && votes.values().all(|count| (8..=32).contains(count)), "{votes:?}");
 }
 
 #[test]
