@@ -6,8 +6,8 @@ use bytes::Bytes;
 use mosaik_proto::{
     Core as _,
     raft::{
-        Action, Append, Config, Fault, Input, Kind, LogIndex, Message, Origin, Position, RaftCore,
-        Refused, Role, Run, Seat, SeatId, Snapshot, Stored, Term, sole,
+        Action, Append, Config, Fault, Input, Kind, LogIndex, Message, Origin, Placement, Position,
+        RaftCore, Refused, Role, Run, Seat, SeatId, Snapshot, Stored, Term, sole,
     },
     rng::Rng,
     streams::item,
@@ -77,6 +77,7 @@ fn lead() {
     run(raft, Input::Met(vec![seat("b")]));
     find!(run(raft, Input::Linked { seat: seat("b"), can_vote: true }), Action::Send { to, .. } if *to == seat("b"));
     for input in [
+        Input::Placement(Placement::default()),
         Input::Channel { peer: id("b"), room: 0, rtt: None },
         Input::Evict(id("b")),
         Input::Transfer(None),

@@ -40,7 +40,7 @@ pub(super) fn announcement(seat: u8, lineage: Option<u8>) -> Announcement {
         end: Position::default(),
         parent: None,
         left: false,
-        details: frames::Details { are_reported: true, ..frames::Details::default() },
+        details: frames::Details::default(),
     }
 }
 
