@@ -16,7 +16,7 @@ pub(crate) struct Candidate {
     pub(crate) seat: Seat,
     pub(crate) standing: Standing,
     pub(crate) health: Health,
-    /// True if the voter has resigned, was evicted or is proven dead.
+    /// True if the member has resigned, was evicted or is proven dead.
     pub(crate) must_go: bool,
     /// True if the replica can never vote again (RAFT-09).
     pub(crate) is_superseded: bool,
@@ -134,7 +134,9 @@ pub(crate) fn select_voters(candidates: &[Candidate], policy: &VoterPolicy) -> O
 fn eligible(candidates: &[Candidate], policy: &VoterPolicy) -> Vec<Candidate> {
     let stays = |it: &&Candidate| it.is_voter() && !it.must_go;
     let mut pool: Vec<Candidate> = candidates.iter().filter(stays).copied().collect();
-    for learner in candidates.iter().filter(|it| !it.is_voter() && !it.profile.is_leaving) {
+    // A proof of death can arrive while its replica is still connected and caught up.
+    let may_join = |it: &&Candidate| !it.is_voter() && !it.must_go && !it.profile.is_leaving;
+    for learner in candidates.iter().filter(may_join) {
         match pool.iter_mut().find(|it| it.seat.peer == learner.seat.peer) {
             // A peer that lost its storage returns with a new replica id, which replaces the old one.
             Some(old) => *old = Candidate { standing: old.standing, ..*learner },

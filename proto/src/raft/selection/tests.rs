@@ -1,7 +1,7 @@
 use alloc::{string::String, vec::Vec};
 
 use super::*;
-use crate::support::fixtures::seat;
+use crate::{rng::Rng, support::fixtures::seat};
 
 const DEFAULT: VoterPolicy =
     VoterPolicy { max_voters: 5, founders: 1, autopilot: false, occasion: Occasion::Later };
@@ -51,7 +51,7 @@ fn check(policy: &VoterPolicy, rows: &[(&str, &str)]) {
         }
         let votes: String = all.iter().map(|it| if it.is_voter() { 'x' } else { '.' }).collect();
         assert_eq!(votes, *expected, "{members}");
-        all.retain(|it| it.is_voter() || it.responds() && !it.must_go);
+        all.retain(|it| it.is_voter() || it.responds());
         assert_eq!(select_voters(&all, policy), None, "{members}");
     }
 }
@@ -111,4 +111,33 @@ fn raft_41_the_preset_keeps_sets_odd_and_durable() {
             ("Vm Vm Vm N N N", "...xxx"),
         ],
     );
+}
+
+/// A leader that commits alone applies one choice after another within a single step.
+#[test]
+fn raft_19_the_choice_comes_to_rest() {
+    let mut rng = Rng::new([1; 32]);
+    for round in 0..mosaik_testkit::size::pick(5_000, 200_000) {
+        let policy =
+            VoterPolicy { max_voters: 1 + round % 5, autopilot: round % 2 == 0, ..DEFAULT };
+        let mut pick = |options: &[&'static str]| options[rng.below(options.len() as u64) as usize];
+        let mut member = || {
+            let state = pick(&["V", "V", "V", "Vl", "Vr", "Vu", "Ve", "Vd", "S", "N", "Nr"]);
+            [state, pick(&["", "m"]), pick(&["", "1", "2", "3"])].concat()
+        };
+        let members: Vec<String> = (0..2 + round % 7).map(|_| member()).collect();
+        let mut all: Vec<_> =
+            members.iter().enumerate().map(|(at, text)| candidate(at, text)).collect();
+        let mut changes = 0;
+        while let Some(voters) = select_voters(&all, &policy) {
+            changes += 1;
+            assert!(changes < 5, "{members:?} {policy:?}");
+            for member in &mut all {
+                let without_vote = member.standing.max(Standing::Stable);
+                member.standing =
+                    if voters.contains(&member.seat) { Standing::Voter } else { without_vote };
+            }
+            all.retain(|it| it.is_voter() || it.responds());
+        }
+    }
 }
