@@ -83,6 +83,9 @@ impl RaftCore {
             occasion,
         };
         let wanted = select_voters(&self.candidates(occasion, now), &policy);
+        if wanted.is_none() {
+            self.call_for_newcomers(now, out);
+        }
         let waits = match &wanted {
             Some(wanted) => occasion == Occasion::Later && !self.confirm_voters(wanted, now, out),
             None => self.expects_answer(now),

@@ -92,6 +92,8 @@ pub(super) struct Progress {
     goal: Option<(LogIndex, Instant)>,
     pub(super) caught_up: bool,
     pub(super) roll_call: RollCall,
+    /// True until the member is first ready to vote on this connection.
+    pub(super) is_newcomer: bool,
     /// What the host last reported about the member.
     pub(super) profile: Profile,
     /// When the member was last seen to be unresponsive, unusable or behind.
@@ -165,6 +167,7 @@ impl Progress {
             goal: None,
             caught_up: false,
             roll_call: RollCall::NotAsked,
+            is_newcomer: false,
             profile: Profile::default(),
             unhealthy_at: now,
         }
@@ -181,6 +184,7 @@ impl Progress {
     /// again.
     pub(super) fn link(&mut self, linked: bool, now: Instant) {
         self.linked = linked;
+        self.is_newcomer = linked;
         self.roll_call = RollCall::NotAsked;
         self.unhealthy_at = now;
         self.lost = if linked { None } else { Some(self.lost.unwrap_or(now)) };

@@ -107,6 +107,18 @@ impl RaftCore {
         }
     }
 
+    /// Asks the voters once for each newcomer that gets no vote. It may have come to replace one of them.
+    pub(super) fn call_for_newcomers(&mut self, now: Instant, out: &mut Outbox<Action>) {
+        let State::Leader(leader) = &mut self.state else { return };
+        let mut has_newcomer = false;
+        for member in leader.members.iter_mut().filter(|it| it.caught_up && it.may_lead()) {
+            has_newcomer |= core::mem::take(&mut member.is_newcomer) && !member.voter;
+        }
+        if has_newcomer && !self.placement.members.is_empty() && !self.is_calling_roll() {
+            self.call_roll(|member| member.voter, now, out);
+        }
+    }
+
     /// Forgets the answers, so that a later change asks again.
     pub(super) fn end_roll_call(&mut self) {
         let State::Leader(leader) = &mut self.state else { return };

@@ -175,3 +175,19 @@ fn raft_38_slow_disks_elect_a_leader() {
         cluster.commit_within((leader + 1) % 3, 30 * SECOND);
     }
 }
+
+#[test]
+fn raft_39_a_newcomer_promptly_replaces_a_crashed_voter_of_a_full_set() {
+    let mut cluster =
+        Cluster::without(1, 6, &[3, 4, 5], |_| GroupConfig { max_voters: 3, ..config() });
+    let command = cluster.commit(0);
+    settles(&mut cluster, "three voters", SECOND, &[command]);
+    for old in 0..3 {
+        cluster.paused.insert(old);
+        cluster.start(old + 3);
+        cluster.commit(old + 3);
+        cluster.run(SECOND * 3 / 5);
+    }
+    cluster.crash_all(0..3);
+    settles(&mut cluster, "three new voters", SECOND, &[command]);
+}
