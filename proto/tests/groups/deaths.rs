@@ -149,3 +149,13 @@ fn grp_140_a_new_replica_id_is_no_proof_for_others_or_for_later() {
     cluster.run(30 * SECOND);
     assert!(!cluster.hosts[0].leads());
 }
+
+#[test]
+fn grp_16_a_survivor_that_stops_first_recovers_for_its_successors() {
+    let (mut cluster, commands) = formed(1, 3, |_| config());
+    cluster.restart_all([0, 1]);
+    cluster.run(5 * SECOND);
+    cluster.leave(2, SECOND);
+    cluster.crash(2);
+    settles(&mut cluster, "the successors vote", 5 * SECOND, &commands);
+}

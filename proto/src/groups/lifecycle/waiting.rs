@@ -75,7 +75,7 @@ pub(super) fn recovery(view: &View) -> Vec<Blocker> {
     let is_immediate = is_last_copy(view);
     // An older voter would never follow the fork.
     let is_mixed = peers.iter().any(|peer| peer.can_vote && !peer.knows_proofs);
-    let has_waited = view.elapsed == Some(Delay::Recovery);
+    let has_waited = view.elapsed == Some(Delay::Recovery) || resigns_with_only_copy(view);
     let mut blockers = rows([
         (Blocker::Commands, view.strangers().any(|it| it.keeps_commands() && !is_inherited(it))),
         // The dead may have handed their votes to any of these.
@@ -102,6 +102,12 @@ pub(super) fn founder_steps_down(view: &View) -> bool {
     in_minority
         || view.waits.zone && !view.is_forced
         || replica.has_stepped_down && view.strangers().any(has_taken_over)
+}
+
+/// True if this voter is giving up its vote, and the writers that stay have no commands.
+fn resigns_with_only_copy(view: &View) -> bool {
+    let mut writers = view.peers.iter().filter(|peer| peer.can_vote).peekable();
+    !view.own.can_vote && writers.peek().is_some() && writers.all(|peer| peer.commands == 0)
 }
 
 /// Returns the reasons why this node may yet find a cluster.

@@ -41,7 +41,10 @@ impl LocalMember {
         self.bonds.expire_awaited(&self.config, cx);
         if self.cluster.is_loading() || self.leaving.has_begun() || self.withdrawn {
             self.cluster.stop_waiting();
-            return false;
+            // A survivor has to lead before it can hand its data over.
+            return self.leaving.resigns()
+                && !self.withdrawn
+                && self.decision(cx).step == Step::Start(Origin::OwnLog);
         }
         let (mut decision, mut view) = self.evaluate(cx);
         if view.own.lineage.is_some() && view.replica.has_stepped_down == decision.may_lead {
@@ -122,6 +125,7 @@ impl LocalMember {
             self.commands.on_fork();
             self.enter(replica, cx);
             self.raft(raft::Input::Timeout, cx);
+            self.raft(raft::Input::CanVote(self.votes()), cx);
         }
     }
 
