@@ -322,8 +322,8 @@ impl<L: Launch> NetworkBuilder<L> {
     ///
     /// - A group with more than two voters has an odd number of them, and the leaders of many groups
     ///   spread over the members.
-    /// - A member without a data directory waits 10 s for a vote, and gets none in a group whose
-    ///   voters are all durable.
+    /// - A member without a data directory waits 10 s before it enlarges the quorum of a group that
+    ///   has data, and gets no vote in one whose voters are all durable.
     /// - A durable voter that [shuts down](Network::shutdown) gives up its vote, if three remain.
     ///   The shutdown logs an error for each closed store that still needs this node.
     /// - A new group waits for a majority of the [seeds](Self::with_bootstrap). Give names or

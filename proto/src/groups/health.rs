@@ -88,7 +88,7 @@ pub enum Blocked {
     )]
     Alone,
     /// No leader is known. An election is in progress or about to start.
-    #[error("no leader is known")]
+    #[error("no leader is known; if that lasts, the status of the voters says why")]
     NoLeader,
     /// Too few voters are reachable. Before the first command, all known members count as voters.
     #[error(
