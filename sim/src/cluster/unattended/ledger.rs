@@ -18,7 +18,11 @@ pub(super) use self::{
     members::{Report, View},
 };
 use self::{
-    discards::Discard, lineages::Lineages, members::Members, starts::Start, writes::Writes,
+    discards::Discard,
+    lineages::Lineages,
+    members::{Member, Members},
+    starts::Start,
+    writes::Writes,
 };
 use crate::{
     cluster::ledger::{Rule, Violation},
@@ -71,7 +75,15 @@ impl Ledger {
         let Self { members, lineages, orders, now, .. } = self;
         // Both are judged by the state before the change.
         if view.is_in_charge() && view.lineage.is_some_and(|lineage| !lineages.was_led(lineage)) {
-            let is_ordered = orders.contains(&Order::Recover(host));
+            // A diskless member may have handed its fork to a durable one since the last observation.
+            let has_forked = |founder: &Member| {
+                orders.contains(&Order::Recover(founder.host))
+                    && !founder.is_durable
+                    && view.parent.is_some()
+                    && [view.parent, view.lineage].contains(&founder.view.lineage)
+            };
+            let is_ordered = orders.contains(&Order::Recover(host))
+                || members.on(host).is_durable && members.running().any(has_forked);
             self.starts.extend(Start::of(host, &view, is_ordered, members, lineages, *now));
         }
         if let Some(replica) = members.take_replaced(host, &view) {
