@@ -169,7 +169,7 @@ impl Replica {
     pub(in crate::groups) fn extent(&self) -> LogExtent {
         let log = self.raft.log();
         let last_write = log.runs_from_the_end().find(|run| is_write(run));
-        LogExtent { end: log.last(), last_write: last_write.map_or(log.base(), Run::end) }
+        LogExtent { end: log.last(), last_write: last_write.map_or_else(|| log.base(), Run::end) }
     }
 
     /// Returns the last entry that is known to be committed.

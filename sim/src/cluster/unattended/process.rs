@@ -164,7 +164,7 @@ const fn report_of(notice: &Notice) -> Option<Report> {
     match notice {
         Notice::WritesDiscarded { lineage, .. } => Some(Report::WritesDiscarded(*lineage)),
         Notice::Recovered { .. } => Some(Report::Recovered),
-        Notice::HandoverFailed { .. } => Some(Report::HandoverFailed),
+        Notice::HandoverFailed => Some(Report::HandoverFailed),
         _ => None,
     }
 }
