@@ -27,7 +27,7 @@ pub enum Rule {
     Isolation,
     /// A replica with commands is discarded only for one that covers it, or on an operator's word.
     NoDiscard,
-    /// Nobody starts an empty cluster while it, or a connected member, has commands.
+    /// No member starts an empty cluster while it, or a connected member, has commands.
     NoEmptyStart,
     /// One extra process, however often it crashes, never stops two or more healthy voters.
     ExtraProcess,

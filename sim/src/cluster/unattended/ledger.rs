@@ -1,4 +1,4 @@
-//! The ledger of a group's life cycle. It reads plain data, and judges it by what really happened.
+//! The ledger of a group's life cycle. It reads plain data, and checks it against what really happened.
 
 mod demands;
 mod discards;
@@ -73,7 +73,7 @@ impl Ledger {
     /// Records what a running process shows now.
     pub(super) fn observe(&mut self, host: HostId, view: View) {
         let Self { members, lineages, orders, now, .. } = self;
-        // Both are judged by the state before the change.
+        // Both are checked against the state before the change.
         if view.is_in_charge() && view.lineage.is_some_and(|lineage| !lineages.was_led(lineage)) {
             // A diskless member may have handed its fork to a durable one since the last observation.
             let has_forked = |founder: &Member| {
@@ -121,7 +121,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Returns true while a new lineage or a reset has yet to be judged.
+    /// Returns true while a new lineage or a reset has yet to be checked.
     pub(super) const fn is_judging(&self) -> bool {
         !self.starts.is_empty() || !self.discards.is_empty()
     }

@@ -68,7 +68,7 @@ pub(super) enum Role {
     Leaderless,
     Follower,
     Leader,
-    /// The process has ended for good.
+    /// The process has ended permanently.
     Dead {
         is_proven: bool,
     },
