@@ -32,6 +32,9 @@
 //! total at once, so that they can count what never arrives. A consumer that loses a producer
 //! without that number reports a gap of unknown size, and withdraws it if it resumes.
 //!
+//! **Exclusion** (STR-48). The items of a time in which one end refused the other are withheld, and
+//! are a gap for a consumer that returns.
+//!
 //! **Slow consumers** (STR-08). A consumer that accepts nothing for the producer's lag timeout is
 //! disconnected with `STREAM_TOO_SLOW`, so that it cannot block the others.
 //!
@@ -54,7 +57,7 @@
 //! | subscription state at the consumer | what ends it |
 //! |---|---|
 //! | `Unlinked` | the connection is admitted |
-//! | `Waiting` | a backoff from 50 ms to 1 s, or a change of the peer's entry |
+//! | `Waiting` | a backoff from 50 ms to 1 s, or a change of either entry |
 //! | `Subscribing` | `ACCEPT`, a close, or 5 s |
 //! | `Active` | a close, a lost connection, or a failed predicate or ticket check |
 //!
@@ -86,6 +89,7 @@ mod log;
 mod loopback;
 mod memory_pressure;
 mod outgoing_subscription;
+mod peer_history;
 mod producer;
 mod remainder;
 mod reported_gaps;
@@ -98,6 +102,7 @@ mod type_matching;
 pub(crate) mod type_mismatch;
 mod unacked_jobs;
 mod unsent_items;
+mod withheld;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -287,11 +292,16 @@ impl StreamsCore {
         for id in &ranking {
             self.with_consumer(env, *id, out, |consumer, cx| consumer.review_soon(cx));
         }
+        let ours = env.catalog.local().map(SignedPeerEntry::entry).filter(|_| peer == self.me);
+        let entry = ours.or_else(|| env.catalog.get(&peer));
+        if self.shared.history.update(peer, entry, env.now.mono) && peer == self.me {
+            for consumer in self.consumers.values_mut() {
+                consumer.on_credentials_changed(&mut Cx { env, shared: &mut self.shared, out });
+            }
+        }
         if peer == self.me && !self.follows_own {
             return;
         }
-        let ours = env.catalog.local().map(SignedPeerEntry::entry).filter(|_| peer == self.me);
-        let entry = ours.or_else(|| env.catalog.get(&peer));
         let mut concerned: BTreeSet<_> = self.shared.followers.of(&peer).chain(ranking).collect();
         if let Some(entry) = entry {
             for stream in entry.streams().iter().chain(entry.hidden_streams()) {
@@ -309,6 +319,11 @@ impl StreamsCore {
             self.with_consumer(env, id, out, |consumer, cx| {
                 consumer.on_peer_changed(&peer, entry, cx)
             });
+        }
+        if let Some(entry) = entry {
+            for id in self.shared.audiences.of(&peer).collect::<Vec<_>>() {
+                self.with_producer(env, id, out, |it, cx| it.on_audience_changed(entry, cx));
+            }
         }
         let subscriptions: Vec<_> = self.shared.subscribers.of(&peer).collect();
         for at_one in subscriptions.chunk_by(|(one, _), (other, _)| one == other) {

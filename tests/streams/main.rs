@@ -13,6 +13,7 @@ mod delivery;
 mod drain;
 mod encodings;
 mod end_reasons;
+mod exclusion;
 mod local_producers;
 mod losses;
 mod lossy;

@@ -34,8 +34,9 @@ pub enum StreamEvent {
         reason: EndReason,
     },
     /// Items were missed: they were evicted from the producer's replay buffer before they could be
-    /// sent, the producer ended before it sent them, or a restarted producer sent them before this
-    /// consumer had resubscribed. Sequence numbers count from the producer's start.
+    /// sent, one end excluded the other, the producer ended before it sent them, or a restarted
+    /// producer sent them before this consumer had resubscribed. Sequence numbers count from the
+    /// producer's start.
     ///
     /// A consumer reports each item once. A producer reports a gap again, possibly as part of a
     /// larger one, if the connection was lost before the consumer had learned of it.

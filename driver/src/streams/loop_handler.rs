@@ -47,6 +47,8 @@ pub(crate) struct LoopHandler {
     changes: BTreeMap<Owner, Vec<Change>>,
     /// The consumers' events that follow those of the changes.
     later_events: Vec<(ConsumerId, StreamEvent)>,
+    /// The counts of accepted items that the core has asked for. They precede the next offer.
+    counts: VecDeque<Request>,
     stalls: StallMonitor,
     queues: QueueSampler,
 }
@@ -81,6 +83,7 @@ impl LoopHandler {
             report_at: None,
             changes: BTreeMap::new(),
             later_events: Vec::new(),
+            counts: VecDeque::new(),
             stalls: StallMonitor::default(),
             queues: QueueSampler::default(),
         }
@@ -111,7 +114,7 @@ impl LoopHandler {
         {
             return Some(offer);
         }
-        if let Some(request) = turn.setup.pop() {
+        if let Some(request) = turn.setup.pop().or_else(|| self.counts.pop_front()) {
             return Some(Event::Streams(request));
         }
         if let Some(event) = self.next_of_send_queue(turn) {
@@ -377,6 +380,7 @@ impl LoopHandler {
             Report::GapRepeated { producer, items } => {
                 self.with_producer(producer, |it| it.subscriptions.discount_next_gap(items));
             }
+            Report::CountAccepted { producer } => self.count_accepted(producer),
             Report::DeadLetter(job) => self.with_producer(job.producer, |it| it.dead_letter(job)),
             Report::Work { producer, work } => {
                 self.with_producer(producer, |it| it.record_work(work));
@@ -400,6 +404,13 @@ impl LoopHandler {
                 });
             }
             _ => {}
+        }
+    }
+
+    fn count_accepted(&mut self, producer: ProducerId) {
+        if let Some(state) = self.producers.get(&producer) {
+            self.counts.push_back(Request::Accepted { producer, total: state.accepted() });
+            state.notify_loop();
         }
     }
 

@@ -114,6 +114,9 @@ abilities! {
     /// Reads the details of a group member's announcement, and proofs of death (GRP-138, GRP-140).
     #[doc(hidden)]
     MEMBER_DETAILS = 42,
+    /// Withholds the items of a stream that a peer was excluded from (STR-48, STR-50).
+    #[doc(hidden)]
+    STREAM_EXCLUSION = 45,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

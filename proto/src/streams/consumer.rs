@@ -1,5 +1,6 @@
 //! A local consumer: its subscriptions to producers, and delivery to the application.
 
+mod exclusion;
 mod invariants;
 mod listing;
 mod losses;
@@ -9,7 +10,7 @@ mod window;
 mod worker;
 
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     string::String,
     vec::Vec,
 };
@@ -47,6 +48,8 @@ pub(super) struct Consumer {
     subscriptions: BTreeMap<SubscriptionId, PeerId>,
     /// The resume positions for producers that left the catalog, oldest first.
     left: VecDeque<(PeerId, Position, Remainder)>,
+    /// The producers that were refused since their last accepted subscription (STR-50).
+    excluded: BTreeSet<PeerId>,
     /// The acceptable producers and the best of them, if the consumer has a preference.
     selection: Option<Selection>,
     online: bool,
@@ -78,6 +81,7 @@ impl Consumer {
             producers: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
             left: VecDeque::new(),
+            excluded: BTreeSet::new(),
             selection: cx.shared.selections.remove(&id),
             online: false,
             own: false,
@@ -221,6 +225,7 @@ impl Consumer {
             cx.refused((Direction::In, config.stream, peer), By::Us, refusal.code());
         }
         if let Err(code) = decision.for_peer(entry, CloseCode::STREAM_NOT_ALLOWED) {
+            self.exclude(peer, cx);
             self.remove_candidate(&peer, cx);
             self.leave_with(&peer, EndReason::NotAllowed, code, cx);
         }
@@ -253,7 +258,9 @@ impl Consumer {
             cx.mark_jobs(channel);
         }
         incoming.phase = Phase::Subscribing(channel, FrameReader::new());
-        let (head, body) = first_frame(incoming, &self.config, self.group.as_ref(), self.tracked);
+        let was_excluded = self.excluded.contains(peer);
+        let (head, body) =
+            first_frame(incoming, &self.config, self.group.as_ref(), self.tracked, was_excluded);
         cx.write(channel, head, body);
         cx.set_timer(timer, Some(cx.now() + limits::SUBSCRIBE_TIMEOUT));
     }
@@ -285,6 +292,7 @@ impl Consumer {
         if reason == DownReason::Finished {
             self.on_finished(peer, cx);
         }
+        self.exclude_if_denied(peer, reason, cx);
         self.interrupted(peer, reason.into(), cx);
     }
 
@@ -350,6 +358,7 @@ impl Consumer {
         if incoming.position().is_some_and(|at| at.incarnation == incarnation && next < at.next) {
             return Err(Violation);
         }
+        self.excluded.remove(peer);
         self.on_resumed(peer, incarnation, cx);
         let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
         let arrival = incoming.accepted(accept)?;
@@ -507,7 +516,7 @@ impl Consumer {
             self.subscriptions.remove(&subscription);
             cx.shared.reports.jobs.push(Report::Unsubscribed { consumer, subscription });
             // STR-12: keep the position even for a producer that no longer qualifies. If it
-            // qualifies again it must not send duplicates, whatever the replay setting.
+            // qualifies again the position gives the size of the gap.
             if let Some(position) = incoming.position() {
                 if self.left.len() >= limits::REMEMBERED_PRODUCERS {
                     self.left.pop_front();

@@ -10,6 +10,7 @@
 //! log, so that a long job does not keep the log from being trimmed. [`redelivery`] handles failed jobs,
 //! and [`stalled_workers`] takes unstarted jobs back from stalled workers.
 
+mod exclusion;
 mod invariants;
 mod redelivery;
 mod stalled_workers;
@@ -21,12 +22,14 @@ use alloc::{
 
 use bytes::Bytes;
 
+pub(super) use self::exclusion::Vacancy;
 use self::{redelivery::History, stalled_workers::Activity};
 use super::{
     DeadLetterReason,
     frames::{Credit, Settle},
     item,
     log::{Cursor, Log, Slice},
+    withheld::Withheld,
 };
 use crate::{
     ids::{PeerId, SubscriptionId},
@@ -47,6 +50,8 @@ pub(super) struct ConsumerGroup {
     pub(super) cursor: Cursor,
     /// The first item that the group lost when it was evicted, until a job reports the gap (STR-47).
     pub(super) lost_from: Option<u64>,
+    pub(super) vacancy: Option<Vacancy>,
+    withheld: Withheld,
     jobs: BTreeMap<u64, Job>,
     /// Payload bytes of all jobs.
     bytes: u64,
@@ -159,6 +164,8 @@ impl ConsumerGroup {
         Self {
             cursor,
             lost_from: None,
+            vacancy: None,
+            withheld: Withheld::new(),
             jobs: BTreeMap::new(),
             bytes: 0,
             failing: Credit { items: 0, bytes: 0 },
@@ -318,6 +325,9 @@ impl ConsumerGroup {
         let gap = (asked < self.cursor.seq).then(|| (asked, self.cursor.seq - 1));
         // Few items are spread over the workers; many go in runs.
         let each = (log.next() - self.cursor.seq) / self.ready.len() as u64;
+        let allowed = self.withheld.next_allowed(self.cursor.seq);
+        debug_assert_eq!(allowed.start, self.cursor.seq, "withheld items are skipped first");
+        let each = each.min(allowed.end - allowed.start);
         let worker = &self.workers[&first];
         let room = Credit {
             items: worker.window.items - worker.jobs.len() as u64,

@@ -9,7 +9,8 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
-    Change, Env, Output, loopback::LoopbackChannels, reports::Reports, type_matching::Types,
+    Change, Env, Output, loopback::LoopbackChannels, peer_history::PeerHistory, reports::Reports,
+    type_matching::Types,
 };
 use crate::{
     authorization::{Decision, Requirements, Stage, Subject},
@@ -97,6 +98,9 @@ pub(super) struct Shared {
     pub(super) ranked: ByPeer<ConsumerId>,
     /// Each peer's current and disconnected subscriptions to local producers.
     pub(super) subscribers: ByPeer<(ProducerId, SubscriptionId)>,
+    /// The local producers that record when each peer is excluded.
+    pub(super) audiences: ByPeer<ProducerId>,
+    pub(super) history: PeerHistory,
     /// The consumer group names of workers that are about to be opened.
     pub(super) groups: BTreeMap<ConsumerId, String>,
     /// The workers that are about to be opened with job tracking enabled (STR-34).
@@ -122,6 +126,8 @@ impl Shared {
             followers: ByPeer::new(),
             ranked: ByPeer::new(),
             subscribers: ByPeer::new(),
+            audiences: ByPeer::new(),
+            history: PeerHistory::new(),
             groups: BTreeMap::new(),
             tracked: BTreeSet::new(),
             fixed_windows: BTreeSet::new(),

@@ -19,7 +19,8 @@
 //! | 15 `RESIZE` | consumer | its new window, and a grant that may be lower than the last |
 //! | 16 `RESIZED` | producer | nothing: acknowledges a `RESIZE` that lowered the grant |
 //! | 17 `END` | producer | the number of items that it has accepted in all; to a worker zero: every job is done |
-//! | 18 `SKIPPED` | producer | the first and the last of the items that the worker's consumer group missed |
+//! | 18 `SKIPPED` | producer | the first and the last of the items that are withheld, or that the worker's consumer group missed |
+//! | 19 `REJOIN` | consumer, in place of `SUBSCRIBE` | as `SUBSCRIBE`; the items since its position are a gap |
 //!
 //! Those from `ASK` on go only to peers whose entry says that they read them.
 
@@ -54,6 +55,7 @@ pub(super) const RESIZE: u8 = 15;
 pub(super) const RESIZED: u8 = 16;
 pub(super) const END: u8 = 17;
 pub(super) const SKIPPED: u8 = 18;
+pub(super) const REJOIN: u8 = 19;
 
 /// Bytes in front of the batch in an `ITEMS` frame.
 const PREFIX: usize = 12;
@@ -63,7 +65,7 @@ const JOBS_PREFIX: usize = PREFIX + 4;
 /// Returns the maximum payload size for a frame kind that a producer receives (WIRE-03).
 pub(crate) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
-        SUBSCRIBE | SHARE | SHARE_TRACKED => Some(128),
+        SUBSCRIBE | REJOIN | SHARE | SHARE_TRACKED => Some(128),
         NOTICE => Some(11),
         SETTLE => Some(26),
         RESIZE => Some(40),
@@ -149,6 +151,10 @@ pub(super) struct Subscribe {
     pub(super) resume: Option<Position>,
     /// The number of past items to replay, if there is no resume position in this incarnation.
     pub(super) replay: u64,
+    /// True if the consumer declines the items since `resume`, which it does by sending the request
+    /// as `REJOIN`.
+    #[serde(skip)]
+    pub(super) rejoins: bool,
 }
 
 /// The subscription request of a worker.
@@ -179,6 +185,7 @@ impl SubscribeRequest {
     pub(super) fn read(kind: u8, payload: &[u8]) -> Result<Self, DecodeError> {
         match kind {
             SUBSCRIBE => read(payload).map(Self::All),
+            REJOIN => read(payload).map(|all| Self::All(Subscribe { rejoins: true, ..all })),
             SHARE => read(payload).map(Self::Worker),
             SHARE_TRACKED => {
                 read(payload).map(|share| Self::Worker(Share { tracked: true, ..share }))
@@ -268,6 +275,11 @@ pub(super) fn supports_tracking(entry: &PeerEntry) -> bool {
 /// Returns `true` if the peer sends and reads `END` and `SKIPPED` frames.
 pub(super) fn supports_ends(entry: &PeerEntry) -> bool {
     entry.abilities().has(Abilities::STREAM_ENDS)
+}
+
+/// Returns `true` if the peer withholds items, and reads `REJOIN` and a consumer's `SKIPPED`.
+pub(super) fn supports_exclusion(entry: &PeerEntry) -> bool {
+    entry.abilities().has(Abilities::STREAM_EXCLUSION)
 }
 
 /// The items that a consumer could not decode since its last report.

@@ -226,7 +226,15 @@ impl Incoming {
         let (window, grant, resume) = (self.window, self.granted, self.position);
         let ConsumerConfig { criteria, replay, .. } = *config;
         let stream = self.stream;
-        Subscribe { stream, criteria, window, grant, resume, replay: replay.items() }
+        Subscribe {
+            stream,
+            criteria,
+            window,
+            grant,
+            resume,
+            replay: replay.items(),
+            rejoins: false,
+        }
     }
 
     /// STR-09: checks the producer's starting position. A later one than expected is a gap, and an
@@ -279,6 +287,13 @@ impl Incoming {
         self.delivered.bytes += payload;
         self.account();
         Ok(Arrival { gap, restarted: false })
+    }
+
+    /// STR-48: moves the position past items that the producer withholds.
+    pub(super) fn skip(&mut self, first: u64, last: u64) -> Result<Arrival, Violation> {
+        let position = self.position.as_mut().filter(|at| at.next == first).ok_or(Violation)?;
+        position.next = last + 1;
+        Ok(Arrival { gap: Some((first, last)), restarted: false })
     }
 
     /// Counts items delivered to a worker. They use no credit, because jobs have their own window.

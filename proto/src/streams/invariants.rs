@@ -55,6 +55,10 @@ impl Invariants for StreamsCore {
                 self.producers.get(&id).and_then(|producer| producer.peer_of(subscription));
             assert_eq!(actual, Some(*peer), "the peer of {subscription:?} at {id:?}");
         }
+        for (peer, id) in check.each(shared.audiences.iter()) {
+            let knows = self.producers.get(&id).is_some_and(|it| it.is_in_audience(peer));
+            assert!(knows, "{peer} is not in the audience of {id:?}");
+        }
         for timer in check.each(shared.timers.keys()) {
             assert!(self.has_owner(timer), "{timer:?} has no owner");
         }

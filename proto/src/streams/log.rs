@@ -102,6 +102,12 @@ impl Log {
         (batch.first <= seq).then_some(batch.offered_at)
     }
 
+    /// Returns the sequence number of the first item that was offered at or after this time.
+    pub(super) fn first_since(&self, time: Instant) -> u64 {
+        let at = self.batches.partition_point(|batch| batch.offered_at < time);
+        self.batches.get(at).map_or(self.next, |batch| batch.first)
+    }
+
     /// Returns the position of an item, clamped to the oldest retained item and the end of the log.
     pub(super) fn seek(&self, seq: u64) -> Cursor {
         if seq >= self.next || self.batches.is_empty() {

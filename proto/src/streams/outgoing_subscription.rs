@@ -11,6 +11,7 @@ use super::{
     incoming_subscription::half,
     log::{Cursor, Log, Slice},
     reported_gaps::Gaps,
+    withheld::Withheld,
 };
 use crate::{
     discovery::PeerEntry,
@@ -191,7 +192,17 @@ impl Outgoing {
 
     /// Returns the next frame of items that credit and channel capacity allow. At most `usable` of
     /// a resized window is used.
-    pub(super) fn next(&mut self, log: &Log, usable: Credit) -> Option<ItemsFrame> {
+    pub(super) fn next(
+        &mut self,
+        log: &Log,
+        usable: Credit,
+        withheld: &Withheld,
+    ) -> Option<ItemsFrame> {
+        let next = self.cursor.seq.max(log.first());
+        let allowed = withheld.next_allowed(next);
+        if allowed.start > next {
+            self.cursor = log.seek(allowed.start);
+        }
         if self.is_channel_full() || self.cursor.seq >= log.next() {
             return None;
         }
@@ -208,6 +219,7 @@ impl Outgoing {
         }
         // STR-06: with half the window free, an item of any size goes, alone.
         let force = bytes >= half(self.window.bytes);
+        let items = items.min(allowed.end - allowed.start);
         let slice = log.take(&mut self.cursor, items, bytes, force)?;
         let gap = (slice.first > self.expected).then(|| (self.expected, slice.first - 1));
         if let Some(gap) = gap {
@@ -220,6 +232,19 @@ impl Outgoing {
         self.undrained += (head.len() + slice.data.len()) as u64;
         let Slice { first, items, payload, data: body } = slice;
         Some(ItemsFrame { head, body, first, items, payload, gap })
+    }
+
+    /// STR-48: announces and returns withheld items at the end of the log, where no later item
+    /// shows the gap.
+    pub(super) fn announce_gap(&mut self, cx: &mut Cx<'_>) -> Option<(u64, u64)> {
+        if self.expected == self.cursor.seq || !frames::supports_exclusion(&self.entry) {
+            return None;
+        }
+        let gap = (self.expected, self.cursor.seq - 1);
+        self.expected = self.cursor.seq;
+        self.gaps.add(gap);
+        self.notify(frames::SKIPPED, &gap, cx);
+        Some(gap)
     }
 
     /// Adds a control frame to the bytes that the transport has not accepted yet.

@@ -3,6 +3,7 @@
 mod closing;
 mod consumer_groups;
 mod eviction;
+mod exclusion;
 mod flush;
 mod inspect;
 mod invariants;
@@ -13,7 +14,11 @@ use alloc::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 
-use self::{eviction::EvictedGroups, window::ReplayBuffer};
+use self::{
+    eviction::EvictedGroups,
+    exclusion::{Access, Audience},
+    window::ReplayBuffer,
+};
 use super::{
     Change, Counter, Output, Owner, ProducerConfig, State, StreamKind,
     consumer_group::ConsumerGroup,
@@ -49,6 +54,7 @@ pub(super) struct Producer {
     pub(super) spans: SpanTable,
     consumers: BTreeMap<SubscriptionId, Outgoing>,
     disconnected: DisconnectedConsumers,
+    audience: Audience,
     reported_gaps: ReportedGaps,
     /// The consumer groups, by name (STR-29).
     groups: BTreeMap<Arc<str>, ConsumerGroup>,
@@ -97,6 +103,7 @@ impl Producer {
             spans: SpanTable::default(),
             consumers: BTreeMap::new(),
             disconnected: DisconnectedConsumers::default(),
+            audience: Audience::default(),
             reported_gaps: ReportedGaps::default(),
             groups: BTreeMap::new(),
             evicted: EvictedGroups::default(),
@@ -136,7 +143,7 @@ impl Producer {
     /// STR-03: checks whether a peer may subscribe. An unauthorized peer does not learn whether the
     /// consumer limit is reached.
     pub(super) fn admit(
-        &self,
+        &mut self,
         entry: &PeerEntry,
         request: &SubscribeRequest,
         cx: &mut Cx<'_>,
@@ -146,6 +153,15 @@ impl Producer {
             return Err(CloseCode::STREAM_NOT_FOUND);
         }
         let decision = cx.authorize(self.requirements(), entry, Stage::open_if(migrates));
+        if let SubscribeRequest::All(Subscribe { resume: Some(at), .. }) = request
+            && self.is_current_incarnation(*at)
+        {
+            self.restrict_if_forgotten(entry, cx);
+        }
+        // An open subscription has its own checks, which are more lenient (TKT-21).
+        if !self.is_subscribed(&entry.id(), cx) {
+            self.set_access(entry, Access::granted_if(decision.outcome.is_ok()), cx);
+        }
         decision.for_peer(entry, CloseCode::STREAM_NOT_ALLOWED)?;
         if self.consumers.len() >= self.config.max_consumers && !migrates {
             return Err(CloseCode::STREAM_NO_CAPACITY);
@@ -175,9 +191,10 @@ impl Producer {
         // STR-09, STR-19: resume where the consumer stopped, or else replay as much as it requests
         // and the buffer holds.
         let wanted = self.log.next().saturating_sub(subscribe.replay);
-        let wanted = resume.map_or(wanted, |at| at.next);
-        let cursor = self.log.seek(wanted.max(self.log.first()));
+        let wanted = resume.filter(|_| !subscribe.rejoins).map_or(wanted, |at| at.next);
         let (peer, kind) = (entry.id(), self.config.kind);
+        let allowed = self.audience.withheld_from(&peer).next_allowed(wanted.max(self.log.first()));
+        let cursor = self.log.seek(allowed.start);
         let mut consumer = Outgoing::new(peer, entry, channel, reader, subscribe, (cursor, kind))
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
         consumer.replaying = resume.is_none() && cursor.seq < self.log.next();
@@ -238,6 +255,7 @@ impl Producer {
             self.offered.items < self.window.items && self.offered.bytes < self.window.bytes,
             "the host offers only what the window allows"
         );
+        self.update_audience(cx);
         let before = self.log.next();
         self.log.append(items, payload, data, cx.now());
         self.offered.items += u64::from(items);
@@ -347,6 +365,7 @@ impl Producer {
         cx.shared.timers.cancel(&Timer::RecheckConsumer(self.id, subscription));
         self.keep_buffer_for(&consumer, cx);
         let of = (Direction::Out, self.config.stream, consumer.peer);
+        let mut refused_by = None;
         match how {
             End::Close(code) => {
                 cx.refused(of, By::Us, code);
@@ -354,9 +373,14 @@ impl Producer {
             }
             End::Down(DownReason::Closed(code)) if code.denies_access() => {
                 cx.refused(of, By::Them, code);
+                refused_by = Some(consumer.peer);
+            }
+            End::Down(DownReason::Local(code)) if code.denies_access() => {
+                self.set_access(&consumer.entry, Access::NotAdmitted, cx);
             }
             End::Down(_) => {}
         }
+        self.on_subscriber_left(&consumer.peer, cx);
         let (owner, mut reason) = (self.owner(), how.reason());
         if consumer.group.is_some() && matches!(how, End::Down(_)) && reason == EndReason::Closed {
             // A worker closes gracefully, so that its last acknowledgements arrive.
@@ -364,7 +388,7 @@ impl Producer {
         }
         cx.publish(Change::ChannelGone { owner, subscription, reason });
         if let Some(group) = &consumer.group {
-            self.on_worker_gone(group, subscription, cx);
+            self.on_worker_gone(group, subscription, refused_by, cx);
         } else if reason == EndReason::LinkLost {
             self.await_reconnect(subscription, &consumer, cx);
         }
@@ -410,8 +434,10 @@ impl Producer {
     /// STR-11: closes a subscription that is no longer authorized, or schedules the next check.
     pub(super) fn recheck(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
         let Some(consumer) = self.consumers.get(&subscription) else { return };
-        let decision = cx.authorize(self.requirements(), &consumer.entry, Stage::Open);
-        match decision.for_peer(&consumer.entry, CloseCode::STREAM_NOT_ALLOWED) {
+        let entry = consumer.entry.clone();
+        let decision = cx.authorize(self.requirements(), &entry, Stage::Open);
+        self.set_access(&entry, Access::granted_if(decision.outcome.is_ok()), cx);
+        match decision.for_peer(&entry, CloseCode::STREAM_NOT_ALLOWED) {
             Ok(()) => cx.set_timer(Timer::RecheckConsumer(self.id, subscription), decision.recheck),
             Err(code) => self.end(subscription, End::Close(code), cx),
         }
@@ -502,7 +528,8 @@ impl Producer {
         while let Some((head, body)) = consumer.next_resized() {
             cx.write(channel, head, body);
         }
-        while let Some(frame) = consumer.next(&self.log, usable) {
+        let withheld = self.audience.withheld_from(&consumer.peer);
+        while let Some(frame) = consumer.next(&self.log, usable, withheld) {
             if let Some((first, last)) = frame.gap {
                 cx.publish(Change::Gap { owner, subscription, first, last });
                 if self.config.kind == StreamKind::Lossy {
@@ -521,6 +548,10 @@ impl Producer {
         }
         let behind = consumer.cursor.seq < self.log.next();
         if !behind {
+            if let Some((first, last)) = consumer.announce_gap(cx) {
+                cx.publish(Change::Gap { owner, subscription, first, last });
+                progress = true;
+            }
             if consumer.stalled_since.take().is_some() {
                 cx.shared.timers.cancel(&Timer::Lag(self.id, subscription));
             }

@@ -153,6 +153,12 @@ pub enum Report {
         /// The spans, by the numbers of their items.
         spans: Spans,
     },
+    /// A peer has gained or lost access. The host responds with
+    /// [`Request::Accepted`](super::Request::Accepted) before it offers further items.
+    CountAccepted {
+        /// The producer that has checked the peer.
+        producer: ProducerId,
+    },
 }
 
 /// A producer's counts of unconfirmed and redelivered jobs.

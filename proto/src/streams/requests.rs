@@ -133,6 +133,15 @@ pub enum Request {
         /// How many producers to subscribe to; 0 counts as 1.
         producers: usize,
     },
+    /// The host has accepted this many items, including those that it has not offered yet (STR-48).
+    /// A host with a send queue sends this after it opens the producer, and then once for each
+    /// [`Report::CountAccepted`](super::Report::CountAccepted).
+    Accepted {
+        /// The producer of the items.
+        producer: ProducerId,
+        /// The number of items since the producer was opened.
+        total: u64,
+    },
 }
 
 impl StreamsCore {
@@ -187,6 +196,9 @@ impl StreamsCore {
             }
             Request::Prefer { consumer, ranking, producers } => {
                 self.shared.selections.insert(consumer, Selection::new(ranking, producers));
+            }
+            Request::Accepted { producer, total } => {
+                self.with_producer(env, producer, out, |producer, _| producer.on_accepted(total));
             }
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
         }

@@ -224,7 +224,8 @@ impl ProducerState {
         let producer = self.id;
         let limit = |deliveries| Request::LimitDeliveries { producer, deliveries };
         let fix_tail = self.fixed_replay.then_some(Request::FixTail(producer));
-        self.sinks.max_deliveries.map(limit).into_iter().chain(fix_tail).collect()
+        let accepted = Request::Accepted { producer, total: self.accepted() };
+        self.sinks.max_deliveries.map(limit).into_iter().chain(fix_tail).chain([accepted]).collect()
     }
 
     /// Reports a dead-lettered job and passes it to its sink.

@@ -30,7 +30,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// STR-44: handles a `SKIPPED` frame, which comes again if the next job is redelivered.
+    /// STR-44, STR-48: handles a `SKIPPED` frame. A worker gets it again with a redelivered job.
     pub(super) fn on_skipped(
         &mut self,
         peer: &PeerId,
@@ -39,10 +39,13 @@ impl Consumer {
     ) -> Result<(), Violation> {
         let incoming = self.producers.get_mut(peer).filter(|it| it.is_active()).ok_or(Violation)?;
         let (first, last): (u64, u64) = frames::read(payload).map_err(|_| Violation)?;
-        if incoming.unacked.is_none() || first > last || last == u64::MAX {
+        if first > last || last == u64::MAX {
             return Err(Violation);
         }
-        if core::mem::replace(&mut incoming.remainder.skipped_to, last + 1) != last + 1 {
+        if incoming.unacked.is_none() {
+            let arrival = incoming.skip(first, last)?;
+            self.report(peer, arrival, cx);
+        } else if core::mem::replace(&mut incoming.remainder.skipped_to, last + 1) != last + 1 {
             let (consumer, subscription, peer) = (self.id, incoming.subscription, *peer);
             cx.shared.reports.jobs.push(Report::Gap { consumer, subscription, peer, first, last });
         }

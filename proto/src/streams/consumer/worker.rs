@@ -18,15 +18,24 @@ use crate::{
     wire::{CloseCode, Head},
 };
 
-/// Builds the first frame for a producer: `SUBSCRIBE`, or `SHARE` for a worker.
+/// Builds the first frame for a producer: `SUBSCRIBE` or `REJOIN`, or `SHARE` for a worker.
 pub(super) fn first_frame(
     incoming: &mut Incoming,
     config: &ConsumerConfig,
     group: Option<&String>,
     tracked: bool,
+    was_excluded: bool,
 ) -> (Head, Bytes) {
-    let subscribe = incoming.subscribe(config);
+    let mut subscribe = incoming.subscribe(config);
     let Some(group) = group.cloned() else {
+        if was_excluded {
+            subscribe.replay = 0;
+            // STR-50: the position only lets the producer count the gap.
+            if subscribe.resume.is_some() && frames::supports_exclusion(&incoming.entry) {
+                return frames::message(frames::REJOIN, &subscribe);
+            }
+            subscribe.resume = None;
+        }
         return frames::message(frames::SUBSCRIBE, &subscribe);
     };
     let (stream, window) = (subscribe.stream, subscribe.window);

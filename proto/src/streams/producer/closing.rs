@@ -87,6 +87,7 @@ impl Producer {
             cx.shared.timers.cancel(&Timer::DisconnectedConsumer(self.id, subscription));
             cx.shared.subscribers.remove(&disconnected.peer, &(self.id, subscription));
         }
+        self.clear_audience(cx);
         cx.shared.timers.cancel(&Timer::ReplayBuffer(self.id));
         cx.out.push(Output::Finished(self.id));
     }

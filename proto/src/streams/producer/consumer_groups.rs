@@ -9,7 +9,7 @@ use crate::{
     limits,
     streams::{
         Change, Counter, Criteria, DeadJob, Output,
-        consumer_group::{Assignment, ConsumerGroup, DeadLetter},
+        consumer_group::{Assignment, ConsumerGroup, DeadLetter, Vacancy},
         context::{Cx, Timer},
         frames::{self, Credit, Notice, Order, Resize, Settle, Share, Subscribe, Undecodable},
         log::Cursor,
@@ -39,7 +39,8 @@ impl Producer {
         let name = self.group_named(group, cx).ok_or(CloseCode::STREAM_NO_CAPACITY)?;
         let cursor = self.groups[&name].cursor;
         let (criteria, grant) = (Criteria::default(), Credit::default());
-        let subscribe = Subscribe { stream, criteria, window, grant, resume: None, replay: 0 };
+        let subscribe =
+            Subscribe { stream, criteria, window, grant, resume: None, replay: 0, rejoins: false };
         let (peer, begin) = (entry.id(), (cursor, self.config.kind));
         let mut worker = Outgoing::new(peer, entry, channel, reader, &subscribe, begin)
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
@@ -48,6 +49,7 @@ impl Producer {
         // Items of a worker have no order, so there is no first one.
         let subscription = self.register(None, worker, 0, cx);
         if let Some(group) = self.groups.get_mut(&name) {
+            group.end_vacancy(peer, self.audience.withheld_from(&peer), &self.log);
             group.join(subscription, peer, window, tracked, cx.now());
         }
         self.recheck(subscription, cx);
@@ -108,7 +110,7 @@ impl Producer {
     fn assign(&mut self, group: &mut ConsumerGroup, cx: &mut Cx<'_>) {
         let (stream, owner) = (self.config.stream, self.owner());
         while let Some(Assignment { to: subscription, deliveries, items, fresh, gap }) =
-            group.assign(&self.log, cx.env.now.mono)
+            self.next_assignment(group, cx)
         {
             let Some(worker) = self.consumers.get_mut(&subscription) else { return };
             if let Some((first, last)) = gap {
@@ -135,6 +137,18 @@ impl Producer {
             let (Credit { items, bytes }, next, before) = (worker.sent, u64::MAX, u64::MAX);
             cx.publish(Change::Progress { owner, subscription, items, bytes, next, before });
         }
+    }
+
+    fn next_assignment(
+        &mut self,
+        group: &mut ConsumerGroup,
+        cx: &mut Cx<'_>,
+    ) -> Option<Assignment> {
+        if let Some((subscription, (first, last))) = group.skip_withheld(&self.log) {
+            cx.publish(Change::Gap { owner: self.owner(), subscription, first, last });
+            self.consumers.get_mut(&subscription)?.notify(frames::SKIPPED, &(first, last), cx);
+        }
+        group.assign(&self.log, cx.now())
     }
 
     /// Resumes assigning jobs to a worker whose channel has room again.
@@ -204,10 +218,14 @@ impl Producer {
         &mut self,
         name: &Arc<str>,
         subscription: SubscriptionId,
+        refused_by: Option<PeerId>,
         cx: &mut Cx<'_>,
     ) {
         if let Some(group) = self.groups.get_mut(name) {
             group.leave(subscription, cx.env.now.mono);
+            if group.is_empty() {
+                group.vacancy = Some(Vacancy { first: self.log.next(), refused_by });
+            }
             self.advance_groups(cx);
         }
     }

@@ -1,0 +1,55 @@
+//! Exclusion at the consumer: it asks for nothing that a producer sent while it refused that
+//! producer (STR-50), and retries at once when its own tags or tickets change (STR-10).
+
+use alloc::vec::Vec;
+
+use super::Consumer;
+use crate::{
+    ids::PeerId,
+    limits,
+    streams::{context::Cx, frames, incoming_subscription::Phase},
+    support::paths::DownReason,
+};
+
+impl Consumer {
+    /// Makes the next subscription to this producer start at its next item.
+    pub(super) fn exclude(&mut self, peer: PeerId, cx: &Cx<'_>) {
+        let is_new = self.excluded.insert(peer);
+        // A consumer is not told when a refused producer leaves the catalog.
+        if is_new && self.excluded.len().is_multiple_of(limits::REMEMBERED_PRODUCERS) {
+            self.excluded.retain(|peer| {
+                cx.entry(peer).is_some()
+                    || self.producers.contains_key(peer)
+                    || self.left.iter().any(|(left, ..)| left == peer)
+            });
+        }
+    }
+
+    /// Excludes a producer whose connection this node has refused, or one that has refused this
+    /// consumer and is too old to withhold items itself.
+    pub(super) fn exclude_if_denied(&mut self, peer: &PeerId, reason: DownReason, cx: &Cx<'_>) {
+        let Some(incoming) = self.producers.get(peer) else { return };
+        let is_denied = match reason {
+            DownReason::Local(code) => code.denies_access(),
+            DownReason::Closed(code) => {
+                code.denies_access() && !frames::supports_exclusion(&incoming.entry)
+            }
+            DownReason::Timeout | DownReason::Lost | DownReason::Finished => false,
+        };
+        if is_denied {
+            self.exclude(*peer, cx);
+        }
+    }
+
+    /// Retries all refused subscriptions. The backoff starts over, because the request may reach a
+    /// producer before this node's new entry does.
+    pub(in crate::streams) fn on_credentials_changed(&mut self, cx: &mut Cx<'_>) {
+        for peer in self.peers().collect::<Vec<_>>() {
+            let Some(incoming) = self.producers.get_mut(&peer) else { continue };
+            incoming.failures = 0;
+            if matches!(incoming.phase, Phase::Waiting) {
+                self.attempt(&peer, cx);
+            }
+        }
+    }
+}
