@@ -1,6 +1,7 @@
 //! An index from peers to the consumers, groups or other objects that depend on them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use core::ops::RangeInclusive;
 
 use crate::ids::PeerId;
 
@@ -34,6 +35,11 @@ impl<P: Copy + Ord> ByPeer<P> {
     /// Returns the objects associated with `peer`, in order.
     pub(crate) fn of(&self, peer: &PeerId) -> impl Iterator<Item = P> + '_ {
         self.0.get(peer).into_iter().flatten().copied()
+    }
+
+    /// Returns the objects in a range that are associated with `peer`, in order.
+    pub(crate) fn range(&self, peer: &PeerId, range: RangeInclusive<P>) -> impl Iterator<Item = P> {
+        self.0.get(peer).map(|parts| parts.range(range)).into_iter().flatten().copied()
     }
 
     pub(crate) fn contains(&self, peer: &PeerId, part: &P) -> bool {

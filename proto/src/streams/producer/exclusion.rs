@@ -12,7 +12,7 @@ use super::Producer;
 use crate::{
     authorization::{Decision, Stage, Subject},
     discovery::{PeerEntry, PeerInfo},
-    ids::PeerId,
+    ids::{PeerId, SubscriptionId},
     limits,
     streams::{Report, context::Cx, withheld::Withheld},
     time::{Instant, earliest},
@@ -167,8 +167,8 @@ impl Producer {
     }
 
     pub(super) fn is_subscribed(&self, peer: &PeerId, cx: &Cx<'_>) -> bool {
-        let mut subscriptions = cx.shared.subscribers.of(peer);
-        subscriptions.any(|(producer, id)| producer == self.id && self.consumers.contains_key(&id))
+        let ours = (self.id, SubscriptionId(0))..=(self.id, SubscriptionId(u64::MAX));
+        cx.shared.subscribers.range(peer, ours).any(|(_, id)| self.consumers.contains_key(&id))
     }
 
     /// Checks a peer without a subscription. A lost connection alone must not exclude it, so it
