@@ -3,7 +3,7 @@
 use alloc::string::String;
 
 use super::{
-    Claim, Env, JobUpdate, Output, StreamType, StreamsCore,
+    Claim, Env, JobUpdate, Output, Replay, StreamType, StreamsCore,
     consumer::Consumer,
     frames::{Settle, Undecodable},
     producer::Producer,
@@ -142,6 +142,16 @@ pub enum Request {
         /// The number of items since the producer was opened.
         total: u64,
     },
+    /// End a producer at once, and report none of its items as missed, because another producer
+    /// will send them again (STR-52).
+    Withdraw(ProducerId),
+    /// Change where a consumer starts with the producers that it finds from now on.
+    SetReplay {
+        /// The consumer whose setting changes.
+        consumer: ConsumerId,
+        /// The new setting.
+        replay: Replay,
+    },
 }
 
 impl StreamsCore {
@@ -199,6 +209,13 @@ impl StreamsCore {
             }
             Request::Accepted { producer, total } => {
                 self.with_producer(env, producer, out, |producer, _| producer.on_accepted(total));
+            }
+            Request::Withdraw(producer) => {
+                self.with_producer(env, producer, out, Producer::withdraw);
+                self.close_producer(env, producer, out);
+            }
+            Request::SetReplay { consumer, replay } => {
+                self.with_consumer(env, consumer, out, |it, _| it.config.replay = replay);
             }
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
         }

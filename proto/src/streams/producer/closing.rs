@@ -54,6 +54,21 @@ impl Producer {
         self.close_groups(cx);
     }
 
+    /// STR-52: ends each subscription after the last item that it was sent.
+    pub(in crate::streams) fn withdraw(&mut self, cx: &mut Cx<'_>) {
+        self.groups.clear();
+        self.awaited = None;
+        cx.set_timer(Timer::ConsumerGroups(self.id), None);
+        while let Some((&subscription, consumer)) = self.consumers.iter_mut().next() {
+            if !consumer.migrating {
+                let end = if consumer.group.is_some() { 0 } else { consumer.cursor.seq };
+                consumer.notify(frames::END, &end, cx);
+            }
+            self.end(subscription, End::Close(CloseCode::GRACEFUL_SHUTDOWN), cx);
+        }
+        self.end_all(cx);
+    }
+
     /// STR-13: returns the time that is added to the default lag timeout while closing.
     pub(super) fn closing_grace(&self) -> Duration {
         let lossless = self.config.kind == StreamKind::Lossless;
