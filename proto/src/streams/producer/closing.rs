@@ -58,7 +58,6 @@ impl Producer {
     pub(in crate::streams) fn withdraw(&mut self, cx: &mut Cx<'_>) {
         self.groups.clear();
         self.awaited = None;
-        cx.set_timer(Timer::ConsumerGroups(self.id), None);
         while let Some((&subscription, consumer)) = self.consumers.iter_mut().next() {
             if !consumer.migrating {
                 let end = if consumer.group.is_some() { 0 } else { consumer.cursor.seq };
@@ -103,6 +102,7 @@ impl Producer {
             cx.shared.subscribers.remove(&disconnected.peer, &(self.id, subscription));
         }
         self.clear_audience(cx);
+        cx.shared.timers.cancel(&Timer::ConsumerGroups(self.id));
         cx.shared.timers.cancel(&Timer::ReplayBuffer(self.id));
         cx.out.push(Output::Finished(self.id));
     }
