@@ -151,12 +151,14 @@ impl EventLoop {
                 while let Some(event) = self.streams.next_of_producer(&mut turn, now) {
                     self.step(event);
                 }
+                self.streams.run_corridors(self.clock.now.mono);
             }
             Source::Consumer(id) => {
                 let Some(mut turn) = self.streams.consumer(id) else { return };
                 while let Some(event) = self.streams.next_of_consumer(&mut turn) {
                     self.step(event);
                 }
+                self.streams.run_corridors(self.clock.now.mono);
             }
             Source::Functions => {
                 self.functions.turn();

@@ -36,7 +36,7 @@ use crate::{
     functions::{self, Functions},
     groups::{self, Groups},
     shared::{Lifecycle, Shared},
-    streams::{self, Streams},
+    streams::Streams,
     sync::watch::Watched,
     transport::nat_traversal::state::ReachState,
 };
@@ -87,7 +87,7 @@ impl Network {
         shared: Arc<Shared>,
         reach: Arc<ReachState>,
         inspection: Option<Inspection>,
-        streams: Arc<streams::registry::Registry>,
+        streams: Streams,
         functions: Arc<functions::registry::Registry>,
         groups: Arc<groups::registry::Registry>,
     ) -> Self {
@@ -96,7 +96,7 @@ impl Network {
             inspection: inspection.unwrap_or_else(Inspection::from_env),
             shared: Arc::clone(&shared),
             reach: Arc::clone(&reach),
-            streams: Streams { registry: streams },
+            streams,
             functions: Functions { registry: functions },
             eventual: Arc::new(eventual::Registry::new(&groups)),
             groups: Groups { registry: groups },

@@ -1,5 +1,7 @@
 //! Tests corridors whose streams have names (TKT-13).
 
+#![expect(deprecated, reason = "the corridors of `Corridor::new` must keep working")]
+
 use std::time::Duration;
 
 use futures::future::RemoteHandle;

@@ -9,6 +9,7 @@ mod closing;
 #[cfg(feature = "tdx")]
 mod collateral_renewal;
 mod conditions;
+mod corridors;
 mod delivery;
 mod drain;
 mod encodings;

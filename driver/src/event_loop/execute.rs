@@ -50,6 +50,7 @@ impl EventLoop {
         }
         self.out = out;
         self.functions.run();
+        self.streams.run_corridors(self.clock.now.mono);
     }
 
     fn execute_one(&mut self, output: Output) {

@@ -27,12 +27,16 @@ impl Shutdown {
         self.close_producers.unwrap_or(self.by)
     }
 
+    /// Returns the time after which the node only delivers what it has accepted.
+    fn end_of_work(&self, now: Instant) -> Instant {
+        self.by - (self.by.since(now) / 2).min(limits::DELIVERY_RESERVE)
+    }
+
     /// Moves the shutdown deadline to `by` if that is earlier, reserving part of the time for
     /// deliveries.
     fn shorten(&mut self, by: Instant, now: Instant) {
         self.by = self.by.min(by);
-        let reserve = (self.by.since(now) / 2).min(limits::DELIVERY_RESERVE);
-        self.close_producers = self.close_producers.map(|at| at.min(self.by - reserve));
+        self.close_producers = self.close_producers.map(|at| at.min(self.end_of_work(now)));
         if by < self.workers.cancel_at {
             self.workers = Stopping::new(now, by);
         }
@@ -58,6 +62,8 @@ impl EventLoop {
         if let Some(shutdown) = &mut self.shutdown {
             shutdown.shorten(by, self.clock.now.mono);
             self.groups.drain(shutdown.workers);
+            let now = self.clock.now.mono;
+            self.streams.stop_corridors(shutdown.end_of_work(now), now);
         }
         if !first {
             if self.shutdown.is_none() {

@@ -227,7 +227,7 @@ pub(super) fn start_with(
     let sources = config.peer_sources;
     prepare_search(&shared, &discovery, &sources, has_fixed_port);
     configure_transport(&transport, &shared);
-    let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
+    let streams = streams::Streams::new(Arc::clone(&shared));
     let seed = runtime.entropy();
     let mut groups = GroupRegistry::new(Arc::clone(&shared), seed, config.identity.stored);
     groups.log_bytes = config.log_bytes;
@@ -241,7 +241,7 @@ pub(super) fn start_with(
         Arc::clone(&shared),
         Arc::clone(reach.state()),
         config.identity.inspection,
-        Arc::clone(&streams),
+        streams.clone(),
         Arc::clone(&functions),
         Arc::clone(&groups),
     );
@@ -277,7 +277,7 @@ struct PendingLoop {
     runtime: DynRuntime,
     transport: Arc<Endpoint>,
     shared: Arc<Shared>,
-    streams: Arc<streams::registry::Registry>,
+    streams: streams::Streams,
     functions: Arc<functions::registry::Registry>,
     groups: Arc<GroupRegistry>,
     eventual: Arc<eventual::Registry>,
@@ -295,8 +295,11 @@ impl PendingLoop {
             return self.start();
         }
         let (runtime, shared) = (self.runtime.clone(), Arc::clone(&self.shared));
-        let (streams, functions, groups) =
-            (Arc::clone(&self.streams), Arc::clone(&self.functions), Arc::clone(&self.groups));
+        let (streams, functions, groups) = (
+            Arc::clone(&self.streams.registry),
+            Arc::clone(&self.functions),
+            Arc::clone(&self.groups),
+        );
         let eventual = Arc::clone(&self.eventual);
         let end = move || {
             streams.end();

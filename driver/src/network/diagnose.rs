@@ -1,9 +1,14 @@
 //! `network.why("name")`: diagnoses why a stream, function or group is or is not connected to
 //! peers.
 
+use std::collections::BTreeSet;
+
 use mosaik_proto::{
     groups::GroupKey,
+    ids::UniqueId,
+    node::NodeCore,
     reach::Way,
+    time::Now,
     why::{Question, What, Why},
 };
 
@@ -16,7 +21,8 @@ impl Network {
     /// the result, or read its [topics](Why::topics).
     ///
     /// `name` is the name given to `with_stream_id` or `with_function_id`, the name of the item
-    /// type (`SensorReading`), the secret that a group's key was derived from, or an id.
+    /// type (`SensorReading`), the name of a corridor or of one of its streams, the secret that a
+    /// group's key was derived from, or an id.
     ///
     /// The result uses only local knowledge, so this does not wait for any peer. It is empty once
     /// the node has shut down. Cancel safe.
@@ -34,8 +40,12 @@ impl Network {
         let mut groups = self.groups.registry.named(&key, name);
         groups.extend(self.eventual().named(&key, name));
         let question = Question { name: name.to_owned(), groups, key: key.trace() };
-        let mut why =
-            shared.query(move |node, now| node.why(now, &question)).await.unwrap_or_else(|| {
+        let mut in_zones = shared.zones(|zones| zones.ids_of(&name.into()));
+        in_zones.extend(self.streams().registry.with_alias(name));
+        let mut why = shared
+            .query(move |node, now| diagnose(node, now, &question, &in_zones))
+            .await
+            .unwrap_or_else(|| {
                 let mut nothing = Why::default();
                 name.clone_into(&mut nothing.name);
                 nothing
@@ -54,4 +64,18 @@ impl Network {
         }
         why
     }
+}
+
+/// Answers a question, including the streams and functions whose ids derive from a zone.
+fn diagnose(node: &NodeCore, now: Now, question: &Question, in_zones: &BTreeSet<UniqueId>) -> Why {
+    let mut why = node.why(now, question);
+    for id in in_zones {
+        let topics =
+            node.why(now, &Question { name: id.to_string(), ..Question::default() }).topics;
+        why.topics.extend(topics.into_iter().filter(|topic| topic.what != What::Nothing));
+    }
+    if why.topics.len() > 1 {
+        why.topics.retain(|topic| topic.what != What::Nothing);
+    }
+    why
 }

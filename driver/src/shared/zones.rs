@@ -1,7 +1,7 @@
 //! Tracks the zones (ticket-protected namespaces) in which this node has streams, groups or
 //! functions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mosaik_proto::{
     discovery::Presence,
@@ -55,6 +55,11 @@ impl Zones {
     /// Returns true if `resource` is in the zone with this signature.
     pub(crate) fn has(&self, zone: &UniqueId, resource: &ZoneResource) -> bool {
         self.resources.get(resource) == Some(zone)
+    }
+
+    /// Returns the ids that a stream or function would have in the zones of this node.
+    pub(crate) fn ids_of(&self, id: &UniqueId) -> BTreeSet<UniqueId> {
+        self.zones.values().map(|zone| zone.id_of(id)).collect()
     }
 
     /// Returns what the core must advertise in each zone.

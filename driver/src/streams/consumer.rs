@@ -2,6 +2,7 @@
 
 pub(crate) mod builder;
 pub(crate) mod shared_state;
+mod stage_input;
 
 use std::{
     fmt,
@@ -19,7 +20,7 @@ use mosaik_proto::{
     streams::item,
 };
 
-use self::shared_state::ConsumerState;
+use self::{shared_state::ConsumerState, stage_input::CurrentJob};
 use super::{
     registry::Registry,
     subscriptions::{ChannelInfo, Stats, StreamEvent},
@@ -103,6 +104,7 @@ pub struct Consumer<D: Datum> {
     budget: Budget,
     stats: Stats,
     open: Option<CurrentBatch>,
+    job: CurrentJob,
     /// The subscription of the last batch, and the offset from the count of items read to that
     /// producer's sequence numbers.
     origin: (SubscriptionId, u64),
@@ -129,6 +131,7 @@ impl<D: Datum> Consumer<D> {
             budget,
             stats,
             open,
+            job: CurrentJob::default(),
             origin,
             quarter,
             span: Span::default(),
@@ -259,7 +262,7 @@ impl<D: Datum> Consumer<D> {
     /// safe.
     pub async fn recv_from(&mut self) -> Option<(D, Sender)> {
         let item = self.recv().await?;
-        let peer = self.state.sender(self.origin.0);
+        let peer = self.peer();
         Some((item, Sender { peer, number: self.number() }))
     }
 
@@ -282,6 +285,11 @@ impl<D: Datum> Consumer<D> {
             );
             self.span.end(None);
         }
+    }
+
+    /// Returns the producer of the most recently received item.
+    fn peer(&self) -> PeerId {
+        self.job.sender().unwrap_or_else(|| self.state.sender(self.origin.0))
     }
 
     /// Returns the sequence number of the most recently received item.
@@ -336,7 +344,11 @@ impl<D: Datum> Consumer<D> {
     #[inline(never)]
     fn poll_batch(&mut self, cx: Option<&mut Context<'_>>) -> Poll<bool> {
         self.start_search();
-        let Some(batch) = ready!(self.budget.track(self.state.next_batch(cx))) else {
+        let next = match self.state.stage() {
+            Some(_) => self.job.poll_next(&self.state, cx),
+            None => self.state.next_batch(cx),
+        };
+        let Some(batch) = ready!(self.budget.track(next)) else {
             self.finished = true;
             return Poll::Ready(false);
         };
@@ -360,7 +372,7 @@ impl<D: Datum> Consumer<D> {
             }
         };
         let last = self.number() - u64::from(next.is_some());
-        let peer = self.state.sender(self.origin.0);
+        let peer = self.peer();
         self.state.undecodable(self.origin.0, peer, skipped, last, std::any::type_name::<D>());
         self.state.notify_loop();
         self.report_consumed();
@@ -420,6 +432,7 @@ impl<D: Datum> Unpin for Consumer<D> {}
 impl<D: Datum> Drop for Consumer<D> {
     fn drop(&mut self) {
         self.registry.forget_consumer(&self.state);
+        self.job.abandon(&self.state);
         self.state.leave();
     }
 }

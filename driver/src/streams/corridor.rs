@@ -1,88 +1,57 @@
 //! Corridors: pipelines of streams whose items never leave a zone (a ticket-protected namespace).
+//!
+//! The instances of a stage are a consumer group, and confirm an input only when its results are
+//! delivered. So the source keeps each item until the sink has it. The rules are in
+//! `docs/spec/corridors.md`.
 
-use std::any::type_name;
+mod error;
+pub(super) mod loop_handler;
+mod losses;
+mod stage;
+pub(super) mod stage_inputs;
 
-use mosaik_proto::{
-    ids::StreamId,
-    tickets::{Refusal, Zone},
+use std::{any::type_name, sync::Arc};
+
+use mosaik_proto::{ids::StreamId, limits, tickets::Zone};
+
+pub use self::error::CorridorError;
+use self::{
+    loop_handler::Part,
+    losses::{Listener, Reporter},
+    stage::{Completion, Stage},
+    stage_inputs::StageInputs,
 };
-
 use super::{
-    consumer::{Consumer, builder::ConsumerBuilder},
+    consumer::{Consumer, builder::ConsumerBuilder, shared_state::ConsumerState},
     handle::Streams,
+    job_queue::WorkerConfig,
     producer::{
         Producer,
         builder::{BuilderError, ProducerBuilder},
+        shared_state::ProducerState,
     },
+    subscriptions::Subscriptions,
+    worker::Worker,
 };
 use crate::{
     datum::Datum,
     shared::{catch_panics::guarded_zone, zones::ZoneResource},
 };
 
-/// The error returned when a corridor cannot be defined, or a stage cannot be opened. No producer or
-/// consumer was created.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum CorridorError {
-    /// This node is not in the zone.
-    #[error(
-        "this node is not a member of the zone `{zone}`: {refusal}; add a valid ticket with \
-         `network.discovery().add_ticket` and retry"
-    )]
-    Outside {
-        /// The name of the zone.
-        zone: String,
-        /// The reason why this node's tickets do not satisfy the zone.
-        refusal: Refusal,
-    },
-    /// This node produces the stream already, for a zone of this name with other validators.
-    #[error(
-        "the stream {stream} would leave the zone `{zone}`: this node already produces it for a \
-         zone with the same name but different ticket validators; drop that producer, or use a \
-         single definition of the zone"
-    )]
-    Leaves {
-        /// The name of the zone.
-        zone: String,
-        /// The id of the conflicting stream.
-        stream: StreamId,
-    },
-    /// A stage would write to a stream that it or an earlier stage reads.
-    #[error(
-        "a stage would feed itself: the stream `{stream}` comes both before and after it, so items \
-         would loop and skip stages; give each stream a name of its own with `Corridor::new`"
-    )]
-    #[non_exhaustive]
-    FeedsItself {
-        /// The name of the stream, or of its item type.
-        stream: String,
-    },
-    /// The corridor has no stage.
-    #[error("a corridor needs at least two streams: the input and the output of a stage")]
-    TooShort,
-    /// No stage of the corridor produces this stream.
-    #[error("no stage of the corridor produces `{output}`; its stages produce {stages:?}")]
-    #[non_exhaustive]
-    NoSuchStage {
-        /// The name that was asked for.
-        output: String,
-        /// The streams that the stages produce.
-        stages: Vec<String>,
-    },
-}
+/// The consumer group of a stage's instances.
+const STAGE_GROUP: &str = "stage";
 
 /// A pipeline of named streams within a zone. A stage turns the items of one stream into those of
 /// the next.
 ///
-/// The id of each stream derives from its name and from the names of all streams before it. Stages
-/// therefore cannot form a cycle, and a node whose definition leaves out or reorders a stream cannot
-/// feed the later stages of the others.
+/// The source keeps each item until the sinks have its results, so a stage can stop, crash or run
+/// on several nodes without losing any. After a crash, results can arrive twice. Whatever is lost
+/// elsewhere, for example with the source, counts in each sink's [`missed`](Consumer::missed).
 ///
 /// ```no_run
 /// # use mosaik_driver::{Network, streams::Corridor, tickets::Zone};
 /// # async fn redact(network: &Network, zone: Zone) -> Result<(), Box<dyn std::error::Error>> {
-/// let records = Corridor::new(&zone, ["raw", "redacted", "trimmed"])?;
+/// let records = Corridor::named(&zone, "records", ["raw", "redacted", "trimmed"])?;
 /// let (mut raw, redacted) =
 ///     network.streams().corridor_stage::<String, String>(&records, "redacted")?;
 /// while let Some(text) = raw.next().await {
@@ -94,48 +63,140 @@ pub enum CorridorError {
 #[derive(Clone, Debug)]
 pub struct Corridor {
     zone: Zone,
+    /// `None` for a corridor from [`Corridor::new`], whose stages are plain consumers.
+    name: Option<String>,
     /// The name of each stream, and its id before it is placed in the zone. There are at least two.
     streams: Vec<(String, StreamId)>,
 }
 
 impl Corridor {
-    /// Defines a corridor by the names of its streams, from the source's to the sink's.
+    /// Defines a corridor by its name and the names of its streams, from the source's to the sink's.
+    /// Two definitions that differ in any name, or in their order, exchange no items.
     ///
     /// # Errors
-    /// [`CorridorError::FeedsItself`] if a name occurs twice, and [`CorridorError::TooShort`] for
-    /// fewer than two names.
+    /// [`CorridorError::FeedsItself`] if a stream occurs twice, and [`CorridorError::TooShort`] for
+    /// fewer than two streams.
+    pub fn named(
+        zone: &Zone,
+        name: impl Into<String>,
+        streams: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Self, CorridorError> {
+        let name = name.into();
+        let mut streams = chain(streams.into_iter().map(Into::into).collect())?;
+        let corridor = streams[streams.len() - 1].1.derive("mosaik named corridor").derive(&name);
+        for (stream, id) in &mut streams {
+            *id = corridor.derive(stream);
+        }
+        Ok(Self { zone: zone.clone(), name: Some(name), streams })
+    }
+
+    /// Defines a corridor whose stages are plain consumers: each instance gets every item, and loses
+    /// its unread items when it stops. Corridors whose lists begin alike share those streams.
+    ///
+    /// # Errors
+    /// As [`named`](Self::named).
+    #[deprecated(
+        note = "a stage loses items when it restarts, and corridors with the same first stream \
+                share its items; use `Corridor::named` on all nodes of the corridor"
+    )]
     pub fn new(
         zone: &Zone,
         names: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Self, CorridorError> {
-        let mut streams: Vec<(String, StreamId)> = Vec::new();
-        for name in names {
-            let name: String = name.into();
-            if streams.iter().any(|(earlier, _)| *earlier == name) {
-                return Err(CorridorError::FeedsItself { stream: name });
+        let streams = chain(names.into_iter().map(Into::into).collect())?;
+        Ok(Self { zone: zone.clone(), name: None, streams })
+    }
+
+    const fn is_named(&self) -> bool {
+        self.name.is_some()
+    }
+
+    /// Returns the id of the stream that carries reports of losses.
+    fn losses(&self) -> StreamId {
+        self.streams[self.streams.len() - 1].1.derive("mosaik corridor losses")
+    }
+
+    /// Returns the position of the stream that a stage produces.
+    fn stage(&self, output: &str) -> Result<usize, CorridorError> {
+        let stages = self.streams[1..].iter().map(|(name, _)| name);
+        stages.clone().position(|name| name == output).map(|at| at + 1).ok_or_else(|| {
+            CorridorError::NoSuchStage {
+                output: output.to_owned(),
+                stages: stages.cloned().collect(),
             }
-            let id = match streams.last() {
-                Some((_, previous)) => previous.derive("mosaik corridor").derive(&name),
-                None => StreamId::from(name.as_str()),
-            };
-            streams.push((name, id));
+        })
+    }
+
+    /// Returns the names under which `why` finds a stream.
+    fn aliases(&self, at: usize) -> Vec<String> {
+        self.name.iter().chain([&self.streams[at].0]).cloned().collect()
+    }
+}
+
+/// TKT-13: derives the id of each stream from its name and the names before it.
+fn chain(names: Vec<String>) -> Result<Vec<(String, StreamId)>, CorridorError> {
+    let mut streams: Vec<(String, StreamId)> = Vec::new();
+    for name in names {
+        if streams.iter().any(|(earlier, _)| *earlier == name) {
+            return Err(CorridorError::FeedsItself { stream: name });
         }
-        if streams.len() < 2 {
-            return Err(CorridorError::TooShort);
-        }
-        Ok(Self { zone: zone.clone(), streams })
+        let id = match streams.last() {
+            Some((_, previous)) => previous.derive("mosaik corridor").derive(&name),
+            None => StreamId::from(name.as_str()),
+        };
+        streams.push((name, id));
+    }
+    if streams.len() < 2 {
+        return Err(CorridorError::TooShort);
+    }
+    Ok(streams)
+}
+
+/// A stream of a corridor, for which a builder creates a producer or a sink.
+#[derive(Debug)]
+struct Hop {
+    streams: Streams,
+    corridor: Corridor,
+    at: usize,
+}
+
+impl Hop {
+    fn on_producer(&self, producer: &Arc<ProducerState>) {
+        producer.subscriptions.set_aliases(self.corridor.aliases(self.at));
+        let reporter = self.streams.reporter(&self.corridor, &producer.subscriptions);
+        let part = Part::Output { producer: Arc::clone(producer), reporter };
+        self.streams.new_corridor_parts.push(part);
+        producer.notify_loop();
+    }
+
+    fn on_sink(&self, sink: &Arc<ConsumerState>) {
+        sink.subscriptions.set_aliases(self.corridor.aliases(self.at));
+        let reports = self.streams.consumer().with_stream_id(self.corridor.losses());
+        let reports = reports.in_zone(&self.corridor.zone);
+        let listener = Listener::new(reports, Arc::clone(sink), self.corridor.is_named());
+        self.streams.new_corridor_parts.push(Part::Sink(Box::new(listener)));
+        sink.notify_loop();
     }
 }
 
 impl Streams {
     /// Configures a producer of a corridor's first stream, in its zone.
+    ///
+    /// Its [`flush`](Producer::flush) resolves when the sinks have the results of all items. Call it
+    /// before the program exits, because a shutdown waits for only 5 s.
     pub fn corridor_source<D: Datum>(&self, corridor: &Corridor) -> ProducerBuilder<'_, D> {
-        self.producer().with_stream_id(corridor.streams[0].1).in_zone(&corridor.zone)
+        self.corridor_producer(corridor, 0)
     }
 
     /// Opens the stage of a corridor that produces the stream `output`: a consumer of the stream
-    /// before it, and the producer. Stages on one node feed each other like any others. If several
-    /// nodes open the same stage, each gets every item.
+    /// before it, and the producer. The instances of a stage share its items, on one node or many.
+    ///
+    /// **Asking for the next item says that all results of the previous one are sent.** A stage that
+    /// works on several items at once needs [`corridor_worker`](Self::corridor_worker). An item that
+    /// the stage has when its consumer is dropped goes to another instance.
+    ///
+    /// At a shutdown the consumer returns `None`. The node then waits until the consumer is dropped
+    /// and the sinks have the results, for at most the time of the shutdown.
     ///
     /// # Errors
     /// [`CorridorError`] if no stage produces `output`, this node is not in the zone, or an item
@@ -148,23 +209,55 @@ impl Streams {
         corridor: &Corridor,
         output: &str,
     ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
-        let Corridor { zone, streams } = corridor;
-        let Some([(_, input), (_, output)]) = streams.windows(2).find(|pair| pair[1].0 == output)
-        else {
-            let stages = streams[1..].iter().map(|(name, _)| name.clone()).collect();
-            return Err(CorridorError::NoSuchStage { output: output.to_owned(), stages });
-        };
-        self.check_membership(zone)?;
-        let producer = self.stage_output(zone, *output)?;
-        let consumer = self.consumer().with_stream_id(*input).in_zone(zone).with_own(true);
-        Ok((consumer.build(), producer))
+        self.open_stage(corridor, output, corridor.is_named().then_some(Completion::Implicit))
+    }
+
+    /// Like [`corridor_stage`](Self::corridor_stage), for a stage that combines items or works on
+    /// several at once. It [confirms](super::worker::Job::confirm) each job after it has sent the
+    /// results. A job that is dropped is delivered again.
+    ///
+    /// A producer has at most 256 items between one instance and the sink. Do not wait for a full
+    /// batch without a timeout.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::{Network, streams::Corridor};
+    /// # async fn sum(network: &Network, totals: &Corridor) -> Result<(), Box<dyn std::error::Error>> {
+    /// use mosaik::futures::StreamExt;
+    /// let (amounts, sums) = network.streams().corridor_worker::<u64, u64>(totals, "sums")?;
+    /// let mut batches = amounts.ready_chunks(100);
+    /// while let Some(batch) = batches.next().await {
+    ///     sums.send(batch.iter().map(|amount| **amount).sum()).await?;
+    ///     for amount in batch {
+    ///         amount.confirm();
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`corridor_stage`](Self::corridor_stage).
+    ///
+    /// # Panics
+    /// As [`ProducerBuilder::build`](super::producer::Builder::build).
+    pub fn corridor_worker<In: Datum, Out: Datum>(
+        &self,
+        corridor: &Corridor,
+        output: &str,
+    ) -> Result<(Worker<In>, Producer<Out>), CorridorError> {
+        let (input, output) = self.open_stage(corridor, output, Some(Completion::Explicit))?;
+        Ok((Worker::of(input), output))
     }
 
     /// Configures a consumer of a corridor's last stream, in its zone. It receives only items that
-    /// have passed every stage, including stages on this node.
+    /// have passed every stage, including stages on this node. The slowest sink sets the pace.
+    ///
+    /// Its counts and events include the losses of the sources and stages that it can connect to,
+    /// with the peer and the sequence numbers of the stream in which they occurred.
     pub fn corridor_sink<D: Datum>(&self, corridor: &Corridor) -> ConsumerBuilder<'_, D> {
-        let (_, last) = corridor.streams[corridor.streams.len() - 1];
-        self.consumer().with_stream_id(last).in_zone(&corridor.zone).with_own(true)
+        let at = corridor.streams.len() - 1;
+        let hop = Hop { streams: self.clone(), corridor: corridor.clone(), at };
+        self.corridor_consumer(corridor, at).on_open(move |sink| hop.on_sink(sink))
     }
 
     /// Opens one stage of a corridor whose streams are identified by their item types: a consumer
@@ -173,8 +266,8 @@ impl Streams {
     /// starts and ends with a producer and a consumer
     /// [in the same zone](super::producer::Builder::in_zone).
     ///
-    /// Each type must occur once in the whole pipeline, which a single stage cannot check. A
-    /// [`Corridor`] has no such rule.
+    /// Each type must occur once in the whole pipeline, which a single stage cannot check, and a
+    /// stage that stops loses its unread items. Prefer a [`Corridor`], which has neither limit.
     ///
     /// ```no_run
     /// # use mosaik_driver::{Network, tickets::Zone};
@@ -202,8 +295,67 @@ impl Streams {
         if In::derived_stream_id() == Out::derived_stream_id() {
             return Err(CorridorError::FeedsItself { stream: type_name::<Out>().to_owned() });
         }
-        let producer = self.stage_output(zone, Out::derived_stream_id())?;
+        let producer = self.stage_output(zone, self.producer().in_zone(zone))?;
         Ok((self.consumer::<In>().in_zone(zone).build(), producer))
+    }
+
+    fn corridor_producer<D: Datum>(
+        &self,
+        corridor: &Corridor,
+        at: usize,
+    ) -> ProducerBuilder<'_, D> {
+        let hop = Hop { streams: self.clone(), corridor: corridor.clone(), at };
+        let builder =
+            self.producer().with_stream_id(corridor.streams[at].1).in_zone(&corridor.zone);
+        builder
+            .disconnect_lagging(!corridor.is_named())
+            .on_open(move |state| hop.on_producer(state))
+    }
+
+    fn corridor_consumer<D: Datum>(
+        &self,
+        corridor: &Corridor,
+        at: usize,
+    ) -> ConsumerBuilder<'_, D> {
+        self.consumer()
+            .with_stream_id(corridor.streams[at].1)
+            .in_zone(&corridor.zone)
+            .with_own(true)
+    }
+
+    /// Opens a stage, which is a plain consumer if it has no `completion`.
+    fn open_stage<In: Datum, Out: Datum>(
+        &self,
+        corridor: &Corridor,
+        output: &str,
+        completion: Option<Completion>,
+    ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
+        let at = corridor.stage(output)?;
+        self.check_membership(&corridor.zone)?;
+        let output = self.stage_output(&corridor.zone, self.corridor_producer(corridor, at))?;
+        let builder = self.corridor_consumer(corridor, at - 1);
+        let (input, stage) = match completion {
+            Some(completion) => {
+                let inputs = Arc::new(StageInputs::new(Arc::clone(output.state())));
+                let stage = Stage::new(Arc::clone(&inputs), completion, Box::new(output.clone()));
+                let group = STAGE_GROUP.to_owned();
+                let worker = WorkerConfig { group, ack_timeout: None, stage: Some(inputs) };
+                let builder = builder.with_window(stage::WINDOW, limits::WINDOW_BYTES);
+                (builder.open(Some(worker)), Some(stage))
+            }
+            None => (builder.build(), None),
+        };
+        let consumer = Arc::clone(input.state());
+        consumer.subscriptions.set_aliases(corridor.aliases(at - 1));
+        let reporter = self.reporter(corridor, &consumer.subscriptions);
+        self.new_corridor_parts.push(Part::Input { consumer, reporter, stage });
+        input.state().notify_loop();
+        Ok((input, output))
+    }
+
+    fn reporter(&self, corridor: &Corridor, of: &Subscriptions) -> Reporter {
+        let reports = self.producer().with_stream_id(corridor.losses()).in_zone(&corridor.zone);
+        Reporter::new(reports, self.registry.shared.me, of)
     }
 
     fn check_membership(&self, zone: &Zone) -> Result<(), CorridorError> {
@@ -218,11 +370,11 @@ impl Streams {
     fn stage_output<D: Datum>(
         &self,
         zone: &Zone,
-        stream: StreamId,
+        builder: ProducerBuilder<'_, D>,
     ) -> Result<Producer<D>, CorridorError> {
         let shared = &self.registry.shared;
         let zone = guarded_zone(zone, shared);
-        match self.producer().with_stream_id(stream).in_zone(&zone).build() {
+        match builder.build() {
             Ok(producer) => Ok(producer),
             Err(BuilderError::AlreadyExists(producer)) => {
                 let stream = *producer.stream_id();

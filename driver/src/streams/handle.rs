@@ -6,13 +6,14 @@ use mosaik_proto::ids::StreamId;
 
 use super::{
     consumer::{Consumer, builder::ConsumerBuilder},
+    corridor::loop_handler::NewParts,
     producer::{
         Producer,
         builder::{BuilderError, ProducerBuilder},
     },
     registry::Registry,
 };
-use crate::datum::Datum;
+use crate::{datum::Datum, shared::Shared};
 
 /// Defines a stream by its item type, and optionally an explicit id.
 pub struct StreamDef<D> {
@@ -59,9 +60,14 @@ impl<D> fmt::Debug for StreamDef<D> {
 #[derive(Clone, Debug)]
 pub struct Streams {
     pub(crate) registry: Arc<Registry>,
+    pub(super) new_corridor_parts: Arc<NewParts>,
 }
 
 impl Streams {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { registry: Arc::new(Registry::new(shared)), new_corridor_parts: Arc::default() }
+    }
+
     /// Returns a producer with default settings for the stream of item type `D`, or a handle of the
     /// existing one.
     ///

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -14,6 +15,7 @@ use mosaik_proto::{
     streams::{Claim, JobStatus, JobUpdate, Jobs, Request, item},
 };
 
+use super::corridor::stage_inputs::StageInputs;
 use crate::sync::receive_queue::{ReceiveQueue, State};
 
 /// The settings of a worker.
@@ -22,6 +24,8 @@ pub(crate) struct WorkerConfig {
     /// The name of the worker's consumer group.
     pub(crate) group: String,
     pub(crate) ack_timeout: Option<Duration>,
+    /// The unconfirmed inputs, if the worker is a stage of a corridor.
+    pub(crate) stage: Option<Arc<StageInputs>>,
 }
 
 /// A job that the worker has received and the application has not started yet.
@@ -76,6 +80,8 @@ struct Bookkeeping {
     /// Subscriptions whose jobs were released. They move to `resumed` when the application asks for a job.
     paused: Vec<SubscriptionId>,
     resumed: Vec<SubscriptionId>,
+    /// True once the worker takes no more jobs, and releases those that still arrive.
+    stopped: bool,
 }
 
 /// A worker's prefetched jobs and unreported acknowledgements. The worker's window bounds both.
@@ -95,6 +101,10 @@ impl JobQueue {
         &self.config.group
     }
 
+    pub(crate) fn stage(&self) -> Option<&StageInputs> {
+        self.config.stage.as_deref()
+    }
+
     /// Splits a batch into jobs and queues them, so that each can be acknowledged separately.
     pub(crate) fn put(&self, jobs: &Jobs, peer: PeerId) {
         let Jobs { subscription, incarnation, first, deliveries, .. } = *jobs;
@@ -109,6 +119,10 @@ impl JobQueue {
     /// Queues a job, unless it is a redelivery of one whose confirmation has not been reported yet.
     fn put_one(&self, job: Prefetched) {
         self.arrived.deliver_if(job, |bookkeeping, Prefetched { claim, .. }| {
+            if bookkeeping.stopped {
+                bookkeeping.updates.push((*claim, JobUpdate::Release));
+                return false;
+            }
             let repeated = claim.deliveries > 1;
             let done = repeated && bookkeeping.outcomes.iter().any(|outcome| outcome.ends(claim));
             bookkeeping.repeated += usize::from(repeated && !done);
@@ -118,6 +132,22 @@ impl JobQueue {
 
     /// Polls for the next job. Calls `notify_loop` if there are new requests for the core.
     pub(crate) fn next(
+        &self,
+        mut cx: Option<&mut Context<'_>>,
+        notify_loop: impl Fn(),
+    ) -> Poll<Option<(Claim, PeerId, Bytes)>> {
+        loop {
+            let next = self.pop(cx.as_deref_mut(), &notify_loop);
+            let (Poll::Ready(Some((claim, ..))), Some(stage)) = (&next, self.stage()) else {
+                return next;
+            };
+            if stage.start(*claim) {
+                return next;
+            }
+        }
+    }
+
+    fn pop(
         &self,
         cx: Option<&mut Context<'_>>,
         notify_loop: impl FnOnce(),
@@ -188,6 +218,20 @@ impl JobQueue {
         // An application that is waiting has to resume the subscription.
         self.arrived.wake();
         released
+    }
+
+    /// Records that the application is done with a job. A stage confirms it later.
+    pub(crate) fn finish(&self, claim: Claim, done: bool) {
+        match self.stage() {
+            Some(stage) if stage.finish(claim, done) => {}
+            Some(_) => self.settle(claim, false),
+            None => self.settle(claim, done),
+        }
+    }
+
+    /// Returns a job without counting a failure, so that it keeps its place in the order.
+    pub(crate) fn give_back(&self, claim: Claim) {
+        self.arrived.lock().extra.updates.push((claim, JobUpdate::Release));
     }
 
     /// Records that a job was confirmed (`done`) or failed.
@@ -261,8 +305,12 @@ impl JobQueue {
     }
 
     /// Returns all queued jobs to their producers, because the worker is stopping.
-    pub(crate) fn clear(&self) {
-        Self::release(&mut self.arrived.lock(), |_| true);
+    pub(crate) fn stop(&self) {
+        let mut arrived = self.arrived.lock();
+        arrived.extra.stopped = true;
+        Self::release(&mut arrived, |_| true);
+        drop(arrived);
+        self.end();
     }
 
     fn release(
@@ -297,7 +345,7 @@ mod tests {
     }
 
     fn job_queue() -> JobQueue {
-        JobQueue::new(WorkerConfig { group: "w".to_owned(), ack_timeout: None })
+        JobQueue::new(WorkerConfig { group: "w".to_owned(), ack_timeout: None, stage: None })
     }
 
     fn deliver(job_queue: &JobQueue, numbers: std::ops::Range<u64>, deliveries: u32) {

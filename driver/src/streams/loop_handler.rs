@@ -13,13 +13,19 @@ use mosaik_proto::{
     limits::BATCH_BYTES,
     node::{Event, NodeCore},
     streams::{Change, Counter, Delivery, Owner, Report, Request},
-    time::Instant,
+    time::{Instant, earliest},
     wire::CloseCode,
 };
 
 use super::{
-    StreamEvent, consumer::shared_state::ConsumerState, producer::shared_state::ProducerState,
-    queue_sampler::QueueSampler, registry::Registry, stall_log::StallMonitor,
+    StreamEvent,
+    consumer::shared_state::ConsumerState,
+    corridor::loop_handler::{Corridors, NewParts},
+    handle::Streams,
+    producer::shared_state::ProducerState,
+    queue_sampler::QueueSampler,
+    registry::Registry,
+    stall_log::StallMonitor,
     subscriptions::Subscriptions,
 };
 use crate::{sync::send_queue::Dequeued, telemetry::trace};
@@ -47,8 +53,10 @@ pub(crate) struct LoopHandler {
     changes: BTreeMap<Owner, Vec<Change>>,
     /// The consumers' events that follow those of the changes.
     later_events: Vec<(ConsumerId, StreamEvent)>,
-    /// The counts of accepted items that the core has asked for. They precede the next offer.
-    counts: VecDeque<Request>,
+    /// Requests that the core gets before the next event of any producer.
+    requests: VecDeque<Request>,
+    corridors: Corridors,
+    new_corridor_parts: Arc<NewParts>,
     stalls: StallMonitor,
     queues: QueueSampler,
 }
@@ -73,9 +81,10 @@ pub(crate) struct ConsumerTurn {
 }
 
 impl LoopHandler {
-    pub(crate) fn new(registry: Arc<Registry>) -> Self {
+    pub(crate) fn new(streams: Streams) -> Self {
         Self {
-            registry,
+            registry: streams.registry,
+            new_corridor_parts: streams.new_corridor_parts,
             producers: BTreeMap::new(),
             sending: BTreeMap::new(),
             consumers: BTreeMap::new(),
@@ -83,7 +92,8 @@ impl LoopHandler {
             report_at: None,
             changes: BTreeMap::new(),
             later_events: Vec::new(),
-            counts: VecDeque::new(),
+            requests: VecDeque::new(),
+            corridors: Corridors::default(),
             stalls: StallMonitor::default(),
             queues: QueueSampler::default(),
         }
@@ -114,7 +124,7 @@ impl LoopHandler {
         {
             return Some(offer);
         }
-        if let Some(request) = turn.setup.pop().or_else(|| self.counts.pop_front()) {
+        if let Some(request) = turn.setup.pop().or_else(|| self.requests.pop_front()) {
             return Some(Event::Streams(request));
         }
         if let Some(event) = self.next_of_send_queue(turn) {
@@ -189,14 +199,24 @@ impl LoopHandler {
             self.consumers.remove(&turn.state.id);
             turn.state.subscriptions.close();
         }
+        if event.is_none() {
+            self.corridors.wake(Owner::Consumer(turn.state.id));
+        }
         event
+    }
+
+    /// Lets corridors react to the changes of a step or turn.
+    #[inline]
+    pub(crate) fn run_corridors(&mut self, now: Instant) {
+        self.new_corridor_parts.move_to(&mut self.corridors);
+        self.corridors.run(now, &mut self.requests);
     }
 
     // --- time ------------------------------------------------------------------------------
 
     /// Returns when [`on_time`](Self::on_time) must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.report_at.into_iter().chain(self.stalls.next).chain(self.queues.next).min()
+        earliest([self.report_at, self.stalls.next, self.queues.next, self.corridors.deadline()])
     }
 
     /// Updates the metrics of job queues, if that is due.
@@ -210,6 +230,8 @@ impl LoopHandler {
     /// Checks for stalled sends and collects the progress of slow consumers, if either is due. Call
     /// [`next_report`](Self::next_report) afterwards.
     pub(crate) fn on_time(&mut self, now: Instant) {
+        self.corridors.on_time(now);
+        self.run_corridors(now);
         if self.stalls.next.is_some_and(|at| at <= now) {
             let consumers = &self.consumers;
             let own =
@@ -233,10 +255,18 @@ impl LoopHandler {
 
     // --- shutdown --------------------------------------------------------------------------
 
-    /// Makes all producers reject new items. Returns their ids, so that the loop takes the items
-    /// that they have already accepted.
+    /// Gives the stages of corridors until `by` to deliver the results of their inputs.
+    pub(crate) fn stop_corridors(&mut self, by: Instant, now: Instant) {
+        self.corridors.stop(by);
+        self.run_corridors(now);
+    }
+
+    /// Makes all producers reject new items, except those that corridors close later. Returns their
+    /// ids, so that the loop takes the items that they have already accepted.
     pub(crate) fn close_input(&self) -> Vec<ProducerId> {
-        let open = self.registry.open_producers();
+        let held = self.corridors.held_producers();
+        let mut open = self.registry.open_producers();
+        open.retain(|state| !held.contains(&state.id));
         open.iter().for_each(|state| state.close_input());
         open.iter().map(|state| state.id).collect()
     }
@@ -244,7 +274,8 @@ impl LoopHandler {
     /// Stops all workers and returns their ids, so that their final acknowledgements reach the
     /// core.
     pub(crate) fn stop_workers(&self) -> Vec<ConsumerId> {
-        let workers = self.consumers.values().filter(|state| state.stop_worker());
+        let workers = self.consumers.values().filter(|state| state.is_plain_worker());
+        workers.clone().for_each(|state| state.close_worker());
         workers.map(|state| state.id).collect()
     }
 
@@ -269,6 +300,7 @@ impl LoopHandler {
     pub(crate) fn deliver(&mut self, delivery: Delivery, now: Instant) {
         if let Some(state) = self.consumers.get(&delivery.consumer) {
             state.deliver(delivery);
+            self.corridors.wake(Owner::Consumer(state.id));
             self.report_at.get_or_insert(now + REPORT_INTERVAL);
         }
     }
@@ -289,6 +321,7 @@ impl LoopHandler {
         let Some(state) = self.producers.remove(&producer) else { return };
         state.subscriptions.close();
         state.receipts.end();
+        self.corridors.wake(Owner::Producer(producer));
         self.queues.on_change(producer);
         let stream = state.subscriptions.stream;
         if self.sending.get(&stream).is_some_and(|sending| sending.id == producer) {
@@ -315,6 +348,7 @@ impl LoopHandler {
     /// Publishes the recorded changes to handles, atomically for each producer or consumer.
     pub(crate) fn publish(&mut self) {
         while let Some((owner, changes)) = self.changes.pop_first() {
+            self.corridors.wake(owner);
             match owner {
                 Owner::Producer(id) => {
                     if let Some(state) = self.producers.get(&id) {
@@ -409,18 +443,20 @@ impl LoopHandler {
 
     fn count_accepted(&mut self, producer: ProducerId) {
         if let Some(state) = self.producers.get(&producer) {
-            self.counts.push_back(Request::Accepted { producer, total: state.accepted() });
+            self.requests.push_back(Request::Accepted { producer, total: state.accepted() });
             state.notify_loop();
         }
     }
 
-    fn with_consumer(&self, id: ConsumerId, act: impl FnOnce(&ConsumerState)) {
+    fn with_consumer(&mut self, id: ConsumerId, act: impl FnOnce(&ConsumerState)) {
+        self.corridors.wake(Owner::Consumer(id));
         if let Some(state) = self.consumers.get(&id) {
             act(state);
         }
     }
 
-    fn with_producer(&self, id: ProducerId, act: impl FnOnce(&ProducerState)) {
+    fn with_producer(&mut self, id: ProducerId, act: impl FnOnce(&ProducerState)) {
+        self.corridors.wake(Owner::Producer(id));
         if let Some(state) = self.producers.get(&id) {
             act(state);
         }

@@ -76,6 +76,10 @@ impl<D: Datum> Producer<D> {
         }
     }
 
+    pub(in crate::streams) const fn state(&self) -> &Arc<ProducerState> {
+        &self.state
+    }
+
     /// Returns the id of the stream.
     #[must_use]
     pub fn stream_id(&self) -> &StreamId {

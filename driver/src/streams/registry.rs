@@ -209,6 +209,15 @@ impl Registry {
         state.subscriptions.metrics.consumers_active.decrement(1.0);
     }
 
+    /// Returns the streams that have this name although their id does not derive from it alone.
+    pub(crate) fn with_alias(&self, name: &str) -> Vec<StreamId> {
+        let producers = self.open_producers();
+        let consumers: Vec<_> = lock(&self.consumers).values().filter_map(Weak::upgrade).collect();
+        let produced = producers.iter().map(|state| &state.subscriptions);
+        let all = produced.chain(consumers.iter().map(|state| &state.subscriptions));
+        all.filter(|it| it.has_alias(name)).map(|it| it.stream).collect()
+    }
+
     /// Returns the number of producers and consumers that the application holds.
     pub(crate) fn handles(&self) -> usize {
         let producers = lock(&self.producers).len();

@@ -342,6 +342,8 @@ pub(crate) struct Subscriptions {
     /// The peers for which a decoding failure has been logged.
     pub(super) undecodable_peers: Mutex<BTreeSet<PeerId>>,
     lag_source: OnceLock<Weak<dyn LagSource>>,
+    /// Further names under which `why` finds the stream.
+    aliases: OnceLock<Vec<String>>,
     pub(crate) tracer: Tracer,
 }
 
@@ -379,6 +381,7 @@ impl Subscriptions {
             losses: Losses::default(),
             undecodable_peers: Mutex::default(),
             lag_source: OnceLock::new(),
+            aliases: OnceLock::new(),
         }
     }
 
@@ -401,6 +404,24 @@ impl Subscriptions {
     #[inline]
     pub(crate) fn is_online(&self) -> bool {
         self.online.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.status.read(|status| status.closed)
+    }
+
+    pub(crate) fn set_aliases(&self, names: Vec<String>) {
+        self.aliases.get_or_init(|| names);
+    }
+
+    /// Makes the name of the item type an alias, with and without its modules.
+    pub(crate) fn set_type_alias(&self, path: &str) {
+        let name = path.rsplit_once("::").map_or(path, |(_, name)| name);
+        self.set_aliases(vec![path.to_owned(), name.to_owned()]);
+    }
+
+    pub(crate) fn has_alias(&self, name: &str) -> bool {
+        self.aliases.get().is_some_and(|names| names.iter().any(|alias| alias == name))
     }
 
     pub(crate) fn missed(&self) -> u64 {

@@ -120,12 +120,13 @@ impl<D: Datum> Worker<D> {
                 claim.subscription.0,
                 claim.number,
             );
-            let guard = JobGuard { claim, span, state: Arc::clone(state), done: false };
+            let mut guard = JobGuard { claim, span, state: Arc::clone(state), done: false };
             match D::decode(&item) {
                 Ok(datum) => return Poll::Ready(Some(Job { datum, peer, guard })),
                 // Dropping the task returns the job, so that a worker that can decode it may get
-                // it.
+                // it. In a corridor it would hold up all later items, so it is a loss there.
                 Err(_) => {
+                    guard.done = state.job_queue().stage().is_some();
                     let datum = std::any::type_name::<D>();
                     state.undecodable(claim.subscription, peer, 1, claim.number, datum);
                 }
@@ -280,7 +281,7 @@ struct JobGuard {
 impl Drop for JobGuard {
     fn drop(&mut self) {
         self.span.end((!self.done).then_some(&"not confirmed"));
-        self.state.job_queue().settle(self.claim, self.done);
+        self.state.job_queue().finish(self.claim, self.done);
         self.state.notify_loop();
     }
 }

@@ -48,6 +48,11 @@ impl Receipts {
         self.state.until(result).await
     }
 
+    /// Returns the sequence number of the latest receipt.
+    pub(crate) fn delivered(&self) -> u64 {
+        self.state.read(|state| state.arrived)
+    }
+
     /// Forgets earlier receipts, because a consumer that they do not cover has subscribed.
     pub(crate) fn reset(&self) {
         self.state.change_if(|state| {

@@ -47,6 +47,7 @@ const HAVE: u8 = 6;
 const UNDECODABLE: u8 = 7;
 const END: u8 = 17;
 const SKIPPED: u8 = 18;
+const REJOIN: u8 = 19;
 
 type Pair = (u64, u64);
 
@@ -532,7 +533,7 @@ impl Bench {
         assert!(bytes.is_empty(), "one whole frame");
         let payload = &frame.payload;
         match frame.kind {
-            SUBSCRIBE => {
+            SUBSCRIBE | REJOIN => {
                 type Subscribe = (StreamId, Criteria, Pair, Pair, Option<Pair>, u64);
                 let (stream, _, window, grant, resume, replay): Subscribe =
                     wire::decode(payload).unwrap();
@@ -545,7 +546,8 @@ impl Bench {
                     resume.map(|(incarnation, next)| format!(" resume {incarnation}/{next}"));
                 let (window, grant) = (show_pair(window), show_pair(grant));
                 let (name, resume) = (&self.names[&stream], resume.unwrap_or_default());
-                format!("SUBSCRIBE {name} window {window} grant {grant}{resume}{replay}")
+                let kind = if frame.kind == REJOIN { "REJOIN" } else { "SUBSCRIBE" };
+                format!("{kind} {name} window {window} grant {grant}{resume}{replay}")
             }
             CREDIT => format!("CREDIT {}", show_pair(wire::decode(payload).unwrap())),
             ACCEPT => {

@@ -1,6 +1,6 @@
 //! The builder that configures a consumer.
 
-use std::{fmt, marker::PhantomData, sync::Arc};
+use std::{any::type_name, fmt, marker::PhantomData, sync::Arc};
 
 use mosaik_proto::{
     discovery::PeerInfo,
@@ -11,7 +11,10 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
-use super::{Consumer, shared_state::Preference};
+use super::{
+    Consumer,
+    shared_state::{ConsumerState, Preference},
+};
 use crate::{
     datum::{Datum, type_of},
     shared::{
@@ -21,6 +24,8 @@ use crate::{
     },
     streams::{job_queue::WorkerConfig, registry::Registry, wait_conditions::ChannelConditions},
 };
+
+type OnOpen = Box<dyn FnOnce(&Arc<ConsumerState>) + Send + Sync>;
 
 /// Configures a consumer; [`build`](Self::build) creates it.
 #[must_use = "the consumer is not created until `build()` is called"]
@@ -32,6 +37,7 @@ pub struct ConsumerBuilder<'a, D: Datum> {
     windowed: bool,
     preference: Option<Preference>,
     zone: Option<Zone>,
+    on_open: Option<OnOpen>,
     datum: PhantomData<fn() -> D>,
 }
 
@@ -46,6 +52,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
             windowed: false,
             preference: None,
             zone: None,
+            on_open: None,
             datum: PhantomData,
         }
     }
@@ -209,6 +216,15 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         self
     }
 
+    /// Sets a function that is called when the consumer is created.
+    pub(in crate::streams) fn on_open(
+        mut self,
+        act: impl FnOnce(&Arc<ConsumerState>) + Send + Sync + 'static,
+    ) -> Self {
+        self.on_open = Some(Box::new(act));
+        self
+    }
+
     /// Creates the consumer, which subscribes to producers in the background as it discovers them.
     ///
     /// # Panics
@@ -221,6 +237,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// Creates the consumer. If `worker` is set, it joins that consumer group.
     pub(in crate::streams) fn open(mut self, worker: Option<WorkerConfig>) -> Consumer<D> {
         let mut of = type_of::<D>(&self.config.stream);
+        let is_typed_in_zone = self.zone.is_some() && self.config.stream == D::derived_stream_id();
         if let Some(zone) = &self.zone {
             self.config.stream = zone.id_of(&self.config.stream);
             self.config.validators.extend_from_slice(zone.validators());
@@ -235,6 +252,12 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
             self.preference,
             self.zone.as_ref(),
         );
+        if is_typed_in_zone {
+            state.subscriptions.set_type_alias(type_name::<D>());
+        }
+        if let Some(on_open) = self.on_open {
+            on_open(&state);
+        }
         Consumer::of(state, Arc::clone(self.registry))
     }
 }

@@ -16,6 +16,7 @@ use mosaik_proto::{
 
 use crate::{
     streams::{
+        corridor::stage_inputs::StageInputs,
         job_queue::{JobQueue, WorkerConfig},
         subscriptions::{Lag, LagSource, Stats, StreamEvent, Subscriptions},
     },
@@ -272,6 +273,10 @@ impl ConsumerState {
     pub(crate) fn deliver_jobs(&self, jobs: &Jobs) {
         if let Some(job_queue) = &self.job_queue {
             job_queue.put(jobs, self.sender(jobs.subscription));
+            // A stage that is stopping releases them.
+            if job_queue.stage().is_some() {
+                self.notify_loop();
+            }
         }
     }
 
@@ -340,13 +345,25 @@ impl ConsumerState {
         }
     }
 
-    /// Stops the consumer and releases its jobs if it is a worker. Returns `true` if it is.
-    pub(crate) fn stop_worker(&self) -> bool {
-        let Some(job_queue) = &self.job_queue else { return false };
+    /// Returns `true` for a worker that is not a stage of a corridor.
+    pub(crate) fn is_plain_worker(&self) -> bool {
+        self.job_queue.is_some() && self.stage().is_none()
+    }
+
+    pub(super) fn stage(&self) -> Option<&StageInputs> {
+        self.job_queue.as_ref()?.stage()
+    }
+
+    /// Releases a worker's jobs, and closes it in its next turn.
+    pub(crate) fn close_worker(&self) {
         self.queue.lock().extra.dropped = true;
-        job_queue.clear();
-        job_queue.end();
-        true
+        self.job_queue().stop();
+    }
+
+    /// Passes a request to the core in the consumer's next turn.
+    pub(crate) fn request(&self, request: Request) {
+        self.queue.lock().extra.requests.push(request);
+        self.notify_loop();
     }
 
     /// Adds the consumer to the event loop's ready queue, unless it is already there.
@@ -362,9 +379,11 @@ impl ConsumerState {
     pub(super) fn leave(&self) {
         // The releases have to reach the core before the consumer is closed.
         if let Some(job_queue) = &self.job_queue {
-            job_queue.clear();
+            job_queue.stop();
         }
-        {
+        if let Some(stage) = self.stage() {
+            stage.on_handle_dropped();
+        } else {
             let mut queue = self.queue.lock();
             queue.extra.dropped = true;
             queue.items.clear();

@@ -1,6 +1,6 @@
 //! The builder that configures a producer.
 
-use std::{fmt, marker::PhantomData, sync::Arc};
+use std::{any::type_name, fmt, marker::PhantomData, sync::Arc};
 
 use mosaik_proto::{
     discovery::PeerInfo,
@@ -10,7 +10,7 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
-use super::Producer;
+use super::{Producer, shared_state::ProducerState};
 use crate::{
     datum::Datum,
     shared::catch_panics::{Guarded, guarded, guarded_zone},
@@ -53,6 +53,8 @@ impl<D: Datum> fmt::Debug for BuilderError<D> {
 
 impl<D: Datum> std::error::Error for BuilderError<D> {}
 
+type OnOpen = Box<dyn FnOnce(&Arc<ProducerState>) + Send + Sync>;
+
 /// Configures a producer; [`build`](Self::build) creates it.
 #[must_use = "the producer is not created until `build()` is called"]
 pub struct ProducerBuilder<'a, D: Datum> {
@@ -64,6 +66,7 @@ pub struct ProducerBuilder<'a, D: Datum> {
     fixed_replay: bool,
     sinks: Sinks,
     zone: Option<Zone>,
+    on_open: Option<OnOpen>,
     datum: PhantomData<fn() -> D>,
 }
 
@@ -77,6 +80,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
             fixed_replay: false,
             sinks: Sinks::new(registry.shared.metrics.panics.clone()),
             zone: None,
+            on_open: None,
             datum: PhantomData,
         }
     }
@@ -241,6 +245,15 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
+    /// Sets a function that is called if the producer is created.
+    pub(in crate::streams) fn on_open(
+        mut self,
+        act: impl FnOnce(&Arc<ProducerState>) + Send + Sync + 'static,
+    ) -> Self {
+        self.on_open = Some(Box::new(act));
+        self
+    }
+
     /// Creates the producer and advertises its stream. A node can advertise about four thousand
     /// streams; a producer beyond that is closed immediately, and an error is logged.
     ///
@@ -252,8 +265,18 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// If this node already produces the same stream id with a different item type, or has
     /// [`limits::STREAMS`] producers.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>> {
-        let Self { registry, mut config, online_when, buffer, fixed_replay, sinks, zone, .. } =
-            self;
+        let Self {
+            registry,
+            mut config,
+            online_when,
+            buffer,
+            fixed_replay,
+            sinks,
+            zone,
+            on_open,
+            ..
+        } = self;
+        let is_typed_in_zone = zone.is_some() && config.stream == D::derived_stream_id();
         if let Some(zone) = &zone {
             config.stream = zone.id_of(&config.stream);
             config.validators.extend_from_slice(zone.validators());
@@ -262,6 +285,12 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         config.online_when = online_when.unwrap_or_else(|| Condition::at_least(least));
         let (state, fresh) =
             registry.producer::<D>((config, fixed_replay), buffer, sinks, zone.as_ref());
+        if is_typed_in_zone {
+            state.subscriptions.set_type_alias(type_name::<D>());
+        }
+        if let Some(on_open) = on_open.filter(|_| fresh) {
+            on_open(&state);
+        }
         let producer = Producer::of(state, Arc::clone(registry));
         if fresh { Ok(producer) } else { Err(BuilderError::AlreadyExists(producer)) }
     }

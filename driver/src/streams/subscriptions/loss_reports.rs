@@ -34,6 +34,13 @@ impl Subscriptions {
         self.events.send(StreamEvent::Gap { peer, first, last });
     }
 
+    /// Reports items that were lost in an earlier stream of this sink's corridor.
+    pub(crate) fn report_upstream_loss(&self, items: u64, event: StreamEvent) {
+        tracing::warn!(stream = %self.stream, ?event, "items were lost earlier in the corridor");
+        self.count_missed(items);
+        self.events.send(event);
+    }
+
     /// Notes that the next gap includes items that are already counted.
     pub(crate) fn discount_next_gap(&self, items: u64) {
         self.losses.repeated.store(items, Ordering::Relaxed);

@@ -1,0 +1,64 @@
+//! The inputs that a stage has taken and not confirmed yet.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+};
+
+use mosaik_proto::streams::Claim;
+
+use crate::{streams::producer::shared_state::ProducerState, sync::watch::lock};
+
+/// The unconfirmed inputs of a stage, shared by its handle and the event loop.
+#[derive(Debug)]
+pub(crate) struct StageInputs {
+    pub(super) output: Arc<ProducerState>,
+    pub(super) state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    /// The number of inputs that the application is processing.
+    pub(super) running: usize,
+    /// The processed inputs, each with the number of outputs that must be delivered first.
+    pub(super) processed: VecDeque<(Claim, u64)>,
+    pub(super) is_dropped: bool,
+}
+
+impl StageInputs {
+    pub(super) fn new(output: Arc<ProducerState>) -> Self {
+        Self { output, state: Mutex::default() }
+    }
+
+    /// Records that the application takes an input. Returns `false` if it has processed that input
+    /// already, before the connection was lost.
+    pub(crate) fn start(&self, claim: Claim) -> bool {
+        let mut state = lock(&self.state);
+        let is_same = |earlier: &Claim| Claim { deliveries: claim.deliveries, ..*earlier } == claim;
+        if claim.deliveries > 1
+            && let Some((earlier, _)) = state.processed.iter_mut().find(|(it, _)| is_same(it))
+        {
+            *earlier = claim;
+            return false;
+        }
+        state.running += 1;
+        true
+    }
+
+    /// Records that the application is done with an input. Returns `true` if the stage will confirm
+    /// it, and `false` if the caller must return it.
+    pub(crate) fn finish(&self, claim: Claim, is_processed: bool) -> bool {
+        let mut state = lock(&self.state);
+        state.running -= 1;
+        // A closed output may have refused the result.
+        let confirms = is_processed && !self.output.has_ended();
+        if confirms {
+            state.processed.push_back((claim, self.output.accepted()));
+        }
+        confirms
+    }
+
+    pub(crate) fn on_handle_dropped(&self) {
+        lock(&self.state).is_dropped = true;
+    }
+}
