@@ -45,6 +45,7 @@ mod events;
 mod flow_control;
 mod frames;
 mod handlers;
+mod hang_detector;
 mod health;
 mod idempotency_key;
 mod invariants;

@@ -3,4 +3,5 @@
 mod callers;
 mod consumers;
 mod costs;
+mod hangs;
 mod star;

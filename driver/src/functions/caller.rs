@@ -50,7 +50,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// A caller avoids a handler whose recent rate of errors or panics is more than 25 percentage
 /// points above that of another responsive handler. It sends a trial call at most once a second and
-/// once in 20 calls, and one success readmits the handler. Panics override
+/// once in 20 calls, and one success readmits the handler. Panics and hangs override
 /// [`prefer`](Builder::prefer); application errors do not.
 ///
 /// When all handlers are full, calls queue here, oldest first. One that is still queued at its
@@ -446,8 +446,13 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// Ranks handlers by priority. Calls go to the fastest handler with the lowest rank, and to
-    /// higher ranks only if those handlers reject the call, disconnect or answer no probes. A later
-    /// preference replaces this one.
+    /// higher ranks only if those handlers reject the call, disconnect, answer no probes, panic or
+    /// hang. A later preference replaces this one.
+    ///
+    /// A handler hangs if two of its last four calls timed out or were dropped while overdue, or if
+    /// it answers nothing while three calls wait four times as long as usual, and at least 1 s. A
+    /// stream is answered by its first item. At most one call in 20 then tries the handler, and one
+    /// response readmits it. After a trial that hangs, the next waits twice as long, at most 30 s.
     ///
     /// `rank` is called again when a handler's entry changes and once a second, so it may depend on
     /// the application's state. If it depends on [`rtt`](PeerInfo::rtt), handlers are measured as for

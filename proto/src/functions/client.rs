@@ -152,6 +152,8 @@ struct Attempt {
     timed: bool,
     /// Whether the handler's node is probed while the attempt waits.
     watched: bool,
+    /// Whether data of a response stream has arrived.
+    is_responding: bool,
 }
 
 impl Client {
@@ -322,7 +324,9 @@ impl Client {
         if watched {
             self.probes.watch(peer, cx);
         }
-        self.attempts.insert(number, Attempt { call: id, peer, channel, at: now, timed, watched });
+        let attempt =
+            Attempt { call: id, peer, channel, at: now, timed, watched, is_responding: false };
+        self.attempts.insert(number, attempt);
         // Keyed calls are not hedged because they would run twice, and streaming calls because
         // neither finishes first.
         let alone = call.attempts.len() == 1 && form == Form::PLAIN;
@@ -475,6 +479,9 @@ impl Client {
         if let Some(caller) = self.callers.get_mut(&id) {
             if let Some(handler) = caller.handlers.get_mut(&attempt.peer) {
                 handler.end(outcome, attempt.timed.then(|| cx.now().since(attempt.at)), cx.now());
+                if !attempt.is_responding {
+                    handler.end_wait(outcome, attempt.at, cx.now());
+                }
             }
             if !caller.backlog.is_empty() {
                 self.ready.insert(id);

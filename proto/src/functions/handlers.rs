@@ -9,6 +9,7 @@ use core::time::Duration;
 use super::{
     Demands,
     backlog::Backlog,
+    hang_detector::{HangDetector, longest_silence},
     health::{Health, Outcome},
 };
 use crate::{
@@ -26,9 +27,6 @@ const SMOOTHING: u32 = 4;
 /// The half-life of a handler's measured latency, so that a handler that was slow is eventually
 /// tried again.
 const HALF_LIFE: Duration = Duration::from_secs(2);
-/// A handler is unresponsive after a silence of this many response times, but at least [`SILENCE_MIN`].
-const SILENCE_FACTOR: u32 = 4;
-const SILENCE_MIN: Duration = Duration::from_secs(1);
 /// After two unanswered calls in a row, a handler counts as unresponsive for this multiple of the
 /// time spent waiting for the second.
 const MISSED_FACTOR: u32 = 10;
@@ -77,6 +75,7 @@ pub(super) struct Handler {
     /// silence does not indicate a failure.
     pub(super) streams: bool,
     health: Health,
+    hang_detector: HangDetector,
     /// The time at which the handler counts as responsive again. Set when a call gets no response,
     /// and cleared by the next response.
     missed: Option<Instant>,
@@ -98,6 +97,7 @@ impl Handler {
             response_time: None,
             streams: false,
             health: Health::default(),
+            hang_detector: HangDetector::default(),
             missed: None,
             window: u32::MAX,
             growth: 0,
@@ -125,10 +125,20 @@ impl Handler {
         }
     }
 
+    /// Records how the wait for the beginning of a response has ended.
+    pub(super) fn end_wait(&mut self, outcome: Outcome, sent: Instant, now: Instant) {
+        let detector = &mut self.hang_detector;
+        match outcome {
+            Outcome::Success | Outcome::Error | Outcome::Panic => detector.on_response(sent, now),
+            Outcome::Cancelled | Outcome::TimedOut => detector.on_abandoned(sent, now),
+            Outcome::Refused | Outcome::Full | Outcome::Neutral => detector.forget(sent),
+        }
+    }
+
     /// Returns `false` if calls to this handler hang without a response.
     fn is_responsive(&self, now: Instant) -> bool {
-        let usual = self.response_time.unwrap_or_default().0.saturating_mul(SILENCE_FACTOR);
-        let silent = self.pending > 0 && now.since(self.last_response) > usual.max(SILENCE_MIN);
+        let patience = longest_silence(self.response_time.unwrap_or_default().0);
+        let silent = self.pending > 0 && now.since(self.last_response) > patience;
         self.streams || !silent && self.missed.is_none_or(|until| until <= now)
     }
 
@@ -187,15 +197,22 @@ impl Caller {
     }
 
     /// Returns the best `free` handler among the eligible ones, for which `may` returns a
-    /// round-trip time. An outlier is skipped even if the healthy handlers are full, because it
-    /// would fail the whole backlog.
+    /// round-trip time. One that hangs or is an outlier is skipped even if the healthy handlers
+    /// are full, because it would fail the whole backlog.
     pub(super) fn best(
         &self,
         now: Instant,
         may: impl Fn(&PeerId) -> Option<Duration>,
         free: impl Fn(&PeerId, &Handler) -> bool,
     ) -> Choice {
-        let candidates = || self.handlers.iter().filter_map(|(id, it)| Some((id, it, may(id)?)));
+        let eligible = || self.handlers.iter().filter_map(|(id, it)| Some((id, it, may(id)?)));
+        // Without a preference, the cost of a handler that hangs keeps calls from it.
+        let has_preference = self.selection.is_some();
+        let all_hang = has_preference && eligible().all(|(_, it, _)| self.avoids(it, now));
+        let is_skipped = |it: &Handler| has_preference && !all_hang && self.avoids(it, now);
+        let candidates = || eligible().filter(|(_, it, _)| !is_skipped(it));
+        // Taking turns finds the first that recovers. Streams are more likely quiet everywhere.
+        let turn = |it: &Handler| (all_hang && !it.streams).then(|| it.health.last_attempt());
         let is_outlier = |it: &Handler| {
             it.health.is_suspect(self.attempts, now)
                 && candidates().any(|(_, other, _)| {
@@ -204,11 +221,19 @@ impl Caller {
                 })
         };
         let usable = candidates().filter(|(id, it, _)| free(id, it) && !is_outlier(it));
-        match usable.map(|(id, it, rtt)| (it.rank, it.cost(rtt, now), *id)).min() {
+        match usable.map(|(id, it, rtt)| (turn(it), it.rank, it.cost(rtt, now), *id)).min() {
             Some((.., peer)) => Choice::Handler(peer),
             None if candidates().next().is_some() => Choice::Full,
             None => Choice::NoHandler,
         }
+    }
+
+    /// FUN-23: returns `true` if a handler hangs, and no trial call is due.
+    fn avoids(&self, handler: &Handler, now: Instant) -> bool {
+        let detector = &handler.hang_detector;
+        let is_trial_due =
+            || detector.allows_trial(now) && handler.health.is_trial_due(self.attempts, now);
+        detector.hangs(handler.streams, now) && !is_trial_due()
     }
 
     /// Records that a call goes to a handler, and returns that handler.
@@ -220,6 +245,7 @@ impl Caller {
         handler.pending += 1;
         self.attempts += 1;
         handler.health.called(self.attempts, now);
+        handler.hang_detector.on_call(now);
         Some(handler)
     }
 
@@ -288,7 +314,7 @@ mod tests {
         now = now + ms(200);
         caller.handlers.get_mut(&far).expect("known").last_response = now;
         assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(far));
-        // A preference goes before everything else.
+        // A preference goes before the cost.
         caller.handlers.get_mut(&far).expect("known").rank = 1;
         assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(near));
     }

@@ -16,8 +16,12 @@ const PANIC_WEIGHT: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Success,
-    /// An application error, or a refusal that is not about capacity.
+    /// An application error.
     Error,
+    /// A refusal that is not about capacity.
+    Refused,
+    /// The handler stopped a keyed call at its time limit.
+    TimedOut,
     Panic,
     /// The handler had no capacity.
     Full,
@@ -46,7 +50,7 @@ impl Health {
     pub(super) fn record(&mut self, outcome: Outcome) {
         let (error, panic) = match outcome {
             Outcome::Success => (0, 0),
-            Outcome::Error => (1, 0),
+            Outcome::Error | Outcome::Refused | Outcome::TimedOut => (1, 0),
             Outcome::Panic => (1, PANIC_WEIGHT),
             Outcome::Full | Outcome::Neutral | Outcome::Cancelled => return,
         };
@@ -59,11 +63,20 @@ impl Health {
 
     /// True if the handler may be an outlier, and no trial call is due.
     pub(super) fn is_suspect(&self, attempts: u64, now: Instant) -> bool {
-        let trial_due = || {
-            attempts - self.last_call.0 >= limits::CALL_TRIAL_CALLS
-                && now.since(self.last_call.1) >= limits::CALL_TRIAL_INTERVAL
-        };
-        self.last_failed && self.errors.max(self.panics) > MARGIN && !trial_due()
+        self.last_failed
+            && self.errors.max(self.panics) > MARGIN
+            && !self.is_trial_due(attempts, now)
+    }
+
+    /// True if the handler has been without a call for long enough to be tried again.
+    pub(super) fn is_trial_due(&self, attempts: u64, now: Instant) -> bool {
+        attempts - self.last_attempt() >= limits::CALL_TRIAL_CALLS
+            && now.since(self.last_call.1) >= limits::CALL_TRIAL_INTERVAL
+    }
+
+    /// Returns the caller's attempt count when this handler last got a call.
+    pub(super) const fn last_attempt(&self) -> u64 {
+        self.last_call.0
     }
 
     /// True if `other` is clearly healthier. Only panics override the caller's ranking. The relation has no cycles, so

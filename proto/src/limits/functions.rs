@@ -49,6 +49,16 @@ pub const CALL_PROBE_MAX: Duration = Duration::from_millis(100);
 pub const CALL_TRIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum number of other calls between two trial calls to a failing handler.
 pub const CALL_TRIAL_CALLS: u64 = 20;
+/// The longest pause between a call that has hung and the next trial call.
+pub(crate) const CALL_TRIAL_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A handler is unresponsive after a silence of this many response times.
+pub(crate) const CALL_SILENCE_FACTOR: u32 = 4;
+/// The shortest silence after which a handler is unresponsive.
+pub(crate) const CALL_SILENCE_MIN: Duration = Duration::from_secs(1);
+/// The silence that shows a hang before a handler's first response.
+pub(crate) const CALL_FIRST_SILENCE: Duration = Duration::from_secs(5);
+/// The wait after which an abandoned call counts against a handler that has not responded yet.
+pub(crate) const CALL_FIRST_MISS: Duration = Duration::from_millis(10);
 /// The silence of a node with pending calls after which it is probed, and the time between probes, on a link without latency.
 pub(crate) const CALL_LIVENESS_INTERVAL: Duration = Duration::from_millis(150);
 /// The most by which the round-trip time that spaces probes exceeds the link's minimum.

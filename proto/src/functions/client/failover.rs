@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::{Call, Client, Progress};
 use crate::{
-    functions::{Failure, Flow, Form, Target, context::Cx, handlers::Choice},
+    functions::{Failure, Flow, Form, Target, context::Cx, handlers::Choice, health::Outcome},
     ids::{CallId, ChannelId, LinkId, PeerId},
 };
 
@@ -24,6 +24,13 @@ impl Client {
             && call.progress < Progress::Responding
         {
             call.progress = Progress::Responding;
+            if let Some(attempt) = call.attempts.first().and_then(|it| self.attempts.get_mut(it))
+                && let Some(caller) = self.callers.get_mut(&call.caller)
+                && let Some(handler) = caller.handlers.get_mut(&attempt.peer)
+            {
+                attempt.is_responding = true;
+                handler.end_wait(Outcome::Success, attempt.at, cx.now());
+            }
             self.update_probes(id, cx);
         }
     }

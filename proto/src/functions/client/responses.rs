@@ -48,13 +48,13 @@ impl Client {
     ) {
         let (outcome, ran) = match code {
             CloseCode::FUNCTION_FAILED => (Outcome::Panic, true),
-            CloseCode::FUNCTION_TIMED_OUT => (Outcome::Error, true),
+            CloseCode::FUNCTION_TIMED_OUT => (Outcome::TimedOut, true),
             CloseCode::FUNCTION_STOPPED | CloseCode::FUNCTION_ALREADY_EXECUTED => {
                 (Outcome::Neutral, true)
             }
             CloseCode::FUNCTION_DRAINING => (Outcome::Neutral, false),
             _ if is_overload(code) => (Outcome::Full, false),
-            _ => (Outcome::Error, false),
+            _ => (Outcome::Refused, false),
         };
         let Some(id) = self.take(number, peer, outcome, cx) else { return };
         if code == CloseCode::FUNCTION_DRAINING {
