@@ -207,12 +207,32 @@ impl Selection {
         self.candidates.get(peer).is_some_and(Candidate::is_wanted)
     }
 
-    /// PREF-08: returns the order in which calls try a candidate. Zero is for the chosen one, and for
-    /// those that share the best rank other than by the chance of a measurement.
-    pub(crate) fn priority(&self, peer: &PeerId) -> u32 {
-        let Some(candidate) = self.candidates.get(peer) else { return u32::MAX };
-        let is_tied = candidate.is_steady && candidate.rank == self.best_rank;
-        if is_tied || self.is_chosen(peer) { 0 } else { candidate.rank.saturating_add(1) }
+    /// PREF-08: returns the tier of each usable candidate. Calls try the lowest tier first, and are
+    /// spread within it.
+    pub(crate) fn tiers(&self, me: &PeerId) -> BTreeMap<PeerId, u32> {
+        let mut tiers = BTreeMap::new();
+        let mut tier = 0;
+        let mut first_of_tier = None;
+        for peer in self.order(me) {
+            let candidate = &self.candidates[&peer];
+            if !candidate.is_usable {
+                continue;
+            }
+            let first = *first_of_tier.get_or_insert(candidate);
+            let has_same_rank = match tier {
+                // Ranks that are equal by the chance of a measurement would make calls alternate.
+                0 => {
+                    self.is_chosen(&peer) || candidate.is_steady && candidate.rank == self.best_rank
+                }
+                _ => candidate.rank == first.rank,
+            };
+            if !has_same_rank && !candidate.is_as_near_as(first, &self.ranking) {
+                first_of_tier = Some(candidate);
+                tier += 1;
+            }
+            tiers.insert(peer, tier);
+        }
+        tiers
     }
 
     /// Returns the candidates, best first. A tie causes no switch, and otherwise each node breaks

@@ -120,3 +120,32 @@ fn calls_go_to_the_nearest_location() {
     star.sim.pass(Duration::from_millis(100));
     assert_eq!(star.answering(&caller), [2].into());
 }
+
+/// PREF-08.
+#[test]
+fn equally_near_handlers_share_the_calls_and_so_do_their_fallbacks() {
+    let mut star = Star::new(&[4, 4, 5, 40, 42, 90]);
+    let mut handlers = star.serve();
+    for (server, latitude) in star.servers.iter().zip([10.0, 10.0, 10.01, 20.0, 20.01, 30.0]) {
+        locate(&server.network, latitude, 0.0);
+    }
+    locate(&star.client.network, 0.0, 0.0);
+    let callers = [
+        star.caller(|all| all.prefer_lowest_rtt()),
+        star.caller(|all| all.prefer(|peer| millis(peer) / 30)),
+        star.caller(|all| all.prefer_nearest()),
+    ];
+    for caller in &callers {
+        assert_eq!(star.answering(caller), [0, 1, 2].into());
+    }
+
+    handlers.drain(..3);
+    for server in &star.servers[..3] {
+        let builder = server.network.functions().handler().with_function_id("where");
+        handlers.push(builder.require(|_| false).serve(async |(), _| Err(())).expect("served"));
+    }
+    star.sim.pass(secs(2));
+    for caller in &callers {
+        assert_eq!(star.answering(caller), [3, 4].into());
+    }
+}

@@ -468,14 +468,16 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self.with_ranking(rankings::by_tags(tags.into_items().collect()))
     }
 
-    /// Prefers the handler with the lowest round-trip time, which is measured once a second. Another
-    /// one takes over when it has been faster by a fifth and 2 ms for some seconds.
+    /// Prefers the handler with the lowest round-trip time, which is measured once a second. Those
+    /// within a fifth and 2 ms of it share the calls. Another one takes over when it has been faster
+    /// by more than that for some seconds.
     pub fn prefer_lowest_rtt(self) -> Self {
         self.with_ranking(Ranking::by_rtt())
     }
 
     /// Prefers the handlers whose [location](crate::discovery::Discovery::set_location) is nearest
-    /// to this node's. Those without one come last. If this node has none, all rank alike.
+    /// to this node's, within 1 %. Those without one come last. If this node has none, all rank
+    /// alike.
     pub fn prefer_nearest(self) -> Self {
         self.with_ranking(Ranking::by_distance())
     }

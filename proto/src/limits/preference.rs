@@ -27,6 +27,8 @@ pub(crate) const RANK_SAMPLES: usize = 5;
 pub(crate) const RANK_MARGIN_PARTS: u32 = 5;
 /// Differences of round-trip times below this come from scheduling, not from the path.
 pub(crate) const RANK_MARGIN: Duration = Duration::from_millis(2);
+/// Handlers whose distances differ by at most one part in this many are equally near.
+pub(crate) const RANK_DISTANCE_PARTS: u32 = 100;
 /// The time for which a peer in use is ranked by its lowest round-trip time.
 pub(crate) const RANK_MEMORY_MIN: Duration = Duration::from_secs(8);
 /// The limit of that time, which doubles whenever a switch is undone.

@@ -136,6 +136,19 @@ impl Candidate {
         }
     }
 
+    /// PREF-08: returns `true` if no more than the margin separates this candidate from a better one.
+    pub(super) fn is_as_near_as(&self, better: &Self, ranking: &Ranking) -> bool {
+        if ranking.is_distance() {
+            return self.rank.abs_diff(better.rank) <= better.rank / limits::RANK_DISTANCE_PARTS;
+        }
+        let Some(own) = self.rtts.median().filter(|_| ranking.is_rtt()) else { return false };
+        let is_close = |rtt: Duration| {
+            own.abs_diff(rtt) <= rtt / limits::RANK_MARGIN_PARTS + limits::RANK_MARGIN
+        };
+        // With the median alone, a delay of the peer in use would leave it with all the calls.
+        [better.rtts.median(), better.rtts.lowest()].into_iter().flatten().any(is_close)
+    }
+
     pub(super) fn survey(&self) -> Option<SurveyKind> {
         self.survey.map(|survey| survey.kind)
     }

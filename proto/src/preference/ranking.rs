@@ -16,6 +16,7 @@ pub struct Ranking(Kind);
 enum Kind {
     #[default]
     Equal,
+    Rtt,
     Distance,
     /// A function of the record alone.
     Record(Rank),
@@ -39,9 +40,7 @@ impl Ranking {
     /// Ranks peers by their round-trip time. Those that have not been measured come last.
     #[must_use]
     pub fn by_rtt() -> Self {
-        Self::new(|peer| {
-            peer.rtt().and_then(|rtt| u32::try_from(rtt.as_micros()).ok()).unwrap_or(u32::MAX)
-        })
+        Self(Kind::Rtt)
     }
 
     /// Ranks peers by the distance between their [`Location`] and this node's. Those without one
@@ -61,6 +60,9 @@ impl Ranking {
     pub(super) fn rank(&self, peer: &PeerInfo, origin: Option<Location>) -> u32 {
         match &self.0 {
             Kind::Equal => 0,
+            Kind::Rtt => {
+                peer.rtt().and_then(|rtt| u32::try_from(rtt.as_micros()).ok()).unwrap_or(u32::MAX)
+            }
             Kind::Distance => match origin.zip(peer.location()) {
                 Some((here, there)) => here.meters_to(there) as u32,
                 None => u32::MAX,
@@ -74,9 +76,17 @@ impl Ranking {
         matches!(self.0, Kind::Equal)
     }
 
+    pub(super) const fn is_rtt(&self) -> bool {
+        matches!(self.0, Kind::Rtt)
+    }
+
+    pub(super) const fn is_distance(&self) -> bool {
+        matches!(self.0, Kind::Distance)
+    }
+
     /// Returns `true` if a rank can change without an event.
     pub(super) const fn is_live(&self) -> bool {
-        matches!(self.0, Kind::Live(_))
+        matches!(self.0, Kind::Rtt | Kind::Live(_))
     }
 }
 
@@ -84,7 +94,9 @@ impl Ranking {
 impl PartialEq for Ranking {
     fn eq(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
-            (Kind::Equal, Kind::Equal) | (Kind::Distance, Kind::Distance) => true,
+            (Kind::Equal, Kind::Equal)
+            | (Kind::Rtt, Kind::Rtt)
+            | (Kind::Distance, Kind::Distance) => true,
             (Kind::Record(a), Kind::Record(b)) | (Kind::Live(a), Kind::Live(b)) => {
                 Arc::ptr_eq(a, b)
             }

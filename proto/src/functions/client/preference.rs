@@ -33,8 +33,9 @@ impl Client {
         if let Some(best) = best {
             selection.confirm(best, now);
         }
+        let tiers = selection.tiers(&cx.env.catalog.local_id());
         for (peer, handler) in &mut caller.handlers {
-            handler.rank = selection.priority(peer);
+            handler.rank = tiers.get(peer).copied().unwrap_or(u32::MAX);
         }
         cx.shared.timers.set(Timer::Rank(id), selection.deadline(now));
         // A caller is connected to all its handlers anyway.
