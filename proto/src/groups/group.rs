@@ -20,6 +20,7 @@
 //! A handler only records what happened and sets [`Changes`]. Whatever follows from that belongs in
 //! [`Group::settle`], which is the only place where the order of the parts matters.
 
+mod backpressure;
 mod deletion;
 mod departure;
 mod dispatch;
@@ -292,7 +293,8 @@ impl Group {
         self.repair.poll(member, cx);
         self.log_on_disk.page_log(member, &self.recovery, cx);
         self.postponement.settle(member, &mut self.reclaim, &self.recovery, cx);
-        self.reclaim.throttle_entries(member, cx);
+        self.throttle_entries(cx);
+        let member = &mut self.member;
         if member.changes.take(Changes::STEP_DOWN) {
             member.raft(raft::Input::Transfer(None), cx);
         }

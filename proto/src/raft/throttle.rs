@@ -1,4 +1,4 @@
-//! Limits what a follower stores while its disk has no room for entries (RAFT-20).
+//! Limits what a follower stores while its host has no room for entries (RAFT-20).
 
 use alloc::vec::Vec;
 

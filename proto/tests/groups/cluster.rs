@@ -312,10 +312,15 @@ impl Cluster {
 
     /// Submits a batch of `count` commands and returns the number of the first.
     pub(crate) fn execute_many(&mut self, at: usize, count: u32) -> Command {
+        self.execute_padded(at, count, &[])
+    }
+
+    /// Like [`execute_many`](Self::execute_many), with these bytes at the end of each command.
+    pub(crate) fn execute_padded(&mut self, at: usize, count: u32, padding: &[u8]) -> Command {
         let first = self.next_command;
         let mut data = Vec::new();
         for command in first..first + u64::from(count) {
-            item::append(&mut data, &command.to_be_bytes());
+            item::append(&mut data, &[&command.to_be_bytes(), padding].concat());
             self.executed.insert(command, at);
             self.hosts[at].sent.push(command);
         }

@@ -25,6 +25,7 @@ mod random_faults;
 mod readiness;
 mod rejections;
 mod restarts;
+mod slow_followers;
 mod snapshot_storage;
 mod snapshots;
 mod split_brain;

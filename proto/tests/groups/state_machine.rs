@@ -214,7 +214,7 @@ impl Machine {
         self.last += u64::from(applying.count);
         if !applying.void {
             let items = Items::new(applying.data.clone()).map(|item| item.unwrap());
-            let commands = items.map(|item| u64::from_be_bytes(item[..].try_into().unwrap()));
+            let commands = items.map(|item| u64::from_be_bytes(item[..8].try_into().unwrap()));
             let before = self.commands.len();
             self.commands.extend(commands);
             assert_eq!(self.commands.len() - before, applying.count as usize);

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Tracks how much of the log has been dispatched to the state machine. Later committed entries
-/// wait in the log itself, so a slow state machine needs no extra memory.
+/// wait in the log itself, which GRP-142 bounds.
 #[derive(Debug, Default)]
 pub(super) struct ApplyQueue {
     dispatched: LogIndex,

@@ -10,7 +10,7 @@ use crate::{
     groups::{OperatorError, Report, bonds::frames::Signal, context::Cx, member::LocalMember},
     ids::{PeerId, RequestId},
     limits,
-    raft::{self, LogIndex, Run, Seat},
+    raft::{LogIndex, Run, Seat},
     time::{Instant, earliest},
 };
 
@@ -159,19 +159,14 @@ impl Reclaim {
         self.garbage.is_contended(0) && member.snapshots.is_under_way()
     }
 
-    /// GRP-111: keeps a follower's log from taking the room of its snapshot. Entries that pile up behind
-    /// a failed or stalled write would do so as soon as the disk works again.
-    pub(super) fn throttle_entries(&self, member: &mut LocalMember, cx: &mut Cx<'_>) {
-        let Some(raft) = member.cluster.raft() else { return };
-        let unwritten = raft.unwritten_bytes();
-        let throttle = self.garbage.is_contended(unwritten)
+    /// GRP-111: returns true if a follower's log would take the room of its snapshot. Entries that pile
+    /// up behind a failed or stalled write would do so as soon as the disk works again.
+    pub(super) fn needs_throttle(&self, member: &LocalMember, unwritten: u64) -> bool {
+        self.garbage.is_contended(unwritten)
             && (member.snapshots.is_under_way()
                 || member.faults.store().is_some()
                 || member.faults.is_store_stalled()
-                || unwritten > limits::COMMANDS_BYTES);
-        if raft.is_throttled() != throttle {
-            member.raft(raft::Input::Throttle(throttle), cx);
-        }
+                || unwritten > limits::COMMANDS_BYTES)
     }
 
     /// GRP-113: announces this member's room, and reports that of the quorum. `changed` is true if

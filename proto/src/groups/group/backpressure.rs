@@ -1,0 +1,35 @@
+//! Stops a follower from taking entries that its disk or its state machine is not ready for.
+
+use super::Group;
+use crate::{
+    groups::context::Cx,
+    raft::{self, RaftCore},
+};
+
+impl Group {
+    /// RAFT-20: begins or ends the throttle.
+    pub(super) fn throttle_entries(&mut self, cx: &mut Cx<'_>) {
+        let Some(raft) = self.member.cluster.raft() else { return };
+        let throttle = self.reclaim.needs_throttle(&self.member, raft.unwritten_bytes())
+            || self.is_apply_backlog_full(raft);
+        if raft.is_throttled() != throttle {
+            self.member.raft(raft::Input::Throttle(throttle), cx);
+        }
+    }
+
+    /// GRP-142: returns true if as much of the log waits to be applied as a leader may have in all.
+    fn is_apply_backlog_full(&self, raft: &RaftCore) -> bool {
+        let member = &self.member;
+        let log = raft.log();
+        let limit = member.snapshots.log_limit();
+        // Without snapshots the leader compacts nothing, so its own limit bounds this log too.
+        if log.weight() <= limit || !member.config.snapshots || member.cluster.leads() {
+            return false;
+        }
+        // The throttle must end without the leader's help, because the quorum may need this member.
+        // So uncommitted entries do not count, and neither do those of a failed state machine.
+        let waiting = log.weight_after(member.commands.dispatched());
+        waiting.saturating_sub(log.weight_after(raft.commit())) > limit
+            && !member.faults.is_fenced()
+    }
+}
