@@ -47,6 +47,7 @@ mod defaults;
 mod diskless_voters;
 mod error;
 mod group;
+mod guards;
 pub(crate) mod loop_handler;
 mod maintenance;
 pub(crate) mod member;

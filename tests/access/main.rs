@@ -4,6 +4,7 @@ mod administrator;
 mod calls;
 mod creation;
 mod exchanges;
+mod ignored_guards;
 mod json_clients;
 mod nodes;
 mod parties;

@@ -410,9 +410,14 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self
     }
 
-    /// Documents that handlers require such a ticket from this node. It has no effect on the
-    /// caller.
+    /// Has no effect, and logs a warning: only a handler can check a caller's ticket.
+    #[deprecated(note = "has no effect on a caller; use `require_ticket` to restrict its handlers")]
     pub fn require_caller_ticket(self, _: impl TicketValidator) -> Self {
+        tracing::warn!(
+            function = std::any::type_name::<fn(Req) -> Res>(),
+            "`require_caller_ticket` has no effect on a caller; use `require_ticket` to restrict \
+             its handlers"
+        );
         self
     }
 

@@ -120,9 +120,14 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self
     }
 
-    /// Documents that callers require such a ticket from this node. It has no effect on the
-    /// handler.
+    /// Has no effect, and logs a warning: only a caller can check a handler's ticket.
+    #[deprecated(note = "has no effect on a handler; use `require_ticket` to restrict its callers")]
     pub fn require_handler_ticket(self, _: impl TicketValidator) -> Self {
+        tracing::warn!(
+            function = std::any::type_name::<fn(Req) -> Res>(),
+            "`require_handler_ticket` has no effect on a handler; use `require_ticket` to restrict \
+             its callers"
+        );
         self
     }
 

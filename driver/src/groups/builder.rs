@@ -1,6 +1,12 @@
 //! The builder that configures and joins a group.
 
-use std::{any::Any, collections::BTreeSet, fmt, path::PathBuf, sync::Arc};
+use std::{
+    any::{Any, TypeId},
+    collections::BTreeSet,
+    fmt,
+    path::PathBuf,
+    sync::Arc,
+};
 
 use mosaik_proto::{
     Digest, PeerId,
@@ -18,6 +24,7 @@ use super::{
     apply::{initial_state::InitialState, machine_lock::MachineLock, runner::Runner},
     config,
     group::Group,
+    guards::Guards,
     member::{Start, handle_counts::Access},
     noop::NoOp,
     persist::{
@@ -81,6 +88,7 @@ impl Groups {
             non_voting: false,
             retires_on_leave: false,
             require: Predicate::everybody(),
+            predicate_types: Vec::new(),
             validators: Vec::new(),
             zone: None,
             log_bytes: self.registry.log_bytes.unwrap_or(default_log_bytes),
@@ -136,6 +144,7 @@ pub struct GroupBuilder<'g, M: StateMachine = NoOp> {
     non_voting: bool,
     retires_on_leave: bool,
     require: Predicate,
+    predicate_types: Vec<TypeId>,
     validators: Vec<Arc<dyn TicketValidator>>,
     zone: Option<Zone>,
     /// The log size in bytes that triggers a snapshot, and the size that is kept after compaction.
@@ -159,6 +168,7 @@ impl<'g> GroupBuilder<'g> {
             non_voting: self.non_voting,
             retires_on_leave: self.retires_on_leave,
             require: self.require,
+            predicate_types: self.predicate_types,
             validators: self.validators,
             zone: self.zone,
             log_bytes: self.log_bytes,
@@ -256,6 +266,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         mut self,
         predicate: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     ) -> Self {
+        self.predicate_types.push(predicate.type_id());
         self.require = self.require.and(guarded(&self.groups.registry.shared, predicate));
         self
     }
@@ -297,7 +308,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// know when it accepts writes.
     ///
     /// If this node is already in the group, this returns another handle of the same member, and
-    /// the state machine, storage and other settings of this builder are dropped.
+    /// the state machine, storage and other settings of this builder are dropped. A warning is
+    /// logged if that drops a requirement or the founders.
     ///
     /// If the node is in [`limits::GROUPS`] groups or its discovery record is full, the handle is
     /// closed from the start: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).
@@ -332,6 +344,11 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             _ if self.non_voting => Access::Write,
             _ => Access::Vote,
         };
+        let guards = Guards {
+            predicate_types: self.predicate_types.clone(),
+            validators: self.validators.clone(),
+            founders: self.founders.clone(),
+        };
         let (member, machine_lock) = registry.join(id, access, || {
             #[cfg(feature = "conformance")]
             let this = self.with_simulated_store(&id);
@@ -339,6 +356,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             let this = self;
             this.start(id, sync, preference)
         });
+        guards.warn_if_ignored(&member.settings);
         Group::of(member, machine_lock, Arc::clone(&registry.shared), access)
     }
 
@@ -419,6 +437,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             schema: changing.map(|types| Arc::clone(types.schema())),
             key: self.key,
             timing: self.timing,
+            predicate_types: self.predicate_types,
             validators: self.validators,
             max_voters: self.max_voters,
             founders,

@@ -1,6 +1,6 @@
 //! The read-only configuration of a member, as [`Group::config`](super::Group::config) returns it.
 
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{any::TypeId, fmt, path::PathBuf, sync::Arc};
 
 use mosaik_proto::{
     Short,
@@ -30,6 +30,8 @@ pub struct GroupConfig {
     /// The member gives up its vote whenever it leaves.
     pub(crate) retires_on_leave: bool,
     pub(crate) timing: ConsensusConfig,
+    /// The types of the `require` predicates, which is all that closures can be compared by.
+    pub(crate) predicate_types: Vec<TypeId>,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) max_voters: usize,
     pub(crate) founders: Founders,
