@@ -389,7 +389,8 @@ pub enum LeadershipPreference {
     /// The member uses the configured election timeout.
     #[default]
     Normal,
-    /// The member uses a longer election timeout, so other members usually win elections.
+    /// The member uses a longer election timeout, so other members usually win elections. If it
+    /// leads, it hands over to one of them once the voters have been healthy for 10 s.
     Reluctant {
         /// The factor by which the election timeout is multiplied.
         factor: u32,

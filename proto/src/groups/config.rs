@@ -79,7 +79,8 @@ impl ConsensusConfig {
     }
 
     /// Triples the election timeout and the bootstrap delay, so that other members usually become
-    /// the leader. This member still votes, and leads if no other can.
+    /// the leader. This member still votes, and leads if no other can. It then hands over to
+    /// a voter with at most half its timeout, once the voters have been healthy for 10 s.
     #[must_use]
     pub const fn deprioritize_leadership(self) -> Self {
         self.deprioritize_leadership_by(3)

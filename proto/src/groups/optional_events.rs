@@ -515,6 +515,8 @@ pub struct MemberOptions {
     /// The set of hosts that may fail together with this one. Voters are spread over such sets
     /// (RAFT-40).
     pub failure_domain: Option<UniqueId>,
+    /// The member leaves the leadership to others, because its host may respond late (GRP-143).
+    pub avoids_leadership: bool,
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

@@ -163,6 +163,8 @@ pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
 pub(crate) const ROLL_CALL: Duration = LEADER_PROBE.saturating_mul(LEADER_PROBES + 1);
 /// How long a member has to be healthy before it takes the vote or the leadership of a healthy one.
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// A leader hands over to a voter if it is at least this many times as reluctant to lead.
+pub(crate) const RELUCTANCE_FACTOR: u32 = 2;
 /// The groups that a node without the preset leads before it hands any to other members.
 pub(crate) const LED_GROUPS: usize = 8;
 /// The average time between two such transfers of one node.

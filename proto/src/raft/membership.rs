@@ -193,8 +193,8 @@ impl RaftCore {
         others.max_by_key(rank).map(|member| member.seat)
     }
 
-    /// GRP-141: returns the willing voter that this group prefers to its leader, if all voters are
-    /// stable and that one could take over at once.
+    /// GRP-141, GRP-143: returns the willing voter that this group prefers, if that is not the leader,
+    /// all voters are stable, and it could take over at once.
     pub(crate) fn preferred_leader(
         &self,
         is_willing: impl Fn(&Seat) -> bool,
@@ -211,7 +211,8 @@ impl RaftCore {
         let willing = others().filter(|member| member.may_lead() && is_willing(&member.seat));
         let best = willing.max_by_key(|member| member.profile.preference)?;
         let own = leader.member(&self.config.seat)?.profile.preference;
-        (best.profile.preference > own && best.up_to_date).then_some(best.seat)
+        let is_better = best.profile.preference > own || !is_willing(&self.config.seat);
+        (is_better && best.up_to_date).then_some(best.seat)
     }
 
     /// Asks the chosen successor to campaign once it has the whole log.

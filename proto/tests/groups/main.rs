@@ -24,6 +24,7 @@ mod mutants;
 mod random_faults;
 mod readiness;
 mod rejections;
+mod reluctant_leaders;
 mod restarts;
 mod slow_followers;
 mod snapshot_storage;

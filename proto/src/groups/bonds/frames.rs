@@ -89,7 +89,7 @@ pub(super) const PROOF: usize = 32;
 /// The maximum size of a list of voters.
 const VOTER_LIST: usize = 1 + limits::VOTERS * 48;
 /// The maximum size of an announcement with its details.
-const ANNOUNCEMENT: usize = 160 + 80 + VOTER_LIST;
+const ANNOUNCEMENT: usize = 160 + 96 + VOTER_LIST;
 /// The maximum size of a run's header: term, count, kind, session, number and length.
 const RUN_HEAD: usize = 10 + 5 + 1 + 10 + 10 + 5;
 /// The maximum size of the headers that precede the runs of an `APPEND`.

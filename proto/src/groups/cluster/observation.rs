@@ -163,5 +163,6 @@ fn state_of(peer: PeerId, announced: &Announcement, cx: &Cx<'_>) -> MemberState 
         inherited: announced.details.inherited,
         ranks_by_count: cx.is_legacy(&peer),
         knows_proofs: announced.details.are_reported,
+        reluctance: announced.details.are_reported.then_some(announced.details.reluctance),
     }
 }

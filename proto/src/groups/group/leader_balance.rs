@@ -1,4 +1,4 @@
-//! Spreads the leaders of many groups over their members (GRP-141).
+//! Moves leadership off a node that leads many groups (GRP-141), or is reluctant to lead (GRP-143).
 //!
 //! Each group prefers one of its voters, by a hash. A node that leads too many groups hands them to
 //! those, which never hand them on, so nodes need not compare their loads.
@@ -45,29 +45,44 @@ impl LeaderBalance {
     /// Starts a transfer if one is due. A leader's heartbeats provide the timeouts.
     pub(super) fn on_timeout(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         let now = cx.now();
-        let limit = if member.options.autopilot { 1 } else { limits::LED_GROUPS };
         // The heartbeats of a node's groups may coincide, so one interval's transfers can too.
         let is_paced = cx.shared.next_transfer > now + member.config.timing.heartbeat_interval;
-        if cx.shared.led.len() <= limit
-            || is_paced
-            || now < self.not_before
-            || !cx.shared.led.contains(&member.config.id)
-        {
+        let is_pinned = member.cluster.raft().is_some_and(|raft| Some(raft.term()) == self.pinned);
+        if !member.cluster.leads() || is_paced || is_pinned || now < self.not_before {
             return;
         }
-        let shares = |voter: &Seat| {
-            member
-                .bonds
-                .get(&voter.peer)
-                .is_some_and(|announced| announced.details.shares_leadership)
-        };
-        let raft = member.cluster.raft().filter(|raft| Some(raft.term()) != self.pinned);
-        let Some(preferred) = raft.and_then(|raft| raft.preferred_leader(shares, now)) else {
-            return;
-        };
+        let preferred = less_reluctant_voter(member, now).or_else(|| balancing_voter(member, cx));
+        let Some(preferred) = preferred else { return };
         self.not_before = now + member.config.timing.dead_voter_timeout;
         cx.shared.led.remove(&member.config.id);
         cx.shared.next_transfer = cx.shared.next_transfer.max(now) + limits::TRANSFER_SPACING;
         member.raft(raft::Input::Transfer(Some(preferred)), cx);
     }
+}
+
+/// GRP-143: returns a voter that is clearly more willing to lead than this member.
+fn less_reluctant_voter(member: &LocalMember, now: Instant) -> Option<Seat> {
+    // A transfer would restart a singleton's task.
+    if member.options.retires_on_leave || member.leaving.has_begun() {
+        return None;
+    }
+    let limit = member.reluctance() / limits::RELUCTANCE_FACTOR;
+    let is_willing = |voter: &Seat| {
+        let announced = member.bonds.get(&voter.peer);
+        announced.is_some_and(|it| it.details.are_reported && it.details.reluctance <= limit)
+    };
+    member.cluster.raft()?.preferred_leader(is_willing, now)
+}
+
+/// GRP-141: returns the voter that takes this group if the node leads too many.
+fn balancing_voter(member: &LocalMember, cx: &Cx<'_>) -> Option<Seat> {
+    let limit = if member.options.autopilot { 1 } else { limits::LED_GROUPS };
+    if cx.shared.led.len() <= limit || !cx.shared.led.contains(&member.config.id) {
+        return None;
+    }
+    let shares = |voter: &Seat| {
+        let announced = member.bonds.get(&voter.peer);
+        voter.peer == cx.me || announced.is_some_and(|it| it.details.shares_leadership)
+    };
+    member.cluster.raft()?.preferred_leader(shares, cx.now())
 }

@@ -1,6 +1,7 @@
 //! The plain data from which a member's next step is decided. Timers appear as booleans.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::Delay;
 use crate::{
@@ -60,6 +61,8 @@ pub(in crate::groups) struct MemberState {
     pub(in crate::groups) ranks_by_count: bool,
     /// True if the member's version knows proofs of death and automatic forks.
     pub(in crate::groups) knows_proofs: bool,
+    /// How unwilling the member is to lead, if its version announces that (GRP-143).
+    pub(in crate::groups) reluctance: Option<Duration>,
 }
 
 impl MemberState {
@@ -82,6 +85,7 @@ impl MemberState {
             inherited: None,
             ranks_by_count: false,
             knows_proofs: true,
+            reluctance: None,
         }
     }
 

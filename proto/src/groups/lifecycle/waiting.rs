@@ -131,11 +131,14 @@ fn is_last_copy(view: &View) -> bool {
         && !view.fellows().any(|peer| peer.holds)
 }
 
-/// Of several writers, the one with the smallest id bootstraps without delay, unless any member knows
-/// a lineage, whose voter may be about to return.
+/// Of several writers, the least reluctant one with the smallest id bootstraps without delay, unless
+/// any member knows a lineage, whose voter may be about to return.
 fn goes_first(view: &View) -> bool {
-    let smallest = view.peers.iter().filter(|peer| peer.can_vote).map(|peer| peer.peer).min();
-    smallest.is_some_and(|other| other > view.own.peer)
+    let rivals = || view.peers.iter().filter(|peer| peer.can_vote);
+    // All must use the same order, and older versions know only the ids.
+    let all_know = rivals().all(|peer| peer.reluctance.is_some());
+    let order = |member: &MemberState| (member.reluctance.filter(|_| all_know), member.peer);
+    rivals().map(order).min().is_some_and(|other| other > order(&view.own))
         && view.peers.iter().chain([&view.own]).all(|member| member.lineage.is_none())
 }
 

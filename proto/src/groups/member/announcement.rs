@@ -1,5 +1,7 @@
 //! What this member announces about itself (GRP-05).
 
+use core::time::Duration;
+
 use super::LocalMember;
 use crate::{
     groups::{
@@ -9,6 +11,7 @@ use crate::{
         lifecycle::MemberState,
     },
     ids::PeerId,
+    limits,
     raft::{FailureDomain, Role},
 };
 
@@ -29,6 +32,7 @@ impl LocalMember {
         let empty = MemberState {
             can_vote: self.votes(),
             is_durable: self.config.durable,
+            reluctance: Some(self.reluctance()),
             ..MemberState::empty(me)
         };
         let Some(replica) = self.cluster.replica() else { return empty };
@@ -107,6 +111,7 @@ impl LocalMember {
             successors: farewell
                 .map(|raft| raft.membership().voters.iter().copied().collect())
                 .unwrap_or_default(),
+            reluctance: self.reluctance(),
         };
         Some(Announcement {
             lineage: state.lineage,
@@ -129,8 +134,17 @@ impl LocalMember {
         })
     }
 
-    /// GRP-141: false for a singleton, and if explicit timing says who should lead.
+    /// GRP-141: false for a singleton, and if the settings say who should lead.
     pub(in crate::groups) fn shares_leadership(&self) -> bool {
-        self.config.timing.has_fast_failover() && !self.options.retires_on_leave
+        self.config.timing.has_fast_failover()
+            && !self.options.retires_on_leave
+            && !self.options.avoids_leadership
+    }
+
+    /// GRP-143: returns how unwilling this member is to lead. Programs express that by a longer
+    /// election timeout.
+    pub(in crate::groups) const fn reluctance(&self) -> Duration {
+        let factor = if self.options.avoids_leadership { limits::RELUCTANCE_FACTOR } else { 1 };
+        self.config.timing.election_timeout.saturating_mul(factor)
     }
 }

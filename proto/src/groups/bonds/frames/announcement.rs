@@ -1,6 +1,7 @@
 //! The state that a member announces, and its encodings for current and older versions (GRP-138).
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -73,6 +74,8 @@ pub(in crate::groups) struct Details {
     pub(in crate::groups) committed: Position,
     /// The voters that a diskless member has left the group to (GRP-140).
     pub(in crate::groups) successors: Vec<Seat>,
+    /// Members with a lower value are preferred as the leader (GRP-143).
+    pub(in crate::groups) reluctance: Duration,
 }
 
 impl Announcement {
