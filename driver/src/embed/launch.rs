@@ -98,6 +98,8 @@ impl Host {
         if self.runtime.threads == Threads::None {
             forbid_threads(&mut config)?;
         }
+        // As a leader, this node would add its ticks to the writes of every member.
+        config.member_options.avoids_leadership = true;
         let system = System::Queued(self.sockets.queues.clone());
         let network = start_on(DynRuntime::new(self.runtime.clone()), system, config)?;
         let closed = network.closed();
