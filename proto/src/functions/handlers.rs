@@ -209,7 +209,10 @@ impl Caller {
         // Without a preference, the cost of a handler that hangs keeps calls from it.
         let has_preference = self.selection.is_some();
         let all_hang = has_preference && eligible().all(|(_, it, _)| self.avoids(it, now));
-        let is_skipped = |it: &Handler| has_preference && !all_hang && self.avoids(it, now);
+        // A hang is only a suspicion, so a handler that panics is no alternative.
+        let works = |it: &Handler| !self.avoids(it, now) && !it.health.panics(self.attempts, now);
+        let has_fallback = has_preference && eligible().any(|(_, it, _)| works(it));
+        let is_skipped = |it: &Handler| has_fallback && self.avoids(it, now);
         let candidates = || eligible().filter(|(_, it, _)| !is_skipped(it));
         // Taking turns finds the first that recovers. Streams are more likely quiet everywhere.
         let turn = |it: &Handler| (all_hang && !it.streams).then(|| it.health.last_attempt());

@@ -68,6 +68,11 @@ impl Health {
             && !self.is_trial_due(attempts, now)
     }
 
+    /// True if the handler is suspect because of its panics.
+    pub(super) fn panics(&self, attempts: u64, now: Instant) -> bool {
+        self.panics > MARGIN && self.is_suspect(attempts, now)
+    }
+
     /// True if the handler has been without a call for long enough to be tried again.
     pub(super) fn is_trial_due(&self, attempts: u64, now: Instant) -> bool {
         attempts - self.last_attempt() >= limits::CALL_TRIAL_CALLS
