@@ -214,3 +214,36 @@ fn str_51_the_only_worker_gets_its_backlog_but_nothing_from_its_exclusion() -> a
     }
     Ok(())
 }
+
+#[test]
+fn str_51_a_successor_with_a_late_tag_gets_the_backlog_of_its_group() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, first, successor] = sim.connected();
+    let producer = source.streams().producer().require(leads).lossy().build()?;
+    let join = |node: &Network| node.streams().consumer::<u32>().shared("workers").build();
+    set_leader(&mut sim, &first, true);
+    sim.wait(join(&first).when().subscribed());
+    let mut worker = join(&successor);
+    sim.pass(SECOND);
+    send(&mut sim, &producer, 0..3);
+    set_leader(&mut sim, &successor, true);
+    let jobs = iter::from_fn(|| sim.within(SECOND, worker.next()).flatten());
+    assert_eq!(jobs.map(|job| job.confirm()).collect::<Vec<_>>(), [0, 1, 2]);
+    Ok(())
+}
+
+#[test]
+fn str_51_a_worker_gets_nothing_that_queued_up_during_its_exclusion() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, node] = sim.connected();
+    let producer = source.streams().producer().require(leads).with_tail(8, 1_000);
+    let producer = producer.online_when(|peers| peers.minimum_of(0)).build()?;
+    let mut worker = node.streams().consumer::<u32>().shared("workers").build();
+    for (leads, items) in [(true, 0..1), (false, 1..50), (true, 50..51)] {
+        set_leader(&mut sim, &node, leads);
+        send(&mut sim, &producer, items);
+    }
+    let jobs = iter::from_fn(|| sim.within(SECOND, worker.next()).flatten());
+    assert_eq!(jobs.map(|job| job.confirm()).collect::<Vec<_>>(), [0, 50]);
+    Ok(())
+}

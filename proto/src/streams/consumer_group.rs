@@ -51,7 +51,7 @@ pub(super) struct ConsumerGroup {
     /// The first item that the group lost when it was evicted, until a job reports the gap (STR-47).
     pub(super) lost_from: Option<u64>,
     pub(super) vacancy: Option<Vacancy>,
-    withheld: Withheld,
+    pub(super) withheld: Withheld,
     jobs: BTreeMap<u64, Job>,
     /// Payload bytes of all jobs.
     bytes: u64,
@@ -326,7 +326,7 @@ impl ConsumerGroup {
         // Few items are spread over the workers; many go in runs.
         let each = (log.next() - self.cursor.seq) / self.ready.len() as u64;
         let allowed = self.withheld.next_allowed(self.cursor.seq);
-        debug_assert_eq!(allowed.start, self.cursor.seq, "withheld items are skipped first");
+        debug_assert_eq!(allowed.start.min(log.next()), self.cursor.seq, "a withheld item is next");
         let each = each.min(allowed.end - allowed.start);
         let worker = &self.workers[&first];
         let room = Credit {

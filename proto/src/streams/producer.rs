@@ -21,7 +21,7 @@ use self::{
 };
 use super::{
     Change, Counter, Output, Owner, ProducerConfig, State, StreamKind,
-    consumer_group::ConsumerGroup,
+    consumer_group::{ConsumerGroup, Vacancy},
     context::{Cx, Direction, Route, Timer},
     disconnected_consumers::DisconnectedConsumers,
     frames::{self, Accept, Credit, Position, Subscribe, SubscribeRequest, Undecodable},
@@ -388,7 +388,10 @@ impl Producer {
         }
         cx.publish(Change::ChannelGone { owner, subscription, reason });
         if let Some(group) = &consumer.group {
-            self.on_worker_gone(group, subscription, refused_by, cx);
+            let first = self.log.next();
+            let vacancy =
+                (reason == EndReason::NotAllowed).then_some(Vacancy { first, refused_by });
+            self.on_worker_gone(group, subscription, vacancy, cx);
         } else if reason == EndReason::LinkLost {
             self.await_reconnect(subscription, &consumer, cx);
         }

@@ -38,6 +38,13 @@ impl Withheld {
         }
     }
 
+    /// Ends the last range before `first`, if it has no end yet.
+    pub(super) fn close_at(&mut self, first: u64) {
+        if self.0.last().is_some_and(|range| range.end == u64::MAX) {
+            self.allow_from(first);
+        }
+    }
+
     /// Returns the next consecutive items that may be sent, at or after `first`.
     pub(super) fn next_allowed(&self, first: u64) -> Range<u64> {
         let at = self.0.partition_point(|range| range.start <= first);
@@ -45,9 +52,9 @@ impl Withheld {
         start..self.0.get(at).map_or(u64::MAX, |range| range.start)
     }
 
-    /// Returns the parts of the ranges that lie within `items`, which may be empty.
-    pub(super) fn within(&self, items: Range<u64>) -> impl Iterator<Item = Range<u64>> {
-        self.0.iter().map(move |range| range.start.max(items.start)..range.end.min(items.end))
+    /// Returns the parts of the ranges from `first` on, which may be empty.
+    pub(super) fn since(&self, first: u64) -> impl Iterator<Item = Range<u64>> {
+        self.0.iter().map(move |range| range.start.max(first)..range.end)
     }
 }
 

@@ -25,14 +25,16 @@ impl Consumer {
         }
     }
 
-    /// Excludes a producer whose connection this node has refused, or one that has refused this
-    /// consumer and is too old to withhold items itself.
+    /// Excludes a producer whose connection this node has refused, or one that has revoked a
+    /// subscription and is too old to withhold items itself.
     pub(super) fn exclude_if_denied(&mut self, peer: &PeerId, reason: DownReason, cx: &Cx<'_>) {
         let Some(incoming) = self.producers.get(peer) else { return };
         let is_denied = match reason {
             DownReason::Local(code) => code.denies_access(),
             DownReason::Closed(code) => {
-                code.denies_access() && !frames::supports_exclusion(&incoming.entry)
+                code.denies_access()
+                    && incoming.position().is_some()
+                    && !frames::supports_exclusion(&incoming.entry)
             }
             DownReason::Timeout | DownReason::Lost | DownReason::Finished => false,
         };

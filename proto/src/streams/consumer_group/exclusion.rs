@@ -6,7 +6,7 @@ use crate::{
     streams::{log::Log, withheld::Withheld},
 };
 
-/// How a consumer group lost its last worker.
+/// The exclusion by which a consumer group lost its last worker.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::streams) struct Vacancy {
     /// The first item that was offered while the group had no worker.
@@ -20,11 +20,10 @@ impl ConsumerGroup {
     /// was excluded from them. All other items were accepted for the group, and any worker gets them.
     pub(in crate::streams) fn end_vacancy(&mut self, peer: PeerId, of_peer: &Withheld, log: &Log) {
         let Some(Vacancy { first, refused_by }) = self.vacancy.take() else { return };
-        let vacant = first..log.next();
         if refused_by == Some(peer) {
-            return self.withheld.insert(vacant);
+            return self.withheld.insert(first..log.next());
         }
-        for range in of_peer.within(vacant) {
+        for range in of_peer.since(first) {
             self.withheld.insert(range);
         }
     }
@@ -35,7 +34,7 @@ impl ConsumerGroup {
         log: &Log,
     ) -> Option<(SubscriptionId, (u64, u64))> {
         let next = self.cursor.seq.max(log.first());
-        let allowed = self.withheld.next_allowed(next).start;
+        let allowed = self.withheld.next_allowed(next).start.min(log.next());
         let worker = self.workers().next().filter(|_| allowed > next)?;
         let first = self.lost_from.take().unwrap_or(self.cursor.seq);
         self.cursor = log.seek(allowed);

@@ -218,13 +218,13 @@ impl Producer {
         &mut self,
         name: &Arc<str>,
         subscription: SubscriptionId,
-        refused_by: Option<PeerId>,
+        vacancy: Option<Vacancy>,
         cx: &mut Cx<'_>,
     ) {
         if let Some(group) = self.groups.get_mut(name) {
             group.leave(subscription, cx.env.now.mono);
             if group.is_empty() {
-                group.vacancy = Some(Vacancy { first: self.log.next(), refused_by });
+                group.vacancy = vacancy;
             }
             self.advance_groups(cx);
         }

@@ -36,13 +36,6 @@ impl Audience {
         self.peers.get(peer).map_or(&NOTHING, |peer| &peer.withheld)
     }
 
-    /// Handles the host's count of accepted items, at which the oldest change takes effect.
-    fn on_count(&mut self, total: u64) {
-        if let Some((peer, access)) = self.uncounted.get_or_insert_default().pop_front() {
-            self.apply(&peer, access, total);
-        }
-    }
-
     fn apply(&mut self, peer: &PeerId, access: Access, first: u64) {
         let Some(peer) = self.peers.get_mut(peer) else { return };
         match access {
@@ -80,8 +73,16 @@ impl Producer {
         }
     }
 
+    /// Handles the host's count of accepted items, at which the oldest change takes effect.
     pub(in crate::streams) fn on_accepted(&mut self, total: u64) {
-        self.audience.on_count(total.max(self.log.next()));
+        let total = total.max(self.log.next());
+        if let Some((peer, access)) = self.audience.uncounted.get_or_insert_default().pop_front() {
+            self.audience.apply(&peer, access, total);
+        }
+        // A worker may have brought its ranges to its group before this count.
+        for group in self.groups.values_mut() {
+            group.withheld.close_at(total);
+        }
     }
 
     /// Checks a peer without a subscription, whose entry has changed.
@@ -111,7 +112,7 @@ impl Producer {
     #[inline]
     pub(super) fn update_audience(&mut self, cx: &mut Cx<'_>) {
         while self.audience.uncounted.as_ref().is_some_and(|changes| !changes.is_empty()) {
-            self.audience.on_count(self.log.next());
+            self.on_accepted(self.log.next());
         }
         if self.audience.review_at.take_if(|at| *at <= cx.now()).is_some() {
             self.review_audience(cx);
