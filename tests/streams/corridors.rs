@@ -318,3 +318,19 @@ fn why_finds_corridors_and_other_streams_in_zones() {
         );
     }
 }
+
+#[test]
+fn str_32_a_source_that_is_dropped_with_a_full_buffer_reports_its_loss() -> anyhow::Result<()> {
+    let mut pipeline = Pipeline::new(1, records());
+    let source = pipeline.sink_node.streams().corridor_source(&records());
+    pipeline.source = source.with_tail(8, 1_000).build()?;
+    let stage = pipeline.add_stage("redacted");
+    pipeline.send(0..400);
+    pipeline.send(400..410);
+    let Pipeline { mut sim, source, sink, .. } = pipeline;
+    drop(source);
+    sim.stop(stage);
+    sim.pass(80 * SECOND);
+    assert_eq!(sink.unknown_gaps(), 1);
+    Ok(())
+}

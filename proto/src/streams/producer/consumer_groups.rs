@@ -285,7 +285,8 @@ impl Producer {
         if self.closing {
             return Some(since + limits::RETURN);
         }
-        (group.applies_backpressure && self.disconnects_stalled())
+        // A sealed producer finds no new workers, and closes only when its last item is offered.
+        (group.applies_backpressure && (self.disconnects_stalled() || self.total.is_some()))
             .then(|| since + limits::CREW_AWAY)
     }
 
