@@ -334,3 +334,33 @@ fn str_32_a_source_that_is_dropped_with_a_full_buffer_reports_its_loss() -> anyh
     assert_eq!(sink.unknown_gaps(), 1);
     Ok(())
 }
+
+#[test]
+fn str_53_the_next_sink_gets_what_no_sink_has_received() {
+    let mut pipeline = Pipeline::new(1, records());
+    let sink = pipeline.sink_node.streams().corridor_sink(&records());
+    pipeline.sink = sink.with_window(4, 1_000).build();
+    for stage in STAGES {
+        pipeline.add_stage(stage);
+    }
+    pipeline.send(0..50);
+    let Pipeline { mut sim, sink_node, sink, source: _source, .. } = pipeline;
+    drop(sink);
+    sim.pass(SECOND);
+    let mut sink = sink_node.streams().corridor_sink(&records()).build();
+    assert_eq!(received(&mut sim, &mut sink), Vec::from_iter(4..50));
+}
+
+#[test]
+fn str_53_a_distant_sink_gets_the_first_results_of_a_new_stage() {
+    let mut pipeline = Pipeline::new(1, records());
+    let (far, node) = member(&mut pipeline.sim);
+    let mut worker = node.streams().corridor_sink::<u32>(&records()).shared("archive").build();
+    pipeline.add_stage("redacted");
+    pipeline.send(0..50);
+    let last = pipeline.sim.add_node(Role::Server, |builder| builder);
+    pipeline.sim.world().set_latency(last, far, SECOND / 10);
+    pipeline.start_stage(last, "trimmed");
+    let jobs = iter::from_fn(|| pipeline.sim.within(10 * SECOND, worker.next()).flatten());
+    assert_eq!(Vec::from_iter(jobs.map(|job| job.confirm())), Vec::from_iter(0..50));
+}

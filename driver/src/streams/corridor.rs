@@ -332,7 +332,8 @@ impl Streams {
     ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
         let at = corridor.stage(output)?;
         self.check_membership(&corridor.zone)?;
-        let output = self.stage_output(&corridor.zone, self.corridor_producer(corridor, at))?;
+        let output = self.corridor_producer(corridor, at).retain_items(completion.is_some());
+        let output = self.stage_output(&corridor.zone, output)?;
         let builder = self.corridor_consumer(corridor, at - 1);
         let (input, stage) = match completion {
             Some(completion) => {

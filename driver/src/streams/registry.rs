@@ -21,7 +21,7 @@ use mosaik_proto::{
 use super::{
     consumer::shared_state::{ConsumerState, Preference},
     job_queue::WorkerConfig,
-    producer::shared_state::ProducerState,
+    producer::shared_state::{Options, ProducerState},
     subscriptions::Subscriptions,
     undelivered::Sinks,
 };
@@ -77,7 +77,8 @@ impl Registry {
     /// one more handle.
     pub(super) fn producer<D: Datum>(
         &self,
-        (config, fixed_replay): (ProducerConfig, bool),
+        config: ProducerConfig,
+        options: Options,
         buffer: usize,
         sinks: Sinks,
         zone: Option<&Zone>,
@@ -106,7 +107,7 @@ impl Registry {
         lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);
         let state = ProducerState::new(id, datum, config, buffer, subscriptions, sinks, inbox);
-        let state = Arc::new(state.with_fixed_replay(fixed_replay));
+        let state = Arc::new(state.with_options(options));
         let this: Weak<ProducerState> = Arc::downgrade(&state);
         state.subscriptions.begin(this, &state.config.online_when);
         state.try_add_handle();

@@ -8,6 +8,7 @@ mod flush;
 mod inspect;
 mod invariants;
 mod migration;
+mod retention;
 mod window;
 
 use alloc::{collections::BTreeMap, sync::Arc};
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use self::{
     eviction::EvictedGroups,
     exclusion::{Access, Audience},
+    retention::Retention,
     window::ReplayBuffer,
 };
 use super::{
@@ -50,6 +52,7 @@ pub(super) struct Producer {
     incarnation: u64,
     log: Log,
     replay_buffer: ReplayBuffer,
+    retention: Option<Retention>,
     /// The spans of the latest items that are traced.
     pub(super) spans: SpanTable,
     consumers: BTreeMap<SubscriptionId, Outgoing>,
@@ -96,6 +99,7 @@ impl Producer {
         let mut producer = Self {
             id,
             replay_buffer: ReplayBuffer::new(&config, cx),
+            retention: None,
             config,
             unsent,
             incarnation,
@@ -190,14 +194,18 @@ impl Producer {
         }
         // STR-09, STR-19: resume where the consumer stopped, or else replay as much as it requests
         // and the buffer holds.
-        let wanted = self.log.next().saturating_sub(subscribe.replay);
-        let wanted = resume.filter(|_| !subscribe.rejoins).map_or(wanted, |at| at.next);
+        let live = self.start_for_newcomer(cx.now());
+        let wanted = match resume {
+            _ if subscribe.rejoins => self.log.next(),
+            Some(at) => at.next,
+            None => live.min(self.log.next().saturating_sub(subscribe.replay)),
+        };
         let (peer, kind) = (entry.id(), self.config.kind);
         let allowed = self.audience.withheld_from(&peer).next_allowed(wanted.max(self.log.first()));
         let cursor = self.log.seek(allowed.start);
         let mut consumer = Outgoing::new(peer, entry, channel, reader, subscribe, (cursor, kind))
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
-        consumer.replaying = resume.is_none() && cursor.seq < self.log.next();
+        consumer.replaying = resume.is_none() && cursor.seq < live;
         let migrated = self.find_migrating(&peer, subscribe);
         if let Some(migrated) = migrated {
             self.take_over(migrated, &mut consumer, cx);
@@ -381,6 +389,9 @@ impl Producer {
             End::Down(_) => {}
         }
         self.on_subscriber_left(&consumer.peer, cx);
+        if let Some(retention) = &mut self.retention {
+            retention.on_subscriber_left();
+        }
         let (owner, mut reason) = (self.owner(), how.reason());
         if consumer.group.is_some() && matches!(how, End::Down(_)) && reason == EndReason::Closed {
             // A worker closes gracefully, so that its last acknowledgements arrive.

@@ -145,6 +145,9 @@ pub enum Request {
     /// End a producer at once, and report none of its items as missed, because another producer
     /// will send them again (STR-52).
     Withdraw(ProducerId),
+    /// Keep a producer's items for its next subscriber until a flush has delivered them (STR-53).
+    /// Send this after the producer is opened.
+    Retain(ProducerId),
     /// Change where a consumer starts with the producers that it finds from now on.
     SetReplay {
         /// The consumer whose setting changes.
@@ -210,6 +213,7 @@ impl StreamsCore {
             Request::Accepted { producer, total } => {
                 self.with_producer(env, producer, out, |producer, _| producer.on_accepted(total));
             }
+            Request::Retain(producer) => self.with_producer(env, producer, out, |p, _| p.retain()),
             Request::Withdraw(producer) => {
                 self.with_producer(env, producer, out, Producer::withdraw);
                 self.close_producer(env, producer, out);

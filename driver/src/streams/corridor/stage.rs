@@ -90,10 +90,7 @@ impl Stage {
 
     fn confirm_delivered(&mut self, input: &ConsumerState) {
         let output = &self.inputs.output;
-        // A flush also completes when the last consumer leaves.
-        if output.subscriptions.is_online() {
-            self.delivered = self.delivered.max(output.receipts.delivered());
-        }
+        self.delivered = self.delivered.max(output.receipts.delivered());
         let mut state = lock(&self.inputs.state);
         let count = state.processed.partition_point(|(_, outputs)| *outputs <= self.delivered);
         let confirmed: Vec<_> = state.processed.drain(..count).collect();

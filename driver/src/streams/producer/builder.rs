@@ -10,7 +10,10 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
-use super::{Producer, shared_state::ProducerState};
+use super::{
+    Producer,
+    shared_state::{Options, ProducerState},
+};
 use crate::{
     datum::Datum,
     shared::catch_panics::{Guarded, guarded, guarded_zone},
@@ -62,8 +65,7 @@ pub struct ProducerBuilder<'a, D: Datum> {
     config: ProducerConfig,
     online_when: Option<Condition>,
     buffer: usize,
-    /// True once the application chose the size of the replay buffer.
-    fixed_replay: bool,
+    options: Options,
     sinks: Sinks,
     zone: Option<Zone>,
     on_open: Option<OnOpen>,
@@ -77,7 +79,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
             config: ProducerConfig::new(stream),
             online_when: None,
             buffer: limits::BUFFER_ITEMS,
-            fixed_replay: false,
+            options: Options::default(),
             sinks: Sinks::new(registry.shared.metrics.panics.clone()),
             zone: None,
             on_open: None,
@@ -149,7 +151,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     pub const fn with_tail(mut self, items: u64, bytes: u64) -> Self {
         self.config.tail_items = if items == 0 { 1 } else { items };
         self.config.tail_bytes = if bytes == 0 { 1 } else { bytes };
-        self.fixed_replay = true;
+        self.options.fixed_replay = true;
         self
     }
 
@@ -245,6 +247,12 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
+    /// Sets whether items wait for the next subscriber until a flush has delivered them.
+    pub(in crate::streams) const fn retain_items(mut self, yes: bool) -> Self {
+        self.options.retains = yes;
+        self
+    }
+
     /// Sets a function that is called if the producer is created.
     pub(in crate::streams) fn on_open(
         mut self,
@@ -266,15 +274,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// [`limits::STREAMS`] producers.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>> {
         let Self {
-            registry,
-            mut config,
-            online_when,
-            buffer,
-            fixed_replay,
-            sinks,
-            zone,
-            on_open,
-            ..
+            registry, mut config, online_when, buffer, options, sinks, zone, on_open, ..
         } = self;
         let is_typed_in_zone = zone.is_some() && config.stream == D::derived_stream_id();
         if let Some(zone) = &zone {
@@ -283,8 +283,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         }
         let least = usize::from(config.kind == StreamKind::Lossless);
         config.online_when = online_when.unwrap_or_else(|| Condition::at_least(least));
-        let (state, fresh) =
-            registry.producer::<D>((config, fixed_replay), buffer, sinks, zone.as_ref());
+        let (state, fresh) = registry.producer::<D>(config, options, buffer, sinks, zone.as_ref());
         if is_typed_in_zone {
             state.subscriptions.set_type_alias(type_name::<D>());
         }

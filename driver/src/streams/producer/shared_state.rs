@@ -41,8 +41,7 @@ pub(crate) struct ProducerState {
     pub(crate) config: ProducerConfig,
     pub(crate) subscriptions: Subscriptions,
     sinks: Sinks,
-    /// True if the application chose the size of the replay buffer.
-    fixed_replay: bool,
+    pub(super) options: Options,
     pub(super) queue: SendQueue,
     pub(super) waiters: WaiterQueue,
     pub(crate) receipts: Receipts,
@@ -54,6 +53,15 @@ pub(crate) struct ProducerState {
     /// True if the producer has stopped accepting items and the core does not know it yet.
     seal_due: AtomicBool,
     inbox: Arc<Inbox>,
+}
+
+/// The settings of a producer that [`ProducerConfig`] has no field for.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Options {
+    /// True if the application chose the size of the replay buffer.
+    pub(super) fixed_replay: bool,
+    /// True for the output of a corridor's stage (STR-53).
+    pub(super) retains: bool,
 }
 
 /// The lag counts all accepted items, including those still in the send queue.
@@ -83,7 +91,7 @@ impl ProducerState {
             config,
             subscriptions,
             sinks,
-            fixed_replay: false,
+            options: Options::default(),
             queue,
             waiters: WaiterQueue::default(),
             receipts,
@@ -95,9 +103,8 @@ impl ProducerState {
         }
     }
 
-    /// Sets whether the replay buffer keeps its configured size even if that is the default.
-    pub(crate) const fn with_fixed_replay(mut self, fixed: bool) -> Self {
-        self.fixed_replay = fixed;
+    pub(crate) fn with_options(mut self, options: Options) -> Self {
+        self.options = options;
         self
     }
 
@@ -223,9 +230,11 @@ impl ProducerState {
     pub(crate) fn setup(&self) -> Vec<Request> {
         let producer = self.id;
         let limit = |deliveries| Request::LimitDeliveries { producer, deliveries };
-        let fix_tail = self.fixed_replay.then_some(Request::FixTail(producer));
+        let fix_tail = self.options.fixed_replay.then_some(Request::FixTail(producer));
         let accepted = Request::Accepted { producer, total: self.accepted() };
-        self.sinks.max_deliveries.map(limit).into_iter().chain(fix_tail).chain([accepted]).collect()
+        let retain = self.options.retains.then_some(Request::Retain(producer));
+        let all = [self.sinks.max_deliveries.map(limit), fix_tail, retain, Some(accepted)];
+        all.into_iter().flatten().collect()
     }
 
     /// Reports a dead-lettered job and passes it to its sink.

@@ -69,7 +69,8 @@ impl Producer {
             return None;
         }
         self.evicted.remove(name);
-        let mut group = ConsumerGroup::new(self.log.end(), self.max_deliveries);
+        let start = self.start_for_newcomer(cx.now());
+        let mut group = ConsumerGroup::new(self.log.seek(start), self.max_deliveries);
         group.lost_from = lost_from;
         let name: Arc<str> = name.into();
         self.groups.insert(Arc::clone(&name), group);

@@ -30,6 +30,12 @@ impl Producer {
             }
         }
         if arrived {
+            if let Some(retention) = &mut self.retention {
+                if self.consumers.is_empty() {
+                    return;
+                }
+                retention.delivered = retention.delivered.max(upto);
+            }
             self.awaited = None;
             cx.shared.reports.push(Report::Arrived { producer: self.id, upto });
         }
