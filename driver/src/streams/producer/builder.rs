@@ -1,6 +1,11 @@
 //! The builder that configures a producer.
 
-use std::{any::type_name, fmt, marker::PhantomData, sync::Arc};
+use std::{
+    any::{Any, TypeId, type_name},
+    fmt,
+    marker::PhantomData,
+    sync::Arc,
+};
 
 use mosaik_proto::{
     discovery::PeerInfo,
@@ -91,6 +96,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// in the event loop whenever a consumer's entry changes and once a second, so it must be fast
     /// and must not block. If it panics, the consumer is refused.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
+        self.options.predicate_types.push(test.type_id());
         let test = guarded(&self.registry.shared, test);
         self.config.require = self.config.require.and(test);
         self
@@ -267,7 +273,8 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     ///
     /// # Errors
     /// Returns [`BuilderError::AlreadyExists`] with a handle of the existing producer if this node
-    /// already has one. This builder's settings, including its sinks, are then ignored.
+    /// already has one. This builder's settings, including its sinks, are then ignored, with a
+    /// warning if that drops a requirement.
     ///
     /// # Panics
     /// If this node already produces the same stream id with a different item type, or has
@@ -283,7 +290,12 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         }
         let least = usize::from(config.kind == StreamKind::Lossless);
         config.online_when = online_when.unwrap_or_else(|| Condition::at_least(least));
+        let predicate_types = options.predicate_types.clone();
+        let validators = config.validators.clone();
         let (state, fresh) = registry.producer::<D>(config, options, buffer, sinks, zone.as_ref());
+        if !fresh {
+            warn_if_ignored(&predicate_types, &validators, &state);
+        }
         if is_typed_in_zone {
             state.subscriptions.set_type_alias(type_name::<D>());
         }
@@ -292,6 +304,24 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         }
         let producer = Producer::of(state, Arc::clone(registry));
         if fresh { Ok(producer) } else { Err(BuilderError::AlreadyExists(producer)) }
+    }
+}
+
+/// Warns of requirements that an existing producer lacks, because `stream!` hides the error.
+fn warn_if_ignored(
+    predicate_types: &[TypeId],
+    validators: &[Arc<dyn TicketValidator>],
+    existing: &ProducerState,
+) {
+    let applied: Vec<_> = existing.config.validators.iter().map(|it| it.signature()).collect();
+    if predicate_types.iter().any(|it| !existing.options.predicate_types.contains(it))
+        || validators.iter().any(|it| !applied.contains(&it.signature()))
+    {
+        tracing::warn!(
+            stream = %existing.config.stream,
+            "`require` or `require_ticket` has no effect, because this node already produces the \
+             stream without it; set it where the producer is first opened"
+        );
     }
 }
 

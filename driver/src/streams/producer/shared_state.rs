@@ -62,6 +62,8 @@ pub(crate) struct Options {
     pub(super) fixed_replay: bool,
     /// True for the output of a corridor's stage (STR-53).
     pub(super) retains: bool,
+    /// The types of the `require` predicates, which is all that closures can be compared by.
+    pub(super) predicate_types: Vec<TypeId>,
 }
 
 /// The lag counts all accepted items, including those still in the send queue.
