@@ -322,6 +322,11 @@ pub mod declare {
 #[doc(hidden)]
 pub mod __private {
     pub use mosaik_driver::Network as NetworkHandle;
+
+    /// Logs a warning of generated code, whose crate may not depend on `tracing`.
+    pub fn warn(text: &str) {
+        tracing::warn!(target: "mosaik::declare", "{text}");
+    }
 }
 
 /// Computes the [`UniqueId`] of a string literal at compile time.
@@ -394,7 +399,8 @@ macro_rules! id {
 /// | `max_consumers`, `buffer_size`, `disconnect_lagging`, `kind` | the producer | the producer | – |
 /// | `criteria`, `backoff`, `replay` | the consumer | – | the consumer |
 ///
-/// A declaration for one side ignores the other side's keys.
+/// A declaration for one side ignores the other side's keys. If that drops a requirement, such as
+/// `producer require` in a `producer` declaration, the compiler and the log warn.
 ///
 /// ```
 /// use mosaik::declare::stream;
@@ -448,6 +454,9 @@ macro_rules! stream {
 /// | `timeout`, `online_when` | the caller | – | the caller |
 /// | `own` | the caller | – | the caller |
 /// | `max_concurrent`, `keyed_timeout` | the handler | the handler | – |
+///
+/// A declaration for one side ignores the other side's keys. If that drops a requirement, such as
+/// `handler require` in a `handler` declaration, the compiler and the log warn.
 #[macro_export]
 macro_rules! function {
     ($($t:tt)*) => {

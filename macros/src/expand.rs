@@ -7,7 +7,8 @@ use syn::{Attribute, GenericParam, Generics, Ident, Visibility};
 use crate::{
     crate_path::CratePath,
     declaration::{Declaration, Id, Side},
-    options::Calls,
+    ignored,
+    options::{Calls, ignored_requirements},
 };
 
 /// Expands a `stream!`. The items are generated even if an option is invalid, so that its error is
@@ -101,9 +102,13 @@ fn implementation(
     let online = online_constructor(facade, &open_online, &opens, &quote!(Self::#handle));
 
     let id = stream_id(declaration);
+    let warnings = ignored_requirements(declaration)
+        .map(|entry| ignored::warning(facade, name, side.word(), &entry.key));
+    let warnings = quote!(#(#warnings)*);
     let builder = quote!(#network.streams().#open::<#datum>() #id #(#calls)*);
     let build = quote!(#builder.build());
-    let worker = (side == Side::Consumer).then(|| worker(facade, declaration, &network, &builder));
+    let worker = (side == Side::Consumer)
+        .then(|| worker(facade, declaration, &network, &quote!(#warnings #builder)));
     let build = match side {
         Side::Producer => quote! {
             match #build {
@@ -121,6 +126,7 @@ fn implementation(
             type #handle = #facade::streams::#handle<#datum>;
 
             fn #open(#network: &#facade::__private::NetworkHandle) -> Self::#handle {
+                #warnings
                 #build
             }
 

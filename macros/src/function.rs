@@ -32,6 +32,7 @@ use crate::{
     crate_path::CratePath,
     declaration::Id,
     expand::{online_constructor, structure},
+    ignored,
 };
 
 /// The handler or the caller side of an RPC function.
@@ -88,8 +89,15 @@ pub(crate) struct Function {
     result: Type,
     error: Type,
     id: Option<Id>,
-    /// Builder calls, with the side whose builder gets them.
-    calls: Vec<(Side, TokenStream)>,
+    calls: Vec<Call>,
+}
+
+/// What one option does to the builder of one side.
+struct Call {
+    side: Side,
+    tokens: TokenStream,
+    /// The option's key, if it is a requirement that only this side checks.
+    sole_check: Option<Ident>,
 }
 
 impl Parse for Function {
@@ -150,7 +158,7 @@ fn begins_entry(input: ParseStream<'_>) -> syn::Result<bool> {
 }
 
 /// Parses one `key: expression` option, and returns its builder call for each side that it affects.
-fn entry(input: ParseStream<'_>) -> syn::Result<Vec<(Side, TokenStream)>> {
+fn entry(input: ParseStream<'_>) -> syn::Result<Vec<Call>> {
     let start = input.span();
     let prefix = Side::parse_before_word(input)?;
     let key = input.call(Ident::parse_any)?;
@@ -175,7 +183,9 @@ fn entry(input: ParseStream<'_>) -> syn::Result<Vec<(Side, TokenStream)>> {
     };
     let method = Ident::new(method, key.span());
     let call = quote_spanned!(key.span()=> .#method(#value));
-    Ok(sides.into_iter().map(|side| (side, call.clone())).collect())
+    let sole_check = (owner.is_none() && prefix.is_some()).then_some(key);
+    let on = |side| Call { side, tokens: call.clone(), sole_check: sole_check.clone() };
+    Ok(sides.into_iter().map(on).collect())
 }
 
 /// Generates the marker struct of a `function!` and a trait impl for each side.
@@ -207,12 +217,23 @@ fn definition(facade: &CratePath, declared: &Function) -> TokenStream {
     quote!(#facade::functions::FunctionDef::<#request, #result, #error>::with_function_id(#id))
 }
 
+/// Generates a warning for each requirement that only the side which is not generated would check.
+fn warnings(facade: &CratePath, declared: &Function) -> TokenStream {
+    let Some(only) = declared.mode else { return TokenStream::new() };
+    let dropped = declared.calls.iter().filter(|call| call.side != only);
+    dropped
+        .filter_map(|call| call.sole_check.as_ref())
+        .map(|key| ignored::warning(facade, &declared.name, only.word(), key))
+        .collect()
+}
+
 fn handler(facade: &CratePath, declared: &Function) -> TokenStream {
     let Function { attributes, name, generics, request, result, error, .. } = declared;
     let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
     let (parameters, arguments, where_clause) = generics.split_for_impl();
-    let calls = declared.calls.iter().filter(|(side, _)| *side == Side::Handler);
-    let calls = calls.map(|(_, call)| call);
+    let calls = declared.calls.iter().filter(|call| call.side == Side::Handler);
+    let calls = calls.map(|call| &call.tokens);
+    let warnings = warnings(facade, declared);
     // The locals are hygienic: expressions of the caller cannot see them.
     let network = Ident::new("network", Span::mixed_site());
     let definition = definition(facade, declared);
@@ -226,6 +247,7 @@ fn handler(facade: &CratePath, declared: &Function) -> TokenStream {
             fn handler_builder(
                 #network: &#facade::__private::NetworkHandle,
             ) -> #facade::functions::handler::Builder<'_, #request, #result, #error> {
+                #warnings
                 #network.functions().handler_of(#definition) #(#calls)*
             }
         }
@@ -236,8 +258,9 @@ fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
     let Function { attributes, name, generics, request, result, error, .. } = declared;
     let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
     let (parameters, arguments, where_clause) = generics.split_for_impl();
-    let calls = declared.calls.iter().filter(|(side, _)| *side == Side::Caller);
-    let calls = calls.map(|(_, call)| call);
+    let calls = declared.calls.iter().filter(|call| call.side == Side::Caller);
+    let calls = calls.map(|call| &call.tokens);
+    let warnings = warnings(facade, declared);
     let network = Ident::new("network", Span::mixed_site());
     let opens = quote!(<Self as #facade::functions::FunctionCaller>::caller);
     let online =
@@ -249,6 +272,7 @@ fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
             type Caller = #facade::functions::Caller<#request, #result, #error>;
 
             fn caller(#network: &#facade::__private::NetworkHandle) -> Self::Caller {
+                #warnings
                 #network.functions().caller_of(#definition) #(#calls)* .build()
             }
 
@@ -308,8 +332,8 @@ mod tests {
                 let calls = entry.parse_str(&input);
                 let got: String = match calls {
                     Ok(calls) => {
-                        assert!(calls.iter().all(|(_, call)| call.to_string().contains(method)));
-                        calls.iter().map(|(side, _)| &side.word()[..1]).collect()
+                        assert!(calls.iter().all(|call| call.tokens.to_string().contains(method)));
+                        calls.iter().map(|call| &call.side.word()[..1]).collect()
                     }
                     Err(_) => "error".into(),
                 };

@@ -15,7 +15,7 @@
 //! Generated code uses these items of `mosaik`: `UniqueId::from_bytes`; in `streams`, the traits
 //! `StreamProducer`, `StreamConsumer` and `StreamWorker`, the handles `Producer`, `Consumer` and
 //! `Worker`, and `producer::BuilderError`; in `collections`, the traits `CollectionReader`,
-//! `CollectionWriter` and `CollectionFromDef`, and `CollectionConfig`; and
+//! `CollectionWriter` and `CollectionFromDef`, and `CollectionConfig`; `__private::warn`; and
 //! `__private::NetworkHandle` as the argument of the trait functions. It does not depend on the
 //! caller's prelude or edition.
 
@@ -24,6 +24,7 @@ mod crate_path;
 mod declaration;
 mod expand;
 mod function;
+mod ignored;
 mod options;
 mod unique_id;
 

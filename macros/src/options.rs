@@ -15,7 +15,7 @@
 //!
 //! The prefix of a requirement names who must satisfy it, so the other side checks it. With
 //! `producer` or `consumer` in front of the stream's name, calls for the side that is not
-//! generated are dropped, even if that builder has no such method.
+//! generated are dropped, even if that builder has no such method. A dropped requirement warns.
 
 use proc_macro2::TokenStream;
 use quote::quote_spanned;
@@ -72,6 +72,16 @@ impl Key {
         let value = &entry.value;
         quote_spanned!(entry.key.span()=> .#method(#value))
     }
+}
+
+/// Returns the requirements that only the side which is not generated would check.
+pub(crate) fn ignored_requirements(declaration: &Declaration) -> impl Iterator<Item = &Entry> {
+    declaration.entries.iter().filter(|entry| {
+        let key = KEYS.iter().find(|key| entry.key == key.name);
+        key.zip(declaration.mode).is_some_and(|(key, only)| {
+            matches!(key.scope, Scope::Requirement) && !key.applies_to(only, entry.prefix)
+        })
+    })
 }
 
 /// The calls to make on the builder of each side, and the errors in the entries.

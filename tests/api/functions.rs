@@ -32,8 +32,7 @@ function!(
 );
 function!(pub handler OnlyServed = u64 -> u64, ID);
 function!(pub(crate) caller OnlyCalled = u64 -> u64, ID,
-    caller require_ticket: Pass::new("f"), require: |_| true,
-    timeout: timeout(), max_concurrent: 3);
+    require: |_| true, timeout: timeout(), max_concurrent: 3);
 
 /// A function with state.
 struct Counter(AtomicU64);

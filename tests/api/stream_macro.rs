@@ -84,7 +84,7 @@ async fn attributes_and_visibilities() {
 }
 
 stream!(pub producer OnlyProducer = u64, "declare.one-side", max_consumers: 3,
-    producer require: |_| ignored, consumer backoff: ignored);
+    consumer backoff: ignored);
 stream!(consumer OnlyConsumer = u64, "declare.one-side", max_consumers: ignored,
     criteria: Criteria::default());
 
