@@ -52,12 +52,9 @@ impl Origin {
 
     pub(crate) fn join<M: StateMachine>(&self, machine: M) -> Group<M> {
         let config = self.config.clone();
-        let builder =
-            self.groups.with_key(GroupKey::from_secret(self.id)).with_state_machine(machine);
-        let builder = match config.require {
-            Some(predicate) => builder.require(move |peer| predicate.accepts(peer)),
-            None => builder,
-        };
+        let builder = self.groups.with_key(GroupKey::from_secret(self.id));
+        let builder = config.predicates.iter().fold(builder, |builder, add| add(builder));
+        let builder = builder.with_state_machine(machine);
         let builder = config.validators.into_iter().fold(builder, GroupBuilder::require_ticket);
         let builder = config.zone.iter().fold(builder, GroupBuilder::in_zone);
         let builder = config.founders.into_iter().fold(builder, GroupBuilder::with_founders);
@@ -68,6 +65,7 @@ impl Origin {
     pub(crate) fn join_store(&self) -> Group<StoreMachine> {
         let group = self.join(StoreMachine::new(self.writes, self.session()));
         group.read(|machine| _ = machine.handles().when.set(group.when().clone()));
+        group.read(|machine| _ = machine.handles().config.get_or_init(|| self.config.clone()));
         if self.writes {
             group.admin().announce_session(group.read(StoreMachine::session));
         }

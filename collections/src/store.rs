@@ -340,8 +340,11 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     }
 
     fn open(network: &Network, store: StoreId, config: CollectionConfig) -> Self {
+        let group = Origin::new(network, store, config.clone(), IS_WRITER).join_store();
+        // JSON-34: topics have the store's requirements, whichever handle serves them.
+        let first = group.read(|machine| machine.handles().config.get().cloned());
+        let config = config.or_requirements_of(first.unwrap_or_default());
         let origin = Origin::new(network, store, config, IS_WRITER);
-        let group = origin.join_store();
         let when = When::new(group.when());
         Self { origin, group, when, bindings: Arc::default() }
     }

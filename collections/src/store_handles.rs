@@ -26,6 +26,8 @@ pub(crate) struct StoreHandles {
     /// The last write to a collection whose replica, and so its journal, was dropped.
     last_dropped: AtomicU64,
     pub(crate) when: OnceLock<groups::When>,
+    /// The configuration of the handle that has started the member.
+    pub(crate) config: OnceLock<crate::CollectionConfig>,
     /// The current generation of each collection that has a binding, by its prefix in the catalog.
     generations: Mutex<HashMap<Blob, Weak<Generation>>>,
     /// The number of handles that read each collection.

@@ -23,7 +23,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use self::{keeper::Keeper, publisher::Publisher};
 use crate::{
-    audience::Audience,
+    audience::{Audience, warn_replaced_zone},
     clock::{Clock, before},
     resource::{Context, Resource, names::Names},
     server::OPEN_STREAMS,
@@ -34,7 +34,7 @@ use crate::{
 ///
 /// Nobody has access until [`readers`](Self::readers) and [`writers`](Self::writers) say so. Serve
 /// the same names on several nodes for failover, and several `Api`s on one node for different
-/// audiences.
+/// audiences. Setting an audience or the zone again replaces it, with a warning.
 ///
 /// **The serving node acts with its own rights.** Clients need none of the tickets that an exposed
 /// collection, stream or function requires, and a function sees this node as its caller.
@@ -86,6 +86,7 @@ impl Api {
 
     /// Sets who may read: `get`, `list`, `watch`, `ttl`, `stats`, `dead_letters`, `jobs`, `read`, `lag` and `tail`.
     pub fn readers(mut self, audience: Audience) -> Self {
+        self.readers.warn_replaced("Api::readers");
         self.readers = audience;
         self
     }
@@ -93,6 +94,7 @@ impl Api {
     /// Sets who may use all other operations. It does not include the reads, but the results of
     /// conditions, `pop`, `take` and `add` reveal data too.
     pub fn writers(mut self, audience: Audience) -> Self {
+        self.writers.warn_replaced("Api::writers");
         self.writers = audience;
         self
     }
@@ -100,6 +102,7 @@ impl Api {
     /// Sets who may create names in the [store](Self::with_store), and drop them with their data.
     /// It includes neither reads nor writes.
     pub fn creators(mut self, audience: Audience) -> Self {
+        self.creators.warn_replaced("Api::creators");
         self.creators = audience;
         self
     }
@@ -107,6 +110,7 @@ impl Api {
     /// Hides the names from peers outside the zone. Clients need its tickets besides being in an
     /// audience, and use [`Client::in_zone`](crate::Client::in_zone).
     pub fn in_zone(mut self, zone: &Zone) -> Self {
+        warn_replaced_zone("Api::in_zone", self.zone.as_ref(), zone);
         self.zone = Some(zone.clone());
         self
     }
@@ -177,6 +181,9 @@ impl Api {
     pub fn serve(self) -> Result<impl Future<Output = ()> + Send + 'static, ServeError> {
         self.check_names()?;
         let Self { network, readers, writers, creators, zone, resources, store } = self;
+        if store.is_none() && !creators.is_nobody() {
+            tracing::warn!("`Api::creators` has no effect without `with_store`");
+        }
         let is_open = (writers.is_anybody() || creators.is_anybody()) && zone.is_none();
         let (stop, stopping) = oneshot::channel();
         let (tasks, spawned) = mpsc::channel(OPEN_STREAMS);

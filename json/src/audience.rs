@@ -7,7 +7,11 @@ use mosaik_driver::{
     functions::{caller, handler::Builder},
     operator::remote::Administrators,
 };
-use mosaik_proto::{PeerId, discovery::PeerEntry, tickets::TicketValidator};
+use mosaik_proto::{
+    PeerId,
+    discovery::PeerEntry,
+    tickets::{TicketValidator, Zone},
+};
 
 /// The peers that may read or write through an [`Api`](crate::Api), or use
 /// [`Administration`](crate::Administration), or that a [`Client`](crate::Client::with_members) trusts. The default is nobody.
@@ -44,6 +48,17 @@ impl Audience {
     /// or is revoked.
     pub fn with_ticket(validator: impl TicketValidator) -> Self {
         Self(Rule::Ticket(Arc::new(validator)))
+    }
+
+    /// Warns that the builder method `method` discards this audience, if it names any peers.
+    pub(crate) fn warn_replaced(&self, method: &str) {
+        if matches!(self.0, Rule::Peers(_) | Rule::Ticket(_)) {
+            tracing::warn!(earlier = ?self, "`{method}` replaces an earlier audience, which has no effect");
+        }
+    }
+
+    pub(crate) const fn is_nobody(&self) -> bool {
+        matches!(self.0, Rule::Nobody)
     }
 
     pub(crate) const fn is_anybody(&self) -> bool {
@@ -92,6 +107,13 @@ impl Audience {
             Rule::Peers(peers) => caller.require(move |peer| peers.contains(&peer.id())),
             Rule::Ticket(validator) => caller.require_ticket(validator),
         }
+    }
+}
+
+/// Warns if the builder method `method` discards another zone.
+pub(crate) fn warn_replaced_zone(method: &str, earlier: Option<&Zone>, zone: &Zone) {
+    if let Some(earlier) = earlier.filter(|earlier| earlier.signature() != zone.signature()) {
+        tracing::warn!(%earlier, %zone, "`{method}` replaces an earlier zone, which has no effect");
     }
 }
 

@@ -34,7 +34,7 @@ use self::{
 };
 use crate::{
     arguments::Arguments,
-    audience::Audience,
+    audience::{Audience, warn_replaced_zone},
     clock::{before, lock, yield_now},
     error::{Error, ErrorKind, Result},
     operations::{Kind, Operation},
@@ -87,6 +87,9 @@ impl Client {
     /// client's writes and forge its reads. The clients of `mosaik serve --members` must call this.
     #[must_use]
     pub fn with_members(mut self, members: Audience) -> Self {
+        if let Some(earlier) = &self.router.scope.members {
+            earlier.warn_replaced("Client::with_members");
+        }
         let scope = Scope { members: Some(members), ..self.router.scope.clone() };
         self.router = Arc::new(Router::new(scope));
         self
@@ -95,6 +98,7 @@ impl Client {
     /// Uses the `Api`s that are [in this zone](crate::Api::in_zone), and no others.
     #[must_use]
     pub fn in_zone(mut self, zone: &Zone) -> Self {
+        warn_replaced_zone("Client::in_zone", self.router.scope.zone.as_ref(), zone);
         let scope = Scope { zone: Some(zone.clone()), ..self.router.scope.clone() };
         self.router = Arc::new(Router::new(scope));
         self

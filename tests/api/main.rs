@@ -5,6 +5,7 @@ mod function_faults;
 mod function_streams;
 mod functions;
 mod ids;
+mod ignored_guards;
 mod node_defaults;
 mod runtimes;
 mod secret_files;

@@ -181,7 +181,7 @@ impl Jwt {
     /// untrusted nodes cannot join.
     #[must_use]
     pub fn require_subject(mut self, subject: impl Into<String>) -> Self {
-        self.rules.subject = Some(subject.into());
+        set_rule("require_subject", &mut self.rules.subject, subject.into());
         self
     }
 
@@ -214,7 +214,7 @@ impl Jwt {
     #[doc(alias("bind_peer", "bind_by"))]
     #[must_use]
     pub fn peer_claim(mut self, name: impl Into<String>) -> Self {
-        self.rules.peer_claim = Some(name.into());
+        set_rule("peer_claim", &mut self.rules.peer_claim, name.into());
         self
     }
 
@@ -223,7 +223,7 @@ impl Jwt {
     /// space-separated lists.
     ///
     /// Dots select a nested claim, as in `realm_access.roles`. A claim whose own name contains dots
-    /// takes precedence. A second call with the same `name` replaces the first.
+    /// takes precedence. A second call with the same `name` replaces the first, with a warning.
     ///
     /// # Panics
     /// Panics if `value` cannot be serialized as JSON.
@@ -232,6 +232,13 @@ impl Jwt {
         let mut value = serde_json::to_value(value).expect("a claim must be serializable as JSON");
         value.sort_all_objects();
         let name = name.into();
+        if self.rules.claims.get(&name).is_some_and(|earlier| *earlier != value) {
+            tracing::warn!(
+                claim = name,
+                "`Jwt::require_claim` replaces an earlier value, which has no effect; to require \
+                 both, pass a list"
+            );
+        }
         self.rules.literals.remove(&name);
         self.rules.claims.insert(name, value);
         self
@@ -293,7 +300,10 @@ impl Jwt {
     /// Rejects the tickets in `revocations`, including those that are revoked later.
     #[must_use]
     pub fn revocations(mut self, revocations: &Revocations) -> Self {
-        self.revocations = Some(revocations.clone());
+        let earlier = self.revocations.replace(revocations.clone());
+        if earlier.is_some_and(|earlier| !earlier.is_same(revocations)) {
+            tracing::warn!("`Jwt::revocations` replaces an earlier list, which has no effect");
+        }
         self
     }
 
@@ -462,6 +472,14 @@ impl Keys {
             Self::Live(keys) => keys.keys(),
         }
     }
+}
+
+/// Sets a rule that has one value, and warns if that discards another.
+fn set_rule(method: &str, rule: &mut Option<String>, value: String) {
+    if let Some(earlier) = rule.as_ref().filter(|earlier| **earlier != value) {
+        tracing::warn!(%earlier, "`Jwt::{method}` replaces an earlier value, which has no effect");
+    }
+    *rule = Some(value);
 }
 
 impl TicketValidator for Jwt {

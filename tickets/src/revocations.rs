@@ -84,6 +84,11 @@ impl Revocations {
         Self::default()
     }
 
+    /// Returns true if both are handles of one list.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Adds a revocation. If there are several [`Revocation::Before`], the latest time applies.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use mosaik_proto::{
     eventual::{Change, Config, Content, Input, Status},
     groups::{Blocked, Index, OperatorError},
     ids::GroupId,
-    tickets::Zone,
+    tickets::{TicketValidator, Zone},
 };
 
 use super::{
@@ -50,6 +50,8 @@ pub(super) struct Member {
     pub(super) durable_wanted: AtomicUsize,
     /// True once the last handle is dropped.
     released: AtomicBool,
+    /// True once the requirements of a later handle were reported as ignored.
+    has_warned: AtomicBool,
 }
 
 /// The settings with which a collection was opened.
@@ -110,6 +112,28 @@ impl Member {
             events: Arc::default(),
             durable_wanted: AtomicUsize::new(0),
             released: AtomicBool::new(false),
+            has_warned: AtomicBool::new(false),
+        }
+    }
+
+    /// Warns once if a later handle has requirements that this member may lack. Predicates cannot be
+    /// compared, so each one counts.
+    pub(super) fn warn_of_ignored(
+        &self,
+        has_predicate: bool,
+        validators: &[Arc<dyn TicketValidator>],
+    ) {
+        let applied: Vec<_> =
+            self.settings.config.validators.iter().map(|it| it.signature()).collect();
+        let is_ignored =
+            has_predicate || validators.iter().any(|it| !applied.contains(&it.signature()));
+        if is_ignored && !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                collection = %self.settings.id,
+                name = self.settings.name.as_deref(),
+                "the collection is already open on this node, so `require` and `require_ticket` of \
+                 this handle have no effect; set them on the first handle, and clone it"
+            );
         }
     }
 

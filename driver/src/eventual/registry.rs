@@ -88,6 +88,7 @@ impl Registry {
 
     /// Opens a collection, or returns another handle of it if it is open.
     pub fn open(&self, options: Options) -> Replica {
+        let has_predicate = options.require.is_some();
         let (settings, log) = self.configure(options);
         let (id, shared) = (settings.id, &self.shared);
         let mut open = lock(&self.open);
@@ -96,6 +97,9 @@ impl Registry {
             let found = settings.types.schema().mismatch(lease.0.settings.types.schema());
             mismatch = found.map(|it| it.explain("in another handle on this node"));
             if mismatch.is_none() {
+                // Validators are code of the application, so they run without the lock.
+                drop(open);
+                lease.0.warn_of_ignored(has_predicate, &settings.config.validators);
                 return Replica(lease);
             }
         }

@@ -58,6 +58,8 @@ pub trait Launch: Default {
 pub struct NetworkBuilder<L> {
     config: Config,
     launch: L,
+    /// True once `with_admission` has set a predicate.
+    has_admission: bool,
 }
 
 impl<L: Launch> NetworkBuilder<L> {
@@ -66,6 +68,7 @@ impl<L: Launch> NetworkBuilder<L> {
         Self {
             config: Config::new(crate::telemetry::id_names::declare(network)),
             launch: L::default(),
+            has_admission: false,
         }
     }
 
@@ -114,13 +117,16 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Like [`with_secret`](Self::with_secret), but reads the secrets from a file, one per line.
-    /// This replaces an earlier file.
+    /// This replaces an earlier file, with a warning.
     ///
     /// [`build`](Self::build) fails with [`Error::SecretFile`] if the file is missing or invalid.
     /// The running node reads it again every second and applies changes. While it is invalid, the
     /// node keeps its previous secrets and logs a warning.
     pub fn with_secret_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.config.secrets.file = Some(path.into());
+        let earlier = self.config.secrets.file.replace(path.into());
+        if earlier.is_some() && earlier != self.config.secrets.file {
+            warn_replaced("with_secret_file");
+        }
         self
     }
 
@@ -389,11 +395,15 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Admits only peers whose entry satisfies this predicate; see
-    /// [`Admission::require`](super::admission::Admission::require).
+    /// [`Admission::require`](super::admission::Admission::require). This replaces an earlier
+    /// predicate, with a warning.
     pub fn with_admission(
         mut self,
         test: impl Fn(&PeerEntry) -> bool + Send + Sync + 'static,
     ) -> Self {
+        if std::mem::replace(&mut self.has_admission, true) {
+            warn_replaced("with_admission");
+        }
         self.config.policy.require(guard(test));
         self
     }
@@ -409,7 +419,10 @@ impl<L: Launch> NetworkBuilder<L> {
     /// of the environment variable `MOSAIK_INSPECTION` (`anybody`, or peer ids), or else no peer.
     /// Inspection costs nothing while it is not in use.
     pub fn with_inspection(mut self, inspection: Inspection) -> Self {
-        self.config.identity.inspection = Some(inspection);
+        let earlier = self.config.identity.inspection.replace(inspection);
+        if earlier.is_some_and(|earlier| earlier.names_peers()) {
+            warn_replaced("with_inspection");
+        }
         self
     }
 
@@ -604,6 +617,10 @@ fn prepare(
         }
         Ok(config)
     })
+}
+
+fn warn_replaced(method: &str) {
+    tracing::warn!("`NetworkBuilder::{method}` replaces an earlier call, which has no effect");
 }
 
 impl<L> fmt::Debug for NetworkBuilder<L> {

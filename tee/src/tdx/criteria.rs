@@ -32,7 +32,7 @@ impl MeasurementsCriteria {
 
     /// Requires MRTD, which measures the firmware, to equal `measurement`.
     pub fn require_mrtd(mut self, measurement: impl IntoMeasurement) -> Self {
-        self.mrtd = Some(measurement.into_measurement());
+        require(&mut self.mrtd, measurement.into_measurement());
         self
     }
 
@@ -61,7 +61,7 @@ impl MeasurementsCriteria {
     /// # Panics
     /// Panics if `index` is greater than 3.
     pub fn require_rtmr(mut self, index: usize, measurement: impl IntoMeasurement) -> Self {
-        self.rtmr[index] = Some(measurement.into_measurement());
+        require(&mut self.rtmr[index], measurement.into_measurement());
         self
     }
 
@@ -97,6 +97,17 @@ impl MeasurementsCriteria {
             bytes.extend(register.unwrap_or(Measurement::new([0; 48])).as_bytes());
         }
         Digest::hash(&bytes)
+    }
+}
+
+/// Sets the required value of a register, and warns if that discards another.
+fn require(register: &mut Option<Measurement>, measurement: Measurement) {
+    if let Some(earlier) = register.replace(measurement).filter(|earlier| *earlier != measurement) {
+        tracing::warn!(
+            ?earlier,
+            "a required measurement replaces an earlier one, which has no effect; to accept \
+             several images, use `allow_variant`"
+        );
     }
 }
 

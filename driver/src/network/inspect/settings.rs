@@ -60,6 +60,11 @@ impl Inspection {
         if let Audience::Ticket(validator) = &self.audience { Some(validator) } else { None }
     }
 
+    /// Returns true if peers are selected by id or by ticket.
+    pub(crate) const fn names_peers(&self) -> bool {
+        matches!(self.audience, Audience::Peers(_) | Audience::Ticket(_))
+    }
+
     /// Sets the node's name in reports. The default is the name of the executable.
     pub fn named(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
