@@ -7,6 +7,14 @@
 //! ```
 //!
 //! Only joining nodes need the seed. Connected nodes keep working without it.
+//!
+//! With the feature `dht`, nodes need no address: they find the seed in the Mainline DHT, by the
+//! network's name and secret. Give all hosts the same `MOSAIK_SECRET` (`mosaik secret generate`):
+//!
+//! ```text
+//! cargo run --example bootstrap --features dht -- --dht public          # on a publicly reachable host
+//! cargo run --example bootstrap --features dht -- --dht public --join   # on other hosts
+//! ```
 
 use std::{net::SocketAddr, path::PathBuf, pin::pin};
 
@@ -19,9 +27,13 @@ use mosaik::{
 /// Runs a seed node, or a node that joins through one.
 #[derive(Parser)]
 struct Args {
-    /// The seed node to join through; if omitted, this node is the seed
+    /// Join the network, through this seed node or else by searching; if omitted, this node is the seed
     #[arg(long, value_name = "HOST:PORT")]
-    join: Option<String>,
+    join: Option<Option<String>>,
+    /// Announce this node and search for others in a DHT: `public`, or a node of a private one
+    #[cfg(feature = "dht")]
+    #[arg(long, value_name = "public|HOST:PORT")]
+    dht: Option<String>,
     /// The name of the network to join
     #[arg(long, default_value = "bootstrap")]
     network: String,
@@ -38,9 +50,19 @@ async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     let builder = Network::builder(&args.network);
     let builder = match &args.join {
-        Some(point) => builder.with_bootstrap(point),
+        Some(Some(seed)) => builder.with_bootstrap(seed),
+        Some(None) => {
+            builder.with_discovery(discovery::Config::builder().with_local_discovery(true))
+        }
         // Any node with a well-known port can be a seed.
         None => builder.with_addresses(args.listen).with_data_dir(args.data_dir),
+    };
+    #[cfg(feature = "dht")]
+    let builder = match args.dht.as_deref() {
+        // Strict access requires a secret, without which anyone who guesses the name could join.
+        Some("public") => builder.with_dht(Dht::public()).with_strict_access(),
+        Some(node) => builder.with_dht(Dht::at([node])),
+        None => builder,
     };
     let network = builder.build().await?;
     let mut events = network.discovery().events();

@@ -94,13 +94,13 @@ fn role() {
     });
 }
 
-struct Lab {
-    internet: Internet,
+pub(super) struct Lab {
+    pub(super) internet: Internet,
     dir: RuntimeDir,
 }
 
 impl Lab {
-    fn new(hosts: &[Option<Nat>]) -> Option<Self> {
+    pub(super) fn new(hosts: &[Option<Nat>]) -> Option<Self> {
         // miniupnpd rejects a reserved address as its external address.
         let made = Internet::unreserved().and_then(|mut internet| {
             hosts.iter().try_for_each(|nat| internet.add(nat.map(Into::into)).map(drop))?;
@@ -293,11 +293,11 @@ fn mdns_names_derive_from_the_secret() {
 }
 
 #[cfg(feature = "dht")]
-mod dht {
+pub(super) mod dht {
     use super::*;
 
     /// Starts a DHT on the first host. Returns its process and the setting that points nodes to it.
-    fn start_dht(lab: &Lab) -> (Process, String) {
+    pub(crate) fn start_dht(lab: &Lab) -> (Process, String) {
         let process = lab.start(0, &format!("twenty {}", lab.internet.addr(0)));
         let node: String = child_role::answer(&process, "dht");
         (process, format!("dht={node}"))

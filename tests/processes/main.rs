@@ -4,6 +4,7 @@
 #![cfg(unix)]
 
 mod addresses;
+mod bootstrap;
 mod chat_and_job_examples;
 mod collections;
 mod counter;
