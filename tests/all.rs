@@ -26,6 +26,8 @@ mod embed;
 mod flood;
 #[path = "groups/main.rs"]
 mod groups;
+#[path = "guides/main.rs"]
+mod guides;
 #[path = "host/main.rs"]
 mod host;
 #[path = "hostile/main.rs"]

@@ -76,6 +76,15 @@ fn a_migrated_map_gains_a_field_in_a_rolling_deployment() {
 
 #[test]
 fn it_is_repeated_after_a_crash_and_undoes_no_later_write() {
+    interrupt_and_repeat(Cluster::crash);
+}
+
+#[test]
+fn it_is_repeated_after_a_stop() {
+    interrupt_and_repeat(Cluster::stop);
+}
+
+fn interrupt_and_repeat(interrupt: fn(&mut Cluster, HostId)) {
     let mut nodes = modelled(2);
     let hosts = hosts_with_plain_items(&mut nodes);
     let networks = hosts.map(|host| nodes.start(host));
@@ -87,7 +96,7 @@ fn it_is_repeated_after_a_crash_and_undoes_no_later_write() {
         nodes.assert_pending(Duration::from_millis(5), &mut runs);
     }
     for host in hosts {
-        nodes.crash(host);
+        interrupt(&mut nodes, host);
     }
 
     let maps = migrate_all(&mut nodes, hosts);
@@ -96,7 +105,7 @@ fn it_is_repeated_after_a_crash_and_undoes_no_later_write() {
     nodes.wait(stock.remove(&"1".into())).expect("committed");
     nodes.wait(stock.insert("2".into(), Cbor(Item { cents: 1, count: 0 }))).expect("committed");
 
-    nodes.crash(hosts[0]);
+    interrupt(&mut nodes, hosts[0]);
     let restarted = nodes.start(hosts[0]);
     let (_, stock) = nodes.wait(migrate(&restarted, true)).expect("nothing to do");
     assert!(!stock.contains_key("1"));

@@ -24,6 +24,26 @@ fn a_watch_prints_each_version_and_ends_on_a_signal() {
     assert_eq!(watch.exited().code(), Some(0));
 }
 
+#[test]
+fn a_stopped_or_killed_watch_resumes_beside_another() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let other = host.follow("watch notes");
+    let mut watch = host.follow("watch notes");
+    host.ok(r#"put notes a "1""#);
+    let mut last = watch.next_line();
+    assert_eq!(other.next_line(), last);
+    for signal in ["TERM", "KILL"] {
+        watch.signal(signal);
+        watch.exited();
+        host.ok(&format!(r#"put notes a "{signal}""#));
+        let seen: Value = serde_json::from_str(&last).unwrap();
+        watch = host.follow(&format!("watch notes --since {}", seen["version"]));
+        last = watch.next_line();
+        assert_eq!(other.next_line(), last);
+    }
+}
+
 /// JSON-08
 #[test]
 fn a_watch_finds_a_restarted_node_or_else_fails() {

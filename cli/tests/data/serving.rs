@@ -51,6 +51,30 @@ fn a_member_without_options_works_on_loopback_and_keeps_its_data() {
 }
 
 #[test]
+fn a_member_is_stopped_killed_and_run_twice() {
+    let host = Host::new();
+    let (mut member, _) = serve(&host, "data");
+    host.ok("create map stock");
+    for signal in ["TERM", "KILL"] {
+        host.ok(&format!("put stock {signal} 1"));
+        member.signal(signal);
+        member.exited();
+        (member, _) = serve(&host, "data");
+        assert_eq!(host.ok(&format!("get stock {signal}")), "1");
+    }
+    let refused = host.mosaik("serve data");
+    assert!(
+        refused.code != 0 && refused.err.contains(&member.pid().to_string()),
+        "{}",
+        refused.err
+    );
+
+    let _second = serve(&host, "second");
+    host.ok("groups second --wait online");
+    assert!(host.ok("members second --json").contains(&host.ok("key id data")));
+}
+
+#[test]
 fn a_log_keeps_its_newest_events_within_its_limit() {
     let host = Host::new();
     let (member, _) = serve(&host, "data");

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use mosaik_testkit::{CommandOutput, Process, blocking::eventually, size};
+use mosaik_testkit::{CommandOutput, Process, blocking::eventually, reserved_addr, size};
 use serde_json::Value;
 
 use super::client::Server;
@@ -48,10 +48,48 @@ fn the_python_worker_of_the_manual_confirms_each_job() {
         server.post("mails/push", format!(r#"{{"value":{{"to":"{name}"}}}}"#)).ok();
         assert_eq!(worker.next_line(), format!("sending to {name}"));
     }
-    eventually(|| {
-        let stats = server.post("mails/stats", "").ok();
-        ["ready", "delayed", "running", "dead"].iter().all(|it| stats[it] == 0)
-    });
+    wait_until_confirmed(&server);
+}
+
+#[test]
+fn the_python_worker_and_its_server_are_stopped_killed_and_run_twice() {
+    if !has_programs(&["python3"]) {
+        return;
+    }
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let command = format!("http -n shop -l {} --token-file http.token", reserved_addr());
+    let mut server = Server::of(&host, host.spawn(&command));
+    let second_server = Server::start(&host, "");
+    let program = example("python", &server).replace("timeout_ms=60000", "timeout_ms=1000");
+    let start = |program: &str| {
+        Process::start(
+            "worker",
+            Command::new("python3").args(["-c", program]).current_dir(&*host.0),
+        )
+    };
+    let push = |name: &str| {
+        second_server.post("mails/push", format!(r#"{{"value":{{"to":"{name}"}}}}"#)).ok();
+    };
+    for signal in ["TERM", "KILL"] {
+        // This worker stays in the middle of its job.
+        let mut first = start(&program.replace("flush=True)", "flush=True); input()"));
+        push(signal);
+        first.wait_for_line(signal);
+        let second = start(&program);
+        push("beside");
+        second.wait_for_line("beside");
+        first.signal(signal);
+        first.exited();
+        second.wait_for_line(signal);
+
+        server.running.signal(signal);
+        server.running.exited();
+        server = Server::of(&host, host.spawn(&command));
+        push("later");
+        second.wait_for_line("later");
+        wait_until_confirmed(&second_server);
+    }
 }
 
 /// `SCHEMATHESIS_MAX_EXAMPLES=100` runs all phases with a random seed, which takes minutes.
@@ -82,6 +120,13 @@ fn schemathesis_finds_no_server_error_and_no_departure_from_the_description() {
     let ran = Process::start("schemathesis", &mut run).long_run().finish();
     println!("{}{}", ran.out, ran.err);
     assert_eq!(ran.code, 0);
+}
+
+fn wait_until_confirmed(server: &Server) {
+    eventually(|| {
+        let stats = server.post("mails/stats", "").ok();
+        ["ready", "delayed", "running", "dead"].iter().all(|it| stats[it] == 0)
+    });
 }
 
 /// Returns the guide's code block in `language`, with the port of `server`.
