@@ -81,6 +81,17 @@ fn a_later_handle_of_an_eventual_collection_warns_about_further_requirements() {
     }
 }
 
+#[test]
+fn a_later_handle_of_a_store_warns_about_another_predicate() {
+    let mut cluster = modelled(5);
+    let [node] = &cluster.isolated();
+    let open = |config| <Store>::writer_with_config(node, "reopened-store", config);
+    let usual = || CollectionConfig::default().require(|_| true);
+    let _handles = [open(usual()), open(usual())];
+    assert_eq!(log::lines("reopened-store"), 0);
+    assert_warns("reopened-store", || open(CollectionConfig::default().require(|_| false)));
+}
+
 /// JSON-34: an `Api` guards its topics with these.
 #[test]
 fn a_later_handle_of_a_store_has_the_requirements_of_the_first() {
