@@ -150,3 +150,28 @@ fn a_replaced_rule_of_a_validator_warns() {
         tdx::MeasurementsCriteria::new().require_mrtd(a.as_str()).require_mrtd(b.as_str())
     });
 }
+
+#[test]
+fn a_replaced_zone_of_a_builder_warns() {
+    let mut cluster = modelled(6);
+    let [node] = &cluster.isolated();
+    let [a, b] = &["a", "b"].map(zone);
+    let text = "a second `in_zone`";
+    assert_warns(text, || node.streams().producer::<u8>().in_zone(a).in_zone(b));
+    assert_warns(text, || node.streams().consumer::<u8>().in_zone(a).in_zone(b));
+    assert_warns(text, || node.functions().handler::<u8, u8, ()>().in_zone(a).in_zone(b));
+    assert_warns(text, || node.functions().caller::<u8, u8, ()>().in_zone(a).in_zone(b));
+    assert_warns(text, || node.groups().with_key(GroupKey::from_secret("a")).in_zone(a).in_zone(b));
+}
+
+#[test]
+fn a_declaration_warns_if_its_stream_is_produced_without_its_requirements() {
+    stream!(producer Guarded = u32, "opened-twice", consumer require: |_| false);
+    let mut cluster = modelled(7);
+    let [careful, careless] = &cluster.isolated();
+    let handles = [Guarded::producer(careful), Guarded::producer(careful)];
+    let id = handles[0].stream_id().to_string();
+    assert_eq!(log::lines(&id), 0);
+    let _open = careless.streams().producer::<u32>().with_stream_id("opened-twice").build();
+    assert_warns(&id, || Guarded::producer(careless));
+}

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     datum::Datum,
-    shared::catch_panics::{Guarded, guarded, guarded_zone},
+    shared::catch_panics::{Guarded, guarded, set_zone},
 };
 
 pub use super::{error::BuilderError, stats::Stats};
@@ -135,7 +135,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// zone members learn that the function exists. It is distinct from a function with the same id
     /// outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(guarded_zone(zone, &self.registry.shared));
+        set_zone(&mut self.zone, zone, &self.registry.shared);
         self
     }
 

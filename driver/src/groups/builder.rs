@@ -36,7 +36,7 @@ use super::{
     state_machine::{LeadershipPreference, StateMachine, StateSync},
 };
 use crate::{
-    shared::catch_panics::{Guarded, guarded, guarded_zone},
+    shared::catch_panics::{Guarded, guarded, set_zone},
     storage::{LogStore, Wal},
 };
 
@@ -286,7 +286,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// [`require_ticket`](Self::require_ticket). The group is distinct from a group with the same
     /// key outside the zone. A later call replaces an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(guarded_zone(zone, &self.groups.registry.shared));
+        set_zone(&mut self.zone, zone, &self.groups.registry.shared);
         self
     }
 

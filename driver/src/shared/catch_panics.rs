@@ -53,6 +53,15 @@ pub(crate) fn guarded_zone(zone: &Zone, shared: &Arc<Shared>) -> Zone {
     })
 }
 
+/// Sets the zone of a builder, and warns if that discards the requirements of another.
+pub(crate) fn set_zone(setting: &mut Option<Zone>, zone: &Zone, shared: &Arc<Shared>) {
+    if let Some(earlier) = setting.replace(guarded_zone(zone, shared))
+        && earlier.signature() != zone.signature()
+    {
+        tracing::warn!(%earlier, %zone, "a second `in_zone` replaces the first, which has no effect");
+    }
+}
+
 fn panicked(shared: Option<&Shared>) {
     tracing::error!("a predicate or ticket validator panicked; the peer is rejected");
     if let Some(shared) = shared {

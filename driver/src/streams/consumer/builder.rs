@@ -18,7 +18,7 @@ use super::{
 use crate::{
     datum::{Datum, type_of},
     shared::{
-        catch_panics::{Guarded, guarded, guarded_zone},
+        catch_panics::{Guarded, guarded, set_zone},
         one_or_many::OneOrMany,
         rankings,
     },
@@ -79,7 +79,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// tickets, and only zone members learn that the stream exists. It is distinct from a stream
     /// with the same id outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(guarded_zone(zone, &self.registry.shared));
+        set_zone(&mut self.zone, zone, &self.registry.shared);
         self
     }
 

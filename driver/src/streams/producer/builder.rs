@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     datum::Datum,
-    shared::catch_panics::{Guarded, guarded, guarded_zone},
+    shared::catch_panics::{Guarded, guarded, set_zone},
     streams::{
         dead_letter::DeadLetter, registry::Registry, undelivered::Sinks,
         wait_conditions::ChannelConditions,
@@ -113,7 +113,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// zone members learn that the stream exists. It is distinct from a stream with the same id
     /// outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(guarded_zone(zone, &self.registry.shared));
+        set_zone(&mut self.zone, zone, &self.registry.shared);
         self
     }
 
