@@ -25,3 +25,4 @@ mod event_logs;
 mod in_memory_queues;
 mod job_queues;
 mod streams_and_functions;
+mod zones;

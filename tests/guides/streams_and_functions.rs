@@ -8,12 +8,15 @@ mod follower {
     use mosaik::{streams::StreamEvent, *};
 
     pub(super) async fn follow(network: &Network) {
-        let prices = network.streams().consumer::<f64>().prefer_lowest_rtt().with_max_producers(2).build();
+        let mut prices = network.streams().consumer::<f64>().prefer_lowest_rtt().with_max_producers(2).build();
         let mut events = prices.events();
-        while let Ok(event) = events.recv().await {
-            if let StreamEvent::Switched { from, to } = event {
-                println!("{to} has replaced {from}");
+        while let Some(price) = prices.next().await {
+            while let Ok(Some(event)) = events.try_recv() {
+                if let StreamEvent::Switched { from, to } = event {
+                    println!("{to} has replaced {from}");
+                }
             }
+            println!("{price}");
         }
     }
 
@@ -36,6 +39,7 @@ fn a_follower_reports_that_a_producer_was_replaced() {
         let before = printed_by(site.instances[0], "").len();
         producers.retain(|producer| producer.consumers().count() == 0);
         assert_eq!(producers.len(), 1, "two of three are used");
+        site.cluster.wait(producers[0].send(1.5)).expect("accepted");
         site.cluster.wait_until(|| printed_by(site.instances[0], "").len() > before);
         assert!(printed_by(site.instances[0], "")[before].contains("has replaced"));
     }
