@@ -138,10 +138,10 @@ impl JobQueue {
     ) -> Poll<Option<(Claim, PeerId, Bytes)>> {
         loop {
             let next = self.pop(cx.as_deref_mut(), &notify_loop);
-            let (Poll::Ready(Some((claim, ..))), Some(stage)) = (&next, self.stage()) else {
+            let (Poll::Ready(Some((claim, peer, _))), Some(stage)) = (&next, self.stage()) else {
                 return next;
             };
-            if stage.start(*claim) {
+            if stage.start(*claim, *peer) {
                 return next;
             }
         }

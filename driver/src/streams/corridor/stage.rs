@@ -7,7 +7,7 @@ use mosaik_proto::{
     time::{Instant, earliest},
 };
 
-use super::stage_inputs::StageInputs;
+use super::stage_inputs::{Input, StageInputs};
 use crate::{
     streams::{consumer::shared_state::ConsumerState, producer::shared_state::ProducerState},
     sync::watch::lock,
@@ -77,12 +77,12 @@ impl Stage {
 
         let is_overdue = self.stop_by? <= now;
         let mut state = lock(&inputs.state);
-        let is_idle = state.running == 0 && state.processed.is_empty();
+        let is_idle = state.running.is_empty() && state.processed.is_empty();
         let may_send = self.completion == Completion::Implicit && !state.is_dropped;
         if !is_overdue && (!is_idle || may_send) {
             return None;
         }
-        for (claim, _) in state.processed.drain(..) {
+        for (Input { claim, .. }, _) in state.processed.drain(..) {
             input.job_queue().give_back(claim);
         }
         Some(if is_idle { Ending::Drained } else { Ending::Interrupted })
@@ -98,7 +98,7 @@ impl Stage {
         let awaited = state.processed.iter().take(batch).next_back().map(|(_, outputs)| *outputs);
         drop(state);
 
-        for (claim, _) in confirmed {
+        for (Input { claim, .. }, _) in confirmed {
             input.job_queue().settle(claim, true);
             input.notify_loop();
         }

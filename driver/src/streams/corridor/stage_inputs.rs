@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use mosaik_proto::streams::Claim;
+use mosaik_proto::{PeerId, streams::Claim};
 
 use crate::{streams::producer::shared_state::ProducerState, sync::watch::lock};
 
@@ -18,10 +18,10 @@ pub(crate) struct StageInputs {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// The number of inputs that the application is processing.
-    pub(super) running: usize,
+    /// The inputs that the application is processing.
+    pub(super) running: Vec<Input>,
     /// The processed inputs, each with the number of outputs that must be delivered first.
-    pub(super) processed: VecDeque<(Claim, u64)>,
+    pub(super) processed: VecDeque<(Input, u64)>,
     pub(super) is_dropped: bool,
 }
 
@@ -32,16 +32,17 @@ impl StageInputs {
 
     /// Records that the application takes an input. Returns `false` if it has processed that input
     /// already, before the connection was lost.
-    pub(crate) fn start(&self, claim: Claim) -> bool {
+    pub(crate) fn start(&self, claim: Claim, peer: PeerId) -> bool {
         let mut state = lock(&self.state);
-        let is_same = |earlier: &Claim| Claim { deliveries: claim.deliveries, ..*earlier } == claim;
+        let input = Input { claim, peer };
         if claim.deliveries > 1
-            && let Some((earlier, _)) = state.processed.iter_mut().find(|(it, _)| is_same(it))
+            && let Some((earlier, _)) =
+                state.processed.iter_mut().find(|(it, _)| it.id() == input.id())
         {
-            *earlier = claim;
+            *earlier = input;
             return false;
         }
-        state.running += 1;
+        state.running.push(input);
         true
     }
 
@@ -49,16 +50,31 @@ impl StageInputs {
     /// it, and `false` if the caller must return it.
     pub(crate) fn finish(&self, claim: Claim, is_processed: bool) -> bool {
         let mut state = lock(&self.state);
-        state.running -= 1;
+        let at = state.running.iter().position(|input| input.claim == claim);
+        let input = state.running.swap_remove(at.expect("each input is started and finished once"));
         // A closed output may have refused the result.
         let confirms = is_processed && !self.output.has_ended();
         if confirms {
-            state.processed.push_back((claim, self.output.accepted()));
+            state.processed.push_back((input, self.output.accepted()));
         }
         confirms
     }
 
     pub(crate) fn on_handle_dropped(&self) {
         lock(&self.state).is_dropped = true;
+    }
+}
+
+/// One delivery of an input.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Input {
+    pub(super) claim: Claim,
+    peer: PeerId,
+}
+
+impl Input {
+    /// Identifies the item in all its deliveries. After a long outage, the subscription is a new one.
+    const fn id(&self) -> (u64, u64, PeerId) {
+        (self.claim.number, self.claim.incarnation, self.peer)
     }
 }
