@@ -21,6 +21,8 @@ const ACTIONS: u64 = 200_000;
 struct Producer {
     window: (u64, u64),
     offered: (u64, u64),
+    /// The configured size of the replay buffer.
+    tail: (u64, u64),
 }
 
 /// Checks the limits on unsent bytes per channel, producer windows and actions per step.
@@ -76,6 +78,10 @@ impl Bounds {
                 self.forget(process, *channel);
             }
             Event::LinkDown { link, .. } => self.link_down(process, *link),
+            Event::OpenProducer { producer, config } => {
+                let state = self.producers.entry((process, *producer)).or_default();
+                state.tail = (config.tail_items, config.tail_bytes);
+            }
             Event::Offer { producer, data, .. } => {
                 let state = self.producers.entry((process, *producer)).or_default();
                 for (number, item) in Items::new(data.clone()).flatten().enumerate() {
@@ -139,7 +145,10 @@ impl Bounds {
                 let (offered_items, offered_bytes) = state.offered;
                 let ahead =
                     (items.saturating_sub(offered_items), bytes.saturating_sub(offered_bytes));
-                if ahead.0 > limits::TAIL_ITEMS || ahead.1 > limits::TAIL_BYTES {
+                let (tail_items, tail_bytes) = state.tail;
+                if ahead.0 > tail_items.max(limits::TAIL_ITEMS)
+                    || ahead.1 > tail_bytes.max(limits::TAIL_BYTES)
+                {
                     return Err(format!(
                         "{process:?} {producer:?}: a window of {ahead:?} exceeds the replay \
                      buffer limit"
