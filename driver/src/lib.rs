@@ -64,7 +64,7 @@ mod telemetry;
 pub mod transport;
 
 pub use self::{
-    datum::{Cbor, Datum},
+    datum::{Cbor, Datum, is_probing_type},
     event_loop::start,
     network::{
         LocalNode, Network,

@@ -4,9 +4,10 @@
 //! once per enum variant. If the type rejects a placeholder, the recording ends there, at the same
 //! point in every program.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-use super::forward_macros::{deserializer_defaults, variant_defaults};
+use super::{
+    forward_macros::{deserializer_defaults, variant_defaults},
+    probing,
+};
 
 use mosaik_proto::Digest;
 use serde::{
@@ -37,9 +38,7 @@ pub(super) fn former_fields<T: DeserializeOwned>(enums: &[(&[String], usize)]) -
     for variant in 0..VARIANTS {
         (list.variant, list.left) = (variant, MAX_REQUESTS);
         // If the type panics, the calls recorded so far still distinguish it from other types.
-        let _ = catch_unwind(AssertUnwindSafe(|| {
-            T::deserialize(Recorder { list: &mut list, depth: 0 }).is_ok()
-        }));
+        probing::probe(&mut || T::deserialize(Recorder { list: &mut list, depth: 0 }).is_ok());
         if variant + 1 >= list.variants {
             break;
         }

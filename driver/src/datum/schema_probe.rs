@@ -3,11 +3,7 @@
 //! Each run descends one path and stops at its end, so a field that rejects placeholder values does
 //! not hide the fields after it.
 
-use std::{
-    any::type_name,
-    collections::VecDeque,
-    panic::{AssertUnwindSafe, catch_unwind},
-};
+use std::{any::type_name, collections::VecDeque};
 
 use mosaik_proto::groups::{Schema, Shape};
 use serde::{
@@ -21,6 +17,7 @@ use serde::{
 use super::{
     field_hash::{Stop, placeholder},
     forward_macros::{deserializer_defaults, variant_defaults},
+    probing,
 };
 
 /// The maximum nesting depth that is described.
@@ -68,9 +65,9 @@ pub(super) fn describe<T: DeserializeOwned>(root: &str, schema: &mut Schema) {
 fn run<T: DeserializeOwned>(route: &[usize], omitted: Option<usize>) -> Option<Found> {
     let mut found = None;
     // A run always ends in an error. A panic leaves its path undescribed.
-    let _ = catch_unwind(AssertUnwindSafe(|| {
+    probing::probe(&mut || {
         T::deserialize(Probe { route, found: &mut found, depth: 0, cbor: false, omitted }).is_ok()
-    }));
+    });
     found
 }
 
