@@ -33,7 +33,7 @@
 
 use std::{
     any::Any,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     net::SocketAddr,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -221,6 +221,12 @@ impl Books {
     #[must_use]
     pub fn isolated() -> Self {
         Self { process: ProcessBook::isolated(), host: None, lan: None }
+    }
+
+    /// Returns the [isolated](Self::isolated) books that this process has under a name.
+    pub(crate) fn of_scope(name: &str) -> Self {
+        static SCOPES: Mutex<BTreeMap<String, Books>> = Mutex::new(BTreeMap::new());
+        lock(&SCOPES).entry(name.to_owned()).or_insert_with(Self::isolated).clone()
     }
 
     /// Blocks until all pending publications and withdrawals have been written or have failed.

@@ -506,6 +506,14 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Makes the node discover only the nodes of this process that have the same scope, such as the
+    /// name of a test, so that parallel tests do not form one cluster.
+    ///
+    /// Seeds and explicit dials still work. This replaces [`with_books`](Self::with_books).
+    pub fn with_test_scope(self, scope: impl AsRef<str>) -> Self {
+        self.with_books(Books::of_scope(scope.as_ref()))
+    }
+
     /// Passes every event and action of the node to `tap`, for tests.
     #[cfg(feature = "conformance")]
     pub fn with_tap(mut self, tap: Arc<dyn crate::shared::event_tap::Tap>) -> Self {
@@ -682,6 +690,15 @@ impl<L: Launch> NetworkOn<L> {
 impl<L> NetworkOn<L> {
     pub(crate) const fn new_running(network: Network) -> Self {
         Self { network, launched: PhantomData }
+    }
+}
+
+impl Network {
+    /// Returns a handle of this node that has the `Network` type of any runtime, for example to pass
+    /// a simulated node to a function that takes a `mosaik::Network`. The node stays on its runtime.
+    #[must_use]
+    pub fn cast<L>(&self) -> NetworkOn<L> {
+        NetworkOn::new_running(self.clone())
     }
 }
 
