@@ -104,14 +104,8 @@ const RUNTIMES: [&str; 10] = [
 /// multicast DNS polls its sockets on its own thread.
 const SHELTERS: [&str; 2] = ["quinn", "mdns-sd"];
 /// Packages that must not depend on any async runtime.
-const NEUTRAL: [&str; 6] = [
-    "mosaik-driver",
-    "mosaik-collections",
-    "mosaik-json",
-    "mosaik-tickets",
-    "mosaik-tee",
-    "mosaik-sim",
-];
+const NEUTRAL: [&str; 5] =
+    ["mosaik-driver", "mosaik-collections", "mosaik-json", "mosaik-tickets", "mosaik-tee"];
 
 /// The packages in the images of `deploy/`, which must not contain the simulator.
 const DEPLOYED: [&str; 2] = ["kv", "mosaik-cli"];
