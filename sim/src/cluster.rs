@@ -12,6 +12,7 @@
 mod action;
 mod administration;
 mod builder;
+mod clean_stop;
 mod command;
 mod deployment;
 mod environment;
@@ -33,6 +34,7 @@ mod scope;
 mod script;
 mod settings;
 mod shared;
+mod stale_read;
 mod sweep;
 mod unattended;
 mod verify;
@@ -73,6 +75,9 @@ use crate::{failure::Failure, level2::World, net::HostId};
 /// up and lose power, and seeds. A supervisor restarts processes that exit. Time passes only inside
 /// the methods of this type, and a run depends only on the seed.
 ///
+/// Each process has a tokio runtime in virtual time, whose tasks freeze and end with it. Any panic
+/// fails the run, even if the node or tokio catches it, unless you [allow](Self::allow_panics) it.
+///
 /// ```
 /// use std::time::Duration;
 /// use mosaik_collections::Map;
@@ -103,6 +108,11 @@ impl Cluster {
     /// Configures a cluster of three servers, without faults.
     pub fn builder(seed: u64) -> ClusterBuilder {
         ClusterBuilder::new(seed)
+    }
+
+    /// Lets the run continue after caught panics whose message contains `text`, as in production.
+    pub fn allow_panics(&mut self, text: impl Into<String>) {
+        self.deployment.world.allow_panics(text.into());
     }
 
     /// Lets time pass.
@@ -221,7 +231,7 @@ impl Cluster {
         run: impl FnOnce(&mut Deployment, &mut Option<Backup>) -> Flow,
     ) -> Result<(), Failure> {
         run(&mut self.deployment, &mut self.backup)
-            .map_err(|failure| self.deployment.explain(failure))
+            .map_err(|failure| stale_read::diagnose(&mut self.deployment, failure))
     }
 }
 

@@ -94,6 +94,7 @@ impl Product {
             let builder = builder
                 .with_clients(1)
                 .with_administrators()
+                .without_tokio()
                 .with_environment(Environment::swarm());
             workloads.iter().fold(builder, |builder, drawn| (drawn.kind.add)(builder, drawn))
         };

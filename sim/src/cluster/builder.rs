@@ -35,6 +35,8 @@ pub struct ClusterBuilder {
     workloads: Vec<Slot>,
     is_traced: bool,
     has_administrators: bool,
+    allowed_panics: Vec<String>,
+    has_tokio: bool,
 }
 
 impl ClusterBuilder {
@@ -47,6 +49,8 @@ impl ClusterBuilder {
             workloads: Vec::new(),
             is_traced: is_traced(),
             has_administrators: false,
+            allowed_panics: Vec::new(),
+            has_tokio: true,
         }
     }
 
@@ -94,6 +98,18 @@ impl ClusterBuilder {
         self
     }
 
+    /// Like [`Cluster::allow_panics`], from the start of the hosts on.
+    pub fn allow_panics(mut self, text: impl Into<String>) -> Self {
+        self.allowed_panics.push(text.into());
+        self
+    }
+
+    /// Saves the cost of the runtimes, for a scenario that runs no application code.
+    pub(crate) const fn without_tokio(mut self) -> Self {
+        self.has_tokio = false;
+        self
+    }
+
     /// Prints every event and action to stderr.
     pub const fn with_trace(mut self, is_traced: bool) -> Self {
         self.is_traced = is_traced;
@@ -103,9 +119,11 @@ impl ClusterBuilder {
     /// Starts the hosts in a random order, and waits until their groups are redundant.
     ///
     /// `program` is the `main` function of each server. Its builder has the data directory, address,
-    /// seeds, founders and secrets. It should shut the node down and return once
-    /// [`Host::stopping`] resolves, and is killed 30 s later otherwise. Use only the [`Host`] for
-    /// time, tasks and randomness.
+    /// seeds, founders and secrets. Once [`Host::stopping`] resolves, it has 30 s to shut the node
+    /// down and return; see [`Rule::CleanStop`](crate::Rule::CleanStop). It can use the tasks and
+    /// timers of tokio or the [`Host`]. Take random numbers only from the `Host`.
+    ///
+    /// [`cast`](mosaik_driver::Network::cast) turns the node into a `mosaik::Network`.
     ///
     /// # Errors
     /// Fails if a promise is broken meanwhile, or the cluster does not come up.
@@ -177,7 +195,13 @@ impl ClusterBuilder {
         if factors.has(Factor::Latency) {
             options.net.latency = Duration::from_millis(5)..=Duration::from_millis(30);
         }
-        let world = production_world(self.seed, options);
+        let mut world = production_world(self.seed, options);
+        if self.has_tokio {
+            world.enable_tokio();
+        }
+        for text in self.allowed_panics {
+            world.allow_panics(text);
+        }
         let has_outsider = factors.has(Factor::Secret) || factors.has(Factor::Zone);
         let mut deployment = Deployment::new(world, factors, self.servers, self.workloads, program);
         deployment.shared.lock().settings.has_administrators = self.has_administrators;

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The interval at which the supervisor and the faults act.
-const TICK: Duration = Duration::from_millis(50);
+pub(super) const TICK: Duration = Duration::from_millis(50);
 /// The time from which [`Factor::LateUdp`] lets UDP pass.
 const LATE_UDP: Duration = Duration::from_secs(30);
 
@@ -47,6 +47,8 @@ pub(super) struct Deployment {
     /// The program of the servers.
     pub(super) program: Program,
     pub(super) journal: Journal,
+    /// The violation of a workload that has just failed the run.
+    pub(super) last_violation: Option<Violation>,
 }
 
 impl Deployment {
@@ -70,6 +72,7 @@ impl Deployment {
             workloads,
             program,
             journal: Journal::default(),
+            last_violation: None,
         }
     }
 
@@ -202,6 +205,10 @@ impl Deployment {
 
     /// Fails the run.
     pub(super) fn raise(&self, violation: Violation) -> Flow {
+        Err(self.failure(violation))
+    }
+
+    pub(super) fn failure(&self, violation: Violation) -> Failure {
         let slot = violation.workload.map(|number| &self.workloads[number]);
         let mut text = format!("{:?}", violation.rule);
         if let Some(slot) = slot {
@@ -211,11 +218,7 @@ impl Deployment {
             let _ = write!(text, " on {host}");
         }
         let _ = write!(text, ": {} (at {:?})", violation.what, violation.at);
-        Err(if violation.rule.is_liveness() {
-            Failure::Liveness(text)
-        } else {
-            Failure::Safety(text)
-        })
+        if violation.rule.is_liveness() { Failure::Liveness(text) } else { Failure::Safety(text) }
     }
 
     /// Adds the environment, the workloads and the journal to a failure's message.
@@ -251,6 +254,7 @@ impl Deployment {
         }
         let violations = std::mem::take(&mut self.shared.lock().ledger.violations);
         for violation in violations {
+            self.last_violation = Some(violation.clone());
             self.raise(violation)?;
         }
         Ok(())

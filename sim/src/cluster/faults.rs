@@ -129,6 +129,11 @@ impl Faults {
         pending.chain(active).chain(self.last_end).max().unwrap_or(Instant::ZERO)
     }
 
+    /// Returns true if an incident is in effect now, or was at some moment from `since` on.
+    pub(super) fn had_incidents(&self, since: Instant) -> bool {
+        !self.active.is_empty() || self.last_end >= Some(since)
+    }
+
     pub(super) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    future::poll_fn,
     sync::{
         Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -31,6 +32,7 @@ const RESTART_DELAY: Duration = Duration::from_millis(500);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 const RETURNED: &str = "the program has returned without being asked to stop";
+const NEVER_RAN: &str = "returned right after it spawned a task, which never ran";
 
 pub(super) struct Hosts {
     shared: Shared,
@@ -46,6 +48,10 @@ struct Machine {
     process: Arc<Mutex<Weak<Process>>>,
     /// The error with which the program last exited.
     error: Arc<Mutex<Option<String>>>,
+    /// What was wrong with the end of the process that was last asked to stop.
+    unclean_exit: Arc<Mutex<Option<String>>>,
+    /// True from the first start until the host is destroyed.
+    is_in_service: bool,
     restart_at: Option<Instant>,
     /// True until the supervisor has seen that the program has returned.
     has_exited: Arc<AtomicBool>,
@@ -85,12 +91,15 @@ impl Hosts {
             has_power: true,
             process: Arc::default(),
             error: Arc::default(),
+            unclean_exit: Arc::default(),
+            is_in_service: false,
             restart_at: None,
             has_exited: Arc::default(),
         };
         let current = Arc::clone(&machine.process);
         let error = Arc::clone(&machine.error);
         let has_exited = Arc::clone(&machine.has_exited);
+        let unclean_exit = Arc::clone(&machine.unclean_exit);
         let shared = self.shared.clone();
         let host = world.add_node(&format!("{role:?}"), move |host| {
             let program_version = shared.lock().program_version;
@@ -103,11 +112,20 @@ impl Hosts {
                 }
             });
             let settings = shared.lock().settings.clone();
-            let main = program(host.clone(), settings.builder(&host, role));
+            let mut main = program(host.clone(), settings.builder(&host, role));
             let error = Arc::clone(&error);
             let has_exited = Arc::clone(&has_exited);
+            let unclean_exit = Arc::clone(&unclean_exit);
             async move {
-                let result = main.await;
+                let (result, has_spawned) = poll_fn(|cx| {
+                    let tasks = host.spawned_tasks();
+                    main.as_mut().poll(cx).map(|result| (result, host.spawned_tasks() > tasks))
+                })
+                .await;
+                *lock(&unclean_exit) = match &result {
+                    Err(why) => Some(format!("returned an error: {why}")),
+                    Ok(()) => has_spawned.then(|| NEVER_RAN.into()),
+                };
                 if let Err(why) = &result {
                     host.note(format_args!("fails: {why}"));
                 }
@@ -130,6 +148,7 @@ impl Hosts {
         let mut events = Vec::new();
         for (host, machine) in &mut self.machines {
             let is_running = world.is_running(*host);
+            machine.is_in_service |= is_running;
             if machine.has_exited.swap(false, Relaxed) && machine.goal == Goal::Run {
                 let why = lock(&machine.error).get_or_insert_with(|| RETURNED.into()).clone();
                 events.push(Event::Exit(*host, why));
@@ -144,7 +163,9 @@ impl Hosts {
                 Goal::Stop { kill_at } if is_running && now >= kill_at => {
                     events
                         .push(Event::Note(format!("{host} is killed, because it has not stopped")));
-                    world.kill(*host);
+                    let how = format!("was killed, because it still ran after {STOP_TIMEOUT:?}");
+                    *lock(&machine.unclean_exit) = Some(how);
+                    world.kill_overdue(*host);
                 }
                 Goal::Run | Goal::Stop { .. } | Goal::None => {}
             }
@@ -189,12 +210,14 @@ impl Hosts {
     /// Asks the process to stop, and kills it if it does not.
     pub(super) fn stop(&mut self, world: &mut World, host: HostId) {
         self.machine_mut(host).goal = Goal::Stop { kill_at: world.now() + STOP_TIMEOUT };
+        *lock(&self.machines[&host].unclean_exit) = None;
         world.inject(Fault::Shutdown(host));
     }
 
     /// Switches a host off permanently.
     pub(super) fn destroy(&mut self, world: &mut World, host: HostId) {
         self.machine_mut(host).goal = Goal::Stop { kill_at: world.now() };
+        self.machine_mut(host).is_in_service = false;
         world.inject(Fault::Crash(host));
     }
 
@@ -282,6 +305,15 @@ impl Hosts {
 
     pub(super) fn last_error(&self, host: HostId) -> Option<String> {
         lock(&self.machines[&host].error).clone()
+    }
+
+    pub(super) fn unclean_exit(&self, host: HostId) -> Option<String> {
+        lock(&self.machines[&host].unclean_exit).clone()
+    }
+
+    /// Returns the hosts that have been started, and are not gone permanently.
+    pub(super) fn in_service(&self) -> impl Iterator<Item = HostId> {
+        self.machines.iter().filter(|(_, machine)| machine.is_in_service).map(|(host, _)| *host)
     }
 
     fn start_workloads(&self, world: &World, host: HostId, workloads: &[Slot]) {

@@ -2,6 +2,7 @@
 
 mod history;
 mod violation;
+mod wrong_read;
 
 use std::{collections::BTreeMap, fmt};
 
@@ -9,7 +10,7 @@ use mosaik_collections::Error;
 use mosaik_proto::{groups::Rejection, time::Instant};
 
 pub use self::violation::Rule;
-pub(crate) use self::{history::History, violation::Violation};
+pub(crate) use self::{history::History, violation::Violation, wrong_read::WrongRead};
 use crate::net::HostId;
 
 /// The records of all workloads. It outlives every process.

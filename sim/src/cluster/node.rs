@@ -13,7 +13,7 @@ use mosaik_driver::Network;
 use mosaik_proto::{rng::Rng, tickets::Zone, time::Instant};
 
 use super::{
-    ledger::{Excuse, Moment, Outcome, Restore, Rule, Violation},
+    ledger::{Excuse, Moment, Outcome, Restore, Rule, Violation, WrongRead},
     role::Role,
     scope::Spawner,
     shared::{Shared, lock},
@@ -224,7 +224,16 @@ impl Node {
 
     /// Fails the run.
     pub fn fail(&self, rule: Rule, what: impl fmt::Display) {
-        let violation = Violation::new(rule, self.host.world_now(), what);
+        self.report(Violation::new(rule, self.host.world_now(), what));
+    }
+
+    fn report_read(&self, rule: Rule, read: WrongRead) {
+        // Other rules already say that the data is late.
+        let missed = read.missed.filter(|_| rule == Rule::Durability);
+        self.report(Violation { missed, ..Violation::new(rule, self.host.world_now(), read.what) });
+    }
+
+    fn report(&self, violation: Violation) {
         let violation = violation.of(Some(self.workload)).on(self.host.id());
         self.shared.lock().ledger.violations.push(violation);
     }
@@ -242,9 +251,9 @@ impl Node {
             }
         }
         let result =
-            self.shared.lock().ledger.histories[self.workload].check_content(since, &found);
-        if let Err(what) = result {
-            self.fail(rule, what);
+            self.shared.lock().ledger.histories[self.workload].check_read(since, .., &found);
+        if let Err(read) = result {
+            self.report_read(rule, read);
         }
     }
 }
@@ -278,9 +287,10 @@ impl Read {
         let Self { node, since } = self;
         let found = is_present.then_some(id).into_iter().collect();
         let result =
-            node.shared.lock().ledger.histories[node.workload].check_range(since, id..=id, &found);
-        if let Err(what) = result {
-            node.fail(Rule::Durability, format_args!("in a read of one item, {what}"));
+            node.shared.lock().ledger.histories[node.workload].check_read(since, id..=id, &found);
+        if let Err(read) = result {
+            let what = format!("in a read of one item, {}", read.what);
+            node.report_read(Rule::Durability, WrongRead { what, ..read });
         }
     }
 

@@ -12,6 +12,7 @@ use mosaik_driver::{
 use mosaik_proto::{PeerId, rng::Rng, time::Instant};
 
 use super::{
+    clean_stop::CleanStop,
     command::{Command, Output, Route, TIMEOUT},
     deployment::{Deployment, Flow},
     journal::Event,
@@ -77,6 +78,13 @@ impl<'a> Operator<'a> {
         let in_time = deployment.run_until(deployment.now() + PATIENCE, has_exited)?;
         assert!(in_time, "the supervisor kills a process that does not exit");
         Ok(())
+    }
+
+    /// Stops a process in a procedure that leaves it the rest of the cluster for its last work.
+    pub(super) fn stop_cleanly(&mut self, host: HostId) -> Flow {
+        let clean_stop = CleanStop::expect(self.deployment, host);
+        self.stop(&[host])?;
+        clean_stop.check(self.deployment)
     }
 
     pub(super) fn destroy(&mut self, host: HostId) {

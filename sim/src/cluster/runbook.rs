@@ -124,7 +124,7 @@ fn deploy(operator: &mut Operator<'_>, pace: Pace) -> Flow {
         remaining.retain(|other| *other != server);
         // A failed transfer only costs an election.
         drop(operator.run(server, &Command::Transfer)?);
-        operator.stop(&[server])?;
+        operator.stop_cleanly(server)?;
         operator.start(server);
         operator.wait_until_up(server)?;
         if pace == Pace::Readiness {
@@ -138,7 +138,7 @@ fn deploy(operator: &mut Operator<'_>, pace: Pace) -> Flow {
 /// Restarts the clients with the current settings.
 fn restart_clients(operator: &mut Operator<'_>) -> Flow {
     for client in operator.deployment.members.clients.clone() {
-        operator.stop(&[client])?;
+        operator.stop_cleanly(client)?;
         operator.pause_up_to(Duration::from_secs(1))?;
         operator.start(client);
         operator.wait_until_up(client)?;

@@ -13,14 +13,17 @@ use std::{
 
 use mosaik_driver::Network;
 use mosaik_proto::time::Instant;
+use tokio::runtime::Handle;
 
 use super::{
     Cluster,
     builder::{production_world, seeded},
-    deployment::{Deployment, Flow},
+    clean_stop::CleanStop,
+    deployment::{Deployment, Flow, TICK},
     environment::Factors,
     program::{boxed, plain_node},
     role::Role,
+    stale_read::diagnose,
 };
 use crate::{
     level2::{Host, NetworkBuilder, Options, World},
@@ -64,7 +67,13 @@ impl Cluster {
     /// Like [`empty`](Self::empty), in a world that you have configured. Unless it
     /// [speaks QUIC](World::speak_quic), nodes use a modelled transport, which is faster.
     #[must_use]
-    pub fn with_world(world: World) -> Self {
+    pub fn with_world(mut world: World) -> Self {
+        world.enable_tokio();
+        Self::without_tokio(world)
+    }
+
+    /// Saves the cost of the runtimes, for a scenario that runs no application code.
+    pub(super) fn without_tokio(world: World) -> Self {
         let rng = seeded(world.seed(), "cluster");
         let deployment =
             Deployment::new(world, Factors::default(), 0, Vec::new(), boxed(plain_node));
@@ -122,12 +131,17 @@ impl Cluster {
 
     /// Asks the process of a host to stop, as `SIGTERM` does, and waits until it has exited. It is
     /// killed after 30 s. The host stays down until you [`start`](Self::start) it.
+    ///
+    /// # Panics
+    /// Panics if the program breaks [`Rule::CleanStop`](crate::Rule::CleanStop).
     #[track_caller]
     pub fn stop(&mut self, host: HostId) {
+        let clean_stop = CleanStop::expect(&self.deployment, host);
         let Deployment { world, hosts, .. } = &mut self.deployment;
         hosts.stop(world, host);
         self.run_while(|deployment| deployment.world.is_running(host));
         self.deployment.hosts.leave_alone(host);
+        self.require(clean_stop.check(&self.deployment));
     }
 
     /// Cuts the power of a host, which loses some of what it has not synced. The host stays down
@@ -157,6 +171,9 @@ impl Cluster {
     /// The future runs on no host, and can borrow from the test. Run one that names files, such
     /// as a backup, with [`World::run_on`].
     ///
+    /// It can use tokio's tasks and timers, if it creates them when it is polled:
+    /// `cluster.wait(async { timeout(limit, call).await })`.
+    ///
     /// # Panics
     /// Panics if the future is still pending after a minute.
     #[track_caller]
@@ -173,15 +190,20 @@ impl Cluster {
         let limit = self.now() + time;
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(Arc::clone(&woken));
-        let mut future = pin!(future.into_future());
+        let mut future = pin!(self.world().enter_test(|| future.into_future()));
+        // The test's own runtime keeps the waker of `yield_now`, so poll regularly inside one.
+        let interval = if Handle::try_current().is_ok() { TICK } else { time };
         loop {
             woken.0.store(false, Relaxed);
-            if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            let poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
+            if let Poll::Ready(output) = self.world().enter_test(poll) {
+                self.require(self.deployment.world.result());
                 return Some(output);
             }
-            let flow = self.deployment.run_until_set(limit, &woken.0);
+            let until = limit.min(self.now() + interval);
+            let flow = self.deployment.run_until_set(until, &woken.0);
             self.require(flow);
-            if !woken.0.load(Relaxed) {
+            if !woken.0.load(Relaxed) && self.now() >= limit {
                 return None;
             }
         }
@@ -208,9 +230,9 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn require(&self, flow: Flow) {
+    fn require(&mut self, flow: Flow) {
         if let Err(failure) = flow {
-            panic!("{}", self.deployment.explain(failure));
+            panic!("{}", diagnose(&mut self.deployment, failure));
         }
     }
 }

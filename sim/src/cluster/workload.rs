@@ -12,7 +12,8 @@ pub type CheckError = Box<dyn Error + Send + Sync>;
 /// Operations that run on every host during the faults, and a check of their result.
 ///
 /// The value outlives all processes, so its fields can hold what a client would keep elsewhere.
-/// Use only the [`Node`] for time, tasks and randomness.
+/// Take random numbers only from the [`Node`]. tokio's tasks and timers work, but a detached task
+/// outlives a workload that is closed, unlike one of [`Node::spawn`].
 ///
 /// # Testing through your own API
 /// To call your service's own handle, share an `Arc<Mutex<BTreeMap<HostId, Shop>>>` between the

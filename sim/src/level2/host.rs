@@ -21,6 +21,7 @@ use mosaik_proto::{
     rng::Rng,
     time::{Instant, Now},
 };
+use tokio::runtime::Handle;
 
 use super::{
     disk::{Directory, SimDisk},
@@ -226,7 +227,14 @@ impl Host {
 
     /// Runs a task beside the program; it ends with the program.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.kernel.with(|state| state.hosts[self.id.0].spawned_tasks += 1);
         self.kernel.spawn(Owner::Host(self.id), task);
+    }
+
+    /// Returns a number that rises during a poll with each task that the program spawns.
+    pub(crate) fn spawned_tasks(&self) -> usize {
+        let on_tokio = Handle::try_current().map_or(0, |tokio| tokio.metrics().num_alive_tasks());
+        on_tokio + self.kernel.read(|state| state.hosts[self.id.0].spawned_tasks)
     }
 
     /// A directory on the disk of this host, for the store of a group:

@@ -19,6 +19,7 @@ impl World {
     pub fn slow_down(&mut self, host: HostId, slowdown: Slowdown, period: Range<Instant>) {
         self.kernel().with(|state| {
             state.trace.note(state.now, format_args!("{slowdown:?} at {host} in {period:?}"));
+            state.note_fault(period.end);
             match slowdown {
                 Slowdown::HungDisk => state.hosts[host.0].device.hangs.add(period),
                 Slowdown::SlowLink(rate) => state.net.slow_links.add(host, rate, period),
@@ -32,6 +33,7 @@ impl World {
         self.kernel().with(|state| {
             state.trace.note(state.now, format_args!("the disk of {host} takes {time:?}"));
             state.hosts[host.0].device.throttle = time;
+            state.note_fault(state.now);
         });
     }
 

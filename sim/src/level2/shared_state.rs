@@ -40,7 +40,7 @@ use crate::{
 };
 
 /// The owner of a task. The task is dropped when its owner exits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
     /// The world: the task survives every crash.
     World,
@@ -124,6 +124,8 @@ pub(super) struct HostState {
     pub(super) channels: u64,
     /// The dials that they have begun.
     pub(super) dials: u64,
+    /// The calls of `Host::spawn` so far.
+    pub(super) spawned_tasks: usize,
     pub(super) launch_hook: Option<LaunchHook>,
     /// The transport of the node that runs here.
     pub(super) port: Option<Port>,
@@ -153,6 +155,8 @@ pub(super) struct State {
     /// The oracles of group signals, if the scenario checks them.
     pub(super) oracles: Option<Oracles>,
     pub(super) failure: Option<Failure>,
+    /// The latest time at which a fault began or ended, or is known to end.
+    pub(super) last_fault: Option<Instant>,
     pub(super) rng: Rng,
     /// The generator for the simulated latency of blocking work.
     pub(super) delays: Rng,
@@ -194,6 +198,7 @@ impl Kernel {
             identifies: false,
             oracles: None,
             failure: None,
+            last_fault: None,
             delays: rng.fork("delays"),
             rng,
             books: Books::isolated(),
@@ -252,6 +257,7 @@ impl Kernel {
                 trial_frames: 0,
                 channels: 0,
                 dials: 0,
+                spawned_tasks: 0,
                 launch_hook: None,
                 port: None,
                 wakers: Vec::new(),
@@ -352,6 +358,10 @@ impl State {
     pub(super) const fn number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
+    }
+
+    pub(super) fn note_fault(&mut self, until: Instant) {
+        self.last_fault = self.last_fault.max(Some(until));
     }
 
     pub(super) fn fail(&mut self, failure: Failure) {

@@ -43,6 +43,7 @@ impl Volume {
     /// with [`io::ErrorKind::StorageFull`]. A limit below [`used`](Self::used) removes nothing.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.lock().capacity = bytes;
+        self.kernel.with(|state| state.note_fault(state.now));
     }
 
     /// Makes the volume behave as btrfs does when it is full: even an overwrite needs free space, and

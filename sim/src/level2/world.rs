@@ -1,9 +1,11 @@
 //! The level 2 executor: the seed schedules tasks, and time advances when no task is ready.
 
 mod dns;
+mod health;
 mod processes;
 mod suspension;
 mod tcp;
+mod tokio_tasks;
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +13,6 @@ use std::{
     future::Future,
     net::IpAddr,
     sync::{Arc, Mutex, PoisonError},
-    task::Context,
     time::Duration,
 };
 
@@ -26,6 +27,7 @@ use super::{
     packets::{Bottleneck, Packets, Paths},
     process::SimProcess,
     shared_state::{Due, Kernel, Owner, TASK_EXIT_TIMEOUT, Task},
+    tokio_runtimes::TokioRuntimes,
     volume::Volume,
 };
 use crate::{
@@ -47,6 +49,8 @@ struct Running {
     wakeup: Wakeup,
     /// True for the program itself: when it returns, the process of the host exits.
     main: bool,
+    /// True if the task polls futures of the application.
+    is_application: bool,
 }
 
 type Program = Box<dyn Fn(Host) -> Task>;
@@ -61,6 +65,8 @@ pub struct World {
     frozen: Vec<TaskId>,
     programs: BTreeMap<HostId, Program>,
     scheduler: Rng,
+    tokio: TokioRuntimes,
+    tokio_scheduler: Rng,
     next: u64,
     polls: u64,
     polls_at_once: u64,
@@ -79,6 +85,7 @@ impl World {
     pub fn with_options(seed: u64, options: Options) -> Self {
         let kernel = Kernel::new(seed, options);
         let scheduler = kernel.with(|state| state.rng.fork("scheduler"));
+        let tokio_scheduler = kernel.with(|state| state.rng.fork("tokio"));
         Self {
             seed,
             kernel,
@@ -87,6 +94,8 @@ impl World {
             frozen: Vec::new(),
             programs: BTreeMap::new(),
             scheduler,
+            tokio: TokioRuntimes::default(),
+            tokio_scheduler,
             next: 0,
             polls: 0,
             polls_at_once: 0,
@@ -229,7 +238,10 @@ impl World {
         if fresh {
             let host = self.host(id);
             let process = SimProcess::start_program(&host);
-            let task = Host::enter(Some(host.clone()), || process.enter(|| program(host)));
+            self.tokio.start(&host, &process);
+            let task = self.tokio.enter(Owner::Host(id), self.kernel.now(), || {
+                Host::enter(Some(host.clone()), || process.enter(|| program(host)))
+            });
             self.insert(Owner::Host(id), "program", process.bind(task), true);
         }
     }
@@ -259,10 +271,16 @@ impl World {
         self.kernel.with(|state| state.tcp.killed = Some(id));
         for number in doomed {
             let task = self.tasks.remove(&number);
-            Host::enter(None, || drop(task));
+            self.drop_tasks(Owner::Host(id), task);
         }
+        self.tokio.end(Owner::Host(id));
         self.kernel.with(|state| state.tcp.killed = None);
         self.host(id).set_launch_hook(None);
+    }
+
+    /// Drops tasks in the runtime of their process, which their destructors may use.
+    fn drop_tasks<T>(&mut self, owner: Owner, tasks: T) {
+        self.tokio.enter(owner, self.kernel.now(), || Host::enter(None, || drop(tasks)));
     }
 
     // --- faults ----------------------------------------------------------------------------
@@ -270,6 +288,7 @@ impl World {
     /// Carries out a fault now.
     pub fn inject(&mut self, fault: Fault) {
         self.kernel.with(|state| state.trace.note(state.now, format_args!("{fault:?}")));
+        self.note_fault(&fault);
         match fault {
             Fault::Crash(host) => self.cut_power(host),
             Fault::Start(host) => self.start(host),
@@ -351,6 +370,7 @@ impl World {
         until: Instant,
         is_done: impl Fn() -> bool,
     ) -> Result<(), Failure> {
+        self.tokio.find_tasks()?;
         while self.step(until)? {
             if is_done() {
                 return self.result();
@@ -423,9 +443,16 @@ impl World {
     fn step(&mut self, until: Instant) -> Result<bool, Failure> {
         self.result()?;
         self.adopt();
+        // Neither kind of task may starve the other.
+        if self.turn_tokio(500_000) {
+            return Ok(true);
+        }
         let scheduler = &mut self.scheduler;
         if let Some(id) = self.ready.take(|count| scheduler.below(count as u64) as usize) {
             self.poll(id);
+            return Ok(true);
+        }
+        if self.turn_tokio(1_000_000) || self.tick_tokio(until) {
             return Ok(true);
         }
         let due = self.kernel.with(|state| {
@@ -454,7 +481,6 @@ impl World {
             return;
         }
         self.polls += 1;
-        self.polls_at_once += 1;
         self.kernel.with(|state| {
             state.trace.bytes(&id.0.to_le_bytes());
             if let Owner::Node(process) = running.owner {
@@ -462,21 +488,10 @@ impl World {
             }
         });
         running.wakeup.answer();
-        let waker = running.wakeup.waker();
-        let host = running.owner.host().map(|host| self.host(host));
         let seed = PanicContext(self.seed, running.name);
-        let done = Host::enter(host, || {
-            running.task.as_mut().poll(&mut Context::from_waker(&waker)).is_ready()
-        });
+        let done = self.poll_in_context(&mut running).is_ready();
         std::mem::forget(seed);
-        if self.polls_at_once > POLLS_AT_ONCE {
-            let what = format!(
-                "livelock: time does not advance past {:?} in task {}",
-                self.now(),
-                running.name
-            );
-            self.kernel.with(|state| state.fail(Failure::Safety(what)));
-        }
+        self.count_poll(running.name);
         match (done, running.owner) {
             (false, _) => drop(self.tasks.insert(id, running)),
             (true, Owner::Host(host)) if running.main => {
@@ -488,6 +503,16 @@ impl World {
                 }
             }
             (true, _) => {}
+        }
+    }
+
+    /// Fails the run if tasks keep time from advancing.
+    fn count_poll(&mut self, task: &str) {
+        self.polls_at_once += 1;
+        if self.polls_at_once > POLLS_AT_ONCE {
+            let now = self.now();
+            let what = format!("livelock: time does not advance past {now:?} in task {task}");
+            self.kernel.with(|state| state.fail(Failure::Safety(what)));
         }
     }
 
@@ -504,7 +529,9 @@ impl World {
         let id = TaskId(self.next);
         let wakeup = self.ready.waker(id);
         wakeup.ring();
-        self.tasks.insert(id, Running { owner, name, task, wakeup, main });
+        // The only futures of the application that a node polls are those of function handlers.
+        let is_application = !matches!(owner, Owner::Node(_)) || name.contains("::functions::");
+        self.tasks.insert(id, Running { owner, name, task, wakeup, main, is_application });
     }
 
     /// Fails if a driver still has tasks [`TASK_EXIT_TIMEOUT`] after the end of its network.
@@ -528,7 +555,8 @@ impl World {
 
     // --- verdicts --------------------------------------------------------------------------
 
-    fn result(&self) -> Result<(), Failure> {
+    pub(crate) fn result(&self) -> Result<(), Failure> {
+        self.tokio.panics.result()?;
         self.kernel.with(|state| state.failure.clone().map_or(Ok(()), Err))
     }
 
@@ -601,7 +629,8 @@ impl Drop for World {
     fn drop(&mut self) {
         // Tasks hold handles of the kernel and may use them as they go.
         let tasks = std::mem::take(&mut self.tasks);
-        Host::enter(None, || drop(tasks));
+        self.drop_tasks(Owner::World, tasks);
+        self.tokio = TokioRuntimes::default();
         for host in self.hosts() {
             self.host(host).set_launch_hook(None);
             // The process refers to the kernel, which would otherwise never be freed.

@@ -5,7 +5,10 @@ use std::{
     ops::RangeBounds,
 };
 
-use super::{Moment, Outcome};
+use super::{
+    Moment, Outcome,
+    wrong_read::{Missed, WrongRead},
+};
 use crate::clock::EPOCH;
 
 #[derive(Debug, Default)]
@@ -15,6 +18,8 @@ pub(crate) struct History {
     deletions: Vec<Operation>,
     /// The tokens that were obtained, with the moments. Each exceeds those before it.
     highest_tokens: Vec<(Moment, u64)>,
+    /// What a read has missed, until a correct read shows that it was not lost.
+    pub(crate) missed: Option<Missed>,
 }
 
 /// A write, a removal or a deletion.
@@ -70,20 +75,27 @@ impl History {
         self.items.values().filter(|item| item.write.outcome == Outcome::Acknowledged).count()
     }
 
-    /// Checks what a read returned that must reflect every operation that ended before `since`.
-    pub(crate) fn check_content(&self, since: Moment, ids: &BTreeSet<u64>) -> Result<(), String> {
-        self.check_range(since, .., ids)
+    /// Checks a read of the items in `range` that must reflect every operation that ended before
+    /// `since`.
+    pub(crate) fn check_read(
+        &mut self,
+        since: Moment,
+        range: impl RangeBounds<u64> + Clone,
+        ids: &BTreeSet<u64>,
+    ) -> Result<(), WrongRead> {
+        self.check_range(since, range.clone(), ids)?;
+        self.missed.take_if(|missed| missed.is_reflected(&range, ids));
+        Ok(())
     }
 
-    /// Like [`check_content`](Self::check_content), for a read of the items in `range`.
-    pub(crate) fn check_range(
+    fn check_range(
         &self,
         since: Moment,
         range: impl RangeBounds<u64>,
         ids: &BTreeSet<u64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongRead> {
         if let Some(id) = ids.iter().find(|id| !self.items.contains_key(id)) {
-            return Err(format!("found item {id}, which was never written to this name"));
+            return Err(format!("found item {id}, which was never written to this name").into());
         }
         let mut missing = Vec::new();
         for (id, Item { write, removals }) in self.items.range(range) {
@@ -93,22 +105,24 @@ impl History {
                     missing.push(*id);
                 }
             } else if write.outcome.is_refused() {
-                return Err(format!("found item {id}, which was refused or rolled back"));
+                return Err(format!("found item {id}, which was refused or rolled back").into());
             } else if let Some(removal) =
                 removals.find(|removal| removal.is_done_by(since) && !write.may_follow(removal))
             {
                 let at = removal.begun.time;
-                return Err(format!("found item {id}, which was removed or deleted at {at:?}"));
+                let what = format!("found item {id}, which was removed or deleted at {at:?}");
+                return Err(WrongRead { what, missed: Some(Missed::Removal(*id)) });
             }
         }
         let Some(first) = missing.first() else { return Ok(()) };
-        Err(format!(
+        let what = format!(
             "acknowledged writes are missing: found {} items but not {} others, such as item \
              {first} of {:?}",
             ids.len(),
             missing.len(),
             self.items[first].write.begun.time
-        ))
+        );
+        Err(WrongRead { what, missed: Some(Missed::Writes(missing)) })
     }
 
     /// Records a token that was requested at `since`, and checks it against the earlier ones.
@@ -200,7 +214,7 @@ mod tests {
     }
 
     fn permits(history: &History, since: u64, ids: &[u64]) -> bool {
-        history.check_content(at(since), &ids.iter().copied().collect()).is_ok()
+        history.check_range(at(since), .., &ids.iter().copied().collect()).is_ok()
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::fmt;
 
 use mosaik_proto::time::Instant;
 
+use super::wrong_read::Missed;
 use crate::net::HostId;
 
 /// A kind of promise that users rely on.
@@ -40,6 +41,13 @@ pub enum Rule {
     Guidance,
     /// A group that is redundant in three failure domains survives the loss of any one.
     FailureDomains,
+    /// A linearizable read reflects every operation that had ended when it began. Unlike with
+    /// [`Durability`](Self::Durability), a later read has shown that the data is intact.
+    StaleRead,
+    /// A program that a rolling restart or a script asks to stop returns `Ok` within 30 s, and does
+    /// not spawn a task as it returns. This holds if all other hosts run, and there has been no
+    /// fault since 30 s before the request.
+    CleanStop,
 }
 
 impl Rule {
@@ -51,6 +59,7 @@ impl Rule {
                 | Self::SelfRecovery
                 | Self::Guidance
                 | Self::FailureDomains
+                | Self::CleanStop
         )
     }
 }
@@ -63,11 +72,13 @@ pub(crate) struct Violation {
     pub(crate) workload: Option<usize>,
     pub(crate) host: Option<HostId>,
     pub(crate) what: String,
+    /// What a read has missed, if it may only be stale.
+    pub(crate) missed: Option<Missed>,
 }
 
 impl Violation {
     pub(crate) fn new(rule: Rule, at: Instant, what: impl fmt::Display) -> Self {
-        Self { rule, at, workload: None, host: None, what: what.to_string() }
+        Self { rule, at, workload: None, host: None, what: what.to_string(), missed: None }
     }
 
     pub(crate) fn of(self, workload: Option<usize>) -> Self {

@@ -67,7 +67,7 @@ impl Fleet {
             world.stop_observing();
         }
         Self {
-            cluster: Cluster::with_world(world),
+            cluster: Cluster::without_tokio(world),
             setup,
             ledger: Ledger::new(setup.founders.is_some()),
             programs: BTreeMap::new(),

@@ -31,6 +31,12 @@ impl World {
     /// ([`Fault::Crash`](crate::Fault::Crash)), the host's [`Volume`] keeps unsynced data, and its
     /// commands continue.
     pub fn kill(&mut self, host: HostId) {
+        self.kernel.with(|state| state.note_fault(state.now));
+        self.kill_overdue(host);
+    }
+
+    /// Kills a process that has not stopped in time, which does not count as a fault.
+    pub(crate) fn kill_overdue(&mut self, host: HostId) {
         self.kernel.with(|state| state.trace.note(state.now, format_args!("{host} is killed")));
         self.crash(host);
     }
@@ -82,7 +88,7 @@ impl World {
             task.owner.host() == Some(host) && task.name.ends_with("::LoopTask")
         });
         let loops: Vec<_> = loops.collect();
-        Host::enter(None, || drop(loops));
+        self.drop_tasks(Owner::Host(host), loops);
         self.kernel.with(|state| state.hosts[host.0].is_exiting = false);
         self.crash(host);
     }

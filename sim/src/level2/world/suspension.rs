@@ -11,6 +11,7 @@ impl World {
     pub fn stall_node(&mut self, host: HostId, time: Duration) {
         self.kernel.with(|state| {
             state.trace.note(state.now, format_args!("the node of {host} stalls for {time:?}"));
+            state.note_fault(state.now + time);
             let until = &mut state.hosts[host.0].stalled_until;
             *until = (*until).max(state.now + time);
             state.queue.push(*until, Due::Thaw);
@@ -26,6 +27,7 @@ impl World {
         self.kernel.with(|state| {
             state.trace.note(state.now, format_args!("heal {hosts:?}"));
             state.heal(hosts);
+            state.note_fault(state.now);
         });
         self.thaw();
     }

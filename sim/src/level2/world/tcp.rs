@@ -20,6 +20,7 @@ impl World {
     pub fn inject_tcp(&mut self, fault: TcpFault) {
         self.kernel.with(|state| {
             state.trace.note(state.now, format_args!("TCP: {fault:?}"));
+            state.note_fault(state.now);
             state.wakes.extend(state.tcp.inject(fault));
         });
     }
@@ -30,6 +31,9 @@ impl World {
     /// Panics if [`speak_quic`](Self::speak_quic) has not been called.
     pub fn block_udp(&mut self, host: HostId, blocked: bool) {
         self.kernel.with(|state| {
+            if state.hosts[host.0].alive {
+                state.note_fault(state.now);
+            }
             let packets = state.packets();
             packets.blocked.retain(|other| *other != host);
             packets.blocked.extend(blocked.then_some(host));

@@ -1,0 +1,118 @@
+//! Notices the panics that a node or tokio catches, and that a test would otherwise pass with.
+//!
+//! It takes a panic hook, because tokio has no stable way to report the panic of a detached task.
+
+use std::{
+    cell::RefCell,
+    panic::{self, PanicHookInfo},
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+};
+
+use crate::{failure::Failure, net::HostId};
+
+static HAS_HOOK: AtomicBool = AtomicBool::new(false);
+
+thread_local! {
+    /// The reporter of the simulated process that this thread runs.
+    static REPORTER: RefCell<Option<Reporter>> = const { RefCell::new(None) };
+}
+
+/// The panics of one world.
+#[derive(Default)]
+pub(super) struct Panics {
+    first: OnceLock<String>,
+    /// Parts of the messages of deliberate panics.
+    allowed: Mutex<Vec<String>>,
+}
+
+/// Records the panics of one process.
+#[derive(Clone)]
+pub(super) struct Reporter {
+    pub(super) panics: Arc<Panics>,
+    pub(super) host: Option<HostId>,
+}
+
+impl Panics {
+    pub(super) fn allow(&self, text: String) {
+        self.allowed.lock().unwrap_or_else(PoisonError::into_inner).push(text);
+    }
+
+    pub(super) fn result(&self) -> Result<(), Failure> {
+        self.first.get().map_or(Ok(()), |what| Err(Failure::Crash(what.clone())))
+    }
+}
+
+impl Reporter {
+    /// Records the panics of `work`, whoever catches them.
+    pub(super) fn watch<R>(&self, work: impl FnOnce() -> R) -> R {
+        struct Leave(Option<Reporter>);
+        impl Drop for Leave {
+            fn drop(&mut self) {
+                REPORTER.set(self.0.take());
+            }
+        }
+        install_hook();
+        let _leave = Leave(REPORTER.replace(Some(self.clone())));
+        work()
+    }
+
+    /// Records the panics of this thread from now on.
+    pub(super) fn watch_thread(&self) {
+        REPORTER.set(Some(self.clone()));
+    }
+
+    fn record(&self, panic: &PanicHookInfo<'_>) {
+        let payload = panic.payload();
+        let message = payload.downcast_ref::<&str>().copied();
+        let message = message.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+        let message = message.unwrap_or("(no message)");
+        let allowed = self.panics.allowed.lock().unwrap_or_else(PoisonError::into_inner);
+        if mosaik_driver::is_probing_type() || allowed.iter().any(|text| message.contains(text)) {
+            return;
+        }
+        let process = self.host.map_or_else(|| "the test".into(), |host| host.to_string());
+        let place = panic.location().map(|place| format!(" at {place}")).unwrap_or_default();
+        self.panics.first.get_or_init(|| {
+            format!(
+                "code of {process} panicked{place}: {message}\n\
+                 If that is deliberate, pass the message to `allow_panics`."
+            )
+        });
+    }
+}
+
+/// Wraps the panic hook, and does so again if the program has replaced it.
+fn install_hook() {
+    static INSTALLING: Mutex<()> = Mutex::new(());
+    if HAS_HOOK.load(SeqCst) || std::thread::panicking() {
+        return;
+    }
+    let _installing = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
+    if !HAS_HOOK.load(SeqCst) {
+        let hook = Hook { previous: panic::take_hook() };
+        panic::set_hook(Box::new(move |panic| hook.call(panic)));
+        HAS_HOOK.store(true, SeqCst);
+    }
+}
+
+struct Hook {
+    previous: Box<dyn Fn(&PanicHookInfo<'_>) + Send + Sync>,
+}
+
+impl Hook {
+    fn call(&self, panic: &PanicHookInfo<'_>) {
+        if let Ok(Some(reporter)) = REPORTER.try_with(|reporter| reporter.borrow().clone()) {
+            reporter.record(panic);
+        }
+        (self.previous)(panic);
+    }
+}
+
+impl Drop for Hook {
+    fn drop(&mut self) {
+        HAS_HOOK.store(false, SeqCst);
+    }
+}
