@@ -239,7 +239,8 @@ fn a_program_that_ignores_the_request_to_stop_is_killed() {
         pending::<Result<(), mosaik_driver::Error>>().await
     };
     let mut cluster = Cluster::builder(1).with_hosts(1).start(program).unwrap();
-    cluster.apply(Action::Deploy).unwrap();
+    let failure = cluster.apply(Action::Deploy).unwrap_err().to_string();
+    assert!(failure.contains("was killed"), "{failure}");
     assert!(cluster.report().time > 30 * SECOND);
 }
 
