@@ -21,6 +21,23 @@ struct Item {
     count: u32,
 }
 
+// The service. It gets its node and its stop signal from outside, so a test can run it too.
+async fn serve(network: Network, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
+    // All servers that open "stock" replicate it. Your own code would use this handle.
+    let stock = Map::<String, Cbor<Item>>::new(&network, "stock");
+
+    // Lets every peer that the network admits, such as the CLI, read and write the map as JSON.
+    let api = Api::new(&network)
+        .readers(Audience::anybody())
+        .writers(Audience::anybody())
+        .with("stock", stock);
+    tokio::spawn(api.serve()?);
+
+    stop.await;
+    network.shutdown().await;
+    Ok(())
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let filter = env::var("RUST_LOG").unwrap_or_else(|_| "info".into());
@@ -32,23 +49,16 @@ async fn main() -> anyhow::Result<()> {
         [command, dir] if command == "serve" => join(dir).await?,
         _ => anyhow::bail!("usage: kv serve DIR"),
     };
-
-    // All servers that open "stock" replicate it. Your own code would use this handle.
-    let stock = open_stock(&network, &args[1]);
-
-    // Lets every peer that the network admits, such as the CLI, read and write the map as JSON.
-    let api = Api::new(&network)
-        .readers(Audience::anybody())
-        .writers(Audience::anybody())
-        .with("stock", stock);
-    tokio::spawn(api.serve()?);
-
-    tokio::select! {
-        _ = tokio::signal::ctrl_c() => {}
-        _ = terminate.recv() => {}
+    let stop = async {
+        tokio::select! {
+            _ = tokio::signal::ctrl_c() => {}
+            _ = terminate.recv() => {}
+        }
+    };
+    if has_plain_items(&args[1]) {
+        return serve_plain_items(network, stop).await;
     }
-    network.shutdown().await;
-    Ok(())
+    serve(network, stop).await
 }
 
 async fn join(dir: &str) -> anyhow::Result<Network> {
@@ -72,12 +82,17 @@ async fn join(dir: &str) -> anyhow::Result<Network> {
 
 /// Earlier versions of this example stored `Item` without `Cbor`, which is a different map. A server
 /// that has that map keeps serving it, and a new one joins it if `KV_PLAIN_ITEMS` is set.
-fn open_stock(network: &Network, dir: &str) -> mosaik::json::Resource {
+fn has_plain_items(dir: &str) -> bool {
     const PLAIN_MAP: &str = "881de82fc507b6feda12c17c6eaaeed38f221a75c1bc8d80d6707091238c093b";
     let is_stored = std::path::Path::new(dir).join(PLAIN_MAP).exists();
-    if is_stored || env::var_os("KV_PLAIN_ITEMS").is_some() {
-        Map::<String, Item>::new(network, "stock").into()
-    } else {
-        Map::<String, Cbor<Item>>::new(network, "stock").into()
-    }
+    is_stored || env::var_os("KV_PLAIN_ITEMS").is_some()
+}
+
+async fn serve_plain_items(network: Network, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
+    let stock = Map::<String, Item>::new(&network, "stock");
+    let api = Api::new(&network).readers(Audience::anybody()).writers(Audience::anybody());
+    tokio::spawn(api.with("stock", stock).serve()?);
+    stop.await;
+    network.shutdown().await;
+    Ok(())
 }

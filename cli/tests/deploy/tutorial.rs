@@ -64,8 +64,17 @@ fn the_example_is_the_program_of_the_tutorial() {
     let (_, program) = include_str!("../../../examples/kv.rs").split_once("\n\n").unwrap();
     // Only the example has data of its earlier versions to look after.
     let (program, _) = program.split_once("\n/// Earlier versions").unwrap();
-    let open = r#"Map::<String, Cbor<Item>>::new(&network, "stock")"#;
-    assert_eq!(program.replace("open_stock(&network, &args[1])", open), block("rust,no_run"));
+    let (before, rest) = program.split_once("    if has_plain_items(").unwrap();
+    let (_, after) = rest.split_once("    }\n").unwrap();
+    assert_eq!([before, after].concat(), block("rust,no_run"));
+}
+
+#[test]
+fn the_testing_guide_runs_the_service_of_the_tutorial() {
+    let (_, rest) = block("rust,no_run").split_once("#[derive(").unwrap();
+    let (service, _) = rest.split_once("#[tokio::main]").unwrap();
+    assert!(service.contains("async fn serve("));
+    assert!(include_str!("../../../docs/guides/testing.md").contains(service));
 }
 
 #[test]
