@@ -4,7 +4,6 @@ mod cbor;
 mod field_hash;
 mod forward_macros;
 mod ordered;
-mod probing;
 mod schema_probe;
 mod serializer_wrapper;
 mod stack_buffer;
@@ -17,8 +16,8 @@ use mosaik_proto::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
+pub use self::cbor::Cbor;
 use self::field_hash::fields;
-pub use self::{cbor::Cbor, probing::is_probing_type};
 
 /// A type whose values can be sent between nodes.
 ///

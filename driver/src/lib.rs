@@ -53,6 +53,7 @@ pub mod journal;
 mod network;
 #[doc(hidden)]
 pub mod operator;
+mod panic_scope;
 pub mod quic;
 mod repair;
 pub mod runtime;
@@ -64,7 +65,7 @@ mod telemetry;
 pub mod transport;
 
 pub use self::{
-    datum::{Cbor, Datum, is_probing_type},
+    datum::{Cbor, Datum},
     event_loop::start,
     network::{
         LocalNode, Network,
@@ -74,6 +75,7 @@ pub use self::{
         error::Error,
         readiness::NotReady,
     },
+    panic_scope::PanicScope,
     shared::one_or_many::{OneOrMany, Variant},
 };
 

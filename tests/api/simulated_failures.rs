@@ -13,7 +13,6 @@ const SECOND: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 enum Place {
     Handler,
-    Predicate,
     Task,
     BlockingTask,
 }
@@ -29,10 +28,6 @@ async fn panic_in(place: Place, [ours, theirs]: [Network; 2]) -> anyhow::Result<
             let _handler = theirs.functions().handler().serve(function)?;
             drop(ours.functions().caller::<(), bool, ()>().build().call(()).await);
         }
-        Place::Predicate => {
-            let _producer = theirs.streams().produce::<u8>();
-            ours.streams().consumer::<u8>().require(|_| broken()).build().recv().await;
-        }
         Place::Task => drop(tokio::spawn(async { broken() })),
         Place::BlockingTask => drop(tokio::task::spawn_blocking(broken)),
     }
@@ -41,7 +36,7 @@ async fn panic_in(place: Place, [ours, theirs]: [Network; 2]) -> anyhow::Result<
 
 #[test]
 fn a_caught_panic_fails_the_run_unless_it_is_allowed() {
-    for place in [Place::Handler, Place::Predicate, Place::Task, Place::BlockingTask] {
+    for place in [Place::Handler, Place::Task, Place::BlockingTask] {
         let run = |allowed| {
             let mut sim = modelled(1);
             sim.allow_panics(allowed);
@@ -53,6 +48,19 @@ fn a_caught_panic_fails_the_run_unless_it_is_allowed() {
         let failure = run("another message").unwrap_err().to_string();
         assert!(failure.contains(file!()) && failure.contains("negative stock"), "{failure}");
     }
+}
+
+#[test]
+fn a_predicate_that_panics_fails_a_deployment() {
+    let started = Cluster::builder(1).start(|host, builder| async move {
+        let network = builder.build().await?;
+        let _producer = network.streams().produce::<u8>();
+        let _consumer = network.streams().consumer::<u8>().require(|_| broken()).build();
+        host.stopping().await;
+        anyhow::Ok(())
+    });
+    let failure = started.and_then(|mut cluster| cluster.run_for(5 * SECOND)).unwrap_err();
+    assert!(failure.to_string().contains("negative stock"), "{failure}");
 }
 
 #[test]

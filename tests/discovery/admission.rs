@@ -69,7 +69,6 @@ fn the_admission_predicate_is_rechecked_when_an_entry_changes() -> Result<(), di
     visitor.discovery().remove_tags("badge")?;
     sim.wait_until(|| !linked(&guarded, &visitor));
     // A predicate that panics refuses the peer without stopping the node.
-    sim.allow_panics("deliberate");
     guarded.admission().require(|_| panic!("deliberate"));
     visitor.discovery().add_tags("badge")?;
     let other = sim.node(no_auto_bootstrap());

@@ -239,7 +239,6 @@ fn a_freed_consumer_slot_is_reused() -> anyhow::Result<()> {
 #[test]
 fn a_panicking_predicate_denies() -> anyhow::Result<()> {
     let mut sim = Cluster::empty(1);
-    sim.allow_panics("deliberate");
     let [n0, n1, n2] = sim.connected();
     let calls = Arc::new(AtomicUsize::new(0));
     let producer = n0

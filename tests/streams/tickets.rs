@@ -229,7 +229,6 @@ impl TicketValidator for Panics {
 #[test]
 fn a_panicking_validator_denies() -> anyhow::Result<()> {
     let mut sim = Cluster::empty(1);
-    sim.allow_panics("injected panic");
     let [n0, n1] = sim.connected();
     n1.discovery().add_ticket(Ticket::new(id!("panics"), Bytes::new()))?;
     let closed = n0.streams().producer::<Data1>().require_ticket(Panics).build()?;

@@ -4,10 +4,8 @@
 //! once per enum variant. If the type rejects a placeholder, the recording ends there, at the same
 //! point in every program.
 
-use super::{
-    forward_macros::{deserializer_defaults, variant_defaults},
-    probing,
-};
+use super::forward_macros::{deserializer_defaults, variant_defaults};
+use crate::panic_scope::PanicScope::TypeProbe;
 
 use mosaik_proto::Digest;
 use serde::{
@@ -38,7 +36,7 @@ pub(super) fn former_fields<T: DeserializeOwned>(enums: &[(&[String], usize)]) -
     for variant in 0..VARIANTS {
         (list.variant, list.left) = (variant, MAX_REQUESTS);
         // If the type panics, the calls recorded so far still distinguish it from other types.
-        probing::probe(&mut || T::deserialize(Recorder { list: &mut list, depth: 0 }).is_ok());
+        let _ = TypeProbe.catch(|| T::deserialize(Recorder { list: &mut list, depth: 0 }).is_ok());
         if variant + 1 >= list.variants {
             break;
         }

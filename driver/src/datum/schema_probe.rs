@@ -17,8 +17,8 @@ use serde::{
 use super::{
     field_hash::{Stop, placeholder},
     forward_macros::{deserializer_defaults, variant_defaults},
-    probing,
 };
+use crate::panic_scope::PanicScope::TypeProbe;
 
 /// The maximum nesting depth that is described.
 const DEPTH: usize = 16;
@@ -65,7 +65,7 @@ pub(super) fn describe<T: DeserializeOwned>(root: &str, schema: &mut Schema) {
 fn run<T: DeserializeOwned>(route: &[usize], omitted: Option<usize>) -> Option<Found> {
     let mut found = None;
     // A run always ends in an error. A panic leaves its path undescribed.
-    probing::probe(&mut || {
+    let _ = TypeProbe.catch(|| {
         T::deserialize(Probe { route, found: &mut found, depth: 0, cbor: false, omitted }).is_ok()
     });
     found

@@ -1,10 +1,7 @@
 //! Catches panics in the application's predicates and ticket validators. A panic rejects the peer
 //! and does not stop the event loop.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, PoisonError, Weak},
-};
+use std::sync::{Arc, PoisonError, Weak};
 
 use mosaik_proto::{
     discovery::{PeerEntry, PeerInfo},
@@ -14,7 +11,7 @@ use mosaik_proto::{
 };
 
 use super::Shared;
-use crate::runtime::clock::Clock;
+use crate::{panic_scope::PanicScope::AccessCheck, runtime::clock::Clock};
 
 /// The maximum weaknesses of validators that a node remembers having logged.
 const LOGGED_WEAKNESSES: usize = 64;
@@ -24,7 +21,7 @@ pub(crate) fn guard(
     test: impl Fn(&PeerEntry) -> bool + Send + Sync + 'static,
 ) -> impl Fn(&PeerEntry) -> bool + Send + Sync + 'static {
     move |peer| {
-        catch_unwind(AssertUnwindSafe(|| test(peer))).unwrap_or_else(|_| {
+        AccessCheck.catch(|| test(peer)).unwrap_or_else(|_| {
             tracing::error!("a predicate panicked; the peer is rejected");
             false
         })
@@ -38,7 +35,7 @@ pub(crate) fn guarded(
 ) -> impl Fn(&PeerInfo) -> bool + Send + Sync + 'static {
     let shared = Arc::downgrade(shared);
     move |peer| {
-        catch_unwind(AssertUnwindSafe(|| test(peer))).unwrap_or_else(|_| {
+        AccessCheck.catch(|| test(peer)).unwrap_or_else(|_| {
             panicked(shared.upgrade().as_deref());
             false
         })
@@ -132,12 +129,10 @@ impl<V: TicketValidator> TicketValidator for Guarded<V> {
         if self.refused {
             return Err(InvalidTicket);
         }
-        catch_unwind(AssertUnwindSafe(|| self.inner.validate_at(ticket, peer, now))).unwrap_or_else(
-            |_| {
-                panicked(self.shared.upgrade().as_deref());
-                Err(InvalidTicket)
-            },
-        )
+        AccessCheck.catch(|| self.inner.validate_at(ticket, peer, now)).unwrap_or_else(|_| {
+            panicked(self.shared.upgrade().as_deref());
+            Err(InvalidTicket)
+        })
     }
 
     fn judge(
@@ -149,7 +144,7 @@ impl<V: TicketValidator> TicketValidator for Guarded<V> {
         let judge = || {
             if self.refused { Err(Refusal::Unnamed) } else { self.inner.judge(ticket, peer, now) }
         };
-        let verdict = catch_unwind(AssertUnwindSafe(judge));
+        let verdict = AccessCheck.catch(judge);
         let verdict = verdict.unwrap_or_else(|_| {
             panicked(self.shared.upgrade().as_deref());
             Err(Refusal::Unnamed)

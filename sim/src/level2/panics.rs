@@ -11,6 +11,8 @@ use std::{
     },
 };
 
+use mosaik_driver::PanicScope;
+
 use crate::{failure::Failure, net::HostId};
 
 static HAS_HOOK: AtomicBool = AtomicBool::new(false);
@@ -26,6 +28,7 @@ pub(super) struct Panics {
     first: OnceLock<String>,
     /// Parts of the messages of deliberate panics.
     allowed: Mutex<Vec<String>>,
+    allows_access_checks: AtomicBool,
 }
 
 /// Records the panics of one process.
@@ -38,6 +41,10 @@ pub(super) struct Reporter {
 impl Panics {
     pub(super) fn allow(&self, text: String) {
         self.allowed.lock().unwrap_or_else(PoisonError::into_inner).push(text);
+    }
+
+    pub(super) fn allow_in_access_checks(&self) {
+        self.allows_access_checks.store(true, SeqCst);
     }
 
     pub(super) fn result(&self) -> Result<(), Failure> {
@@ -70,7 +77,11 @@ impl Reporter {
         let message = message.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
         let message = message.unwrap_or("(no message)");
         let allowed = self.panics.allowed.lock().unwrap_or_else(PoisonError::into_inner);
-        if mosaik_driver::is_probing_type() || allowed.iter().any(|text| message.contains(text)) {
+        let is_expected = match PanicScope::current() {
+            Some(PanicScope::AccessCheck) => self.panics.allows_access_checks.load(SeqCst),
+            scope => scope == Some(PanicScope::TypeProbe),
+        };
+        if is_expected || allowed.iter().any(|text| message.contains(text)) {
             return;
         }
         let process = self.host.map_or_else(|| "the test".into(), |host| host.to_string());

@@ -20,6 +20,10 @@ impl World {
         self.tokio.panics.allow(text);
     }
 
+    pub(crate) fn allow_panics_in_access_checks(&self) {
+        self.tokio.panics.allow_in_access_checks();
+    }
+
     /// Runs code of the test in its simulated runtime, and then the tasks that it has spawned.
     pub(crate) fn enter_test<R>(&mut self, work: impl FnOnce() -> R) -> R {
         let now = self.now();
