@@ -1,15 +1,19 @@
-//! The time that a node takes from a 60 Hz loop, with 10,000 small items a second over loopback.
+//! The time that a node takes from a 60 Hz loop, with 10,000 small items a second over loopback,
+//! and the bandwidth of such a loop.
 //!
 //! `cargo bench --bench game_loop [-- [--rounds N] [--seconds S] [FILTER]]`
 //!
 //! The loop has a fixed tick and `Threads::Pool`, and its peer runs on tokio. `run` has no budget, so
-//! its time is all the work of a tick. A row covers N times S seconds, and at least ten.
+//! its time is all the work of a tick. A row covers N times S seconds, and at least ten. The socket has
+//! the default buffers.
 //!
 //! | row | what is measured |
 //! |---|---|
 //! | `game_loop/{receive,send}/run/{p50,p99}` | the time in `Driver::run` per tick |
 //! | `game_loop/{receive,send}/tick/{p50,p99}` | also the socket's system calls and the handles |
 //! | `game_loop/{receive,send}/rate` | the items that arrived per second |
+//! | `game_loop/bulk/{30kB,1MB}` | the bytes that the loop sends per second in items of this size |
+//! | `game_loop/bulk/budget` | the same for 30 kB, if `run` has a budget of 2 ms |
 
 use std::{
     net::UdpSocket,
@@ -23,8 +27,8 @@ use std::{
 
 use anyhow::Result;
 use mosaik::{
-    Network, NetworkId, Wait,
-    embed::{Driver, Threads},
+    Bytes, Network, NetworkId, Wait,
+    embed::{self, Driver, Threads},
     streams::Producer,
 };
 use mosaik_bench_support::{
@@ -55,10 +59,28 @@ fn main() -> Result<()> {
             measure(name, direction, time)?;
         }
     }
+    let rows = [
+        ("game_loop/bulk/30kB", 30_000, Duration::MAX),
+        ("game_loop/bulk/1MB", 1_000_000, Duration::MAX),
+        ("game_loop/bulk/budget", 30_000, Duration::from_millis(2)),
+    ];
+    for (name, bytes, budget) in rows {
+        if options.wants(name) {
+            measure_bulk(name, bytes, budget, time)?;
+        }
+    }
     Ok(())
 }
 
-fn measure(name: &str, direction: Direction, time: Duration) -> Result<()> {
+/// A loop with its node, and a peer with its runtime.
+struct Nodes {
+    tokio: tokio::runtime::Runtime,
+    peer: Network,
+    game: Game,
+    network: embed::Network,
+}
+
+fn start(budget: Duration) -> Result<Nodes> {
     let id = NetworkId::random();
     let tokio =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -67,8 +89,12 @@ fn measure(name: &str, direction: Direction, time: Duration) -> Result<()> {
     socket.set_nonblocking(true)?;
     let driver = Driver::new(socket.local_addr()?, Threads::Pool);
     let network = driver.builder(id).with_bootstrap(peer.local().addr()).build().wait()?;
-    let mut game = Game { driver, socket, next_tick: Instant::now() };
+    let game = Game { driver, socket, budget, next_tick: Instant::now() };
+    Ok(Nodes { tokio, peer, game, network })
+}
 
+fn measure(name: &str, direction: Direction, time: Duration) -> Result<()> {
+    let Nodes { tokio, peer, mut game, network } = start(Duration::MAX)?;
     let arrived = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&arrived);
     let mut use_handles: Box<dyn FnMut()> = match direction {
@@ -99,17 +125,28 @@ fn measure(name: &str, direction: Direction, time: Duration) -> Result<()> {
         }
     };
 
-    while arrived.load(Relaxed) == 0 {
-        game.tick(&mut use_handles);
-    }
-    game.play(WARM_UP, &mut use_handles);
-    let before = arrived.load(Relaxed);
-    let started = Instant::now();
-    let costs = game.play(time, &mut use_handles);
-    let rate = (arrived.load(Relaxed) - before) as f64 / started.elapsed().as_secs_f64();
+    let (costs, rate) = game.measure(time, &arrived, &mut use_handles);
     report(&format!("{name}/run"), costs.iter().map(|cost| cost.run).collect());
     report(&format!("{name}/tick"), costs.iter().map(|cost| cost.tick).collect());
     result(&format!("{name}/rate"), rate, "items/s");
+    Ok(())
+}
+
+fn measure_bulk(name: &str, item_bytes: usize, budget: Duration, time: Duration) -> Result<()> {
+    let Nodes { tokio, peer, mut game, network } = start(budget)?;
+    let arrived = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&arrived);
+    let mut consumer = peer.streams().consume::<Bytes>();
+    tokio.spawn(async move {
+        while let Some(item) = consumer.next().await {
+            counter.fetch_add(item.len() as u64, Relaxed);
+        }
+    });
+    let producer = network.streams().produce::<Bytes>();
+    let item = Bytes::from(vec![7; item_bytes]);
+    let mut fill_queue = || while producer.try_send(item.clone()).is_ok() {};
+    let (_, rate) = game.measure(time, &arrived, &mut fill_queue);
+    result(name, rate / 1e6, "MB/s");
     Ok(())
 }
 
@@ -123,6 +160,7 @@ fn report(name: &str, mut times: Vec<Duration>) {
 struct Game {
     driver: Driver,
     socket: UdpSocket,
+    budget: Duration,
     next_tick: Instant,
 }
 
@@ -133,6 +171,23 @@ struct Cost {
 }
 
 impl Game {
+    /// Warms up, and returns the cost of each tick and the growth of `arrived` per second.
+    fn measure(
+        &mut self,
+        time: Duration,
+        arrived: &AtomicU64,
+        use_handles: &mut dyn FnMut(),
+    ) -> (Vec<Cost>, f64) {
+        while arrived.load(Relaxed) == 0 {
+            self.tick(use_handles);
+        }
+        self.play(WARM_UP, use_handles);
+        let before = arrived.load(Relaxed);
+        let started = Instant::now();
+        let costs = self.play(time, use_handles);
+        (costs, (arrived.load(Relaxed) - before) as f64 / started.elapsed().as_secs_f64())
+    }
+
     fn play(&mut self, time: Duration, use_handles: &mut dyn FnMut()) -> Vec<Cost> {
         (0..time.as_nanos() / TICK.as_nanos()).map(|_| self.tick(use_handles)).collect()
     }
@@ -147,7 +202,7 @@ impl Game {
         }
         use_handles();
         let run_started = Instant::now();
-        self.driver.run(Duration::MAX);
+        self.driver.run(self.budget);
         let run = run_started.elapsed();
         while let Some(packet) = self.driver.poll_transmit() {
             let _ = self.socket.send_to(&packet.data, packet.to);

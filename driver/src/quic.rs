@@ -71,6 +71,7 @@
 
 mod addrs;
 mod bind_retry;
+pub(crate) mod catch_up;
 mod close_reason;
 pub(crate) mod config;
 mod congestion;

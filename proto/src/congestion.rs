@@ -148,6 +148,12 @@ impl Controller {
         }
     }
 
+    /// Notes that the next acknowledgement may have waited this long for the node to run.
+    #[doc(hidden)]
+    pub fn on_pause(&mut self, length: Duration) {
+        self.path.on_pause(length);
+    }
+
     /// Handles the loss of `bytes`. `sent` is when the newest of the lost packets was sent.
     pub fn on_loss(&mut self, now: Instant, sent: Instant, bytes: u64) {
         self.path.on_loss(bytes);

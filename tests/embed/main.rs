@@ -1,5 +1,6 @@
 //! Integration tests of nodes in the program's own loop, over real sockets.
 
+mod bandwidth;
 mod own_loop;
 mod peers;
 mod settings;

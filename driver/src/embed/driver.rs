@@ -17,7 +17,7 @@ use super::{
     sockets::Packet,
     task::{self, Task},
 };
-use crate::runtime::Runtime as _;
+use crate::{quic::catch_up::Pause, runtime::Runtime as _};
 
 /// The longest [`Driver::timeout`].
 const TIMEOUT_MAX: Duration = Duration::from_secs(1);
@@ -45,8 +45,9 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(1);
 /// # The socket
 /// Use the socket for nothing else. The node has no TCP: `build` fails with a TCP address or seed,
 /// and a network that blocks UDP isolates the node. It sends packets of 1,200 bytes, one per system
-/// call, so bulk transfer is slower than on tokio. In a loop with a fixed tick, raise the socket's
-/// receive buffer (`SO_RCVBUF`) if more than about 100 kB arrive per tick.
+/// call, so bulk transfer is slower than on tokio. In a loop with a fixed tick, the socket's buffers
+/// must hold a whole tick's packets. Linux's default holds about 100 kB, so raise `SO_RCVBUF` to
+/// receive more per tick, and `SO_SNDBUF` to send more to other hosts.
 ///
 /// # Examples
 /// A loop with a fixed tick:
@@ -85,6 +86,9 @@ pub struct Driver {
     on_wake: Option<Waker>,
     /// True if the last `run` polled a task, which may have left results in handles.
     has_polled: bool,
+    /// When a loop that follows `timeout` calls `run` next, and by how much it was last late.
+    due: Instant,
+    lateness: Duration,
     owner: Owner,
 }
 
@@ -100,7 +104,14 @@ impl Driver {
     #[must_use]
     pub fn new(local_addr: SocketAddr, threads: Threads) -> Self {
         let host = Arc::new(Host::new(local_addr, LoopRuntime::new(threads)));
-        Self { host, on_wake: None, has_polled: false, owner: Owner::current() }
+        Self {
+            host,
+            on_wake: None,
+            has_polled: false,
+            due: Instant::now(),
+            lateness: Duration::ZERO,
+            owner: Owner::current(),
+        }
     }
 
     /// Returns the builder of this driver's node. Its `build` resolves without [`run`](Self::run),
@@ -154,9 +165,17 @@ impl Driver {
     /// exceeds it, and a budget of zero runs one step.
     pub fn run(&mut self, budget: Duration) {
         let started = Instant::now();
-        let runtime = &self.host.runtime;
         let _running = current_thread::enter_run();
         self.owner = Owner::current();
+        // A run that was not due says nothing about the loop's tick.
+        self.lateness = started.checked_duration_since(self.due).unwrap_or(self.lateness);
+        let pause = Pause { length: self.lateness, ended: started };
+        pause.catch_up(|| self.poll_tasks(started, budget));
+        self.due = started + self.timeout();
+    }
+
+    fn poll_tasks(&mut self, started: Instant, budget: Duration) {
+        let runtime = &self.host.runtime;
         runtime.executor.ready.set_sleeper(None);
         self.has_polled = false;
         loop {

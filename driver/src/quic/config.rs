@@ -5,13 +5,14 @@ use std::{io, net::IpAddr, sync::Arc, time::Duration};
 use mosaik_proto::{crypto::SecretKey, limits, reach::race};
 use quinn::{
     ClientConfig, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
-    congestion::CubicConfig,
+    congestion::{ControllerFactory, CubicConfig},
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use rustls::crypto::CryptoProvider;
 
 use super::{
     CongestionControl,
+    catch_up::CatchUpFactory,
     connection_ids::RandomIds,
     crypto,
     mtu::{ETHERNET_MTU, JUMBO_MTU, MTU_MAX, POLLED_MTU_MAX, PathKind, PathKindCache, host_mtu},
@@ -130,6 +131,8 @@ pub(crate) struct Profile<'a> {
     channel_window: u32,
     /// True if the transport runs a `KeepAliveTimer` for each link.
     monitors_links: bool,
+    /// True if the program decides when the node runs.
+    catches_up: bool,
     congestion: CongestionControl,
 }
 
@@ -141,6 +144,7 @@ impl<'a> Profile<'a> {
         host_mtu: None,
         channel_window: CHANNEL_WINDOW,
         monitors_links: false,
+        catches_up: false,
         congestion: CongestionControl::Adaptive,
     };
 
@@ -155,12 +159,22 @@ impl<'a> Profile<'a> {
             host_mtu: None,
             channel_window: 1 << 29,
             monitors_links: true,
+            catches_up: false,
             congestion,
         }
     }
 
     pub(super) const fn with_host_mtu(self, mtu: u16) -> Self {
         Self { host_mtu: Some(mtu), ..self }
+    }
+
+    pub(super) const fn with_catch_up(self) -> Self {
+        Self { catches_up: true, ..self }
+    }
+
+    fn controllers(self) -> Arc<dyn ControllerFactory + Send + Sync> {
+        let factory = self.congestion.factory();
+        if self.catches_up { Arc::new(CatchUpFactory(factory)) } else { factory }
     }
 }
 
@@ -253,7 +267,7 @@ pub(super) fn raise_receive_window(connection: &quinn::Connection) {
 }
 
 fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> {
-    let Profile { mtu_max, channel_window, congestion, monitors_links, .. } = profile;
+    let Profile { mtu_max, channel_window, monitors_links, .. } = profile;
     let idle = if monitors_links { IDLE_OFFERED } else { IDLE_MAX };
     let mut config = TransportConfig::default();
     config
@@ -261,7 +275,7 @@ fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> 
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
         .stream_receive_window(VarInt::from_u32(channel_window))
-        .congestion_controller_factory(congestion.factory())
+        .congestion_controller_factory(profile.controllers())
         .receive_window(VarInt::from_u32(STRANGER_WINDOW))
         .send_window(SEND_WINDOW)
         .keep_alive_interval((!monitors_links).then_some(KEEP_ALIVE))

@@ -9,6 +9,8 @@ use mosaik_proto::{
 use quinn::congestion::{BbrConfig, Controller, ControllerFactory, CubicConfig};
 use quinn_proto::RttEstimator;
 
+use super::catch_up::Pause;
+
 /// The packets by which a connection may exceed its window in order to acknowledge data.
 const ACK_ALLOWANCE_PACKETS: u64 = 4;
 
@@ -92,6 +94,9 @@ impl Controller for Adaptive {
 
     fn on_end_acks(&mut self, now: StdInstant, in_flight: u64, _: bool, _: Option<u64>) {
         if let Some(ack) = self.acked.take() {
+            if let Some(pause) = Pause::current() {
+                self.inner.on_pause(pause.length);
+            }
             self.inner.on_ack(self.instant(now), Ack { in_flight, ..ack });
         }
     }

@@ -56,6 +56,8 @@ struct Round {
     lost: u64,
     max_in_flight: u64,
     min_rtt: Duration,
+    /// The longest time for which the node was not run.
+    pause: Duration,
 }
 
 /// The minimum of the samples in the current and the previous period.
@@ -105,8 +107,16 @@ impl Path {
             self.previous = core::mem::replace(&mut self.round, Round::new(now));
         }
         let packets = Duration::from_micros(QUEUED_PACKETS * mtu * 1_000_000 / self.rate().max(1));
-        self.base_rtt = self.min_rtt.get() + packets.max(HOST_DELAY).max(self.stall);
+        // WIN-14: a pause of the node explains delay up to its length.
+        let delay =
+            self.recent_rtt.get().max(self.standing_rtt()).saturating_sub(self.min_rtt.get());
+        let paused = self.round.pause.max(self.previous.pause).min(delay);
+        self.base_rtt = self.min_rtt.get() + packets.max(HOST_DELAY).max(self.stall).max(paused);
         ended
+    }
+
+    pub(super) fn on_pause(&mut self, length: Duration) {
+        self.round.pause = self.round.pause.max(length);
     }
 
     pub(super) const fn on_loss(&mut self, bytes: u64) {
@@ -173,7 +183,14 @@ impl Path {
 
 impl Round {
     const fn new(start: Instant) -> Self {
-        Self { start, acked: 0, lost: 0, max_in_flight: 0, min_rtt: Duration::MAX }
+        Self {
+            start,
+            acked: 0,
+            lost: 0,
+            max_in_flight: 0,
+            min_rtt: Duration::MAX,
+            pause: Duration::ZERO,
+        }
     }
 }
 

@@ -64,7 +64,8 @@ impl System {
     pub(crate) fn profile<'a>(&self, settings: &'a Settings) -> Profile<'a> {
         let profile = Profile::polled(settings.congestion, settings.provider.as_deref());
         match self {
-            Self::Real(_) | Self::Queued(_) => profile,
+            Self::Real(_) => profile,
+            Self::Queued(_) => profile.with_catch_up(),
             Self::Simulated(_) => profile.with_host_mtu(mtu::ETHERNET_MTU),
         }
     }

@@ -12,7 +12,9 @@ use quinn::VarInt;
 use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId, Transmit};
 
 use super::handshake_timeout;
-use crate::quic::{config::IDLE_OFFERED, congestion::with_ack_allowance, relay_socket};
+use crate::quic::{
+    catch_up::CatchUp, config::IDLE_OFFERED, congestion::with_ack_allowance, relay_socket,
+};
 
 /// The size from which a transfer counts as bulk. Encrypting and sending this many bytes takes
 /// about as long as waking another thread.
@@ -59,6 +61,7 @@ pub(super) struct Conn {
     pub(super) busy: bool,
     /// True if a full packet has arrived since the last one was sent.
     pub(super) owes_ack: bool,
+    catch_up: CatchUp,
     /// The stream that was last reported as readable, unless packets have arrived since.
     pub(super) readable: Option<StreamId>,
 }
@@ -89,6 +92,7 @@ impl Conn {
             drained,
             busy: false,
             owes_ack: false,
+            catch_up: CatchUp::default(),
             readable: None,
         }
     }
@@ -120,7 +124,8 @@ impl Conn {
         buffer: &mut Vec<u8>,
     ) -> Option<Transmit> {
         let owes_ack = std::mem::take(&mut self.owes_ack);
-        let transmit = self.inner.poll_transmit(now, segments, buffer);
+        let unpaced = self.catch_up.poll_transmit(&mut self.inner, now, buffer);
+        let transmit = unpaced.or_else(|| self.inner.poll_transmit(now, segments, buffer));
         if transmit.is_some() || !owes_ack {
             return transmit;
         }
