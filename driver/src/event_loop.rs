@@ -227,6 +227,9 @@ impl EventLoop {
         if self.node.deadline().is_some_and(|at| at <= now) {
             self.step(node::Event::Timeout);
         }
+        for event in self.links.tasks().map(|it| it.sample_idle(now)).unwrap_or_default() {
+            self.step(event);
+        }
         self.streams.on_time(now);
         while let Some(event) = self.streams.next_report() {
             self.step(event);

@@ -82,6 +82,7 @@ mod priority_peers;
 mod proof;
 mod roles;
 mod routing;
+mod rtt_monitor;
 mod secrets;
 mod trial;
 
@@ -97,6 +98,8 @@ pub use self::keep_alive::{KeepAlive, KeepAliveAction, KeepAliveTimer};
 pub use self::link_limits::{LimitsError, LinkLimits, Seat};
 pub use self::nat_traversal::Steer;
 pub use self::policy::Policy;
+#[doc(hidden)]
+pub use self::rtt_monitor::{RttMonitor, RttReport};
 pub use self::secrets::{SecretError, SecretWarning, Secrets};
 use self::{
     channels::Channels, diagnostics::MismatchLog, dialing::Dialing, draining::Draining,
@@ -439,6 +442,18 @@ impl LinksCore {
         self.close(env, link, code, out);
     }
 
+    fn on_min_rtt(&mut self, link: LinkId, rtt: core::time::Duration) {
+        if let Some(state) = self.links.get(&link) {
+            self.paths.set_min_rtt(state.peer, link, rtt);
+        }
+    }
+
+    fn on_measured(&mut self, link: LinkId, rtt: core::time::Duration) {
+        if let Some(state) = self.links.get(&link) {
+            self.paths.set_probed_rtt(state.peer, link, rtt);
+        }
+    }
+
     fn on_rtt(&mut self, link: LinkId, rtt: core::time::Duration, out: &mut Outbox<Output>) {
         let Some(state) = self.links.get_mut(&link) else { return };
         state.rtt = rtt;
@@ -497,11 +512,8 @@ impl Core for LinksCore {
             }
             Input::LinkDown { link, reason } => self.on_link_down(env, link, reason, out),
             Input::LinkRtt { link, rtt } => self.on_rtt(link, rtt, out),
-            Input::Measured { link, rtt } => {
-                if let Some(state) = self.links.get(&link) {
-                    self.paths.set_probed_rtt(state.peer, link, rtt);
-                }
-            }
+            Input::MinRtt { link, rtt } => self.on_min_rtt(link, rtt),
+            Input::Measured { link, rtt } => self.on_measured(link, rtt),
             Input::DialFailed { peer, reason } => {
                 tracing::debug!(?peer, ?reason, "dial failed");
                 self.on_dial_failed(env, peer, reason, out);

@@ -9,6 +9,7 @@ mod link_cleanup;
 mod manual_entries;
 mod peer_search;
 mod relay;
+mod round_trips;
 mod secrets;
 mod seeds;
 mod tcp;

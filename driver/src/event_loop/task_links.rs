@@ -26,6 +26,8 @@ use crate::{
 
 /// The interval at which an active connection's round-trip time is sampled.
 const RTT_INTERVAL: Duration = Duration::from_secs(1);
+/// The same for an idle connection.
+const IDLE_RTT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The connections (links) and channels that the protocol core knows of.
 pub(crate) struct TaskLinks {
@@ -38,6 +40,7 @@ pub(crate) struct TaskLinks {
     of_link: BTreeSet<(LinkId, ChannelId)>,
     /// Closed channels whose last bytes the peer has not acknowledged yet.
     settling: BTreeMap<ChannelId, Arc<Channel>>,
+    idle_sampled: Instant,
 }
 
 struct Link {
@@ -73,6 +76,7 @@ impl TaskLinks {
             channels: BTreeMap::new(),
             of_link: BTreeSet::new(),
             settling: BTreeMap::new(),
+            idle_sampled: Instant::ZERO,
         }
     }
 
@@ -148,6 +152,17 @@ impl TaskLinks {
             _ => CloseCode::CANCELLED,
         });
         Some(Event::ChannelDown { channel, reason })
+    }
+
+    /// Returns the round-trip times of the idle connections, if they are due. This needs no timer,
+    /// because an idle loop runs more often.
+    pub(crate) fn sample_idle(&mut self, now: Instant) -> Vec<Event> {
+        if now.since(self.idle_sampled) < IDLE_RTT_INTERVAL {
+            return Vec::new();
+        }
+        self.idle_sampled = now;
+        let idle = self.links.iter().filter(|(_, it)| now.since(it.rtt_at) >= IDLE_RTT_INTERVAL);
+        idle.map(|(id, link)| Event::LinkRtt { link: *id, rtt: link.slot.rtt() }).collect()
     }
 
     fn sample_rtt(&mut self, id: LinkId, now: Instant) -> Option<Duration> {

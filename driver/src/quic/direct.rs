@@ -172,6 +172,7 @@ impl PolledDriver {
         }
         self.flows.expire(&mut self.engine, now);
         self.watch_paths(now);
+        self.report_rtts();
         self.watch_tcp();
         more |= self.receive_bulk();
         self.shrink_idle_windows();
@@ -224,6 +225,15 @@ impl PolledDriver {
             self.bulk.timers.next(),
         ];
         earliest(all)
+    }
+
+    fn report_rtts(&mut self) {
+        while let Some((link, report)) = self.engine.next_rtt() {
+            if self.links.contains_key(&link) {
+                self.events.extend(report.floor.map(|rtt| Event::LinkMinRtt { link, rtt }));
+                self.events.extend(report.estimate.map(|rtt| Event::LinkRtt { link, rtt }));
+            }
+        }
     }
 
     /// Returns the windows of links that no longer need them to their minimum.

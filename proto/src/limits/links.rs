@@ -84,3 +84,21 @@ pub(crate) const TRIAL_TIME: Duration = Duration::from_secs(1);
 pub(crate) const TRIAL_ROUND_TRIPS: u32 = 12;
 /// The maximum replaced connections to one peer that stay open for their calls.
 pub(crate) const DRAINING_LINKS: usize = 4;
+
+/// The time without a round-trip sample after which a link is probed. The two ends of a quiet link
+/// take turns to ping, so each has a sample sooner.
+pub(crate) const RTT_STALE: Duration = Duration::from_secs(45);
+/// The time until a probe checks a sample that deviates from the estimate.
+pub(crate) const RTT_CONFIRM: Duration = Duration::from_secs(3);
+/// The pause between probes while the estimate follows a change.
+pub(crate) const RTT_FOLLOW: Duration = Duration::from_millis(100);
+/// The deviation of a sample that never counts as a change.
+pub(crate) const RTT_TOLERANCE: Duration = Duration::from_millis(2);
+/// The time after which a keep-alive becomes a probe, on a path of at least [`RTT_EXACT_FROM`].
+pub(crate) const RTT_EXACT: Duration = Duration::from_secs(45);
+/// Slightly less than the time by which QUIC delays an acknowledgement.
+pub(crate) const RTT_EXACT_FROM: Duration = Duration::from_millis(22);
+/// The time for which all samples must be high before a path counts as longer.
+pub(crate) const RTT_RISE: Duration = Duration::from_secs(8);
+/// The traffic during [`RTT_RISE`] above which the delay may be the link's own queue.
+pub(crate) const RTT_RISE_BYTES: u64 = 256 * 1024;

@@ -38,6 +38,9 @@ pub enum Input {
     LinkDown { link: LinkId, reason: DownReason },
     /// The transport has a new estimate of the round-trip time.
     LinkRtt { link: LinkId, rtt: Duration },
+    /// The path has become longer, and this is its round-trip time without a queue.
+    #[doc(hidden)]
+    MinRtt { link: LinkId, rtt: Duration },
     /// A probe has measured the round-trip time.
     Measured { link: LinkId, rtt: Duration },
     /// A requested dial failed.

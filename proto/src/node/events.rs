@@ -55,6 +55,14 @@ pub enum Event {
         /// The estimated round-trip time.
         rtt: Duration,
     },
+    /// A link's path has become longer, which its own traffic does not explain (LINK-44).
+    #[doc(hidden)]
+    LinkMinRtt {
+        /// The connection that was measured.
+        link: LinkId,
+        /// The round-trip time without a queue.
+        rtt: Duration,
+    },
     /// A link has not answered a ping in time, or has received a packet again. Only transports that
     /// follow [`Output::KeepAlive`] report this.
     LinkSilent {

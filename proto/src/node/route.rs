@@ -78,6 +78,7 @@ impl Router {
             }
             Event::Reach(request) => Reach(reach::Input::Request(request)),
             Event::LinkRtt { link, rtt } => Links(L::LinkRtt { link, rtt }),
+            Event::LinkMinRtt { link, rtt } => Links(L::MinRtt { link, rtt }),
             Event::LinkSilent { link, silent } => {
                 self.queue.extend((!silent).then_some(Functions(functions::Input::Packet(link))));
                 Discovery(D::Silent(link, silent))

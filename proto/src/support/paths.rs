@@ -173,6 +173,13 @@ impl Paths {
         self.min_rtts.get(peer).map(MinRtt::get)
     }
 
+    /// Replaces the minimum, unless `link` is not the peer's admitted link.
+    pub(crate) fn set_min_rtt(&mut self, peer: PeerId, link: LinkId, rtt: Duration) {
+        if self.get(&peer).is_some_and(|path| path.link == link) {
+            self.min_rtts.insert(peer, MinRtt { runs: [rtt; 2], samples: 0 });
+        }
+    }
+
     /// Returns the minimum round-trip time to a peer, if it is long enough for windows to grow.
     pub(crate) fn long_rtt(&self, peer: &PeerId) -> Option<Duration> {
         self.min_rtt(peer).filter(|rtt| *rtt >= limits::LONG_PATH_RTT)

@@ -47,6 +47,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
     ids::LinkId,
+    links::RttReport,
     tcp::watchdog,
     time::{Instant, TimerQueue},
     wire::CloseCode,
@@ -93,6 +94,8 @@ pub(super) struct Engine {
     migrated: BTreeMap<LinkId, SocketAddr>,
     /// Connections that have lost packets, with their counters.
     losses: BTreeMap<LinkId, Traffic>,
+    /// Connections whose round-trip time has changed.
+    rtts: BTreeMap<LinkId, RttReport>,
     /// Connections whose silence has begun (true) or ended (false).
     silences: VecDeque<(LinkId, bool)>,
     pub(super) stale_sources: StalePacketSources,
@@ -142,6 +145,7 @@ impl Engine {
             attempts: VecDeque::new(),
             migrated: BTreeMap::new(),
             losses: BTreeMap::new(),
+            rtts: BTreeMap::new(),
             silences: VecDeque::new(),
             stale_sources: StalePacketSources::default(),
             timers: TimerQueue::new(),
@@ -192,6 +196,7 @@ impl Engine {
             if let Some(conn) = self.conns.get_mut(&id) {
                 conn.on_time(now, std);
                 self.silences.extend(conn.poll_keep_alive(now, std).then_some((id, true)));
+                conn.poll_rtt(now);
                 self.watch(id, now, watchdog::Event::Timeout);
                 self.touch(id);
             }
@@ -231,6 +236,11 @@ impl Engine {
     /// Returns the next connection that has lost packets, with its counters.
     pub(super) fn next_loss(&mut self) -> Option<(LinkId, Traffic)> {
         self.losses.pop_first()
+    }
+
+    /// Returns the next connection whose round-trip time has changed.
+    pub(super) fn next_rtt(&mut self) -> Option<(LinkId, RttReport)> {
+        self.rtts.pop_first()
     }
 
     /// Returns true if incoming connection attempts are waiting.
@@ -507,6 +517,9 @@ impl Engine {
                             parallelism.arrived.entry(id).or_default().push(event);
                         }
                         _ => conn.inner.handle_event(event),
+                    }
+                    if let Some(report) = conn.observe_rtt(now) {
+                        self.rtts.insert(id, report);
                     }
                     if elsewhere && conn.inner.remote_address() == meta.addr {
                         conn.on_path_changed();

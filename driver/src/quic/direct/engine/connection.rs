@@ -4,7 +4,7 @@ use std::time::{Duration, Instant as StdInstant};
 
 use bytes::Bytes;
 use mosaik_proto::{
-    links::{KeepAliveAction, KeepAliveTimer},
+    links::{KeepAliveAction, KeepAliveTimer, RttMonitor, RttReport},
     tcp::watchdog::{self, Watchdog},
     time::Instant,
 };
@@ -40,6 +40,10 @@ pub(super) struct Conn {
     by: Option<Instant>,
     /// `None` in a relay tunnel, where QUIC's own timers apply, and once the connection has closed.
     pub(super) keep_alive: Option<KeepAliveTimer>,
+    /// Set while the connection is established.
+    rtt: Option<RttMonitor>,
+    /// True if the second ping of a round-trip probe has to follow the next packet.
+    owes_ping: bool,
     /// Set on an open link that this node has dialled over TCP.
     pub(super) watchdog: Option<Watchdog>,
     /// When the losses were last sampled, and how many bytes had been lost by then.
@@ -82,6 +86,8 @@ impl Conn {
             handle,
             by,
             keep_alive: direct.then(|| KeepAliveTimer::new(now)),
+            rtt: None,
+            owes_ping: false,
             watchdog: None,
             losses: (now, 0),
             probed: false,
@@ -126,6 +132,9 @@ impl Conn {
         let owes_ack = std::mem::take(&mut self.owes_ack);
         let unpaced = self.catch_up.poll_transmit(&mut self.inner, now, buffer);
         let transmit = unpaced.or_else(|| self.inner.poll_transmit(now, segments, buffer));
+        if transmit.is_some() && std::mem::take(&mut self.owes_ping) {
+            self.inner.ping();
+        }
         if transmit.is_some() || !owes_ack {
             return transmit;
         }
@@ -198,6 +207,7 @@ impl Conn {
         match action {
             Some(KeepAliveAction::Ping) if !self.inner.is_handshaking() => {
                 self.inner.ping();
+                self.owes_ping |= self.rtt.as_mut().is_some_and(|monitor| monitor.on_ping(now));
                 self.watch(now, watchdog::Event::Sent);
             }
             // quinn has no call for a silent close, so let its idle timer expire.
@@ -205,6 +215,29 @@ impl Conn {
             Some(KeepAliveAction::Ping | KeepAliveAction::Silent) | None => {}
         }
         action == Some(KeepAliveAction::Silent)
+    }
+
+    /// Returns what a received packet has revealed about the round-trip time, if anything.
+    pub(super) fn observe_rtt(&mut self, now: Instant) -> Option<RttReport> {
+        if self.inner.is_handshaking() || self.inner.is_closed() {
+            return None;
+        }
+        let estimate = self.inner.rtt();
+        let monitor = self.rtt.get_or_insert_with(|| RttMonitor::new(now, estimate));
+        let report = monitor.on_received(now, estimate, || {
+            let stats = self.inner.stats();
+            stats.udp_tx.bytes + stats.udp_rx.bytes
+        });
+        (report != RttReport::default()).then_some(report)
+    }
+
+    /// Probes the round-trip time, if that is due.
+    pub(super) fn poll_rtt(&mut self, now: Instant) {
+        self.rtt.take_if(|_| self.inner.is_closed());
+        if self.rtt.as_mut().is_some_and(|monitor| monitor.poll(now)) {
+            self.inner.ping();
+            self.owes_ping = true;
+        }
     }
 
     /// Passes an event to the watchdog, if the connection has one.
@@ -223,7 +256,8 @@ impl Conn {
         let due = due.map(|due| Instant::ZERO + due.saturating_duration_since(origin));
         let keep_alive = self.keep_alive.map(|timer| timer.deadline(self.inner.rtt()));
         let response = self.watchdog.as_ref().and_then(|dog| dog.deadline(self.inner.rtt()));
-        due.into_iter().chain(self.by).chain(keep_alive).chain(response).min()
+        let probe = self.rtt.as_ref().map(RttMonitor::deadline);
+        [due, self.by, keep_alive, response, probe].into_iter().flatten().min()
     }
 }
 
