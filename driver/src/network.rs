@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod admission;
 pub(crate) mod builder;
 pub(crate) mod config;
+pub(crate) mod confinement;
 mod diagnose;
 pub(crate) mod error;
 mod failure_domain;

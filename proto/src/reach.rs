@@ -44,6 +44,7 @@
 mod address_votes;
 mod addresses;
 mod advertisement;
+mod confinement;
 mod connect_attempts;
 mod context;
 mod events;
@@ -96,6 +97,7 @@ use crate::{
 #[derive(Debug)]
 pub struct ReachCore {
     mode: RelayMode,
+    is_confined: bool,
     neighbours: Neighbours,
     addresses: Addresses,
     checks: Checks,
@@ -116,6 +118,7 @@ impl ReachCore {
     pub fn new(rng: Rng) -> Self {
         Self {
             mode: RelayMode::default(),
+            is_confined: false,
             neighbours: Neighbours::default(),
             addresses: Addresses::default(),
             checks: Checks::default(),
@@ -157,6 +160,7 @@ impl ReachCore {
         match request {
             Request::Start { config, interfaces } => {
                 self.mode = config.mode();
+                self.is_confined = config.is_confined;
                 self.udp = UdpHistory::new(&config);
                 self.relay = Relay::new(config.relay_rate);
                 self.publisher.begin(config.first_advert(&interfaces));

@@ -6,6 +6,7 @@ mod catalog_sync;
 mod corridors;
 mod departure;
 mod link_cleanup;
+mod loopback;
 mod manual_entries;
 mod peer_search;
 mod relay;

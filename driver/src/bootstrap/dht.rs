@@ -47,6 +47,11 @@ impl Dht {
         let bare = |text: String| text.trim_start_matches('\u{feff}').trim().to_owned();
         Self { bootstrap: nodes.into_iter().map(|node| bare(node.to_string())).collect() }
     }
+
+    /// Returns the hosts of the bootstrap nodes.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = &str> {
+        self.bootstrap.iter().map(|node| node.rsplit_once(':').map_or(&**node, |(host, _)| host))
+    }
 }
 
 /// Queues a DHT lookup for a peer that is being dialled without an address. If the queue is full,

@@ -39,7 +39,14 @@ pub(crate) async fn watch(
     let mut out = Outbox::new();
     let (mut timer, mut running) = (runtime.timer(), FuturesUnordered::new());
     let (mut event, mut moves) = (Event::Changed, 0);
+    let mut has_warned = false;
     while reach.is_running() {
+        if !has_warned
+            && let Event::Resolved(Ok(addrs)) = &event
+            && let Some(transport) = transport.upgrade()
+        {
+            has_warned = transport.warn_if_skipped(&name, addrs.iter());
+        }
         let changed = reach.status.listen();
         let moved = reach.moves.read(|now| std::mem::replace(&mut moves, *now) != *now);
         let peers =

@@ -37,6 +37,10 @@ pub struct Name {
 }
 
 impl Name {
+    pub(crate) fn host(&self) -> &str {
+        &self.host
+    }
+
     /// Returns true if the seed is reached over TCP.
     pub(crate) const fn is_tcp(&self) -> bool {
         self.tcp

@@ -30,6 +30,7 @@ use crate::{
     network::{
         Network, access,
         config::{BootstrapConfig, Config},
+        confinement,
         error::Error,
     },
     quic::Sockets,
@@ -71,6 +72,7 @@ fn check(config: &mut Config) -> Result<(), Error> {
     }
     config.apply_tcp_only();
     config.reach.has_tcp_seed = config.peer_sources.names.iter().any(Name::is_tcp);
+    confinement::apply(config);
     access::check_open(config)
 }
 
@@ -157,14 +159,20 @@ fn prepare_search(
     }
 }
 
-/// Binds the TCP listeners, which only the default transport has.
-fn bind_tcp(
+/// Confines the default transport or not, and binds the TCP listeners, which no other has.
+fn prepare_sockets(
     runtime: &DynRuntime,
     transport: &Endpoint,
     sockets: Option<&mut Sockets>,
     config: &mut Config,
 ) -> Result<(), Error> {
     config.reach.host_ips = transport.host_ips();
+    if config.reach.is_confined {
+        transport.confine();
+        for seed in &config.discovery.core.bootstrap {
+            transport.warn_if_skipped(seed, seed.addrs.iter());
+        }
+    }
     if let Some((sockets, tcp)) = sockets.zip(runtime.tcp()) {
         config.reach.tcp =
             sockets.add_tcp(tcp, &config.reach.tcp, config.bulk_over_tcp).map_err(Error::Bind)?;
@@ -207,7 +215,7 @@ pub(super) fn start_with(
     let metrics_addr = serve_metrics(&config)?;
     let has_fixed_port = config.listen_addrs().any(|addr| addr.socket().port() != 0);
     let interfaces = transport.local_addrs();
-    bind_tcp(&runtime, &transport, sockets.as_mut(), &mut config)?;
+    prepare_sockets(&runtime, &transport, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), runtime.now().wall)?;
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);

@@ -2,7 +2,7 @@
 
 use std::env;
 
-use mosaik_proto::{address::Address, inspect::GUEST};
+use mosaik_proto::inspect::GUEST;
 
 use super::{config::Config, error::Error};
 use crate::shared::env_flags::is_switched_off;
@@ -32,10 +32,9 @@ pub(crate) fn check_open(config: &Config) -> Result<(), Error> {
     if config.strict && !config.discovery.tags.contains(&GUEST) {
         return Err(Error::OpenNetwork);
     }
-    let is_loopback = |addr: Address| addr.socket().ip().to_canonical().is_loopback();
-    if config.addrs.is_empty() || !config.listen_addrs().all(is_loopback) {
+    if !config.reach.is_confined {
         tracing::warn!(
-            "this network is open: the node listens beyond loopback and requires no secret or ticket, so any host that knows the network's name can join it, and read and write its data; make it private with `with_secret` or MOSAIK_SECRET"
+            "this network is open: the node reaches beyond loopback and requires no secret or ticket, so any host that knows the network's name can join it, and read and write its data; make it private with `with_secret` or MOSAIK_SECRET"
         );
     }
     Ok(())

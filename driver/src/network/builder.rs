@@ -191,6 +191,10 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// Sets one or more local addresses to bind, replacing earlier ones. Default: a free port on
     /// all interfaces.
+    ///
+    /// With only loopback addresses, the node connects to no other host, not even through a relay,
+    /// and uses no mDNS, port mapping or public DHT. A [TCP address](Self::with_tcp_address), an
+    /// [external address](Self::with_external_addr) or a `tcp://` seed beyond loopback lifts that.
     pub fn with_addresses<V>(mut self, addrs: impl Addresses<V>) -> Self {
         self.config.addrs = addrs.into_addresses();
         self

@@ -34,6 +34,30 @@ pub(crate) enum Endpoint {
 }
 
 impl Endpoint {
+    /// Makes the default transport dial only this host (REACH-34).
+    pub(crate) fn confine(&self) {
+        if let Self::Polled(local) = self {
+            local.confine();
+        }
+    }
+
+    /// Warns and returns true if a seed has addresses, and the node may dial none of them.
+    pub(crate) fn warn_if_skipped<'a>(
+        &self,
+        seed: &dyn std::fmt::Display,
+        mut addrs: impl ExactSizeIterator<Item = &'a SocketAddr>,
+    ) -> bool {
+        let Self::Polled(local) = self else { return false };
+        let is_skipped = addrs.len() > 0 && !addrs.any(|addr| local.may_dial(addr.ip()));
+        if is_skipped {
+            tracing::warn!(
+                %seed,
+                "the seed is skipped: it is on another host, and this node is bound to loopback; bind another address with `with_addresses` (`--listen`)"
+            );
+        }
+        is_skipped
+    }
+
     pub(crate) fn on_tasks(runtime: &DynRuntime, transport: impl Transport) -> Self {
         let runtime = runtime.clone();
         Self::Tasks(Box::new(OnRuntime { runtime, transport: Arc::new(transport) }))

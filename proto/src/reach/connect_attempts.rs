@@ -151,6 +151,9 @@ impl ReachCore {
         if self.mode == RelayMode::Off || unsupported || self.neighbours.usable(&peer).is_some() {
             return Vec::new();
         }
+        if self.is_off_limits(&peer, cx) {
+            return Vec::new();
+        }
         let mut all = entry.map(|entry| entry.access().via).unwrap_or_default();
         all.retain(|by| *by != catalog.local_id() && *by != peer && catalog.get(by).is_some());
         if all.iter().all(|by| self.neighbours.usable(by).is_none()) {

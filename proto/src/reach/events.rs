@@ -44,6 +44,9 @@ pub struct Config {
     /// True if a seed is dialled over TCP, which suggests that UDP may not work.
     #[doc(hidden)]
     pub has_tcp_seed: bool,
+    /// True if the node is bound to loopback, and connects to no other host (REACH-34).
+    #[doc(hidden)]
+    pub is_confined: bool,
 }
 
 impl Default for Config {
@@ -57,6 +60,7 @@ impl Default for Config {
             host_ips: Vec::new(),
             tcp_only: false,
             has_tcp_seed: false,
+            is_confined: false,
         }
     }
 }

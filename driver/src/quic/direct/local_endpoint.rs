@@ -4,7 +4,10 @@ use std::{
     collections::{BTreeSet, VecDeque},
     fmt, io,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use mosaik_proto::{
@@ -43,6 +46,8 @@ pub(crate) struct LocalEndpoint {
     pub(super) system: System,
     /// False for a simulated node without configured addresses, which has only its host's address.
     advertises_loopback: bool,
+    /// True if only this host is dialled. It is set before the event loop starts.
+    is_confined: AtomicBool,
     pub(super) dial_requests: Arc<DialRequests>,
     pub(super) handshakes: Arc<Handshakes>,
     server: PerPath<Arc<ServerConfig>>,
@@ -73,6 +78,7 @@ impl LocalEndpoint {
             sockets.iter().map(|socket| socket.local_addr()).collect::<io::Result<Vec<_>>>()?;
         let this = Self {
             advertises_loopback: system.simulated().is_none() || !addrs.is_empty(),
+            is_confined: AtomicBool::new(false),
             system,
             dial_requests: Arc::new(DialRequests::open()),
             handshakes: Arc::default(),
@@ -158,6 +164,19 @@ impl LocalEndpoint {
 
     // --- dials -----------------------------------------------------------------------------
 
+    pub(crate) fn confine(&self) {
+        self.is_confined.store(true, Relaxed);
+    }
+
+    /// Returns false if the node is confined, and this is the address of another host.
+    pub(crate) fn may_dial(&self, ip: IpAddr) -> bool {
+        let ip = ip.to_canonical();
+        !self.is_confined.load(Relaxed)
+            || ip.is_loopback()
+            || ip.is_unspecified()
+            || self.host.ips().contains(&ip)
+    }
+
     /// Asks the event loop to dial a peer at these addresses. The loop reports the outcome
     /// to the node.
     ///
@@ -242,8 +261,12 @@ impl LocalEndpoint {
         DialTarget { carrier: Carrier::Port(port), addr, config: config.clone(), flow: None }
     }
 
-    /// Returns the parameters for dialling an address, or `None` if no UDP socket has a route to it.
+    /// Returns the parameters for dialling an address, or `None` if the node may not dial it or no
+    /// UDP socket has a route to it.
     fn target(&self, address: Address) -> Option<DialTarget> {
+        if !self.may_dial(address.socket().ip()) {
+            return None;
+        }
         let (carrier, config) = match address {
             Address::Udp(addr) => {
                 let port = self.system.select_socket(&lock(&self.bound), addr)?;
