@@ -65,6 +65,9 @@ use crate::{
 /// branch can find a handle pending that has room or items. The `try_` methods and `now_or_never`
 /// never yield.
 ///
+/// On a stopped node most futures resolve at once. A task that keeps awaiting them yields too, but
+/// stays busy, so end its loop when a result says that the node has stopped.
+///
 /// A handle that was used in quick succession reads the clock only for every 64th item. If items
 /// that cost nothing are followed by items that take 10 ms or more, add a yield or move the work to
 /// another thread.
@@ -240,7 +243,13 @@ impl Network {
 
     /// Resolves when the node has stopped, for any reason. Does not start a shutdown. Cancel safe.
     pub fn closed(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        stopped(Arc::clone(&self.shared))
+        let shared = Arc::clone(&self.shared);
+        async move {
+            if shared.has_stopped() {
+                shared.budget.proceed().await;
+            }
+            stopped(shared).await;
+        }
     }
 }
 
@@ -309,10 +318,16 @@ impl LocalNode {
     }
 
     /// Sleeps for `time` on the node's clock. Resolves to `true` when the time has passed, or to
-    /// `false` as soon as the node stops.
+    /// `false` as soon as the node stops. So a periodic task is `while local.sleep(time).await { .. }`.
     pub fn sleep(&self, time: Duration) -> impl Future<Output = bool> + Send + 'static {
         let shared = Arc::clone(&self.shared);
         async move {
+            if shared.has_stopped() {
+                shared.budget.proceed().await;
+                // The work between two sleeps may be slow, so a task yields for each.
+                shared.budget.exhaust();
+                return false;
+            }
             let fired = Arc::new(Watched::new(false));
             let (signal, ended) = (Arc::clone(&fired), stopped(Arc::clone(&shared)));
             let at = shared.background.now() + time;

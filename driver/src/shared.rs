@@ -431,6 +431,11 @@ impl Shared {
         &self,
         run: impl FnOnce(&NodeCore, Now) -> T + Send + 'static,
     ) -> Option<T> {
+        self.budget.proceed_if_stopping().await;
+        // Nobody would take the query from the queue.
+        if self.has_stopped() {
+            return None;
+        }
         let answer = Arc::new(Watched::new(None));
         let slot = Arc::clone(&answer);
         let query = NodeQuery(Box::new(move |node, now| {
@@ -446,6 +451,10 @@ impl Shared {
             Either::Left((answer, _)) => Some(answer),
             Either::Right(_) => None,
         }
+    }
+
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Stopped)
     }
 
     /// Takes the pending queries.
@@ -497,6 +506,7 @@ impl Shared {
     /// Starts the shutdown, allowing `within` for deliveries. A later call can only shorten that
     /// time.
     pub(crate) fn shut_down(&self, within: Duration) {
+        self.monitor.on_stopping();
         let mut first = false;
         // Sign the entry once more: streams opened a moment ago must be found while the last items
         // are delivered.

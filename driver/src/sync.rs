@@ -18,5 +18,7 @@ pub(crate) mod ready_set;
 pub(crate) mod receipts;
 pub(crate) mod receive_queue;
 pub(crate) mod reply;
+pub(crate) mod scheduler;
 pub(crate) mod send_queue;
+pub(crate) mod spin_guard;
 pub(crate) mod watch;

@@ -1,5 +1,7 @@
 //! The end of an embedded node, with and without a shutdown.
 
+use std::time::Duration;
+
 use mosaik::{Wait, collections::Map, embed::Threads};
 use mosaik_testkit::{
     TempDir,
@@ -29,6 +31,25 @@ fn a_shutdown_delivers_items_and_tells_the_peers_before_the_driver_finishes() {
         assert_eq!(soon(consumer.next()), Some(item));
     }
     eventually(|| peer.network.discovery().catalog().get(&network.local().id()).is_none());
+}
+
+#[test]
+fn tasks_that_ignore_the_shutdown_hold_up_neither_the_driver_nor_other_tasks() {
+    let mut own = OwnLoop::new(Threads::None);
+    let network = own.builder().build().wait().unwrap();
+    let local = network.local().clone();
+    let mut sleeper = own.driver.spawn(async move {
+        for _ in 0..100 {
+            local.sleep(Duration::from_secs(3_600)).await;
+        }
+    });
+    let mut consumer = network.streams().consume::<u64>();
+    own.driver.spawn(async move { while consumer.next().await.is_none() {} });
+    let mut shutdown = own.driver.spawn(network.shutdown());
+    own.until(|driver| driver.is_finished().then_some(()));
+    own.driver.run(Duration::MAX);
+    assert_eq!(shutdown.try_take(), Some(()));
+    assert_eq!(sleeper.try_take(), None, "the periodic task has spun");
 }
 
 fn dropping_the_driver_resolves_handles_and_frees_the_directory(threads: Threads) {

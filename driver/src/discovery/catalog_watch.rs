@@ -40,6 +40,7 @@ impl CatalogWatch {
     /// [`Error::ShuttingDown`] once the node shuts down.
     pub async fn changed(&mut self) -> Result<(), Error> {
         let Self { shared, seen } = self;
+        shared.budget.proceed_if_stopping().await;
         let last = *seen;
         let ended = shared.lifecycle.until(|it| (*it != Lifecycle::Running).then_some(()));
         let changed = shared.catalog.version.until(|it| (*it != last).then_some(*it));

@@ -46,6 +46,7 @@ impl Discovery {
     pub async fn dial<V>(&self, peers: impl OneOrMany<EndpointAddr, V>) {
         let peers: Vec<_> = peers.into_items().collect();
         peers.iter().for_each(warn_if_port_zero);
+        self.shared.budget.proceed_if_stopping().await;
         // This only fails after shutdown, when there is nothing left to do.
         let _ = self.shared.request(Command::Dial(peers)).await;
     }
@@ -237,6 +238,7 @@ impl Future for SyncWith {
     type Output = Result<(), Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        ready!(self.shared.budget.poll_if_stopping(cx));
         let result = ready!(Pin::new(&mut self.reply).poll(cx));
         if result.is_ok() {
             self.shared.metrics.discovery.syncs.increment(1);

@@ -21,6 +21,9 @@ use crate::{quic::catch_up::Pause, runtime::Runtime as _};
 
 /// The longest [`Driver::timeout`].
 const TIMEOUT_MAX: Duration = Duration::from_secs(1);
+/// The turns that each task gets after the node has stopped. One that is still ready then would
+/// probably never end.
+const LAST_ROUNDS: u32 = 256;
 
 /// Runs one node in the program's own loop, on the program's UDP socket.
 ///
@@ -89,6 +92,7 @@ pub struct Driver {
     /// When a loop that follows `timeout` calls `run` next, and by how much it was last late.
     due: Instant,
     lateness: Duration,
+    last_rounds: LastRounds,
     owner: Owner,
 }
 
@@ -110,6 +114,7 @@ impl Driver {
             has_polled: false,
             due: Instant::now(),
             lateness: Duration::ZERO,
+            last_rounds: LastRounds::default(),
             owner: Owner::current(),
         }
     }
@@ -184,6 +189,9 @@ impl Driver {
                 break;
             }
             self.has_polled = true;
+            if self.host.has_stopped() && self.last_rounds.on_poll(runtime.executor.ready.len()) {
+                break;
+            }
             if started.elapsed() >= budget {
                 break;
             }
@@ -215,11 +223,14 @@ impl Driver {
     }
 
     /// Returns true once the node has shut down and its last datagram has been taken.
+    ///
+    /// Tasks that are ready then get a bounded number of turns first.
     #[must_use]
     pub fn is_finished(&self) -> bool {
         // The tasks that waited for the shutdown get their turn first.
+        let is_idle = self.host.runtime.executor.ready.is_empty();
         self.host.has_stopped()
-            && self.host.runtime.executor.ready.is_empty()
+            && (is_idle || self.last_rounds.are_over())
             && !self.host.sockets.has_sent()
     }
 }
@@ -236,6 +247,30 @@ impl fmt::Debug for Driver {
             .field("local_addr", &self.host.sockets.local_addr)
             .field("threads", &self.host.runtime.threads)
             .finish_non_exhaustive()
+    }
+}
+
+/// Counts the rounds since the node has stopped. A round polls each ready task once.
+#[derive(Default)]
+struct LastRounds {
+    count: u32,
+    polls_left: usize,
+}
+
+impl LastRounds {
+    /// Counts a poll, after which `ready` tasks are ready. Returns true if `run` should return.
+    fn on_poll(&mut self, ready: usize) -> bool {
+        self.polls_left = self.polls_left.saturating_sub(1);
+        if self.polls_left > 0 {
+            return false;
+        }
+        self.polls_left = ready;
+        self.count = self.count.saturating_add(1);
+        self.are_over()
+    }
+
+    const fn are_over(&self) -> bool {
+        self.count > LAST_ROUNDS
     }
 }
 

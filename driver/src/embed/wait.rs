@@ -12,11 +12,12 @@ use std::{
 };
 
 use super::current_thread;
+use crate::sync::spin_guard::PENDING_POLLS_MAX;
 
 /// The time after which a wait on a driver's own thread is reported as a likely deadlock.
 const WARN_AFTER: Duration = Duration::from_secs(2);
 /// The polls after the timeout that a future gets if it wakes itself, as a handle that yields does.
-const LATE_POLLS: u32 = 8;
+const LATE_POLLS: u32 = 2 * PENDING_POLLS_MAX;
 
 /// Blocks a thread until a future resolves, for code that is not async.
 ///

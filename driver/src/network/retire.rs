@@ -74,6 +74,7 @@ impl Network {
     }
 
     pub(crate) async fn audit(&self) -> Audit<'_> {
+        self.shared.budget.proceed_if_stopping().await;
         Audit::begin(&self.groups.registry, &**self.eventual()).await
     }
 }

@@ -1,11 +1,16 @@
 //! Type-erased access to the runtime's clocks.
 
-use std::{fmt, sync::Arc, task::Waker, time::Duration};
+use std::{
+    fmt,
+    sync::Arc,
+    task::{Context, Waker},
+    time::Duration,
+};
 
 use mosaik_proto::time::{Instant, Now};
 
-use super::{DynRuntime, Runtime, blocking::pool};
-use crate::sync::loop_monitor::Scheduler;
+use super::{DynRuntime, Runtime, Timer as _, blocking::pool};
+use crate::sync::scheduler::Scheduler;
 
 /// A type-erased handle of the runtime's monotonic and wall clocks.
 #[derive(Clone)]
@@ -16,6 +21,7 @@ trait Clocks: Send + Sync {
     fn mono(&self) -> Instant;
     fn uptime(&self) -> Duration;
     fn defer(&self, waker: &Waker);
+    fn wake_at(&self, at: Instant, waker: &Waker) -> Box<dyn Send>;
     fn has_virtual_time(&self) -> bool;
 }
 
@@ -60,6 +66,10 @@ impl Scheduler for Clock {
         self.0.has_virtual_time()
     }
 
+    fn wake_at(&self, at: Instant, waker: &Waker) -> Box<dyn Send> {
+        self.0.wake_at(at, waker)
+    }
+
     fn call_on_thread(&self, delay: Duration, call: Box<dyn FnOnce() + Send>) {
         pool::run_after(delay, call);
     }
@@ -93,6 +103,15 @@ impl Clocks for OfRuntime {
     fn has_virtual_time(&self) -> bool {
         self.0.has_virtual_time()
     }
+
+    fn wake_at(&self, at: Instant, waker: &Waker) -> Box<dyn Send> {
+        let mut timer = self.0.timer();
+        timer.arm(Some(at));
+        if timer.poll_fired(&mut Context::from_waker(waker)).is_ready() {
+            waker.wake_by_ref();
+        }
+        Box::new(timer)
+    }
 }
 
 #[cfg(test)]
@@ -115,5 +134,9 @@ impl Clocks for Now {
 
     fn has_virtual_time(&self) -> bool {
         true
+    }
+
+    fn wake_at(&self, _: Instant, _: &Waker) -> Box<dyn Send> {
+        Box::new(())
     }
 }

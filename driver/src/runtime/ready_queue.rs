@@ -44,6 +44,10 @@ impl Ready {
         lock(&self.0).tasks.pop_front()
     }
 
+    pub(crate) fn len(&self) -> usize {
+        lock(&self.0).tasks.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         lock(&self.0).tasks.is_empty()
     }

@@ -5,7 +5,7 @@ use std::{
     future::poll_fn,
     sync::{
         Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, Waker, ready},
 };
@@ -48,6 +48,8 @@ pub struct Budget {
     checks: AtomicU32,
     /// The polls that still have to be pending.
     owed: AtomicU32,
+    /// True while the handle may have items left, even if the node has stopped.
+    has_backlog: AtomicBool,
 }
 
 impl Budget {
@@ -64,6 +66,7 @@ impl Budget {
             began_at: AtomicU64::new(0),
             checks: AtomicU32::new(0),
             owed: AtomicU32::new(0),
+            has_backlog: AtomicBool::new(false),
         }
     }
 
@@ -77,6 +80,19 @@ impl Budget {
     #[must_use]
     pub fn for_handle(&self) -> Self {
         Self::new(&self.monitor)
+    }
+
+    /// Lets a receiver hand out its last items without a yield when the node has stopped, until
+    /// [`on_drained`](Self::on_drained). A program that is about to exit would otherwise lose them.
+    #[must_use]
+    pub fn with_backlog(self) -> Self {
+        self.has_backlog.store(true, Relaxed);
+        self
+    }
+
+    /// Records that a receiver has ended.
+    pub fn on_drained(&self) {
+        self.has_backlog.store(false, Relaxed);
     }
 
     pub(crate) const fn monitor(&self) -> &Arc<LoopMonitor> {
@@ -94,6 +110,22 @@ impl Budget {
         poll_fn(|cx| self.poll(cx)).await;
     }
 
+    /// Like [`proceed`](Self::proceed), for an operation that waits by itself while the node runs.
+    pub async fn proceed_if_stopping(&self) {
+        poll_fn(|cx| self.poll_if_stopping(cx)).await;
+    }
+
+    pub(crate) fn poll_if_stopping(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.monitor.is_stopping() { self.poll(cx) } else { Poll::Ready(()) }
+    }
+
+    /// Makes the next use of a stopped node yield.
+    pub(crate) fn exhaust(&self) {
+        if let Some(guard) = self.monitor.spin_guard() {
+            guard.end_streak();
+        }
+    }
+
     /// Passes on the result of polling the handle. One that waits has not stayed ready.
     #[inline]
     pub fn track<T>(&self, poll: Poll<T>) -> Poll<T> {
@@ -105,9 +137,14 @@ impl Budget {
 
     /// Makes a stream yield when this budget is spent.
     pub fn limit<S: Stream + Unpin>(self, mut items: S) -> impl Stream<Item = S::Item> + Unpin {
+        let budget = self.with_backlog();
         stream::poll_fn(move |cx| {
-            ready!(self.poll(cx));
-            self.track(items.poll_next_unpin(cx))
+            ready!(budget.poll(cx));
+            let item = ready!(budget.track(items.poll_next_unpin(cx)));
+            if item.is_none() {
+                budget.on_drained();
+            }
+            Poll::Ready(item)
         })
     }
 
@@ -121,7 +158,12 @@ impl Budget {
         let (mut changed, mut resumed) = (None, None);
         poll_fn(|cx| {
             let is_stalled = self.monitor.poll_stalled(&mut resumed, cx);
+            let has_waited = changed.is_some();
             let value = ready!(watched.poll_until(&mut changed, cx, |now| ready(now, is_stalled)));
+            // The end of a node wakes many tasks at once, none of which spins.
+            if has_waited && self.monitor.is_stopping() {
+                return Poll::Ready(value);
+            }
             self.poll(cx).map(|()| value)
         })
         .await
@@ -143,6 +185,10 @@ impl Budget {
     fn check(&self) -> bool {
         let yields = self.monitor.yields.0.load(Relaxed);
         let another_yields = replace(&self.yields, yields) != yields;
+        if let Some(guard) = self.monitor.spin_guard() {
+            self.unchecked.store(0, Relaxed);
+            return !self.has_backlog.load(Relaxed) && guard.is_spent(&*self.monitor.scheduler);
+        }
         let round = self.monitor.last_round();
         if round == NO_ROUND || self.monitor.has_virtual_time() {
             return false;
@@ -197,6 +243,10 @@ impl Budget {
 
     #[cold]
     fn yield_task(&self, waker: &Waker) -> Poll<()> {
+        if let Some(guard) = self.monitor.spin_guard() {
+            guard.yield_task(&*self.monitor.scheduler, waker);
+            return Poll::Pending;
+        }
         let owed = self.owed.load(Relaxed).saturating_sub(1);
         self.owed.store(owed, Relaxed);
         // The loop may have nothing to do, so the next slice does not wait for a round.

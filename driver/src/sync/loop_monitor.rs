@@ -17,7 +17,7 @@ use event_listener::{Event, EventListener};
 use metrics::Counter;
 use mosaik_proto::time::Instant;
 
-use super::first_uses::FirstUses;
+use super::{first_uses::FirstUses, scheduler::Scheduler, spin_guard::SpinGuard};
 
 /// The time without a round after which the node is stalled. An idle loop runs twice as often, and
 /// the other members of a group end its sessions after this long.
@@ -33,27 +33,16 @@ const ADVICE: &str = "peers may consider this node dead, and its locks and jobs 
                       node's runtime running, and move blocking or long work to other threads; if \
                       the program does both, the process was paused or had no processor";
 
-/// The services of the runtime that a [`LoopMonitor`] uses.
-pub(crate) trait Scheduler: Send + Sync {
-    fn now(&self) -> Instant;
-
-    /// Wakes a task of this runtime after the runtime has checked its sockets and timers.
-    fn defer(&self, waker: &Waker);
-
-    /// Returns true if no time passes while a task runs.
-    fn has_virtual_time(&self) -> bool;
-
-    /// Calls `call` after `delay`, on a thread that the application cannot block.
-    fn call_on_thread(&self, delay: Duration, call: Box<dyn FnOnce() + Send>);
-}
-
 /// The time of the event loop's last round, and what follows from its age.
 pub(crate) struct LoopMonitor {
     /// In nanoseconds of monotonic time.
     last_round: AtomicU64,
     pub(super) yields: YieldCount,
     pub(super) first_uses: FirstUses,
-    scheduler: Box<dyn Scheduler>,
+    /// True from the start of the shutdown.
+    is_stopping: AtomicBool,
+    spin_guard: SpinGuard,
+    pub(super) scheduler: Box<dyn Scheduler>,
     /// The address of the virtual table of the loop's waker, which identifies its kind of task.
     task_kind: AtomicUsize,
     /// Fires after every round.
@@ -85,6 +74,8 @@ impl LoopMonitor {
             last_round: AtomicU64::new(NO_ROUND),
             yields: YieldCount(AtomicU64::new(0)),
             first_uses: FirstUses::default(),
+            is_stopping: AtomicBool::new(false),
+            spin_guard: SpinGuard::default(),
             scheduler,
             task_kind: AtomicUsize::new(0),
             ran: Event::new(),
@@ -116,8 +107,14 @@ impl LoopMonitor {
         self.publish(now);
     }
 
+    /// Records that the node shuts down, so that operations may fail at once.
+    pub(crate) fn on_stopping(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
     /// Records that the loop has ended, which is no stall.
     pub(crate) fn on_end(&self) {
+        self.on_stopping();
         self.publish(NO_ROUND);
     }
 
@@ -200,6 +197,17 @@ impl LoopMonitor {
     }
 
     // --- called by budgets -----------------------------------------------------------------
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Returns the guard if the node stops, and time slices do not apply.
+    pub(super) fn spin_guard(&self) -> Option<&SpinGuard> {
+        let applies =
+            self.is_stopping() && (self.last_round() == NO_ROUND || self.has_virtual_time());
+        applies.then_some(&self.spin_guard)
+    }
 
     pub(super) fn last_round(&self) -> u64 {
         self.last_round.load(Ordering::Acquire)

@@ -5,7 +5,7 @@ use metrics::Counter;
 use mosaik_proto::time::Instant;
 
 use super::*;
-use crate::sync::loop_monitor::Scheduler;
+use crate::sync::scheduler::Scheduler;
 
 /// A clock that the test advances, and that counts how often it is read.
 #[derive(Default)]
@@ -26,6 +26,10 @@ impl Scheduler for Arc<Time> {
 
     fn has_virtual_time(&self) -> bool {
         false
+    }
+
+    fn wake_at(&self, _: Instant, _: &Waker) -> Box<dyn Send> {
+        panic!("the time is not virtual");
     }
 
     fn call_on_thread(&self, _: Duration, _: Box<dyn FnOnce() + Send>) {}
@@ -88,14 +92,22 @@ fn a_fast_task_yields_after_a_slice_and_rarely_reads_the_clock() {
 }
 
 #[test]
-fn a_task_does_not_yield_while_the_loop_runs_or_after_it_has_ended() {
+fn a_task_does_not_yield_while_the_loop_runs() {
     let bench = Bench::new();
     for _ in 0..10 {
         assert!(bench.passes(&bench.budget, 5 * SLICE));
         bench.round();
     }
-    bench.budget.monitor.on_end();
-    assert!((0..10).all(|_| bench.passes(&bench.budget, 5 * SLICE)));
+}
+
+#[test]
+fn a_receiver_of_a_stopped_node_yields_only_after_its_last_item() {
+    let bench = Bench::new();
+    let budget = bench.budget.for_handle().with_backlog();
+    budget.monitor.on_end();
+    assert!((0..1_000).all(|_| bench.passes(&budget, 5 * SLICE)));
+    budget.on_drained();
+    assert_eq!(bench.polls_before_yield(&budget, 5 * SLICE), 8);
 }
 
 #[test]
