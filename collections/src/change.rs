@@ -194,7 +194,10 @@ impl<K, V> Stream for Changes<K, V> {
             let next = self.versions.as_mut().poll_next(cx);
             match ready!(self.budget.track(next)) {
                 Some(changes) => self.unread = changes,
-                None => return Poll::Ready(None),
+                None => {
+                    self.budget.on_drained();
+                    return Poll::Ready(None);
+                }
             }
         }
     }
@@ -250,7 +253,7 @@ pub(crate) fn watch<C: Content>(
         backlog: backlog.clone(),
     };
     let when = watcher.collection.when().clone();
-    let budget = watcher.collection.group_when().budget().for_handle();
+    let budget = watcher.collection.group_when().budget().for_handle().with_backlog();
     let versions = stream::unfold(Some(watcher), |watcher| async move {
         let mut watcher = watcher?;
         if let Some(changes) = watcher.next().await {
@@ -259,7 +262,7 @@ pub(crate) fn watch<C: Content>(
         let deleted = watcher.collection.when().is_deleted();
         deleted.then(|| (reset::<C>(Version(watcher.seen), std::iter::empty()), None))
     });
-    Changes { versions: versions.boxed(), unread: VecDeque::new(), backlog, when, budget }
+    Changes { versions: versions.fuse().boxed(), unread: VecDeque::new(), backlog, when, budget }
 }
 
 impl<C: Content> Watcher<C> {

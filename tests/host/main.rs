@@ -3,4 +3,5 @@
 mod polling;
 mod reentrancy;
 mod stalls;
+mod stopped;
 mod yielding;

@@ -55,6 +55,10 @@ impl LockGuard {
 
     /// Resolves when [`is_lost`](Self::is_lost) is true. Stop the protected work then. Cancel safe.
     pub async fn lost(&self) {
+        // The first report of a loss is never delayed.
+        if self.lost.peek().is_some() {
+            self.claim.lock.group_when().budget().proceed_if_stopping().await;
+        }
         self.lost.clone().await;
     }
 

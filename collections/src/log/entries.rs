@@ -67,7 +67,10 @@ pub enum LogError {
 /// # Cancel safety
 /// Dropping a pending `next()` loses no entry.
 #[must_use = "streams do nothing unless polled"]
-pub struct LogEntries<T>(stream::Fuse<BoxStream<'static, Item<T>>>);
+pub struct LogEntries<T> {
+    entries: BoxStream<'static, Item<T>>,
+    is_terminated: bool,
+}
 
 type Item<T> = Result<(u64, T), LogError>;
 
@@ -85,12 +88,12 @@ impl<T: Value> LogEntries<T> {
             let continues = !matches!(item, Err(LogError::Unavailable(_)));
             Some((item, continues.then_some(reader)))
         });
-        Self(budget.limit(entries.boxed()).boxed().fuse())
+        Self { entries: budget.limit(entries.boxed().fuse()).boxed(), is_terminated: false }
     }
 
     /// Waits for the next entry and its offset. Returns `None` when the stream has ended.
     pub async fn next(&mut self) -> Option<Result<(u64, T), LogError>> {
-        self.0.next().await
+        std::future::poll_fn(|cx| self.poll_next_unpin(cx)).await
     }
 }
 
@@ -98,13 +101,15 @@ impl<T> Stream for LogEntries<T> {
     type Item = Result<(u64, T), LogError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(cx)
+        let next = self.entries.poll_next_unpin(cx);
+        self.is_terminated |= matches!(next, Poll::Ready(None));
+        next
     }
 }
 
 impl<T> FusedStream for LogEntries<T> {
     fn is_terminated(&self) -> bool {
-        self.0.is_terminated()
+        self.is_terminated
     }
 }
 

@@ -86,6 +86,7 @@ impl<T: Value> Job<T> {
     /// # }
     /// ```
     pub async fn lost(&self) {
+        self.claim.handle.group_when().budget().proceed_if_stopping().await;
         loop {
             let event = select(self.claim.hold.tick(), self.claim.handle.group_when().closed());
             if self.is_lost() {

@@ -49,6 +49,7 @@ impl Network {
     /// [`Error::NoDataDir`], or any error of [`save`].
     pub async fn backup(&self, file: impl AsRef<Path>) -> Result<Saved, Error> {
         let (registry, file) = (&self.groups().registry, file.as_ref().to_owned());
+        registry.shared.budget.proceed_if_stopping().await;
         let dir = registry.shared.data_dir.as_ref().ok_or(Error::NoDataDir)?.dir().to_owned();
         let durable =
             registry.members().into_iter().map(|member| (*member.id(), member.settings.durable));

@@ -93,7 +93,10 @@ impl Replica {
     /// Replaces the stored log with a snapshot.
     pub fn compact(&self) -> GroupFuture<Result<(), OperatorError>> {
         let replica = self.clone();
-        Box::pin(async move { replica.member().compact().await })
+        Box::pin(async move {
+            replica.budget().proceed_if_stopping().await;
+            replica.member().compact().await
+        })
     }
 
     /// Returns a handle that waits for conditions.

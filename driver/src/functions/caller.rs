@@ -287,6 +287,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             if argument.is_err() {
                 registry.shared.budget.proceed().await;
             }
+            registry.shared.budget.proceed_if_stopping().await;
             let call = registry.next_call_id();
             let pending = registry.call(call, &self.state, argument?, terms, key);
             let guard = CancelGuard { call, pending: &pending, registry };

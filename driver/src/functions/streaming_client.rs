@@ -27,7 +27,7 @@ use super::{
     error::CallError,
     registry::Pending,
 };
-use crate::datum::Datum;
+use crate::{datum::Datum, sync::budget::Budget};
 
 impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// Calls a function that responds with a stream
@@ -49,7 +49,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             }
             Err(error) => State::Failed(error),
         };
-        Answers { state, types: PhantomData }
+        Answers { state, budget: Arc::clone(&self.open.registry.shared.budget), types: PhantomData }
     }
 
     /// Calls a function that takes a stream of requests
@@ -70,6 +70,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         requests: impl Stream<Item = Req> + Send,
     ) -> Result<Res, CallError<E>> {
+        self.open.registry.shared.budget.proceed_if_stopping().await;
         let call = self.start_streaming_call(Bytes::new(), Form { fed: true, ..Form::PLAIN });
         let answer = poll_fn(|cx| call.pending.poll(cx));
         let sends = async {
@@ -141,6 +142,7 @@ impl Drop for StreamingCall {
 #[must_use = "dropping the response stream cancels the call"]
 pub struct Answers<Res, E = ()> {
     state: State<E>,
+    budget: Arc<Budget>,
     types: PhantomData<fn() -> Res>,
 }
 
@@ -178,7 +180,7 @@ impl<Res: Datum, E: Datum> Stream for Answers<Res, E> {
                 State::Failed(error) => Some(Err(error)),
                 _ => None,
             },
-            State::Done => None,
+            State::Done => return self.budget.poll_if_stopping(cx).map(|()| None),
         };
         if !matches!(answer, Some(Ok(_))) {
             self.state = State::Done;

@@ -314,7 +314,12 @@ impl Admin {
         &self,
         gone: impl IntoIterator<Item = PeerId>,
     ) -> GroupFuture<Result<(), OperatorError>> {
-        self.member.recover(gone.into_iter().collect())
+        let recovered = self.member.recover(gone.into_iter().collect());
+        let budget = Arc::clone(&self.member.published.budget);
+        Box::pin(async move {
+            budget.proceed_if_stopping().await;
+            recovered.await
+        })
     }
 
     /// Resolves a split brain: this member's cluster **discards its writes** and joins the cluster
@@ -353,7 +358,11 @@ impl Admin {
         message: impl FnOnce(RequestId) -> Message,
     ) -> GroupFuture<Result<(), OperatorError>> {
         let answer = self.member.callers.request(message);
-        Box::pin(async move { answer.until(Option::take).await })
+        let budget = Arc::clone(&self.member.published.budget);
+        Box::pin(async move {
+            budget.proceed_if_stopping().await;
+            answer.until(Option::take).await
+        })
     }
 }
 

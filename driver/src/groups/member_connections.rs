@@ -117,6 +117,7 @@ impl Bond {
     pub fn terminated(&self) -> GroupFuture<()> {
         let (published, peer) = (Arc::clone(&self.published), self.peer.id());
         Box::pin(async move {
+            published.budget.proceed_if_stopping().await;
             published
                 .view
                 .until(|view| (view.closed || !view.status.bonds.contains(&peer)).then_some(()))

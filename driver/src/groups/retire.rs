@@ -66,6 +66,7 @@ impl Retirement {
     }
 
     pub(super) async fn run(mut self) -> Result<(), RetireError> {
+        self.member.published.budget.proceed_if_stopping().await;
         let deadline = self.timer(self.member.settings.timing.command_timeout);
         let removed = match select(pin!(self.remove()), pin!(deadline)).await {
             Either::Left((removed, _)) => removed,

@@ -119,7 +119,7 @@ pub struct Consumer<D: Datum> {
 impl<D: Datum> Consumer<D> {
     pub(crate) fn of(state: Arc<ConsumerState>, registry: Arc<Registry>) -> Self {
         let when = When::new(Arc::clone(&state.subscriptions.status), &registry.shared);
-        let budget = Budget::new(&registry.shared.monitor);
+        let budget = Budget::new(&registry.shared.monitor).with_backlog();
         let stats = state.taken.clone();
         let (open, origin) = (None, (SubscriptionId(0), 0));
         let quarter =
@@ -350,6 +350,7 @@ impl<D: Datum> Consumer<D> {
         };
         let Some(batch) = ready!(self.budget.track(next)) else {
             self.finished = true;
+            self.budget.on_drained();
             return Poll::Ready(false);
         };
         let (subscription, data) = (batch.subscription, batch.data);

@@ -170,9 +170,13 @@ impl<D: Datum> Producer<D> {
         let mut item = match error(item, refusal) {
             Error::Full(back) => back,
             Error::Offline(back) => self.state.check(back)?,
-            error => return Err(error),
+            error => {
+                self.budget.proceed_if_stopping().await;
+                return Err(error);
+            }
         };
         if self.closed {
+            self.budget.proceed_if_stopping().await;
             return Err(Error::Closed(Some(item)));
         }
         let turn = self.state.waiters.join(&self.handle_waiters);

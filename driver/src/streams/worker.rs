@@ -112,6 +112,7 @@ impl<D: Datum> Worker<D> {
             };
             let Some((claim, peer, item)) = next else {
                 self.finished = true;
+                self.consumer.budget().on_drained();
                 return Poll::Ready(None);
             };
             state.count_job(claim.subscription, item.len() as u64);
