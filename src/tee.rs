@@ -152,7 +152,7 @@ impl NetworkTdxOps {
                 Err(error) if first => Err(error),
                 result => Ok(result),
             };
-            let wait = match self.node.blocking(install).await {
+            let wait = match self.node.node_blocking(install).await {
                 Ok(Ok(_)) => {
                     if retry > FIRST_RETRY_DELAY {
                         tracing::info!("published this node's TDX ticket after earlier failures");

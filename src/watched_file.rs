@@ -127,7 +127,7 @@ impl WatchedFile {
         let node = network.local().clone();
         async move {
             while node.sleep(POLL_INTERVAL).await {
-                self = node.blocking(move || self.poll()).await;
+                self = node.node_blocking(move || self.poll()).await;
             }
         }
     }

@@ -16,6 +16,7 @@ mod current_thread;
 mod driver;
 mod executor;
 mod launch;
+mod offloaded;
 mod runtime;
 mod sockets;
 mod task;

@@ -36,6 +36,7 @@ use crate::{
     eventual,
     functions::{self, Functions},
     groups::{self, Groups},
+    runtime::blocking::{Background, Work},
     shared::{Lifecycle, Shared},
     streams::Streams,
     sync::watch::Watched,
@@ -298,14 +299,40 @@ impl LocalNode {
     ///
     /// Once started, the work continues even if the future is dropped. If the work panics, the
     /// panic is resumed in the task that awaits the future.
+    ///
+    /// This uses a thread even with [`Threads::None`](crate::embed::Threads::None).
     pub fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T> + Send + 'static {
+        self.run_with(Background::offload, work)
+    }
+
+    /// Like [`blocking`](Self::blocking), for the node's own work, which starts no thread where the
+    /// program forbids that.
+    #[doc(hidden)]
+    pub fn node_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send + 'static {
+        self.run_with(Background::run, work)
+    }
+
+    fn run_with<T: Send + 'static>(
+        &self,
+        start: fn(&Background, Work),
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send + 'static {
         let background = self.shared.background.clone();
         async move {
-            let result =
-                background.run_and_wait(|| panic::catch_unwind(AssertUnwindSafe(work))).await;
+            let slot = Arc::new(Watched::new(None));
+            let answer = Arc::clone(&slot);
+            let run = move || {
+                let result = panic::catch_unwind(AssertUnwindSafe(work));
+                answer.change(|answer| *answer = Some(result));
+            };
+            start(&background, Box::new(run));
+            let result = slot.until(Option::take).await;
             result.unwrap_or_else(|panic| panic::resume_unwind(panic))
         }
     }

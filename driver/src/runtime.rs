@@ -79,6 +79,13 @@ pub trait Runtime: Send + Sync + 'static {
         pool::run(Box::new(work));
     }
 
+    /// Like [`spawn_blocking`](Self::spawn_blocking), for work that the program has asked to move
+    /// off its thread.
+    #[doc(hidden)]
+    fn offload(&self, work: Box<dyn FnOnce() + Send>) {
+        self.spawn_blocking(work);
+    }
+
     /// Resolves the host of a seed, which is a name or an IP address, to addresses with this port.
     ///
     /// The default asks the system's resolver through [`spawn_blocking`](Self::spawn_blocking). A

@@ -87,6 +87,21 @@ fn other_threads_wait_for_handles_while_the_loop_runs() {
 }
 
 #[test]
+fn blocking_work_leaves_a_loop_without_threads_running_and_ends_before_it() {
+    let mut own = OwnLoop::new(Threads::None);
+    let network = own.builder().build().wait().unwrap();
+    let (release, released) = std::sync::mpsc::channel();
+    let work = move || released.recv_timeout(mosaik_testkit::timeout());
+    let mut task = own.driver.spawn(network.local().blocking(work));
+    own.finish(network.shutdown());
+    own.tick();
+    assert!(!own.driver.is_finished());
+    release.send(7).unwrap();
+    own.until(|driver| driver.is_finished().then_some(()));
+    assert_eq!(task.try_take(), Some(Ok(7)));
+}
+
+#[test]
 fn waiting_inside_run_panics_and_ends_only_that_task() {
     let mut own = OwnLoop::new(Threads::None);
     let mut task = own.driver.spawn(async { pending::<()>().wait() });

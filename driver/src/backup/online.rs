@@ -80,7 +80,7 @@ impl Network {
         let mut repaired = BTreeSet::new();
         loop {
             let (dir, file) = (dir.to_owned(), file.to_owned());
-            let saved = self.local().blocking(move || save(dir, file, |_| {})).await;
+            let saved = self.local().node_blocking(move || save(dir, file, |_| {})).await;
             let Some(group) = saved.as_ref().err().and_then(Error::damaged_group) else {
                 return saved;
             };

@@ -228,7 +228,8 @@ impl Driver {
     #[must_use]
     pub fn is_finished(&self) -> bool {
         // The tasks that waited for the shutdown get their turn first.
-        let is_idle = self.host.runtime.executor.ready.is_empty();
+        let runtime = &self.host.runtime;
+        let is_idle = runtime.offloaded.is_idle() && runtime.executor.ready.is_empty();
         self.host.has_stopped()
             && (is_idle || self.last_rounds.are_over())
             && !self.host.sockets.has_sent()
@@ -238,6 +239,7 @@ impl Driver {
 impl Drop for Driver {
     fn drop(&mut self) {
         self.host.runtime.executor.close();
+        self.host.runtime.offloaded.wait_until_idle();
     }
 }
 

@@ -13,9 +13,14 @@ use mosaik_proto::{
 
 use super::{
     executor::{Executor, Job},
+    offloaded::Offloaded,
     timer::{LoopTimer, Timers},
 };
-use crate::runtime::{Machines, Runtime, blocking::pool, host_uptime};
+use crate::runtime::{
+    Machines, Runtime,
+    blocking::{Work, pool},
+    host_uptime,
+};
 
 /// Whether the node of a [`Driver`](super::Driver) may start threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +36,9 @@ pub enum Threads {
     /// host's address book, mDNS and port mapping are off, and `build` fails if one of them, the
     /// DHT or the Prometheus endpoint is requested. The process no longer asks glibc to return
     /// freed memory.
+    ///
+    /// Only the program's own calls of [`blocking`](crate::LocalNode::blocking) use a thread. The
+    /// driver waits for them before it finishes, and when it is dropped.
     None,
 }
 
@@ -39,6 +47,7 @@ pub enum Threads {
 pub(super) struct LoopRuntime {
     pub(super) executor: Arc<Executor>,
     pub(super) timers: Arc<Timers>,
+    pub(super) offloaded: Arc<Offloaded>,
     pub(super) threads: Threads,
 }
 
@@ -46,7 +55,7 @@ impl LoopRuntime {
     pub(super) fn new(threads: Threads) -> Self {
         let executor = Arc::new(Executor::default());
         let timers = Arc::new(Timers::new(executor.ready.clone()));
-        Self { executor, timers, threads }
+        Self { executor, timers, offloaded: Arc::default(), threads }
     }
 }
 
@@ -83,6 +92,13 @@ impl Runtime for LoopRuntime {
         match self.threads {
             Threads::Pool => pool::run(Box::new(work)),
             Threads::None => self.executor.spawn(Job::Blocking(Box::new(work))),
+        }
+    }
+
+    fn offload(&self, work: Work) {
+        match self.threads {
+            Threads::Pool => pool::run(work),
+            Threads::None => self.offloaded.run(work, self.executor.ready.clone()),
         }
     }
 

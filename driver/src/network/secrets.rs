@@ -81,7 +81,7 @@ impl SecretSources {
         Some(async move {
             while node.sleep(RELOAD_INTERVAL).await {
                 let path = file.clone();
-                let read = node.blocking(move || Secrets::load(path)).await;
+                let read = node.node_blocking(move || Secrets::load(path)).await;
                 let read = read.map_err(|error| Error::SecretFile(error).to_string());
                 if read == last {
                     continue;

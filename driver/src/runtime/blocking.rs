@@ -29,6 +29,10 @@ trait Backend: Send + Sync {
     fn run(&self, work: Work);
     fn call_at(&self, at: Instant, cancel: Cancel, call: Work);
 
+    fn offload(&self, work: Work) {
+        self.run(work);
+    }
+
     fn spawn(&self, _: &'static str, _: Pin<Box<dyn Future<Output = ()> + Send>>) {
         debug_assert!(false, "a store without a node spawns no task");
     }
@@ -68,6 +72,11 @@ impl Background {
     /// Runs work on a blocking thread, as [`Runtime::spawn_blocking`] does.
     pub(crate) fn run(&self, work: impl FnOnce() + Send + 'static) {
         self.0.run(Box::new(work));
+    }
+
+    /// See [`Runtime::offload`].
+    pub(crate) fn offload(&self, work: Work) {
+        self.0.offload(work);
     }
 
     /// Runs work as [`run`](Self::run) does, and resolves to its result.
@@ -125,6 +134,10 @@ impl Backend for OnRuntime {
 
     fn run(&self, work: Work) {
         self.0.spawn_work(work);
+    }
+
+    fn offload(&self, work: Work) {
+        self.0.offload(work);
     }
 
     fn spawn(&self, name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>) {

@@ -81,6 +81,10 @@ impl Runtime for DynRuntime {
         self.0.checks_invariants()
     }
 
+    fn offload(&self, work: Work) {
+        self.0.offload(work);
+    }
+
     fn defer(&self, waker: &Waker) {
         self.0.defer(waker);
     }
@@ -125,6 +129,7 @@ trait Erased: Send + Sync {
     fn machines(&self) -> Machines;
     fn tcp(&self) -> Option<Arc<dyn Tcp>>;
     fn checks_invariants(&self) -> bool;
+    fn offload(&self, work: Work);
     fn defer(&self, waker: &Waker);
     fn drops_to_kill(&self) -> bool;
     fn has_virtual_time(&self) -> bool;
@@ -172,6 +177,10 @@ impl<R: Runtime> Erased for Typed<R> {
 
     fn checks_invariants(&self) -> bool {
         self.0.checks_invariants()
+    }
+
+    fn offload(&self, work: Work) {
+        self.0.offload(work);
     }
 
     fn defer(&self, waker: &Waker) {
