@@ -1,10 +1,9 @@
 //! A 60 Hz loop on mio, without an async runtime. `game_server.rs` shows how to run it.
 
-use std::time::{Duration, Instant};
-
 use anyhow::Result;
 use mosaik::embed::{Driver, Task, Threads};
 use mosaik::{Wait, collections::Map, functions::Caller};
+use std::time::{Duration, Instant};
 
 fn main() -> Result<()> {
     let args: Vec<String> = std::env::args().collect();
@@ -21,7 +20,6 @@ fn main() -> Result<()> {
     let mut moves = network.streams().consume::<u64>();
     let scores = Map::<String, u64>::new(&network, "scores");
     let level = network.functions().caller::<u64, u64, ()>().build();
-
     let mut events = mio::Events::with_capacity(8);
     let mut buffer = [0; 1_500];
     let mut next_tick = Instant::now();
@@ -52,8 +50,11 @@ fn main() -> Result<()> {
 }
 
 async fn save(scores: Map<String, u64>, level: Caller<u64, u64>, points: u64) -> Result<String> {
-    scores.sync().await?;
-    let score = scores.get("ada").unwrap_or(0) + points;
-    scores.insert("ada".into(), score).await?;
-    Ok(format!("score {score}, level {}", level.call(score).await?))
+    loop {
+        let old = scores.get("ada");
+        let score = old.unwrap_or(0) + points;
+        if scores.compare_exchange("ada".into(), old, Some(score)).await?.matched() {
+            return Ok(format!("score {score}, level {}", level.call(score).await?));
+        }
+    }
 }

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use mosaik_testkit::{Process, RuntimeDir, TempDir, reserved_addr};
 
-/// The directories and addresses of two servers and a game.
+/// The directories and addresses of two servers and two games.
 struct Deployment {
     dirs: TempDir,
     runtime: RuntimeDir,
-    addrs: [SocketAddr; 3],
+    addrs: [SocketAddr; 4],
 }
 
 impl Deployment {
@@ -66,6 +66,15 @@ fn a_loop_on_mio_uses_a_stream_a_call_and_a_durable_map_across_kills() {
     let game = deployment.start("game_loop", 2, &[]);
     let resumed = game.find_next("a score", score);
     assert!(resumed > acknowledged, "the score fell from {acknowledged} to {resumed}");
+
+    // Two games never save the same score, which would lose a point.
+    let other = deployment.start("game_loop", 3, &[]);
+    let goal = other.find_next("a score", score) + 8;
+    let [ours, theirs] = [&game, &other].map(|game| {
+        wait_for_score(game, goal);
+        game.lines().iter().filter_map(|line| score(line)).collect::<Vec<_>>()
+    });
+    assert!(ours.iter().all(|score| !theirs.contains(score)), "{ours:?} and {theirs:?}");
 }
 
 #[test]

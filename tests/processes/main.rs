@@ -18,6 +18,7 @@ mod hostwatch;
 mod nat_traversal;
 mod offline;
 mod orders;
+mod own_loop_guide;
 mod readme;
 mod restart;
 mod soak;
