@@ -421,7 +421,7 @@ fn largest_announcement() -> Announcement {
             inherited: Some(LogExtent { end: last, last_write: last }),
             committed: last,
             successors: vec![seat(1); limits::VOTERS],
-            reluctance: core::time::Duration::MAX,
+            reluctance: Duration::MAX,
             ..Details::default()
         },
     }
