@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, iter, ops::Range, time::Duration};
 
-use futures::{StreamExt as _, future::abortable};
+use futures::{
+    StreamExt as _,
+    future::{abortable, join},
+};
 use mosaik::{
     driver::Network,
     proto::why::What,
@@ -363,4 +366,23 @@ fn str_53_a_distant_sink_gets_the_first_results_of_a_new_stage() {
     pipeline.start_stage(last, "trimmed");
     let jobs = iter::from_fn(|| pipeline.sim.within(10 * SECOND, worker.next()).flatten());
     assert_eq!(Vec::from_iter(jobs.map(|job| job.confirm())), Vec::from_iter(0..50));
+}
+
+#[test]
+fn str_32_a_flush_fails_if_the_source_shuts_down_without_a_stage() -> anyhow::Result<()> {
+    let mut pipeline = Pipeline::new(1, records());
+    let source = pipeline.sink_node.streams().corridor_source(&records());
+    pipeline.source = source.with_tail(8, 1_000).build()?;
+    let stage = pipeline.add_stage("redacted");
+    pipeline.send(0..400);
+    let source = pipeline.source.clone();
+    let flush = pipeline.sim.spawn(async move { source.flush().await.is_ok() });
+    pipeline.sim.pass(SECOND);
+    pipeline.send(400..410);
+    pipeline.sim.stop(stage);
+    pipeline.sim.pass(70 * SECOND);
+    let node = pipeline.sink_node.clone();
+    let (is_flushed, ()) = pipeline.sim.wait(join(flush, node.shutdown()));
+    assert!(!is_flushed);
+    Ok(())
 }

@@ -268,6 +268,10 @@ impl Producer {
                 self.abandon_group(&name, cx);
             } else if over && let Some(group) = self.groups.get_mut(&name) {
                 group.applies_backpressure = false;
+                // Such a producer gives a group up only in order to close, which a flush must show.
+                if !self.config.disconnect_lagging {
+                    self.undone_from = self.undone_from.min(group.first_unconfirmed());
+                }
                 tracing::info!(
                     stream = %self.config.stream, workers = %name,
                     "all workers of this consumer group have disconnected; the group will miss \
