@@ -386,3 +386,20 @@ fn str_32_a_flush_fails_if_the_source_shuts_down_without_a_stage() -> anyhow::Re
     assert!(!is_flushed);
     Ok(())
 }
+
+#[test]
+fn str_53_a_late_renewal_of_the_last_stage_loses_no_waiting_result() -> anyhow::Result<()> {
+    let mut pipeline = Pipeline::new(1, records());
+    let sink = pipeline.sink_node.streams().corridor_sink(&records());
+    pipeline.sink = sink.with_window(4, 1_000).build();
+    let (host, node) = member(&mut pipeline.sim);
+    let pass = Pass::new("clinic");
+    node.discovery().replace_ticket(pass.until(pipeline.sim.expiry_in(5 * SECOND)))?;
+    pipeline.sim.world().host(host).spawn(forward(node.clone(), records(), "trimmed"));
+    pipeline.add_stage("redacted");
+    pipeline.send(0..50);
+    pipeline.sim.pass(5 * SECOND);
+    pass.grant([&node]);
+    pipeline.assert_received(0..50);
+    Ok(())
+}

@@ -195,11 +195,9 @@ impl Producer {
         // STR-09, STR-19: resume where the consumer stopped, or else replay as much as it requests
         // and the buffer holds.
         let live = self.start_for_newcomer(cx.now());
-        let wanted = match resume {
-            _ if subscribe.rejoins => self.log.next(),
-            Some(at) => at.next,
-            None => live.min(self.log.next().saturating_sub(subscribe.replay)),
-        };
+        let wanted = live.min(self.log.next().saturating_sub(subscribe.replay));
+        let wanted = resume.map_or(wanted, |at| at.next);
+        let wanted = if subscribe.rejoins { wanted.max(live) } else { wanted };
         let (peer, kind) = (entry.id(), self.config.kind);
         let allowed = self.audience.withheld_from(&peer).next_allowed(wanted.max(self.log.first()));
         let cursor = self.log.seek(allowed.start);

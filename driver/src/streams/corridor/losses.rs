@@ -29,7 +29,7 @@ const REPORTS: u64 = 1_024;
 /// An upper bound on the size of an encoded report.
 const REPORT_BYTES: u64 = 64;
 /// The time from a sink's first subscription until it has found the nodes that were already running.
-const DISCOVERY: Duration = Duration::from_secs(1);
+const DISCOVERY: Duration = Duration::from_secs(10);
 
 /// Items of this peer's producer that no sink will get.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

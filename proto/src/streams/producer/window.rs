@@ -176,6 +176,10 @@ impl Producer {
                 readers.filter(|it| it.applies_backpressure()).map(Outgoing::known).min();
         }
         let Some(needed) = unconfirmed.filter(|needed| *needed < first) else { return first };
+        // STR-53: the next subscriber would not learn of a gap. The consumers' windows bound this.
+        if self.retention.is_some() {
+            return needed;
+        }
         let stretched = self.log.first_within(limit.items / 4 * 5, limit.bytes / 4 * 5, unsent);
         if stretched <= needed { needed } else { first }
     }
