@@ -32,7 +32,9 @@ impl World {
 fn has_lossy_network(state: &State) -> bool {
     state.net.options.loss_ppm > 0
         || state.net.options.dial_failure_ppm > 0
-        || state.packets.as_ref().is_some_and(|packets| !packets.limited.is_empty())
+        || state.tcp.has_firewall
+        || state.tcp.black_hole.is_some()
+        || state.packets.as_ref().is_some_and(|it| !it.limited.is_empty() || !it.blocked.is_empty())
 }
 
 fn has_bad_disk(state: &State) -> bool {
