@@ -56,11 +56,7 @@ struct Executor {
 }
 
 impl TokioRuntime {
-    pub(super) fn new(
-        now: Instant,
-        process: Option<(Host, ProcessHandle)>,
-        reporter: Reporter,
-    ) -> Self {
+    pub(super) fn new(process: Option<(Host, ProcessHandle)>, reporter: Reporter) -> Self {
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true);
         // Each yield of `block_on` then runs one task, first those that were woken from outside.
@@ -73,7 +69,8 @@ impl TokioRuntime {
         Self {
             executor: Arc::new(executor),
             metrics,
-            clock: last_tick(now),
+            // Each clock starts at the real time, and must not fall behind that of a predecessor.
+            clock: Instant::ZERO,
             usage: Usage::Unused,
             needs_turn: false,
         }

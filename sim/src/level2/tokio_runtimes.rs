@@ -29,9 +29,9 @@ pub(super) struct TokioRuntimes {
 }
 
 impl TokioRuntimes {
-    pub(super) fn enable(&mut self, now: Instant) {
+    pub(super) fn enable(&mut self) {
         let reporter = Reporter { panics: Arc::clone(&self.panics), host: None };
-        self.runtimes.insert(Owner::World, TokioRuntime::new(now, None, reporter));
+        self.runtimes.insert(Owner::World, TokioRuntime::new(None, reporter));
         self.outer_tasks = blocked_outer_tasks();
     }
 
@@ -43,7 +43,7 @@ impl TokioRuntimes {
         if self.is_enabled() {
             let reporter = Reporter { panics: Arc::clone(&self.panics), host: Some(host.id) };
             let process = Some((host.clone(), process.clone()));
-            let runtime = TokioRuntime::new(host.world_now(), process, reporter);
+            let runtime = TokioRuntime::new(process, reporter);
             self.runtimes.insert(Owner::Host(host.id), runtime);
         }
     }

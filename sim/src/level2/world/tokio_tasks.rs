@@ -13,7 +13,7 @@ impl World {
     /// Gives the test and each program that starts from now on a tokio runtime, and fails the run at
     /// their first panic, even if it is caught.
     pub(crate) fn enable_tokio(&mut self) {
-        self.tokio.enable(self.now());
+        self.tokio.enable();
     }
 
     pub(crate) fn allow_panics(&self, text: String) {
