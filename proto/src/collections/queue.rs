@@ -4,6 +4,7 @@
 //! to an [`Expiry`], which ends the entries of a table of leases.
 
 mod command;
+mod follow_ups;
 mod growth;
 mod invariants;
 mod jobs;

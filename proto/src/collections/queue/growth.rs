@@ -1,39 +1,13 @@
-//! The net effect of a write on a queue, by which a full volume and a full queue judge it.
+//! The net effect of a write on a queue, by which a full volume judges it.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use super::{Command, JOB_OVERHEAD, LEASE_BYTES, NewJob, Queue, jobs};
+use super::{Command, JOB_OVERHEAD, NewJob, Queue, jobs};
 use crate::collections::Growth;
 
 impl Queue {
-    /// QUE-41: raises the limit in the pushes of a write that confirms at least as much as it pushes,
-    /// so that a queue of any size takes it. Returns true if a command has changed.
-    ///
-    /// The sender calls this, because the limit is part of the command: members of all versions then
-    /// decide alike. The size of a job never changes, so a replica that is behind cannot misjudge it.
-    #[doc(hidden)]
-    pub fn raise_limits(&self, commands: &mut [Command]) -> bool {
-        let pushed: u64 = pushed(commands).map(size).sum();
-        if pushed > self.removed(commands).sum() {
-            return false;
-        }
-        let needed = self.jobs.bytes() + pushed;
-        let mut is_raised = false;
-        for command in commands {
-            if let Command::Push { max_bytes, .. } = command
-                && *max_bytes < needed
-            {
-                // QUE-07 doubles this, which leaves room for concurrent pushes. A higher value would
-                // also raise the limit of the deduplication keys.
-                *max_bytes = needed.max(LEASE_BYTES / 2);
-                is_raised = true;
-            }
-        }
-        is_raised
-    }
-
     /// Returns the size of each job that the commands confirm or remove.
-    fn removed(&self, commands: &[Command]) -> impl Iterator<Item = u64> {
+    pub(super) fn removed(&self, commands: &[Command]) -> impl Iterator<Item = u64> {
         let mut ids = BTreeSet::new();
         for command in commands {
             match command {
@@ -68,7 +42,7 @@ impl Growth for Queue {
     }
 }
 
-fn pushed(commands: &[Command]) -> impl Iterator<Item = &NewJob> {
+pub(super) fn pushed(commands: &[Command]) -> impl Iterator<Item = &NewJob> {
     commands.iter().flat_map(|command| match command {
         Command::Push { jobs, .. } => jobs.as_slice(),
         Command::Replace { job, .. } => core::slice::from_ref(job),
@@ -76,6 +50,6 @@ fn pushed(commands: &[Command]) -> impl Iterator<Item = &NewJob> {
     })
 }
 
-fn size(job: &NewJob) -> u64 {
+pub(super) fn size(job: &NewJob) -> u64 {
     jobs::size(&job.payload, job.order_key.as_ref())
 }
