@@ -142,8 +142,10 @@ impl<T: Value> Queue<T, true> {
     /// Sets the size beyond which this handle's pushes fail with [`Error::Full`]. The default is
     /// 256 MiB. It applies to [`QueueStats::bytes`], which includes dead letters.
     ///
-    /// A transaction that confirms a job of this queue may fill it to twice this size, so that a
-    /// full queue can drain. No limit applies if it pushes no more than it confirms.
+    /// So that full queues can drain, a transaction that confirms a job of any queue in the store may
+    /// fill this one to twice this size. If it pushes no more than it confirms, it is also accepted
+    /// if the job is from this queue, or from one that is beyond its limit and at least as full. That
+    /// is measured against the limit of the handle that has created the [worker](Self::worker).
     #[must_use]
     pub const fn with_max_bytes(mut self, bytes: u64) -> Self {
         self.1.max_bytes = bytes;
@@ -169,8 +171,7 @@ impl<T: Value> Queue<T, true> {
     }
 
     /// Sets for how long the queue remembers the [`once`](NewJob::once) keys that this handle
-    /// pushes. The default is 10 minutes. It counts from the push, so a job that pushes its
-    /// successor under the same key needs a window that is shorter than its period. After
+    /// pushes. The default is 10 minutes. It counts from the push. After
     /// [`enable_sessions`](Self::enable_sessions), a key lasts at least as long as its job's delay.
     #[must_use]
     pub const fn with_dedup_window(mut self, window: Duration) -> Self {
@@ -209,7 +210,7 @@ impl<T: Value> Queue<T, true> {
     /// Creates a worker that holds up to `slots` jobs at once, at least 1 and at most 1,024. It
     /// joins the queue at its first [`next`](Worker::next).
     pub fn worker(&self, slots: usize) -> Worker<T> {
-        Worker::new(self.0.clone(), slots.try_into().unwrap_or(u32::MAX))
+        Worker::new(self.0.clone(), slots.try_into().unwrap_or(u32::MAX), self.1.max_bytes)
     }
 
     /// Pushes a dead letter again, with all its retries. Returns its new id, or `None` if there is
@@ -248,7 +249,7 @@ impl<T: Value> Queue<T, true> {
 
     fn encode(&self, job: &NewJob<T>, now: UnixMillis) -> Result<queue::NewJob, EncodeError> {
         let mut job = job.encode(self.1.retries, self.1.dedup_window, now)?;
-        // The key ends when the job is due, so that the job can push its successor.
+        // Otherwise a repeated push would add a second job while the first still waits.
         if let Some((_, window_ms)) = job.once.as_mut().filter(|_| job.delay_ms > 0)
             && self.0.has_sessions()
         {

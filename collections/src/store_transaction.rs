@@ -170,7 +170,8 @@ struct Inner {
     or_else: Vec<(Arc<Binding>, Bytes)>,
     /// The first error from adding a condition or step, reported on commit.
     error: Option<String>,
-    confirms_job: bool,
+    /// The queue of each job to confirm, with the size limit of the handle that has received it.
+    confirms: Vec<(Arc<Binding>, u64)>,
 }
 
 impl Inner {
@@ -200,10 +201,12 @@ impl Inner {
         let when = addressed(&self.when, &mut declarations)?;
         let mut then = addressed(&self.then, &mut declarations)?;
         let mut or_else = addressed(&self.or_else, &mut declarations)?;
-        for steps in [&mut then, &mut or_else] {
-            if steps.iter().filter(|(part, _)| part.kind == Kind::Queue).count() > 1 {
-                self.group.read(|machine| machine.raise_limits(steps));
-            }
+        let source_limits = addressed(&self.confirms, &mut declarations)?;
+        // It takes two steps to confirm and to push.
+        let queue_steps = then.iter().filter(|(part, _)| part.kind == Kind::Queue).count();
+        if !source_limits.is_empty() && queue_steps > 1 {
+            let prepared = self.group.read(|it| it.prepare_follow_ups(&mut then, &source_limits));
+            prepared.map_err(Refusal::Encoding)?;
         }
         then.splice(..0, declarations.iter().cloned());
         or_else.splice(..0, declarations);
@@ -233,8 +236,8 @@ fn addressed<T: Clone>(
 
 impl StoreTransaction {
     pub(crate) fn new(group: Group<StoreMachine>) -> Self {
-        let (when, then, or_else) = Default::default();
-        Self(Box::new(Inner { group, when, then, or_else, error: None, confirms_job: false }))
+        let (when, then, or_else, confirms) = Default::default();
+        Self(Box::new(Inner { group, when, then, or_else, error: None, confirms }))
     }
 
     /// Adds a condition on a map or a set. All conditions must hold.
@@ -298,10 +301,11 @@ impl StoreTransaction {
         self
     }
 
-    /// Appends a step for a job that is being confirmed to each branch.
-    pub(crate) fn in_branches(mut self, then: Encoded, or_else: Encoded) -> Self {
-        self.0.confirms_job = true;
+    /// Appends a step for a job that is being confirmed to each branch. `max_bytes` is the limit of its
+    /// queue.
+    pub(crate) fn in_branches(mut self, then: Encoded, or_else: Encoded, max_bytes: u64) -> Self {
         let then = self.0.step(then);
+        self.0.confirms.extend(then.as_ref().map(|(queue, _)| (Arc::clone(queue), max_bytes)));
         self.0.then.extend(then);
         let or_else = self.0.step(or_else);
         self.0.or_else.extend(or_else);
@@ -321,7 +325,7 @@ impl StoreTransaction {
     /// be retried.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
         let mut options = WriteOptions::default();
-        options.of_session = self.0.confirms_job;
+        options.of_session = !self.0.confirms.is_empty();
         // There is no response if one of the collections was deleted.
         options.is_refusal = Some(|response| response.is_none() || is_store_refusal(response));
         let sent = match self.0.command() {

@@ -8,6 +8,7 @@ mod rules;
 mod sessions;
 mod shop;
 mod steering;
+mod successors;
 
 use std::time::Duration;
 

@@ -31,12 +31,14 @@ use crate::{
 pub struct Job<T: Value> {
     value: T,
     deliveries: u32,
+    /// The size limit of the handle that has created the worker.
+    max_bytes: u64,
     claim: Claim<T>,
 }
 
 impl<T: Value> Job<T> {
-    pub(super) const fn new(value: T, deliveries: u32, claim: Claim<T>) -> Self {
-        Self { value, deliveries, claim }
+    pub(super) const fn new(value: T, deliveries: u32, max_bytes: u64, claim: Claim<T>) -> Self {
+        Self { value, deliveries, max_bytes, claim }
     }
 
     /// Returns the id that the push returned. It is the same in all deliveries.
@@ -187,6 +189,9 @@ impl StoreTransaction {
     /// changes nothing. So it is safe to retry after [`Error::Unknown`]: `JobLost` then means that
     /// the first attempt has succeeded, or that another delivery takes over.
     ///
+    /// The jobs that the transaction pushes may [exceed the limit](super::Queue::with_max_bytes) of a
+    /// full queue, and one of them may take over the job's [`once`](super::NewJob::once) key.
+    ///
     /// # Examples
     /// ```
     /// # async fn example(shop: mosaik::collections::Store) -> Result<(), Box<dyn std::error::Error>> {
@@ -199,25 +204,30 @@ impl StoreTransaction {
     /// # }
     /// ```
     pub fn confirming<T: Value>(self, job: &Job<T>) -> Self {
-        self.confirming_in(&job.claim.handle, job.claim.valid_receipt())
+        self.confirming_in(&job.claim.handle, job.claim.valid_receipt(), job.max_bytes)
     }
 
     /// Confirms the job of a client that has no worker, for `mosaik-json`.
     #[doc(hidden)]
     pub fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self {
-        self.confirming_in(&queue.0, receipt)
+        self.confirming_in(&queue.0, receipt, queue.1.max_bytes)
     }
 
-    fn confirming_in<T: Value>(mut self, queue: &Handle<Jobs<T>>, receipt: Receipt) -> Self {
+    fn confirming_in<T: Value>(
+        mut self,
+        queue: &Handle<Jobs<T>>,
+        receipt: Receipt,
+        max_bytes: u64,
+    ) -> Self {
         let step = |command| encoded(queue, Ok(command));
         // QUE-27: a queue that is not gated lets a dead letter be confirmed, after the jobs behind it.
         let needs_check =
             queue.read(|jobs| !jobs.queue.is_gated() && jobs.queue.is_last_in_order(receipt));
         if needs_check {
             let is_running = || step(Command::Extend { receipt, time_ms: 0 });
-            self = self.in_branches(is_running(), is_running());
+            self = self.in_branches(is_running(), is_running(), max_bytes);
         }
-        self.in_branches(step(Command::Confirm(receipt)), step(Command::Check(receipt)))
+        self.in_branches(step(Command::Confirm(receipt)), step(Command::Check(receipt)), max_bytes)
     }
 }
 

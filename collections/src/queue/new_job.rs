@@ -75,6 +75,11 @@ impl<T> NewJob<T> {
     /// returns the first job's id, even if that was removed; [`replace`](super::Queue::replace)
     /// reschedules a job. In a transaction, the other steps still run.
     ///
+    /// A transaction that [confirms](crate::StoreTransaction::confirming) the job with this key may
+    /// push its successor under the same key, which restarts the window. Only the same value without a
+    /// delay is still a duplicate. A job that was revived can pass its key on only after
+    /// [`enable_sessions`](super::Queue::enable_sessions).
+    ///
     /// # Panics
     /// If the key fails to serialize.
     pub fn once(mut self, key: impl Serialize) -> Self {

@@ -62,6 +62,7 @@ pub struct Worker<T: Value> {
     admin: Admin,
     budget: Budget,
     slots: u32,
+    max_bytes: u64,
     timeout: Option<Duration>,
     session_timeout: Duration,
     max_crashes: NonZeroU8,
@@ -104,13 +105,14 @@ enum Found<T: Value> {
 }
 
 impl<T: Value> Worker<T> {
-    pub(super) fn new(handle: Handle<Jobs<T>>, slots: u32) -> Self {
+    pub(super) fn new(handle: Handle<Jobs<T>>, slots: u32, max_bytes: u64) -> Self {
         Self {
             admin: handle.admin(),
             budget: handle.group_when().budget().for_handle(),
             closed: Some(handle.group_when().closed_or_incompatible()),
             handle: Arc::new(handle),
             slots,
+            max_bytes,
             timeout: None,
             session_timeout: limits::MEMBER_AWAY,
             max_crashes: NonZeroU8::new(limits::QUEUE_CRASHES).unwrap_or(NonZeroU8::MIN),
@@ -186,12 +188,10 @@ impl<T: Value> Worker<T> {
             let found = handle.read_at(|replica, _| self.find(replica, is_confirmed, is_gated));
             let changed: GroupFuture<()> = Box::pin(async move { _ = changed.await });
             self.changed = match found {
-                Found::Delivery(delivery, claim) => {
-                    match Self::decode(claim, &delivery, is_gated) {
-                        Some(job) => return Poll::Ready(Some(job)),
-                        None => None,
-                    }
-                }
+                Found::Delivery(delivery, claim) => match self.decode(claim, &delivery, is_gated) {
+                    Some(job) => return Poll::Ready(Some(job)),
+                    None => None,
+                },
                 Found::Unconfirmed => Some(self.admin.hold_session().confirmed()),
                 Found::Offline => {
                     self.admin.request_upkeep();
@@ -277,9 +277,9 @@ impl<T: Value> Worker<T> {
         }
     }
 
-    fn decode(claim: Claim<T>, delivery: &Delivery, is_gated: bool) -> Option<Job<T>> {
+    fn decode(&self, claim: Claim<T>, delivery: &Delivery, is_gated: bool) -> Option<Job<T>> {
         match Entry::of(&delivery.payload).value() {
-            Ok(value) => Some(Job::new(value, delivery.deliveries, claim)),
+            Ok(value) => Some(Job::new(value, delivery.deliveries, self.max_bytes, claim)),
             Err(error) => {
                 let receipt = delivery.receipt;
                 tracing::error!(job = receipt.id.0, %error, "returning a job that this worker cannot decode");

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, sync::PoisonError, vec::Vec};
 
 use bytes::Bytes;
 use mosaik_driver::Datum;
-use mosaik_proto::collections::queue;
+use mosaik_proto::collections::queue::{self, Queue, Steps};
 
-use super::{AnyReplica, Command, StoreMachine, encoded};
-use crate::{content::Kind, part_id::Part};
+use super::{AnyReplica, Command, StoreMachine};
+use crate::{content::Kind, key::EncodeError, part_id::Part};
 
 impl StoreMachine {
     /// STORE-76: predicts the change of the live size, from the branch that would run now.
@@ -35,25 +35,33 @@ impl StoreMachine {
         }
     }
 
-    /// QUE-41: lets the steps of one branch pass the limit of each queue that they do not enlarge.
-    pub(crate) fn raise_limits(&self, steps: &mut [(Part, Bytes)]) {
+    /// QUE-41 to QUE-43: prepares the queue steps of a branch that confirms jobs. `source_limits` has
+    /// the limit of each handle that has received one.
+    pub(crate) fn prepare_follow_ups(
+        &self,
+        branch: &mut Vec<(Part, Bytes)>,
+        source_limits: &[(Part, u64)],
+    ) -> Result<(), EncodeError> {
         let mut by_part = BTreeMap::<_, Vec<_>>::new();
-        for (part, step) in steps.iter_mut().filter(|(part, _)| part.kind == Kind::Queue) {
-            by_part.entry(*part).or_default().push(step);
+        for (part, step) in branch.extract_if(.., |(part, _)| part.kind == Kind::Queue) {
+            by_part.entry(part).or_default().push(queue::Command::decode(&step)?);
         }
-        // It takes two steps to confirm and to push.
-        for (part, steps) in by_part.into_iter().filter(|(_, steps)| steps.len() > 1) {
-            let decoded = steps.iter().map(|step| queue::Command::decode(step));
-            let Ok(mut commands) = decoded.collect::<Result<Vec<_>, _>>() else { continue };
-            let is_raised = self.inspect(&part, |replica| {
-                replica.queue().is_some_and(|queue| queue.raise_limits(&mut commands))
-            });
-            for (step, command) in steps.into_iter().zip(&commands) {
-                if is_raised && let Some(raised) = encoded(command) {
-                    *step = raised;
-                }
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let empty = Queue::default();
+        let steps = by_part.iter_mut().map(|(part, commands)| {
+            let queue = parts.get(part).and_then(|replica| replica.queue()).unwrap_or(&empty);
+            let source = source_limits.iter().find(|(source, _)| source == part);
+            Steps::new(queue, std::mem::take(commands), source.map(|(_, limit)| *limit))
+        });
+        let mut steps: Vec<_> = steps.collect();
+        Steps::prepare(&mut steps);
+        // Only the steps of one collection depend on their order.
+        for (part, steps) in by_part.keys().zip(steps) {
+            for command in steps.commands {
+                branch.push((*part, command.encode()?));
             }
         }
+        Ok(())
     }
 
     /// Calls `f` with the replica of a collection, or with an empty one.

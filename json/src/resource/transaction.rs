@@ -91,7 +91,10 @@ fn convert(
     let directory = &request.context.directory;
     let mut participants =
         Participants { addressed, others: BTreeMap::new(), directory, missing: None };
-    let has_conditions = conditions.len() > 0;
+    // A lock is looked up in the local replica. So is a job with follow-ups, which the client may have
+    // taken through another node.
+    let reads_replica =
+        conditions.len() > 0 || has_step(request, "confirm") && has_step(request, "push");
     let terms = match (participants.terms(conditions, steps), participants.missing.take()) {
         (Err(error), Some(name)) if !request.arguments.flag("dry_run")? => {
             return Ok(confirm_missing(name, error, replica, Arc::clone(directory)).boxed());
@@ -104,8 +107,7 @@ fn convert(
         for participant in others.values() {
             participant.prepare().await;
         }
-        // A lock is looked up in the local replica.
-        if has_conditions {
+        if reads_replica {
             replica.sync().await?;
         }
         let prepare = |comparisons: &mut Comparisons| {
@@ -115,6 +117,11 @@ fn convert(
         matched(comparison::commit(prepare, StoreTransaction::commit).await?)?.finish()
     }
     .boxed())
+}
+
+fn has_step(request: &Request<'_>, operation: &str) -> bool {
+    let mut steps = request.arguments.objects("then").into_iter().flatten().flatten();
+    steps.any(|step| step.required::<String>("op").is_ok_and(|op| op == operation))
 }
 
 /// Fails with `error` only if a current replica lacks the name too. One that is behind or cut off does

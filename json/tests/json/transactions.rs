@@ -7,7 +7,7 @@ use mosaik::{
     json::{Audience, ErrorKind, Kind},
 };
 
-use crate::support::{Node, SECOND, script, simulate};
+use crate::support::{Node, SECOND, next, parse, script, simulate};
 
 async fn serve(node: &Node) {
     let store = <Store>::new(&node.network, "shop");
@@ -108,5 +108,32 @@ fn json_24_a_transaction_finds_the_names_that_exist_at_its_time() {
         script(&client, r#"map list => {"key":"a","value":[1.0]}"#).await;
         client.drop_name("log").await.unwrap();
         script(&client, &format!("{both} => Invalid then[1].name")).await;
+    });
+}
+
+/// QUE-42, QUE-43.
+#[test]
+fn json_24_a_job_has_follow_ups_in_a_full_queue_and_under_its_own_key() {
+    simulate(|[service, tool]| async move {
+        let store = <Store>::new(&service.network, "shop");
+        let mut api = service.api();
+        for name in ["fetch", "parse"] {
+            api = api.with(name, store.queue::<u8>(name).await.unwrap().with_max_bytes(200));
+        }
+        service.serve(api);
+        let client = tool.client();
+        let fill = r#"fetch push {"value":1,"once":"a"} => {"id":_}
+            parse push {"value":1} => {"id":_}
+            parse push {"value":2} => Full"#;
+        script(&client, fill).await;
+        let mut taken = client.request("fetch", "take", "").await.unwrap();
+        let receipt = &parse(&next(&mut taken, 1).await.replace('_', "0"))["job"]["receipt"];
+        let steps = r#"{"op":"confirm","receipt":RECEIPT},{"name":"parse","op":"push","value":2},
+            {"op":"push","value":1,"once":"a","delay_ms":60000}"#;
+        let steps = steps.replace("RECEIPT", &receipt.to_string()).replace('\n', "");
+        script(&client, &format!(r#"fetch txn {{"then":[{steps}]}} => {{"version":_}}"#)).await;
+        let left = r#"fetch purge {"state":"delayed"} => {"count":1}
+            parse purge {"state":"ready"} => {"count":2}"#;
+        script(&client, left).await;
     });
 }

@@ -29,6 +29,7 @@ pub use self::{
     command::{
         Answer, Command, Delivery, Failure, JobId, NewJob, Receipt, Refusal, Retries, WorkerId,
     },
+    follow_ups::Steps,
     reports::{Counts, Incident, JobState, Listed},
 };
 

@@ -34,7 +34,11 @@ impl Growth for Queue {
     fn growth(&self, commands: Vec<Command>) -> i64 {
         let key = |job: &NewJob| job.once.as_ref().map_or(0, |(key, _)| key.len() as u64);
         let replaces = matches!(commands[..], [Command::Replace { .. }]);
-        let new = pushed(&commands).filter(|job| replaces || self.leases.first_push(job).is_none());
+        let is_new = |job: &&NewJob| {
+            let ends = |lease| matches!(&commands[..], [Command::Expire(keys), ..] if keys.contains(&lease));
+            replaces || self.leases.of_key(job).is_none_or(ends)
+        };
+        let new = pushed(&commands).filter(is_new);
         let added: u64 = new.map(|job| size(job) - JOB_OVERHEAD + key(job) + 1).sum();
         let freed: u64 =
             self.removed(&commands).map(|size| size - JOB_OVERHEAD + jobs::FIELD_BYTES).sum();

@@ -47,6 +47,13 @@ impl Leases {
         Some(JobId(u64::from_be_bytes(*self.table.get(&once_key(key))?.first_chunk()?)))
     }
 
+    /// Returns the lease of this job's deduplication key, in the form in which `Expire` ends it.
+    pub(super) fn of_key(&self, job: &NewJob) -> Option<(Blob, Index)> {
+        let key = once_key(&job.once.as_ref()?.0);
+        let since = self.table.leased(&key)?.since;
+        Some((key, since))
+    }
+
     pub(super) fn remember(&mut self, key: &Blob, id: JobId, window_ms: u64, step: &mut Step<'_>) {
         self.start(once_key(key), Blob::from(&id.0.to_be_bytes()[..]), Lease::For(window_ms), step);
     }
