@@ -24,5 +24,6 @@ mod collections;
 mod event_logs;
 mod in_memory_queues;
 mod job_queues;
+mod periodic_jobs;
 mod streams_and_functions;
 mod zones;
