@@ -36,6 +36,8 @@
 
 extern crate alloc;
 
+#[doc(hidden)]
+pub mod admission;
 mod authorization;
 pub mod books;
 #[doc(hidden)]

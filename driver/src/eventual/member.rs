@@ -10,6 +10,7 @@ use std::{
 
 use mosaik_proto::{
     Short,
+    admission::Account,
     eventual::{Change, Config, Content, Input, Status},
     groups::{Blocked, Index, OperatorError},
     ids::GroupId,
@@ -207,9 +208,9 @@ impl Member {
         let done = match self.store.get() {
             _ if !online => false,
             None => true,
-            Some(store) if space.fits_snapshot() => {
+            Some(store) if space.ask(Account::fits_snapshot) => {
                 let done = store.next_snapshot();
-                space.claim();
+                space.change(Account::claim_reserve);
                 lock(&self.events).push(Event::Input(Input::Compact));
                 self.writes.notify();
                 done.await

@@ -169,9 +169,9 @@ impl WriteQueue {
             state.queued_bytes + state.in_flight_bytes
         };
         let effect = |_| Some(Effect { logged: bytes as u64, growth: growth(write.clone()) });
-        if !self.space.admits(pending, || Content::adds_data(&write), effect) {
+        if let Err(why) = self.space.admit(pending, || Content::adds_data(&write), effect) {
             let refusal = lock(&self.state).refusal.clone();
-            return Submitted::Failed(refusal.unwrap_or(Failure::Refused(Rejection::DiskFull)));
+            return Submitted::Failed(refusal.unwrap_or(Failure::Refused(why)));
         }
         self.enqueue(write, bytes, None)
     }

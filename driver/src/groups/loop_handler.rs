@@ -283,7 +283,7 @@ impl LoopHandler {
         } else if let Report::QuorumRoom { group, bytes } = report
             && let Some(member) = self.groups.get(&group)
         {
-            member.store.space.set_quorum_room(bytes);
+            member.store.space.change(|account| account.set_quorum_room(bytes));
         } else if let Report::Postponing { group, is_postponing } = report
             && let Some(member) = self.groups.get(&group)
         {

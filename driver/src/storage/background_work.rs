@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use mosaik_proto::{limits, time::Instant};
+use mosaik_proto::{admission::Account, limits, time::Instant};
 
 use super::{
     Freed, Space,
@@ -99,7 +99,7 @@ impl BackgroundWork {
     /// wait for the next.
     pub(super) fn next(&mut self, space: &Space, now: Instant, is_first: bool) -> Option<Step> {
         // The log must not grow into the room that the snapshot needs.
-        let is_urgent = self.is_behind() || !space.has_slack();
+        let is_urgent = self.is_behind() || !space.ask(Account::has_slack);
         let is_paused = self.pacer.is_paused(now);
         if !is_urgent && (is_paused || !is_first) {
             return None;
@@ -293,7 +293,7 @@ mod tests {
     fn store_88_a_full_disk_ends_the_pauses() {
         let mut work = beside_write(100);
         let space = Space::default();
-        space.spent.store(true, std::sync::atomic::Ordering::Relaxed);
+        space.change(Account::spend_reserve);
         let mut now = Instant::ZERO;
         assert_eq!(write_chunks(&mut work, &space, &mut now), 8);
     }

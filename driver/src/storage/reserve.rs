@@ -3,13 +3,10 @@
 //! Their contents are never read and need no sync, so none of their errors fails the store. Space is
 //! released by removing a file, because truncation frees nothing on a copy-on-write file system.
 
-use std::{
-    io,
-    ops::Range,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::{io, ops::Range, sync::Arc};
 
 use mosaik_proto::{
+    admission::Account,
     compaction::{reserve_bytes, room_needed},
     limits,
 };
@@ -41,31 +38,31 @@ impl Reserve {
         }
         self.space.join_volume(disk);
         self.lengths = NAMES.map(|name| length(disk, name));
-        self.space.reserve.store(self.bytes(), Relaxed);
-        if self.space.claimed.load(Relaxed) {
+        self.space.change(|account| account.set_reserve(self.bytes()));
+        if self.space.read(Account::is_claimed) {
             self.shrink(disk, 0);
         }
     }
 
     /// Releases half of the reserve for the writes that have failed. The rest waits for a claim.
     pub(super) fn on_full(&mut self, disk: &dyn Disk) {
-        if self.bytes() > 0 && !self.space.spent.swap(true, Relaxed) {
+        if self.bytes() > 0 && self.space.change(Account::spend_reserve) {
             self.release_half(disk);
-        } else if self.space.claimed.load(Relaxed) {
+        } else if self.space.read(Account::is_claimed) {
             self.shrink(disk, 0);
         }
-        self.space.measure(self.space.stored.load(Relaxed));
+        self.space.measure_again();
     }
 
     /// Releases the reserve if the snapshot that is about to be written needs it, and then fits.
     pub(super) fn before_snapshot(&mut self, disk: &dyn Disk) {
-        self.space.restart_snapshot();
+        self.space.with_volume(Account::restart_snapshot);
         if self.bytes() == 0 {
             return;
         }
-        let (live, free) = (self.space.live(), self.space.free());
+        let (live, free) = (self.space.read(Account::live), self.space.free());
         if free < room_needed(live) - reserve_bytes(live) && live <= free + self.bytes() {
-            self.space.spent.store(true, Relaxed);
+            self.space.change(Account::spend_reserve);
             self.shrink(disk, 0);
         }
     }
@@ -76,7 +73,7 @@ impl Reserve {
             return;
         }
         let stored = self.stored(disk, open);
-        if !idle && !self.space.is_stale(stored) {
+        if !idle && !self.space.read(|account| account.is_stale(stored)) {
             return;
         }
         let target = reserve_bytes(stored);
@@ -86,16 +83,16 @@ impl Reserve {
         let missing: u64 =
             self.lengths.iter().map(|length| (target / 2).saturating_sub(*length)).sum();
         // A snapshot that is being written may have been given the reserve.
-        let needed = room_needed(if open.writing.is_some() { self.space.live() } else { 0 });
-        let needed = needed.saturating_add(self.space.withheld());
+        let needed =
+            room_needed(if open.writing.is_some() { self.space.read(Account::live) } else { 0 });
+        let needed = needed.saturating_add(self.space.ask(Account::withheld));
         if missing > 0 && self.space.free() >= needed.saturating_add(missing) {
             for file in 0..NAMES.len() {
                 self.grow(disk, file, target / 2);
             }
         }
         if self.bytes() >= target {
-            self.space.spent.store(false, Relaxed);
-            self.space.claimed.store(false, Relaxed);
+            self.space.change(Account::on_reserve_complete);
         }
         self.space.measure(stored);
     }
@@ -159,7 +156,7 @@ impl Reserve {
 
     fn set_length(&mut self, file: usize, length: u64) {
         self.lengths[file] = length;
-        self.space.reserve.store(self.bytes(), Relaxed);
+        self.space.change(|account| account.set_reserve(self.bytes()));
     }
 }
 

@@ -9,10 +9,11 @@ mod resume;
 use std::{
     mem::take,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
 };
 
 use mosaik_proto::{
+    admission::Account,
     groups::{CommitPoint, is_snapshot_marker},
     host::fs,
     invariants::{Check, Invariants},
@@ -160,7 +161,7 @@ impl Wal {
     fn measure(&mut self, idle: bool) {
         let Some(open) = &self.open else { return };
         if open.writing.is_none() && self.staged.is_none() {
-            self.reserve.space.end_snapshot();
+            self.reserve.space.with_volume(Account::end_snapshot);
         }
         self.reserve.update(&*self.disk, open, idle);
     }
@@ -194,8 +195,7 @@ impl Wal {
     fn sync_log(&mut self) -> Result<(), StoreError> {
         let dirty = self.open.as_ref().ok_or(StoreError::Poisoned)?.active.dirty;
         if dirty {
-            let space = &self.reserve.space;
-            let frugal = space.spent.load(Relaxed) || space.is_short();
+            let frugal = self.reserve.space.read(|it| it.is_spent() || it.is_short());
             self.run(|open, _| open.active.sync(frugal))?;
             self.note_synced();
         }
@@ -218,7 +218,7 @@ impl Wal {
     fn step_bytes(&self) -> Option<u64> {
         let space = &self.reserve.space;
         let bytes = FREE_STEP_BYTES.min(self.segment_bytes / 4).max(1);
-        (space.is_subscribed() && space.can_free_later()).then_some(bytes)
+        (space.is_subscribed() && space.ask(Account::can_free_later)).then_some(bytes)
     }
 
     fn put(&mut self, records: impl Iterator<Item = Record>) -> Result<(), StoreError> {
@@ -244,7 +244,7 @@ impl Wal {
         let Some(Open { state, .. }) = &self.open else { return Ok(()) };
         let resets = state.term_at(snapshot.last.index) != Some(snapshot.last.term);
         let space = &self.reserve.space;
-        let is_tight = space.is_subscribed() && !space.has_slack();
+        let is_tight = space.is_subscribed() && !space.ask(Account::has_slack);
         if resets
             && is_tight
             && space.free() >= limits::SEGMENT_STEP / 2
@@ -377,7 +377,7 @@ impl LogStore for Wal {
         // A write that changes nothing is a redundancy check's test of the storage (GRP-73).
         let hard = self.open.as_ref().map(|open| open.state.hard);
         // It must not hold up the removals for which the reserve was released.
-        let spent = self.reserve.space.spent.load(Relaxed);
+        let spent = self.reserve.space.read(Account::is_spent);
         if hard.is_some() && *write == (Write { hard, ..Write::default() }) && !spent {
             self.run(Open::check_space)?;
         }
@@ -507,7 +507,7 @@ impl LogStore for Wal {
             return open.removed.free(&*self.disk, step);
         }
         if open.removed.close() {
-            self.reserve.space.measure(self.reserve.space.stored.load(Relaxed));
+            self.reserve.space.measure_again();
         }
         Freed::Nothing
     }

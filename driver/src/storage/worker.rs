@@ -15,12 +15,13 @@
 use std::{
     mem::take,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     time::Duration,
 };
 
 use metrics::Counter;
 use mosaik_proto::{
+    admission::Account,
     invariants::Pace,
     limits,
     raft::{LogIndex, Position, Seat, SeatId, Stored, Ticket, Write},
@@ -190,7 +191,7 @@ impl Worker {
             }
             if let Some(failure) = &self.failure {
                 let again = failure.again;
-                let claimed = self.space.retry.swap(false, Relaxed);
+                let claimed = self.space.change(Account::take_retry);
                 if again.is_some_and(|at| claimed || at <= self.background.now()) {
                     self.before = PendingWork::Settling(None);
                     self.open();
@@ -241,7 +242,7 @@ impl Worker {
         }
         self.before = PendingWork::Nothing;
         self.settle();
-        if self.space.is_short() {
+        if self.space.read(Account::is_short) {
             // Settling measures the disk, on which another program may free space.
             self.before = PendingWork::Settling(Some(now + SPACE_POLL));
         }
@@ -422,7 +423,7 @@ impl Worker {
             Some(holder) => StoreError::Held { holder },
             None => error,
         };
-        self.space.end_snapshot();
+        self.space.with_volume(Account::end_snapshot);
         if self.staging == Staging::Begun {
             self.staging = Staging::Dropped;
             (self.report)(Report::Staged(Err(error.clone())));

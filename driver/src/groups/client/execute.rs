@@ -125,8 +125,8 @@ enum Stage<M: StateMachine> {
     Rejected(Rejection),
     /// The queue overflowed.
     Full { member: Arc<LocalMember>, of_session: bool },
-    /// The commands add data, for which the disk has no room.
-    DiskFull(UnsentWrite),
+    /// The commands add data, for which there is no room.
+    NoRoom(Rejection, UnsentWrite),
     /// An earlier write failed unnoticed. This call reports that if it is polled, and is queued after
     /// all if it is dropped, so that a program which never awaits its writes recovers from an outage.
     AfterGap { member: Arc<LocalMember>, refusal: u64, options: WriteOptions },
@@ -150,20 +150,22 @@ impl<M: StateMachine> Stage<M> {
     ) -> Self {
         let (queue, space) = (&member.callers.commands, &member.store.space);
         if commands.is_empty() {
-            Self::Empty
-        } else if !writes {
-            Self::Rejected(Rejection::ReadOnly)
-        } else if space.admits(
+            return Self::Empty;
+        }
+        if !writes {
+            return Self::Rejected(Rejection::ReadOnly);
+        }
+        let admitted = space.admit(
             || queue.pending_bytes(),
             || commands.iter().any(M::adds_data),
             |adds_data| effect(machine, commands, adds_data),
-        ) {
-            Self::submit(member, until, options, commands, true)
-        } else if let Some(why) = queue.end_reason() {
+        );
+        match admitted {
+            Ok(()) => Self::submit(member, until, options, commands, true),
             // The room of a closed group is no longer updated, and freeing space would not help.
-            Self::Rejected(why)
-        } else {
-            Self::DiskFull(queue.unsent())
+            Err(why) => {
+                queue.end_reason().map_or_else(|| Self::NoRoom(why, queue.unsent()), Self::Rejected)
+            }
         }
     }
 
@@ -247,9 +249,9 @@ impl<M: StateMachine> Stage<M> {
                 return Poll::Ready(Err(unsendable(commands().split_off(at), why)));
             }
             Self::Rejected(why) => why,
-            Self::DiskFull(unsent) => {
+            Self::NoRoom(why, unsent) => {
                 unsent.report();
-                Rejection::DiskFull
+                why
             }
             Self::Full { member, of_session } => {
                 reported(&member, of_session, Rejection::QueueFull)

@@ -1,6 +1,7 @@
 //! Tells an operator why a member is offline, or why it is online but needs attention.
 
 use mosaik_proto::{
+    admission::Account,
     groups::{Blocked, Status},
     raft::Role,
 };
@@ -31,9 +32,9 @@ pub(super) fn warning(member: &LocalMember, status: &Status) -> Option<String> {
     let space = member.space();
     if !status.online {
         None
-    } else if space.is_postponing() {
+    } else if space.read(Account::is_postponing) {
         Some(format!("this member's disk has no room for new entries, {FREE_SPACE}"))
-    } else if space.is_nearly_full() {
+    } else if space.ask(Account::is_nearly_full) {
         Some(format!("this member's disk is nearly full, {FREE_SPACE}"))
     } else {
         let usable = member.published.view.read(|view| view.health.usable_voters);

@@ -4,6 +4,7 @@ use std::{pin::pin, sync::Arc};
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{
+    admission::Account,
     groups::{Index, Notice, Output},
     ids::GroupId,
     limits,
@@ -31,7 +32,7 @@ impl LocalMember {
         }
         // A member may apply entries that only the others have written yet.
         read_barrier::sync_unless_new(&self.callers).await.is_ok()
-            && !self.store.space.is_postponing()
+            && !self.store.space.read(Account::is_postponing)
             && self.store.flushed().await
     }
 }

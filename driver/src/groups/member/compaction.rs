@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use futures_util::future::{Either, select};
 use mosaik_proto::{
+    admission::Account,
     groups::{Fact, OperatorError},
     raft::Position,
 };
@@ -69,7 +70,7 @@ impl Admin {
         let (admin, group) = (self.clone(), *self.id());
         Box::pin(async move {
             let store = &admin.member.store;
-            store.space.claim();
+            store.space.change(Account::claim_reserve);
             admin.sync_unless_new().await.map_err(|error| match error {
                 SyncError::Closed => OperatorError::Closed,
                 SyncError::Busy => OperatorError::TimedOut,
