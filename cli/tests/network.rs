@@ -15,6 +15,8 @@ mod names_and_queues;
 #[cfg(unix)]
 mod operating;
 #[cfg(unix)]
+mod permissions;
+#[cfg(unix)]
 mod pipes;
 #[cfg(unix)]
 mod remote;

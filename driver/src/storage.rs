@@ -64,6 +64,7 @@ mod log_index;
 mod log_reader;
 mod memory;
 mod pacer;
+pub(crate) mod permissions;
 pub(crate) mod pinned_file;
 mod quarantine;
 mod queue;

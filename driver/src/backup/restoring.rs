@@ -26,7 +26,7 @@ use crate::{
         atomic_swap::{self, Swap},
         unfinished::RestoreMark,
     },
-    storage::Wal,
+    storage::{Wal, permissions::create_private_dir},
 };
 
 /// Options of [`restore`].
@@ -366,7 +366,7 @@ impl Target {
             return Ok(());
         }
         let path = self.swap.stage(&header.id.to_string());
-        fs::create_dir_all(&path)
+        create_private_dir(&path)
             .and_then(|()| header.label.map_or(Ok(()), |label| label.write_begun(&path)))
             .and_then(|()| header.about.write(&path))
             .map_err(Error::io(&path))?;

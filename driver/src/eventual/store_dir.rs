@@ -19,7 +19,7 @@ use crate::{
             store_label::{About, Label, Labels},
         },
     },
-    storage::{Wal, directory::Owner},
+    storage::{Wal, directory::Owner, permissions},
 };
 
 /// The directory of one collection's store within a data directory.
@@ -63,6 +63,7 @@ impl Owner for StoreDir {
     }
 
     fn claim(&self, path: &Path) -> io::Result<()> {
+        permissions::restrict(path);
         self.label.claim(path)?;
         let stored = Record::read(path);
         let record = Record::updated(stored.as_ref(), &*self.types, path)?;

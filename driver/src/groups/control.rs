@@ -9,7 +9,8 @@
 //! | `control.out` | the latest response | the node, while it runs |
 //!
 //! The node polls `control.in` and executes a request once, and only if the file is locked. A request that a killed
-//! client left behind, or that came with a copy of the directory, is therefore ignored.
+//! client left behind, or that came with a copy of the directory, is therefore ignored. One that comes
+//! through a hard-linked copy is refused.
 //!
 //! Unlike a Unix socket, regular files have no limit on the length of their path, do not break tools that copy the
 //! directory, and need neither a reactor nor a dedicated thread.

@@ -76,7 +76,7 @@ impl<'a> Connection<'a> {
     ) -> Fallible<Response> {
         let Self { retires_node, audit, .. } = *self;
         let timeout = self.timeout.min(limits::CONTROL_TIMEOUT);
-        let request = Request { operations, timeout, checks, retires_node, audit };
+        let request = Request { operations, timeout, checks, retires_node, audit, directory: None };
         let node = match &self.channel {
             Channel::Files(client) => return Ok(client.send(self, request).await?),
             Channel::Direct(node) => node,

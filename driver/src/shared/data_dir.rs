@@ -21,6 +21,7 @@ pub(crate) mod atomic_swap;
 mod incarnation;
 mod lock;
 mod lock_owner;
+pub(crate) mod ownership;
 pub(crate) mod unfinished;
 
 use std::{
@@ -49,7 +50,7 @@ use self::{
 
 use crate::{
     runtime::blocking::Background,
-    storage::kept_files::KeptFiles,
+    storage::{kept_files::KeptFiles, permissions::create_private_dir},
     sync::watch::{self, Watched},
 };
 
@@ -340,14 +341,6 @@ fn advise(error: io::Error, dir: &Path) -> io::Error {
          where USER runs this program"
     );
     io::Error::new(error.kind(), format!("{error}; {remedy}"))
-}
-
-/// Creates the directory, readable by its owner only.
-fn create_private_dir(dir: &Path) -> io::Result<()> {
-    if let Some(above) = dir.parent() {
-        fs::create_dir_all(above)?;
-    }
-    fs::create_private_dir_all(dir)
 }
 
 /// Takes the lock, and blocks for up to [`lock_timeout`].

@@ -18,6 +18,7 @@ use super::{
     disk::{Disk, DiskFile, FreeSpace},
     file_lock::FileLock,
     lock_holder,
+    permissions::create_private_dir,
 };
 
 /// Hooks with which the group that owns a store directory checks and labels it.
@@ -71,7 +72,7 @@ impl Disk for Directory {
         let at = |error: io::Error| {
             io::Error::new(error.kind(), format!("{}: {error}", self.path.display()))
         };
-        fs::create_dir_all(&self.path).map_err(at)?;
+        create_private_dir(&self.path).map_err(at)?;
         let options =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();
         let lock = FileLock(options.open(self.path.join(LOCK)).map_err(at)?);

@@ -155,7 +155,7 @@ impl OpenOptions {
         self
     }
 
-    /// Sets the permission bits of a new file, where the system has them.
+    /// Sets the permission bits of a new file, where the system has them. Default: 0600.
     pub const fn mode(&mut self, mode: u32) -> &mut Self {
         self.mode = Some(mode);
         self

@@ -10,7 +10,7 @@ use mosaik_proto::{ids::GroupId, limits, time::Backoff};
 
 use super::{
     clock::{Clock, block_on},
-    mailbox::{Mailbox, REQUEST, RESPONSE},
+    mailbox::{Mailbox, REQUEST, RESPONSE, directory_id},
     message::{Operation, Request, Response},
     transfer::{PIECE_POLL, Transfer},
 };
@@ -83,6 +83,8 @@ impl Client {
     pub(crate) async fn send(&self, clock: &dyn Clock, request: Request) -> io::Result<Response> {
         let timeout = request.timeout.min(limits::CONTROL_TIMEOUT);
         let requests = Mailbox::open(&self.requests, true)?;
+        let linked_dir = self.requests.parent().filter(|_| requests.is_linked());
+        let request = Request { directory: linked_dir.and_then(directory_id), ..request };
         let busy = "another command is using this data directory";
         let unchanged = "nothing was changed";
         let lock = || Ok(requests.try_lock()?.then_some(()));

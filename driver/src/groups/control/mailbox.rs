@@ -30,11 +30,8 @@ pub(super) struct Mailbox(File);
 impl Mailbox {
     /// Creates a mailbox that only its owner can use, or empties an existing one.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
-        let file = File::options().read(true).write(true).create(true).mode(0o600).open(path)?;
-        check_regular(&file, path)?;
-        // A copy of the directory may have lost the mode.
-        file.set_mode(0o600)?;
-        let mailbox = Self(file);
+        let mailbox = Self::open_or_replace(path)
+            .map_err(|error| io::Error::new(error.kind(), format!("{path:?}: {error}")))?;
         mailbox.overwrite(padded(vec![0; RESERVED_BYTES - RESERVED_BODY_BYTES]))?;
         Ok(mailbox)
     }
@@ -43,6 +40,28 @@ impl Mailbox {
         let file = File::options().read(true).write(write).open(path)?;
         check_regular(&file, path)?;
         Ok(Self(file))
+    }
+
+    /// Keeps an existing file if possible, because a full disk may have no space for another.
+    fn open_or_replace(path: &Path) -> io::Result<Self> {
+        // A copy of the directory may have lost the mode, which only the file's owner can set.
+        let reused = Self::open(path, true).and_then(|old| old.0.set_mode(0o600).map(|()| old));
+        match reused {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => fs::remove_file(path)?,
+            reused => return reused,
+        }
+        File::create_new(path).map(Self)
+    }
+
+    /// Returns true if the file has a second name, as after `cp -al` of its directory.
+    pub(super) fn is_linked(&self) -> bool {
+        #[cfg(unix)]
+        if let File::Real(file) = &self.0 {
+            use std::os::unix::fs::MetadataExt as _;
+            return file.metadata().is_ok_and(|metadata| metadata.nlink() > 1);
+        }
+        false
     }
 
     /// Locks the mailbox until it is dropped. Returns false if it is locked already.
@@ -100,6 +119,11 @@ impl Drop for Mailbox {
         // Closing is not enough while a forked child shares the descriptor.
         let _ = self.0.unlock();
     }
+}
+
+/// Returns the inode of a directory, which tells it from a copy whose files are hard links.
+pub(super) fn directory_id(dir: &Path) -> Option<u64> {
+    fs::metadata(dir).ok()?.id.map(|(_, inode)| inode)
 }
 
 /// Fills the reserved space with noise, because zeros take none on a file system that compresses.

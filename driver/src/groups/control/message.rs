@@ -30,6 +30,9 @@ pub(crate) struct Request {
     /// The check of the node's closed stores, which runs last.
     #[serde(default)]
     pub(crate) audit: Option<Scope>,
+    /// The inode of the directory that the command has named, if another one shares its control files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) directory: Option<u64>,
 }
 
 /// The command for which a node checks its closed stores.

@@ -42,7 +42,7 @@ impl Responder {
     }
 
     pub(crate) async fn respond(&self, request: Request) -> Response {
-        let Request { operations, timeout, checks, retires_node, audit } = request;
+        let Request { operations, timeout, checks, retires_node, audit, .. } = request;
         let functions = self.registry.functions.get().filter(|_| retires_node);
         let suspension = match functions.and_then(std::sync::Weak::upgrade) {
             Some(functions) => Some(Suspension::begin(functions, |time| self.pause(time)).await),

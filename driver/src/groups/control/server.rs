@@ -13,7 +13,7 @@ use futures_util::future::{Either, select};
 use mosaik_proto::{limits, time::Backoff};
 
 use super::{
-    mailbox::{Mailbox, MessageId, REQUEST, RESPONSE},
+    mailbox::{Mailbox, MessageId, REQUEST, RESPONSE, directory_id},
     message::{Request, Response},
     responder::Responder,
     transfer::{PIECE_POLL, Transfer},
@@ -125,6 +125,7 @@ pub(super) struct Files {
     requests: Mailbox,
     responses: Mailbox,
     transfer: Mutex<Transfer>,
+    directory: Option<u64>,
 }
 
 /// What a client has written.
@@ -138,12 +139,18 @@ enum Received {
 impl Files {
     /// Returns `None` while the previous node, or a client that looks for one, holds the lock.
     pub(super) fn create(dir: &Path) -> io::Result<Option<Self>> {
+        // Creating the mailboxes would empty or replace those of a node that still runs.
+        let previous = Mailbox::open(&dir.join(RESPONSE), false);
+        if previous.and_then(|responses| responses.is_locked()).unwrap_or(false) {
+            return Ok(None);
+        }
         let requests = Mailbox::create(&dir.join(REQUEST))?;
         let responses = Mailbox::create(&dir.join(RESPONSE))?;
         Ok(responses.try_lock()?.then_some(Self {
             requests,
             responses,
             transfer: Mutex::default(),
+            directory: directory_id(dir),
         }))
     }
 
@@ -160,6 +167,13 @@ impl Files {
         let request = ciborium::from_reader::<Request, _>(&body[..]).ok();
         let request = request
             .filter(|request| request.operations.len() + request.checks.len() <= limits::GROUPS);
+        // ADM-14: a copy made of hard links has the same mailboxes.
+        let named = request.as_ref().and_then(|request| request.directory);
+        if named.is_some() && named != self.directory {
+            let why = "this directory is a copy whose files are hard links to those of a running node; \
+                       nothing was changed. Name that node's directory, or make a full copy with `cp -a`";
+            return Some((id, Received::Rejected(why)));
+        }
         let unknown = "the node does not understand the request, and changed nothing; use the CLI of its version";
         Some((id, request.map_or(Received::Rejected(unknown), Received::Request)))
     }
@@ -191,13 +205,7 @@ mod tests {
             files.receive(&[last; 32]).map(|(_, received)| matches!(received, Received::Request(_)))
         };
         let client = Mailbox::open(&path, true).unwrap();
-        let request = Request {
-            operations: Vec::new(),
-            timeout: Duration::ZERO,
-            checks: Vec::new(),
-            retires_node: false,
-            audit: None,
-        };
+        let request = Request::default();
         Transfer::default().send(&client, &[1; 32], &request).unwrap();
         assert_eq!(accepted(0), Some(false), "abandoned");
         assert!(client.try_lock().unwrap());

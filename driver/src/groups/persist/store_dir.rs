@@ -39,6 +39,7 @@ use crate::{
         Wal,
         directory::{LOCK, Owner},
         file_lock::FileLock,
+        permissions,
     },
 };
 
@@ -277,6 +278,7 @@ impl Owner for StoreDir {
     }
 
     fn claim(&self, path: &Path) -> io::Result<()> {
+        permissions::restrict(path);
         match &self.types {
             Some(types) => self.claim_version(&**types, path)?,
             None => self.label.claim(path)?,

@@ -14,8 +14,9 @@ use mosaik_proto::Fsync;
 
 use super::{
     KEY, PEER, RESTORED, create_private_dir,
-    lock::{LOCK, Lock},
+    lock::{HOLDER, LOCK, Lock},
     lock_owner::Holder,
+    ownership::give_to_node,
     peer, take,
 };
 
@@ -41,10 +42,18 @@ impl Swap {
             Ok(lock) => Self { dir, _lock: lock },
             Err(busy) => return Ok(Err(busy.name())),
         };
-        give_to_owner(&swap.dir.join(LOCK), &fs::metadata(&swap.dir)?)?;
-        let _ = fs::remove_dir_all(swap.dir.join(STAGING));
-        fs::create_dir(swap.dir.join(STAGING))?;
+        give_to_node(&swap.dir.join(LOCK), &swap.dir)?;
+        // The file stays if this process is killed, and is missing on a full disk.
+        let _ = give_to_node(&swap.dir.join(HOLDER), &swap.dir);
+        swap.clear()?;
         Ok(Ok(swap))
+    }
+
+    /// Starts an empty stage, also after an earlier one was committed and finished.
+    pub(crate) fn clear(&self) -> io::Result<()> {
+        let staging = self.dir.join(STAGING);
+        let _ = fs::remove_dir_all(&staging);
+        create_private_dir(&staging)
     }
 
     /// The path at which to build the replacement for `name`.
@@ -54,7 +63,7 @@ impl Swap {
 
     /// Marks the store `name` for removal, even if no new store replaces it.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        fs::create_dir(self.stage(name))
+        create_private_dir(&self.stage(name))
     }
 
     /// The id of the node. A directory without one is assigned `given`, or a new key.
@@ -82,7 +91,7 @@ impl Swap {
 
     pub(crate) fn commit(&self) -> io::Result<()> {
         let staging = self.dir.join(STAGING);
-        give_to_owner(&staging, &fs::metadata(&self.dir)?)?;
+        give_to_node(&staging, &self.dir)?;
         Fsync::directory(&staging)?;
         fs::rename(staging, self.dir.join(READY))
     }
@@ -110,8 +119,8 @@ pub(crate) fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
         let current = dir.join(entry.file_name());
         if fs::exists(&current)? {
             if !fs::exists(&old)? {
-                fs::create_dir(&old)?;
-                give_to_owner(&old, &fs::metadata(dir)?)?;
+                create_private_dir(&old)?;
+                give_to_node(&old, dir)?;
             }
             fs::rename(&current, old.join(entry.file_name()))?;
         }
@@ -131,22 +140,4 @@ pub(crate) fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     fs::remove_dir(ready)?;
     Fsync::directory(dir)?;
     Ok(kept)
-}
-
-/// Gives files that root created to the owner of the data directory, so that the node can open them.
-#[cfg(unix)]
-fn give_to_owner(path: &Path, dir: &fs::Metadata) -> io::Result<()> {
-    let metadata = fs::symlink_metadata(path)?;
-    let (Some((0, _)), Some((user @ 1.., group))) = (metadata.owner, dir.owner) else {
-        return Ok(());
-    };
-    if metadata.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| give_to_owner(&entry?.path(), dir))?;
-    }
-    fs::lchown(path, Some(user), Some(group))
-}
-
-#[cfg(not(unix))]
-fn give_to_owner(_: &Path, _: &fs::Metadata) -> io::Result<()> {
-    Ok(())
 }

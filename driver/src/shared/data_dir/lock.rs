@@ -101,7 +101,11 @@ impl Lock {
     /// Checks and rewrites `holder` after the file lock was acquired. Some file systems grant locks
     /// without enforcing them, so a running process named in `holder` keeps the directory.
     fn check_holder_file(&self, name: &Path, me: &Holder) -> io::Result<Option<Busy>> {
-        let other = Holder::read(name)?.filter(|other| other != me);
+        let other = match Holder::read(name) {
+            // Another user's process was killed, or it would still have the file lock.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => None,
+            holder => holder?.filter(|other| other != me),
+        };
         if other.as_ref().is_some_and(|other| other.liveness(me) == Liveness::Alive) {
             return Ok(Some(Busy { holder: other, here: true, locked: false }));
         }

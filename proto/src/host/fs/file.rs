@@ -211,16 +211,17 @@ fn at_cursor(
 impl OpenOptions {
     /// Opens a file with these options.
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
+        // STORE-93: any file may hold data, so privacy is not left to each caller.
+        let mode = self.mode.unwrap_or(0o600);
         if let Some(system) = current() {
-            return system.files().open(path.as_ref(), self).map(File::Simulated);
+            let options = Self { mode: Some(mode), ..*self };
+            return system.files().open(path.as_ref(), &options).map(File::Simulated);
         }
         let mut real = std::fs::OpenOptions::new();
         real.read(self.read).write(self.write).truncate(self.truncate);
         real.create(self.create).create_new(self.create_new);
         #[cfg(unix)]
-        if let Some(mode) = self.mode {
-            std::os::unix::fs::OpenOptionsExt::mode(&mut real, mode);
-        }
+        std::os::unix::fs::OpenOptionsExt::mode(&mut real, mode);
         real.open(path).map(File::Real)
     }
 }
