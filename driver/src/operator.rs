@@ -16,6 +16,7 @@ mod forgetting;
 pub mod format;
 mod listing;
 mod membership;
+mod missing_groups;
 mod output;
 mod recovery;
 mod redundancy;

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, path::Path};
 use mosaik_proto::{PeerId, ids::GroupId};
 
 use super::{error::Error, manifest::Manifest, saving::save};
-use crate::network::Network;
+use crate::{
+    groups::audit::{Eventual as _, Peers},
+    network::Network,
+};
 
 /// The result of [`Network::backup`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +21,9 @@ pub struct Saved {
     pub unconfirmed: Vec<GroupId>,
     /// Open groups that are not in the backup, because they are kept in memory or outside the data directory.
     pub skipped: Vec<GroupId>,
-    /// Fellow voters that store closed groups which this node does not have, so that the backup lacks
-    /// them. `mosaik groups` on such a node names them. Back it up too, or open them here.
+    /// Fellow voters and other nodes with a data directory that have groups or eventual collections,
+    /// open or closed, which this node does not have, so that the backup lacks them. `mosaik groups` on
+    /// such a node names them. Back it up too, or open them here.
     pub elsewhere: Vec<PeerId>,
 }
 
@@ -67,9 +71,9 @@ impl Network {
         let skipped =
             open.iter().map(|(id, _)| *id).filter(|id| !unconfirmed.contains(id)).collect();
         unconfirmed.retain(|id| failed.contains(id) || !open.contains(&(*id, true)));
-        let elsewhere = self.audit().await.elsewhere();
+        let elsewhere = Vec::from_iter(self.audit().await.elsewhere(Peers::WithData).into_keys());
         if !elsewhere.is_empty() {
-            tracing::warn!(voters = ?elsewhere, "the backup lacks closed groups that other voters store; back those up too");
+            tracing::warn!(nodes = ?elsewhere, "the backup lacks groups that other nodes have; back those up too");
         }
         Ok(Saved { manifest, unconfirmed, skipped, elsewhere })
     }

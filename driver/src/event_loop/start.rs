@@ -101,6 +101,7 @@ fn first_entry(
         let extra = [
             traverses.then_some(Abilities::REACH),
             is_restored.then_some(Abilities::RESTORED),
+            config.identity.opened_dir.is_some().then_some(Abilities::DATA_DIR),
             trace::ENABLED.then_some(Abilities::SPANS),
         ];
         let ours = Abilities::OURS

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
+use futures_util::future::BoxFuture;
 use mosaik_proto::{
     discovery::{Abilities, EntryError},
     eventual::{Config, Neighbour, collection_id},
@@ -233,23 +234,6 @@ impl Registry {
         self.members().iter().for_each(|member| member.close());
     }
 
-    /// Waits until what each collection shows is on disk. Returns each id, with `None` if the
-    /// collection is in memory and `Some(false)` if its storage has failed.
-    pub(crate) async fn flush(&self) -> Vec<(GroupId, Option<bool>)> {
-        let mut all = Vec::new();
-        for member in self.running() {
-            let flushed = match member.store.get() {
-                Some(store) => {
-                    store.repair_files().await;
-                    Some(store.flushed().await)
-                }
-                None => member.settings.config.durable.then_some(true),
-            };
-            all.push((member.settings.id, flushed));
-        }
-        all
-    }
-
     /// Returns the open collections that have this key or declared name.
     pub(crate) fn named(&self, key: &GroupKey, name: &str) -> Vec<GroupId> {
         let named = self.running().into_iter().filter(|member| {
@@ -320,6 +304,23 @@ impl Eventual for Registry {
             };
             let has_all = |view: &View| view.status.neighbours.iter().any(stores_all);
             member.until(|view| (seen.is_empty() || has_all(view)).then_some(())).await;
+        })
+    }
+
+    fn flush(&self) -> BoxFuture<'_, Vec<(GroupId, Option<bool>)>> {
+        Box::pin(async move {
+            let mut all = Vec::new();
+            for member in self.running() {
+                let flushed = match member.store.get() {
+                    Some(store) => {
+                        store.repair_files().await;
+                        Some(store.flushed().await)
+                    }
+                    None => member.settings.config.durable.then_some(true),
+                };
+                all.push((member.settings.id, flushed));
+            }
+            all
         })
     }
 

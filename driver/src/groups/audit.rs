@@ -3,9 +3,11 @@
 //! Only a program can open a group, so a closed store never moves to a new host. A node therefore
 //! refuses to retire, and is not redundant, while that could lose one.
 
+mod elsewhere;
+
 use std::{collections::BTreeSet, fmt, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{BoxFuture, Either, join_all, select};
 use mosaik_proto::{
     PeerId, Short,
     discovery::{Abilities, PeerEntry, StoredGroup},
@@ -15,6 +17,8 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
+pub use self::elsewhere::Elsewhere;
+pub(crate) use self::elsewhere::Peers;
 use super::{
     member::problem::list,
     noop::NoOp,
@@ -54,6 +58,10 @@ pub(crate) trait Eventual: Send + Sync {
     /// Resolves when another member has on its disk all that this replica has now.
     fn replicated(&self, id: &GroupId) -> GroupFuture<()>;
 
+    /// Makes the writes of each open collection durable, and returns whether that has succeeded, or
+    /// `None` if the collection has no storage.
+    fn flush(&self) -> BoxFuture<'_, Vec<(GroupId, Option<bool>)>>;
+
     /// Starts the compaction of a collection, if it is open.
     fn compact(&self, id: &GroupId) -> Option<GroupFuture<Result<(), OperatorError>>>;
 }
@@ -77,6 +85,8 @@ pub(crate) struct Audit<'a> {
     closed: Vec<ClosedStore>,
     /// The names and keys of all stores in the data directory.
     on_disk: Vec<GroupId>,
+    /// The names and keys of the stores among those that did not have to be read.
+    unread: Vec<GroupId>,
     /// Set if the data directory cannot be listed.
     failure: Option<DataAtRisk>,
 }
@@ -94,8 +104,8 @@ impl<'a> Audit<'a> {
                 closed.push(ClosedStore { id: *id, summary, content: Content::Raft });
             }
         }
-        let mut this =
-            Self { registry, eventual, open, closed, on_disk: Vec::new(), failure: None };
+        let (on_disk, unread) = Default::default();
+        let mut this = Self { registry, eventual, open, closed, on_disk, unread, failure: None };
         this.read_stores(known.into_keys().collect()).await;
         this
     }
@@ -166,26 +176,19 @@ impl<'a> Audit<'a> {
         risks
     }
 
-    /// Returns the fellow voters that advertise closed stores which this node does not have.
-    pub(crate) fn elsewhere(&self) -> Vec<PeerId> {
-        let mut voters = BTreeSet::new();
-        let mut own = self.registry.stored(|stored| stored.advertised());
-        own.extend(self.on_disk.iter().copied().map(StoredGroup::Id));
-        for member in self.registry.members() {
-            let status = member.published.view.read(|view| Arc::clone(&view.status));
-            voters.extend(status.voters.iter().map(|voter| voter.seat.peer));
-            // A group has only one voter before its first write.
-            voters.extend(status.bonds.iter().filter(|_| status.log.index().is_zero()));
+    /// Returns the data of this node that a backup of its directory lacks, apart from open Raft groups.
+    pub(crate) async fn of_backup(&self) -> Vec<DataAtRisk> {
+        let mut risks = Vec::from_iter(self.failure.clone());
+        let flushed = self.eventual.flush().await;
+        for group in self.open.iter().filter(|it| flushed.contains(&(it.id, Some(false)))) {
+            let reason = "its latest writes are not saved, because the disk is full or has failed";
+            risks.push(group.at_risk(reason.into()));
         }
-        voters.extend(self.closed.iter().flat_map(|store| &store.summary.voters));
-        own.extend(self.open.iter().flat_map(|group| [group.id, group.key]).map(StoredGroup::Id));
-        let catalog = self.registry.shared.catalog();
-        let has_more = |peer: &PeerEntry| {
-            let open = peer.groups().iter().copied().map(StoredGroup::Id);
-            peer.stores_besides(own.iter().copied().chain(open)) > 0
-        };
-        voters.remove(&self.registry.shared.me);
-        voters.into_iter().filter(|voter| catalog.get(voter).is_some_and(has_more)).collect()
+        for store in self.closed.iter().filter(|store| !store.summary.is_in_data_dir) {
+            let name = store.summary.name.clone();
+            risks.push(DataAtRisk { id: store.id, name, reason: NOT_SAVED.into() });
+        }
+        risks
     }
 
     /// Reads the stores of the data directory, except the `known` ones.
@@ -194,24 +197,29 @@ impl<'a> Audit<'a> {
         let Some(dir) = shared.data_dir.as_ref().map(|dir| dir.dir().to_owned()) else { return };
         let read = move || {
             let mut on_disk = Vec::new();
+            let mut unread = Vec::new();
             let mut closed = Vec::new();
             for (id, path) in closed_store::all(&dir)? {
                 let label = Label::read(&path);
-                on_disk.extend([id, label.map_or(id, |label| label.key())]);
+                let ids = [id, label.map_or(id, |label| label.key())];
+                on_disk.extend(ids);
                 // Singletons and other groups that only elect a leader have no data.
                 let is_stateless = label.is_some_and(|label| label.machine() == NoOp.signature());
-                if !known.contains(&id) && !is_stateless {
+                if known.contains(&id) || is_stateless {
+                    unread.extend(ids);
+                } else {
                     closed.extend(ClosedStore::read(id, &path));
                 }
             }
-            std::io::Result::Ok((on_disk, closed))
+            std::io::Result::Ok((on_disk, unread, closed))
         };
         match shared.background.run_and_wait(read).await {
-            Ok((on_disk, closed)) => {
+            Ok((on_disk, unread, closed)) => {
                 for store in closed.iter().filter(|store| store.content == Content::Raft) {
                     self.registry.stored(|stored| stored.on_read(&store.id, &store.summary));
                 }
                 self.on_disk = on_disk;
+                self.unread = unread;
                 self.closed.extend(closed);
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -381,6 +389,8 @@ impl OpenGroup {
     }
 }
 
+/// The reason for a group that is in memory, or stored elsewhere than in the data directory.
+pub(crate) const NOT_SAVED: &str = "not saved: it has no data in this directory";
 const IS_VOTER: &str = "its storage lists this node as a voter";
 
 /// Returns the problem of a closed store, followed by the remedies.

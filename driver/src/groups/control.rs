@@ -38,3 +38,4 @@ pub(crate) use self::{
     clock::Clock,
     message::{Request, Scope},
 };
+pub use super::audit::Elsewhere;

@@ -3,21 +3,24 @@
 use std::{collections::BTreeSet, future::ready, io::Write, path::Path, time::Duration};
 
 use chrono::{DateTime, Utc};
-use mosaik_proto::{PeerId, Short};
+use mosaik_proto::Short;
 
 use super::{
     console::{Console, ask},
     failure::{Failure, Fallible},
     format::{self, title},
+    missing_groups,
     output::{self, Pipe},
-    redundancy::warn_of_missing_stores,
     select,
     session::{Session, plan},
     target::{self, Target},
 };
 use crate::{
     backup::{self, GroupInfo, Manifest, RestoreOptions, Restored, Saving},
-    groups::control::{GroupState, Operation, Response, Scope},
+    groups::{
+        audit::NOT_SAVED,
+        control::{Findings, GroupState, Operation, Response, Scope},
+    },
     repair,
     shared::data_dir::unfinished::RestoreMark,
 };
@@ -77,12 +80,17 @@ pub(super) async fn take<F: Future<Output = Result<Manifest, backup::Error>>>(
     save: impl FnMut() -> F,
 ) -> Fallible<Manifest> {
     let console = session.console;
-    let barrier = if allow_stale { None } else { barrier(session).await? };
-    let has_barrier = barrier.is_some();
-    let (synced, elsewhere) = barrier.unwrap_or_default();
+    let running = if allow_stale { survey(session).await } else { barrier(session).await? };
+    let has_barrier = running.is_some() && !allow_stale;
+    if running.is_none() {
+        console.err(
+            "note: no running node was asked, so other nodes may have groups that this backup lacks",
+        );
+    }
+    let (open, findings) = running.unwrap_or_default();
     let manifest = save_repairing(session, save).await?;
     for group in &manifest.groups {
-        let confirmed = synced.iter().any(|synced| synced.id == group.id);
+        let confirmed = has_barrier && open.iter().any(|open| open.id == group.id);
         let caveat = if confirmed { "" } else { " (other members may have later writes)" };
         console.out(&format!("{}{caveat}", describe(group)));
         if !confirmed && has_barrier && !group.eventual && !group.last.is_zero() {
@@ -93,12 +101,16 @@ pub(super) async fn take<F: Future<Output = Result<Manifest, backup::Error>>>(
             ));
         }
     }
-    for group in &synced {
+    for group in &open {
         if !manifest.groups.iter().any(|saved| saved.id == group.id) {
-            console.err(&format!("{}: not saved: it has no data in this directory", title(group)));
+            console.err(&format!("{}: {NOT_SAVED}", title(group)));
         }
     }
-    warn_of_missing_stores(console, &elsewhere);
+    for risk in &findings.risks {
+        let name = title(&target::named(risk.id, risk.name.clone(), false));
+        console.err(&format!("{name}: {}", format::clean(&risk.reason)));
+    }
+    missing_groups::warn(console, &findings);
     Ok(manifest)
 }
 
@@ -146,8 +158,8 @@ pub(super) async fn save_repairing<F: Future<Output = Result<Manifest, backup::E
 }
 
 /// Waits until a running node has every acknowledged write on disk, and returns its open groups
-/// and the fellow voters that store others. Returns `None` for a stopped node.
-async fn barrier(session: &Session<'_>) -> Fallible<Option<(Vec<GroupState>, Vec<PeerId>)>> {
+/// and what the backup lacks. Returns `None` for a stopped node.
+async fn barrier(session: &Session<'_>) -> Fallible<Option<(Vec<GroupState>, Findings)>> {
     const ADVICE: &str = "No backup was written. Pass --allow-stale to save what this member has";
     let Some(node) = session.connect()? else {
         session.target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
@@ -163,7 +175,17 @@ async fn barrier(session: &Session<'_>) -> Fallible<Option<(Vec<GroupState>, Vec
     for (group, result) in groups.iter().zip(results) {
         result.map_err(|why| format!("{}: {}. {ADVICE}", title(group), format::clean(&why)))?;
     }
-    Ok(Some((groups, findings.unwrap_or_default().elsewhere)))
+    Ok(Some((groups, findings.unwrap_or_default())))
+}
+
+/// Like [`barrier`], without a quorum. Returns `None` also for a node that does not respond.
+async fn survey(session: &Session<'_>) -> Option<(Vec<GroupState>, Findings)> {
+    // The node waits for nothing, and a hung one must not hold up its backup.
+    let target = &Target { timeout: Duration::ZERO, ..session.target.clone() };
+    let node = Session { target, ..*session }.connect().ok()??.auditing(Scope::Backup);
+    let _waiting = session.console.waiting("the node");
+    let Response { groups, findings, .. } = node.call(Vec::new()).await.ok()?;
+    Some((groups, findings.unwrap_or_default()))
 }
 
 /// Verifies a backup and lists its contents. With a `dir`, also checks that it can be restored there.

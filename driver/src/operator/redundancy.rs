@@ -1,12 +1,10 @@
 //! `mosaik groups --wait redundant`.
 
-use mosaik_proto::PeerId;
-
 use super::{
     connection::Connection,
-    console::Console,
     failure::Fallible,
     format::{self, title},
+    missing_groups,
     session::Session,
     target::{self, Target, is_stored},
 };
@@ -19,7 +17,7 @@ use crate::groups::{
 #[derive(Default)]
 struct Report {
     groups: Vec<Checked>,
-    elsewhere: Vec<PeerId>,
+    findings: Findings,
 }
 
 struct Checked {
@@ -60,19 +58,8 @@ pub(super) async fn wait(session: &Session<'_>) -> Fallible<(Vec<GroupState>, Ve
         }
         groups.push(group);
     }
-    warn_of_missing_stores(console, &report.elsewhere);
+    missing_groups::warn(console, &report.findings);
     Ok((groups, late))
-}
-
-/// Only warns, because the stores may belong to another role. Their names are not advertised.
-pub(super) fn warn_of_missing_stores(console: &dyn Console, voters: &[PeerId]) {
-    for voter in voters {
-        console.err(&format!(
-            "warning: the voter {voter} stores closed groups that this node and its backups lack. \
-             `mosaik groups` there names them. Check and back up that host too, or open them on all \
-             hosts"
-        ));
-    }
 }
 
 async fn check(session: &Session<'_>, node: Connection<'_>) -> Fallible<Report> {
@@ -90,12 +77,13 @@ async fn check(session: &Session<'_>, node: Connection<'_>) -> Fallible<Report> 
     let Response { results, groups, findings, .. } =
         node.auditing(Scope::Redundancy).check_redundancy(ids.clone()).await?;
     let can_audit = findings.is_some();
-    let Findings { risks, elsewhere, is_starting } = findings.unwrap_or_default();
+    let mut findings = findings.unwrap_or_default();
+    let (risks, is_starting) = (std::mem::take(&mut findings.risks), findings.is_starting);
     // A group that was opened or closed meanwhile has not been checked.
     let was_stored =
         |group: &GroupState| selected.iter().any(|old| old.id == group.id && is_stored(old));
     let stored = session.named_except(&groups).await?;
-    let mut report = Report { groups: Vec::new(), elsewhere };
+    let mut report = Report { groups: Vec::new(), findings };
     for group in select(target, groups, stored)? {
         let result = match ids.iter().position(|id| *id == group.id) {
             _ if group.condition == Condition::Eventual => Ok(()),

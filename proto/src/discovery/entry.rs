@@ -195,6 +195,21 @@ impl PeerEntry {
         !self.0.functions.further_groups.is_empty()
     }
 
+    /// Counts the groups that [`groups`](Self::groups) cannot list, except the `known` ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn further_groups_besides(&self, known: impl IntoIterator<Item = GroupId>) -> usize {
+        self.0.functions.further_groups.count_besides(known.into_iter())
+    }
+
+    /// Returns the fingerprint of a group's key. A legacy or family id has none, nor has any group
+    /// of a full record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn group_key(&self, group: &GroupId) -> Option<[u8; 11]> {
+        self.0.functions.group_key(group)
+    }
+
     /// GRP-90: returns true if the peer advertises a store under this id.
     pub(crate) fn stores(&self, id: &GroupId) -> bool {
         self.0.functions.stored_groups.contains(id)

@@ -52,7 +52,7 @@ macro_rules! abilities {
             /// The protocol features that this version supports with any driver.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS)];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS)];
         }
     };
 }
@@ -138,6 +138,11 @@ impl Abilities {
     #[doc(hidden)]
     pub const RESTORED: Self = Self(1 << 33);
 
+    /// The node has a data directory, so it may store groups that a backup of another lacks (STORE-94).
+    /// Only the driver of such a node advertises it.
+    #[doc(hidden)]
+    pub const DATA_DIR: Self = Self(1 << 34);
+
     /// No optional features, as in the first release.
     pub const NONE: Self = Self(0);
 
@@ -189,6 +194,7 @@ impl fmt::Debug for Abilities {
             .without(Self::OURS)
             .without(Self::REACH)
             .without(Self::RESTORED)
+            .without(Self::DATA_DIR)
             .without(Self::DELETION)
             .without(Self::STORE_LIST)
             .without(Self::LOG_ENDS);
@@ -319,6 +325,12 @@ impl Functions {
     /// Returns true if any advertised group has a key with this fingerprint.
     pub(super) fn has_key(&self, trace: &[u8; TRACE]) -> bool {
         self.of_kind(GROUP_KEY).any(|content| content.starts_with(trace))
+    }
+
+    /// Returns the fingerprint of a group's key, if it is advertised.
+    pub(super) fn group_key(&self, group: &GroupId) -> Option<[u8; TRACE]> {
+        let is_own = |content: &&[u8]| group.as_bytes().starts_with(&content[TRACE..]);
+        self.of_kind(GROUP_KEY).find(is_own)?.first_chunk().copied()
     }
 
     /// Removes all group key fingerprints, to make room in the record.

@@ -12,7 +12,11 @@ use mosaik_proto::{
 use serde::{Deserialize, Serialize};
 
 use super::explanation;
-use crate::groups::{admin::Admin, audit::DataAtRisk, member::view::View};
+use crate::groups::{
+    admin::Admin,
+    audit::{DataAtRisk, Elsewhere},
+    member::view::View,
+};
 
 /// The addresses of nodes, each as `IP:PORT` or `tcp://IP:PORT`.
 pub type Addresses = BTreeMap<PeerId, Vec<String>>;
@@ -46,12 +50,15 @@ pub(crate) enum Scope {
 /// The result of a check of a node's closed stores.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Findings {
-    /// The groups for which the command has to fail.
+    /// The groups for which the command has to fail, or of which a backup has to warn.
     pub risks: Vec<DataAtRisk>,
-    /// The fellow voters that have closed stores which this node lacks.
+    /// The nodes that have closed stores which this node lacks.
     pub elsewhere: Vec<PeerId>,
     /// True while the program is expected to open more groups after its start.
     pub is_starting: bool,
+    /// The nodes that have groups, open or closed, which this node lacks. An older node reports none.
+    #[serde(default)]
+    pub missing: BTreeMap<PeerId, Elsewhere>,
 }
 
 /// An operation on one group.

@@ -14,7 +14,7 @@ use crate::{
     functions::suspension::Suspension,
     groups::{
         admin::Admin,
-        audit::{Audit, Eventual},
+        audit::{Audit, Eventual, Peers},
         registry::Registry,
     },
     shared::{Lifecycle, Shared},
@@ -107,12 +107,14 @@ impl Responder {
     async fn audit(&self, scope: Scope) -> Findings {
         let is_starting = self.registry.is_starting();
         let audit = Audit::begin(&self.registry, &*self.eventual).await;
-        let risks = match scope {
-            Scope::Retirement => audit.of_retirement().await,
-            Scope::Redundancy => audit.of_redundancy().await,
-            Scope::Backup => Vec::new(),
+        let (risks, peers) = match scope {
+            Scope::Retirement => (audit.of_retirement().await, Peers::Voters),
+            Scope::Redundancy => (audit.of_redundancy().await, Peers::Voters),
+            Scope::Backup => (audit.of_backup().await, Peers::WithData),
         };
-        Findings { risks, elsewhere: audit.elsewhere(), is_starting }
+        let missing = audit.elsewhere(peers);
+        let closed = missing.iter().filter(|(_, elsewhere)| elsewhere.has_closed);
+        Findings { risks, elsewhere: closed.map(|(peer, _)| *peer).collect(), is_starting, missing }
     }
 
     async fn state(&self, admin: Admin) -> GroupState {
