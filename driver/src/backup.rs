@@ -56,6 +56,7 @@ pub(crate) mod prefix;
 mod rebuild;
 mod reinsert;
 pub(crate) mod restoring;
+pub(crate) mod room;
 mod saving;
 mod single_group;
 
@@ -71,5 +72,5 @@ pub use self::{
 };
 pub(crate) use self::{
     file::{Parser, Writer},
-    saving::{Saving, describe},
+    saving::{Saving, describe, save_groups},
 };

@@ -21,6 +21,7 @@ mod output;
 mod recovery;
 mod redundancy;
 pub mod remote;
+mod safety_copy;
 mod select;
 mod session;
 mod target;
@@ -35,7 +36,7 @@ pub use self::{
     forgetting::forget,
     listing::{Goal, Listing, groups, members},
     membership::{remove_member, retire, transfer},
-    recovery::{recover, yield_to},
+    recovery::{recover, yield_saving_to, yield_to},
     target::Target,
 };
 pub use crate::shared::data_dir::unfinished::RestoreMark;

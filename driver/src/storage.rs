@@ -71,7 +71,7 @@ mod queue;
 mod record;
 mod recovery;
 mod removed_files;
-mod reserve;
+pub(crate) mod reserve;
 pub(crate) mod salvage;
 pub(crate) mod scan;
 mod segment;

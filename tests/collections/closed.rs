@@ -2,8 +2,10 @@
 
 mod advertising;
 mod corrupt;
+mod full_volume;
 mod hidden_data;
 mod hosts;
+mod incomplete_backups;
 mod migrated;
 mod procedures;
 mod redundancy;

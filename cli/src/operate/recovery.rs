@@ -1,5 +1,7 @@
 //! `mosaik recover` and `mosaik yield`, the two commands that can discard acknowledged writes.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use mosaik::driver::operator;
 
@@ -25,6 +27,9 @@ pub(crate) struct Yield {
     /// The id (lineage) of the cluster to join; needed only if the group is neither read-only nor diverged
     #[arg(long, value_name = "LINEAGE", requires = "group", value_parser = input::name)]
     to: Option<String>,
+    /// Save the discarded state in this backup file, if the volume of the data directory has no room for it
+    #[arg(long, value_name = "FILE", value_parser = input::path())]
+    save_to: Option<PathBuf>,
     #[command(flatten)]
     consent: Consent,
 }
@@ -43,6 +48,7 @@ impl Yield {
         command.extend(self.to.iter().flat_map(|to| ["--to", to.as_str()]));
         let target = self.target.resolve(&command)?;
         let terminal = self.consent.terminal();
-        exit_code(block_on(operator::yield_to(&terminal, &target, self.to.as_deref())))
+        let (to, file) = (self.to.as_deref(), self.save_to.as_deref());
+        exit_code(block_on(operator::yield_saving_to(&terminal, &target, to, file)))
     }
 }

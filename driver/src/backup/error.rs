@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Why a backup or restore failed. Existing data is unchanged, except after
-/// [`Interrupted`](Self::Interrupted) and [`NotDurable`](Self::NotDurable).
+/// [`Interrupted`](Self::Interrupted), [`PartlyRecovered`](Self::PartlyRecovered) and [`NotDurable`](Self::NotDurable).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -164,6 +164,18 @@ pub enum Error {
         /// The error of the operating system.
         error: io::Error,
     },
+    /// A recovery on a nearly full volume, which takes one group at a time, has failed after the first.
+    #[error(
+        "only the groups {recovered:?} of {dir:?} were recovered. Recover the others one by one; the next has failed: {error}"
+    )]
+    PartlyRecovered {
+        /// The path of the data directory.
+        dir: PathBuf,
+        /// The groups that are now new clusters.
+        recovered: Vec<GroupId>,
+        /// The failure of the next group.
+        error: Box<Self>,
+    },
     /// The backup is complete and has its name, but its directory could not be synced.
     #[error(
         "the backup {file:?} was written, but may be lost in a crash because its directory cannot be synced: {error}. Check the disk and repeat the backup"
@@ -184,6 +196,18 @@ impl Error {
                 store_id(path.file_name()?)
             }
             _ => None,
+        }
+    }
+
+    /// Returns true if a volume has no space left.
+    pub(crate) fn is_full(&self) -> bool {
+        match self {
+            Self::Io { error, .. } => {
+                matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+            }
+            Self::Store { error, .. } => matches!(error, StoreError::Full { .. }),
+            Self::PartlyRecovered { error, .. } => error.is_full(),
+            _ => false,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Restore and forced recovery, which turn a data directory into a new cluster.
 
 use std::{
+    cmp::Reverse,
     io,
     path::{Path, PathBuf},
 };
@@ -16,6 +17,7 @@ use super::{
     prefix::{Prefix, Salvaged},
     rebuild::Rebuild,
     reinsert::Reinsert,
+    room,
     saving::{now, verify},
     single_group,
 };
@@ -121,10 +123,17 @@ pub struct Restored {
     pub peer: PeerId,
     /// The restored groups, as they were in the source.
     pub groups: Vec<GroupInfo>,
-    /// The directory with the replaced groups, if there were any. It is never deleted automatically.
+    /// The directory with the replaced groups, if any were kept. It is never deleted automatically.
+    /// A recovery of one group at a time may leave several, of which this is the last.
     pub kept: Option<PathBuf>,
     /// The corrupt stores of which a recovery has kept only a part.
     pub prefixes: Vec<Prefix>,
+}
+
+impl Restored {
+    const fn nothing(peer: PeerId) -> Self {
+        Self { peer, groups: Vec::new(), kept: None, prefixes: Vec::new() }
+    }
 }
 
 /// Creates a new cluster in the data directory `dir` from a backup, with this node as the only
@@ -176,6 +185,7 @@ pub fn restore(
     for source in replaced {
         swap.remove(&source.id.to_string()).map_err(Error::io(dir))?;
     }
+    room::make(dir, chosen.map_or(manifest.bytes, |group| group.bytes));
     let mode = if options.reinsert { Mode::Reinsert } else { Mode::Restore };
     let only = chosen.map(|group| group.id);
     let mut target = Target { swap, peer, now, mode, only, group: None };
@@ -210,7 +220,10 @@ pub fn check_restore(
 }
 
 /// Makes a stopped member the only voter of `group`, or of all its groups, after quorum was lost
-/// permanently. Equivalent to restoring a backup of the member in place; the old files are kept.
+/// permanently. Equivalent to restoring a backup of the member in place.
+///
+/// The old files are kept if the volume has ample room. Otherwise the groups are recovered one at a time,
+/// and each intact store is removed once the new one has all its writes.
 ///
 /// Writes that this member had not received are lost, so choose the survivor with the most up-to-date
 /// log ([`list`](super::list)). Other survivors follow the new cluster unless they have a quorum of their own.
@@ -241,25 +254,16 @@ pub fn force_new_cluster(
         data_dir::peer(dir).ok_or_else(|| Error::Identity { dir: dir.to_owned(), reason })?;
     let mut target =
         Target { swap: lock(dir)?, peer, now: now(), mode: Mode::Recover, only: None, group: None };
-    let (mut intact, mut prefixes) = (Vec::new(), Vec::new());
-    for source in Source::all(dir)?.into_iter().filter(chosen) {
-        match Salvaged::find(source.id, &source.path) {
-            Some(salvaged) => prefixes.push(target.add_prefix(salvaged, &source.path)?),
-            None => intact.push(source),
-        }
-    }
-    let mut groups =
-        dir_reader::read(&intact, Phase::Restoring, &mut progress, &mut |item| target.add(item))?;
-    if prefixes.is_empty() && groups.iter().all(|group| group.lineage.is_none()) {
-        return Err(no_data());
-    }
-    groups.extend(prefixes.iter().map(|prefix| prefix.group.clone()));
-    groups.sort_by_key(|group| group.id);
-    let recovered = target.commit(dir, groups)?;
-    for prefix in &prefixes {
-        prefix.warn();
-    }
-    Ok(Restored { prefixes, ..recovered })
+    let sources: Vec<_> = Source::all(dir)?.into_iter().filter(chosen).collect();
+    let bytes = sources.iter().map(|source| room::copy_bytes(&source.path)).sum();
+    let keeps_old_files = room::is_ample(dir, bytes);
+    room::make(dir, bytes);
+    let recovered = if keeps_old_files {
+        target.recover(dir, &sources, &mut progress)?
+    } else {
+        target.recover_one_by_one(dir, sources, &mut progress)?
+    };
+    if recovered == Restored::nothing(peer) { Err(no_data()) } else { Ok(recovered) }
 }
 
 /// Describes the process that is using a data directory, if there is one.
@@ -381,6 +385,70 @@ impl Target {
         Ok(())
     }
 
+    /// Replaces these stores with those of new clusters, all or none.
+    fn recover(
+        &mut self,
+        dir: &Path,
+        sources: &[Source],
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<Restored, Error> {
+        let (mut intact, mut prefixes) = (Vec::new(), Vec::new());
+        for source in sources {
+            match Salvaged::find(source.id, &source.path) {
+                Some(salvaged) => prefixes.push(self.add_prefix(salvaged, &source.path)?),
+                None => intact.push(source.clone()),
+            }
+        }
+        let mut groups =
+            dir_reader::read(&intact, Phase::Restoring, progress, &mut |item| self.add(item))?;
+        if prefixes.is_empty() && groups.iter().all(|group| group.lineage.is_none()) {
+            return Ok(Restored::nothing(self.peer));
+        }
+        groups.extend(prefixes.iter().map(|prefix| prefix.group.clone()));
+        groups.sort_by_key(|group| group.id);
+        let recovered = self.commit(dir, groups)?;
+        for prefix in &prefixes {
+            prefix.warn();
+        }
+        Ok(Restored { prefixes, ..recovered })
+    }
+
+    /// STORE-95: like [`recover`](Self::recover), with room for only one store.
+    fn recover_one_by_one(
+        &mut self,
+        dir: &Path,
+        mut sources: Vec<Source>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<Restored, Error> {
+        // If the largest does not fit, nothing has been changed yet.
+        sources.sort_by_cached_key(|source| Reverse(room::copy_bytes(&source.path)));
+        let mut all = Restored::nothing(self.peer);
+        for source in sources.chunks(1) {
+            let staged = self.swap.clear().map_err(Error::io(dir));
+            let one = match staged.and_then(|()| self.recover(dir, source, progress)) {
+                Ok(one) => one,
+                Err(error) if all == Restored::nothing(self.peer) => return Err(error),
+                Err(error) => {
+                    let recovered = all.groups.iter().map(|group| group.id).collect();
+                    let (dir, error) = (dir.to_owned(), Box::new(error));
+                    return Err(Error::PartlyRecovered { dir, recovered, error });
+                }
+            };
+            // A corrupt store may have writes that its prefix lacks.
+            let is_removed = |old: &PathBuf| {
+                one.prefixes.is_empty()
+                    && room::discard(&old.join(source[0].id.to_string())).is_ok()
+                    && fs::remove_dir(old).is_ok()
+            };
+            all.kept = one.kept.filter(|old| !is_removed(old)).or(all.kept);
+            all.groups.extend(one.groups);
+            all.prefixes.extend(one.prefixes);
+        }
+        all.groups.sort_by_key(|group| group.id);
+        all.prefixes.sort_by_key(|prefix| prefix.group.id);
+        Ok(all)
+    }
+
     /// Stages the prefix of the corrupt store at `path`.
     fn add_prefix(&mut self, salvaged: Salvaged, path: &Path) -> Result<Prefix, Error> {
         let prefix = salvaged.prefix.clone();
@@ -398,7 +466,7 @@ impl Target {
         self.group.take().map_or(Ok(()), |group| group.finish(self.now))
     }
 
-    fn commit(mut self, dir: &Path, mut groups: Vec<GroupInfo>) -> Result<Restored, Error> {
+    fn commit(&mut self, dir: &Path, mut groups: Vec<GroupInfo>) -> Result<Restored, Error> {
         self.finish_group()?;
         self.swap.commit().map_err(Error::io(dir))?;
         let kept = atomic_swap::finish(dir);

@@ -42,8 +42,18 @@ pub fn save(
     file: impl AsRef<Path>,
     mut progress: impl FnMut(Progress),
 ) -> Result<Manifest, Error> {
-    let mut saving = Saving::begin(dir.as_ref())?;
-    let mut writer = Writer::create(file.as_ref())?;
+    save_groups(dir.as_ref(), None, file.as_ref(), &mut progress)
+}
+
+/// Like [`save`], for only these groups if any are given.
+pub(crate) fn save_groups(
+    dir: &Path,
+    groups: Option<&[GroupId]>,
+    file: &Path,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Manifest, Error> {
+    let mut saving = Saving::of_groups(dir, groups)?;
+    let mut writer = Writer::create(file)?;
     while let Some(part) = saving.next_part()? {
         progress(saving.progress());
         writer.write(&part)?;
@@ -66,6 +76,10 @@ pub(crate) struct Saving {
 
 impl Saving {
     pub(crate) fn begin(dir: &Path) -> Result<Self, Error> {
+        Self::of_groups(dir, None)
+    }
+
+    fn of_groups(dir: &Path, groups: Option<&[GroupId]>) -> Result<Self, Error> {
         // Some groups would be missing from the backup.
         if data_dir::atomic_swap::is_committed(dir) {
             let error = io::Error::other("a restore or recovery has not finished");
@@ -73,7 +87,9 @@ impl Saving {
         }
         let created = now();
         let peer = data_dir::peer(dir);
-        let items = Items::new(&Source::all(dir)?, Phase::Saving);
+        let mut sources = Source::all(dir)?;
+        sources.retain(|source| groups.is_none_or(|groups| groups.contains(&source.id)));
+        let items = Items::new(&sources, Phase::Saving);
         let encoder = Some(Encoder::new(created, peer));
         Ok(Self { dir: dir.to_owned(), created, peer, items, encoder, bytes: 0 })
     }

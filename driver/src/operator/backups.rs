@@ -247,7 +247,14 @@ pub async fn restore(
     };
     let steps: Vec<_> = groups.iter().map(describe).collect();
     ask(console, &text, &steps).await?;
-    let restored = backup::restore(file, dir, options, console.progress())?;
+    let restored = backup::restore(file, dir, options, console.progress()).map_err(|error| {
+        let needed = format::bytes(groups.iter().map(|group| group.bytes).sum::<u64>() as f64);
+        let advice = format!(
+            "The restore needs at least {needed} beside the files that the directory has. Move those that it \
+             replaces, and any `replaced-*` and `before-*`, to another volume, or enlarge this one"
+        );
+        Failure::advising_if_full(&error, &advice)
+    })?;
     if let Some(kept) = &restored.kept {
         console.out(&format!("The old files are in {kept:?}."));
     }

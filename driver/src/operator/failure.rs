@@ -30,6 +30,17 @@ pub enum Failure {
     Aborted(String),
 }
 
+impl Failure {
+    /// Converts an error, and adds the advice if a volume is full.
+    pub(super) fn advising_if_full(error: &backup::Error, advice: &str) -> Self {
+        Self::Aborted(if error.is_full() {
+            format!("{error}. {advice}")
+        } else {
+            error.to_string()
+        })
+    }
+}
+
 impl From<String> for Failure {
     fn from(message: String) -> Self {
         Self::Aborted(message)

@@ -1,16 +1,15 @@
 //! `mosaik recover` and `mosaik yield`, the two commands that can discard acknowledged writes.
 
-use std::{future::ready, time::UNIX_EPOCH};
+use std::path::Path;
 
 use mosaik_proto::{host::fs, raft::Lineage};
 
 use super::{
-    backups::save_repairing,
     connection::Connection,
     console::{Console, ask},
     failure::{Failure, Fallible, Problems},
     format::{clean, join, state, title},
-    select,
+    safety_copy, select,
     session::{Plan, Session, plan},
     target::{self, Target},
 };
@@ -85,7 +84,8 @@ async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallibl
         return Err("no group to recover; nothing was changed".into());
     }
     ask(console, &with_backup_note(&text, target), &steps).await?;
-    save_and_recheck(session, node, &plan, "recover").await?;
+    safety_copy::before_recovery(session, &plan).await?;
+    recheck(session, node, &plan).await?;
     problems.and(session.execute(node, &plan, "recovered").await?).into_result()
 }
 
@@ -178,9 +178,12 @@ async fn recover_offline(console: &dyn Console, target: &Target) -> Fallible<()>
     }
     ask(console, &text, &steps).await?;
     let only = target.group.as_ref().map(|_| groups[0].id);
-    let recovered = backup::force_new_cluster(&target.dir, only, console.progress())?;
-    if let Some(kept) = recovered.kept {
-        console.out(&format!("The old files are in {kept:?}."));
+    let advice = "Start the node and run `mosaik recover` while it runs, which copies no files";
+    let recovered = backup::force_new_cluster(&target.dir, only, console.progress())
+        .map_err(|error| Failure::advising_if_full(&error, advice))?;
+    match recovered.kept {
+        Some(kept) => console.out(&format!("The old files are in {kept:?}.")),
+        None => console.out("The volume has no room for the old files. Their writes are all kept."),
     }
     console.out("Recovered. Start this node, then add members with empty data directories.");
     Ok(())
@@ -225,6 +228,16 @@ pub async fn yield_to(
     target: &Target,
     to: Option<&str>,
 ) -> Result<(), Failure> {
+    yield_saving_to(console, target, to, None).await
+}
+
+/// Like [`yield_to`], and saves the discarded state in `file`, if any, instead of the data directory.
+pub async fn yield_saving_to(
+    console: &dyn Console,
+    target: &Target,
+    to: Option<&str>,
+    file: Option<&Path>,
+) -> Result<(), Failure> {
     if to.is_some() && target.group.is_none() {
         return Err("name the group that is to join that cluster; nothing was changed".into());
     }
@@ -256,8 +269,11 @@ pub async fn yield_to(
         "This discards acknowledged writes on every member of this cluster."
     };
     ask(console, &with_backup_note(text, target), &steps).await?;
-    save_and_recheck(&session, &node, &plan, "yield").await?;
-    problems.and(session.execute(&node, &plan, "yielded").await?).into_result()
+    let duplicates = safety_copy::before_yield(&session, &plan, file).await?;
+    recheck(&session, &node, &plan).await?;
+    let failures = session.execute(&node, &plan, "yielded").await?;
+    duplicates.remove(&session).await;
+    problems.and(failures).into_result()
 }
 
 fn yield_step(group: &GroupState, to: Lineage) -> String {
@@ -295,44 +311,14 @@ fn with_backup_note(text: &str, target: &Target) -> String {
     text.to_owned()
 }
 
-/// Saves the state that a plan replaces, then checks that the plan still applies: the same request has
-/// another effect on a group whose condition changed while the user was deciding.
-async fn save_and_recheck(
-    session: &Session<'_>,
-    node: &Connection<'_>,
-    plan: &Plan,
-    command: &str,
-) -> Fallible<()> {
-    let Session { console, target } = *session;
-    let millis = fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let file = target.dir.join(format!("before-{command}-{millis}.backup"));
-    let save = || {
-        if is_channel(&target.dir) {
-            return ready(Err(backup::Error::NoDataDir));
-        }
-        ready(backup::save(&target.dir, &file, console.progress()))
-    };
-    let saved = match save_repairing(session, save).await {
-        Ok(manifest) => {
-            console.out(&format!("The old state is in {file:?}."));
-            manifest.groups
-        }
-        Err(backup::Error::NoGroups { .. } | backup::Error::NoDataDir) => Vec::new(),
-        Err(error) => {
-            return Err(format!(
-                "nothing was changed, because the old state cannot be saved: {error}"
-            )
-            .into());
-        }
-    };
+/// Checks that a plan still applies: the same request has another effect on a group whose condition
+/// changed while the user was deciding, or while it was being saved.
+async fn recheck(session: &Session<'_>, node: &Connection<'_>, plan: &Plan) -> Fallible<()> {
     let now = session.open(node).await?;
     for (group, _) in plan {
-        let name = title(group);
         if !now.iter().any(|other| has_same_effect(group, other)) {
+            let name = title(group);
             return Err(format!("{name} is in a different state now; nothing was changed").into());
-        }
-        if group.last > 0 && !saved.iter().any(|saved| saved.id == group.id) {
-            console.err(&format!("{name}: not saved: it has no storage in this directory"));
         }
     }
     Ok(())

@@ -166,6 +166,13 @@ impl Drop for Reserve {
     }
 }
 
+/// Removes the reserve of a closed store. It is completed again when the store is open and has room.
+pub(crate) fn release(disk: &dyn Disk) {
+    for name in NAMES {
+        let _ = disk.remove(name);
+    }
+}
+
 /// Writes a range at the end of a file.
 fn fill(disk: &dyn Disk, name: &str, range: Range<u64>) -> io::Result<()> {
     let file = if range.start == 0 { disk.create(name)? } else { disk.open(name)? };

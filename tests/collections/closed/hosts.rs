@@ -41,10 +41,13 @@ pub(super) enum Command {
     RemoveMember(String),
     Forget(&'static str),
     Backup,
+    BackupStale,
     RestoreInPlace,
     RestoreGroup(&'static str),
     Recover,
     RecoverGroup(&'static str),
+    /// Yields one group or all, and saves them in a given file or in the data directory.
+    Yield(Option<&'static str>, Option<&'static str>),
 }
 
 /// The exit code of a command, all that it has printed, and how long it took.
@@ -227,6 +230,13 @@ impl Command {
             }
             Self::Backup => {
                 operator::backup(console, &target.dir, file, false, TIMEOUT).await.map(drop)
+            }
+            Self::BackupStale => {
+                operator::backup(console, &target.dir, file, true, TIMEOUT).await.map(drop)
+            }
+            Self::Yield(group, file) => {
+                target.group = group.map(Into::into);
+                operator::yield_saving_to(console, &target, None, file.map(Path::new)).await
             }
             Self::RestoreInPlace => {
                 let options = RestoreOptions::default().with_replace(true);
