@@ -15,6 +15,7 @@ mod decoder;
 mod encoder;
 pub mod expiry;
 mod growth;
+mod housekeeping;
 pub mod journal;
 pub mod lease;
 pub mod log;
@@ -25,8 +26,6 @@ pub mod sequence;
 mod session;
 pub mod table;
 
-#[doc(hidden)]
-pub use self::growth::Growth;
 pub use self::{
     blob::Blob,
     decoder::Decoder,
@@ -39,6 +38,8 @@ pub use self::{
     sequence::Sequence,
     table::Table,
 };
+#[doc(hidden)]
+pub use self::{growth::Growth, housekeeping::Housekeeping};
 
 use crate::wire::DecodeError;
 

@@ -2,6 +2,7 @@
 
 mod cluster_merge;
 mod files;
+mod housekeeping;
 mod resets;
 mod restoring;
 mod saving;

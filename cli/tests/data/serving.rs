@@ -174,3 +174,24 @@ async fn a_rust_service_opens_the_data_as_the_guide_shows() {
     assert_eq!(stock.get("pears").unwrap().as_str(), EXACT);
     assert_eq!(host.ok("get stock plums"), "[60,8]");
 }
+
+/// STORE-96
+#[test]
+fn names_and_locks_do_not_keep_a_deleted_store_from_being_restored() {
+    let host = Host::new();
+    let (member, _) = serve(&host, "data");
+    host.ok("create map stock");
+    host.ok("put stock pears 1");
+    host.ok("backup data data.backup");
+    host.ok("delete data --group data --yes");
+    eventually(|| host.mosaik("create map stock").code == 0);
+    host.ok("create queue mails");
+    host.ok("create lock leader");
+    host.ok("lock leader -- true");
+    stop(member);
+
+    host.ok("restore data.backup data --group data --yes");
+    let (member, _) = serve(&host, "data");
+    assert_eq!(host.ok("get stock pears"), "1");
+    stop(member);
+}

@@ -1,7 +1,7 @@
 //! Checks the restore of one group into a directory that keeps its others (STORE-73).
 //!
 //! The restored group is a new cluster. Its predecessor has to be deleted first, or the two would meet
-//! as a split brain.
+//! as a split brain. A cluster that programs have begun since gives way if it has no content (STORE-96).
 
 use std::path::Path;
 
@@ -13,7 +13,9 @@ use super::{
     manifest::{GroupInfo, Manifest, Phase},
 };
 use crate::{
-    groups::persist::{store_label::About, store_removal, tombstone_file::StoredTombstones},
+    groups::persist::{
+        schema::has_content, store_label::About, store_removal, tombstone_file::StoredTombstones,
+    },
     shared::data_dir,
     storage::{StoreError, directory::Directory},
 };
@@ -67,19 +69,23 @@ pub(super) fn check(
     if group.eventual {
         return if replace || sources.is_empty() { Ok(()) } else { Err(Error::NotEmpty { dir }) };
     }
+    let is_deleted = is_deleted(manifest, group, &dir)?;
     for source in sources {
+        let path = source.path.clone();
         let stored =
             match dir_reader::read(&[source], Phase::Verifying, &mut |_| {}, &mut |_| Ok(())) {
                 // A member whose copy is corrupt may be unable to delete the group.
                 Err(Error::Store { error: StoreError::Damaged { .. }, .. }) if replace => continue,
                 stored => stored?,
             };
-        if let Some(live) = stored.iter().find(|stored| !stored.last.is_zero()) {
+        if let Some(live) = stored.iter().find(|stored| !stored.last.is_zero())
+            && (!is_deleted || has_content(&path))
+        {
             return Err(Error::NotDeleted { dir, group: live.id });
         }
     }
     let is_unused = !data_dir::has_data(&dir).map_err(Error::io(&dir))?;
-    if replace || is_unused || is_deleted(manifest, group, &dir)? {
+    if replace || is_unused || is_deleted {
         return Ok(());
     }
     Err(Error::NoDeletionRecord { dir, group: group.id })

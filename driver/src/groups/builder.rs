@@ -10,6 +10,7 @@ use std::{
 
 use mosaik_proto::{
     Digest, PeerId,
+    collections::Housekeeping,
     discovery::PeerInfo,
     groups::{Blocked, ConsensusConfig, GroupConfig, GroupKey},
     ids::GroupId,
@@ -400,6 +401,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let (former, about) = (self.former(&sync), self.about());
         let types = self.machine.versioned();
         let changing = types.clone().filter(|types| types.can_change());
+        let housekeeping = types.as_ref().and_then(|types| Housekeeping::of_type(types.name()));
         let former_id =
             changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let registry = &*self.groups.registry;
@@ -435,6 +437,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             id,
             former: former_id,
             schema: changing.map(|types| Arc::clone(types.schema())),
+            housekeeping,
             key: self.key,
             timing: self.timing,
             predicate_types: self.predicate_types,

@@ -4,6 +4,7 @@ use std::{any::TypeId, fmt, path::PathBuf, sync::Arc};
 
 use mosaik_proto::{
     Short,
+    collections::Housekeeping,
     discovery::SignedPeerEntry,
     groups::{ConsensusConfig, GroupKey, Schema},
     ids::GroupId,
@@ -24,6 +25,8 @@ pub struct GroupConfig {
     pub(crate) former: GroupId,
     /// The structure of the group's types, if they can change between deployments.
     pub(crate) schema: Option<Arc<Schema>>,
+    /// The commands that add no content, if the group is a collection that has such.
+    pub(crate) housekeeping: Option<Housekeeping>,
     pub(crate) key: GroupKey,
     /// The name for logs and tools.
     pub(crate) name: Option<Arc<str>>,

@@ -62,7 +62,7 @@ pub(super) enum Discard {
     Cache,
     /// Its cluster never had a second voter or a disk, or never committed a command.
     Provisional,
-    /// An operator has yielded it.
+    /// An operator has yielded it, or has restored a backup in its place while it had no content.
     Yielded,
     /// An operator has deleted the group.
     Deleted,

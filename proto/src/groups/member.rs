@@ -70,6 +70,8 @@ pub(super) struct LocalMember {
     pub(super) required: Abilities,
     /// The dirty flags to process before the step ends.
     pub(super) changes: Changes,
+    /// STORE-96: the restored lineage to which this one gives way, as of the last decision.
+    replaced_by: Option<Lineage>,
     operator: Operator,
     commit_reports: CommitReports,
     write_time: WriteTime,
@@ -95,6 +97,7 @@ impl LocalMember {
             withdrawn: false,
             required: Abilities::NONE,
             changes: Changes::BONDS | Changes::CLUSTER,
+            replaced_by: None,
             operator: Operator::default(),
             commit_reports: CommitReports::default(),
             write_time: WriteTime::default(),

@@ -517,6 +517,9 @@ pub struct MemberOptions {
     pub failure_domain: Option<UniqueId>,
     /// The member leaves the leadership to others, because its host may respond late (GRP-143).
     pub avoids_leadership: bool,
+    /// The commands that do not keep a restore from replacing this member's cluster (STORE-96).
+    #[doc(hidden)]
+    pub housekeeping: Option<crate::collections::Housekeeping>,
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

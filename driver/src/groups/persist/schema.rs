@@ -3,12 +3,14 @@
 use std::{
     fmt,
     io::{self, Write as _},
+    iter,
     path::Path,
     sync::Arc,
 };
 
 use mosaik_proto::{
     Digest,
+    collections::Housekeeping,
     groups::Schema,
     host::fs::{self, File},
     ids::UniqueId,
@@ -87,6 +89,25 @@ impl Record {
         }
         fs::rename(temporary, store.join(FILE))
     }
+}
+
+/// STORE-96: returns true unless the store is known to hold no command but housekeeping.
+pub(crate) fn has_content(store: &Path) -> bool {
+    let Some(housekeeping) = Record::read(store).and_then(|it| Housekeeping::of_type(&it.name))
+    else {
+        return has_commands(store);
+    };
+    let scan = || -> Result<bool, StoreError> {
+        let Some(mut scan) = Scan::open(&Directory::read_only(store))? else { return Ok(false) };
+        if scan.base.commands > 0 {
+            return Ok(true);
+        }
+        let mut failure = None;
+        let runs = iter::from_fn(|| scan.next_run().map_err(|error| failure = Some(error)).ok()?);
+        let has_content = !housekeeping.covers_all(runs);
+        failure.map_or(Ok(has_content), Err)
+    };
+    scan().unwrap_or(true)
 }
 
 /// Returns true unless the store is known to hold no command.

@@ -18,12 +18,12 @@ use super::{
     atomic_swap::{BEGUN, STAGING, is_committed},
     create_private_dir, user,
 };
-use crate::groups::persist::{schema::has_commands, store_label::store_id};
+use crate::groups::persist::{schema::has_content, store_label::store_id};
 
 /// What an interrupted command has left in a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unfinished {
-    /// Nothing was replaced, and no store has a command.
+    /// Nothing was replaced, and no store has content.
     Empty,
     /// Nothing was replaced, and the directory has its earlier data.
     Unchanged,
@@ -40,7 +40,7 @@ impl Unfinished {
         leftovers(dir).next()?;
         let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
         let has_data = entries
-            .any(|entry| store_id(&entry.file_name()).is_some() && has_commands(&entry.path()));
+            .any(|entry| store_id(&entry.file_name()).is_some() && has_content(&entry.path()));
         Some(if has_data { Self::Unchanged } else { Self::Empty })
     }
 

@@ -1,11 +1,12 @@
-//! How a lineage that was restored from a backup meets others (STORE-29, STORE-30).
+//! How a lineage that was restored from a backup meets others (STORE-29, STORE-30, STORE-96).
 
 use super::ClusterState;
 use crate::{
-    groups::{bonds::Bonds, commands::control::Control},
+    collections::Housekeeping,
+    groups::{bonds::Bonds, commands::control::Control, context::Cx, precedence::Beginning},
     ids::PeerId,
     limits,
-    raft::{Kind, Lineage, Origin, RaftCore},
+    raft::{Kind, Lineage, Origin, RaftCore, Run},
 };
 
 impl ClusterState {
@@ -13,6 +14,31 @@ impl ClusterState {
     pub(in crate::groups) fn yields_to_restore(&self, leader: &PeerId, bonds: &Bonds) -> bool {
         self.raft().is_some_and(|raft| raft.log().commands() == 0)
             && bonds.get(leader).is_some_and(|announced| announced.commands >= limits::RESTORE_GAP)
+    }
+
+    /// STORE-96: returns the restored lineage that replaces this one, whose commands add no content.
+    pub(in crate::groups) fn replacing_restore(
+        &self,
+        housekeeping: Option<Housekeeping>,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) -> Option<Lineage> {
+        let is_restored = |lineage: &Lineage| Beginning::of(*lineage) == Some(Beginning::Restore);
+        let raft = self.raft().filter(|raft| !is_restored(&raft.lineage()))?;
+        let (housekeeping, log) = (housekeeping?, raft.log());
+        // A stopped lineage announces no commands.
+        let leaders = bonds.peers().filter(|(_, it)| it.leads && !it.left && it.commands > 0);
+        let restored = leaders.filter_map(|(_, it)| it.lineage).find(is_restored)?;
+        // The original of a trial restore keeps running, even if it has only locks.
+        let is_successor = raft.lineage().created() > restored.created()
+            || cx.shared.tombstones.of_key(bonds.key()).next().is_some();
+        // A snapshot does not say what its commands were.
+        let is_whole = || log.runs().map(Run::commands).sum::<u64>() == log.commands();
+        let is_replaced = is_successor
+            && log.commands() > 0
+            && is_whole()
+            && housekeeping.covers_all(log.runs().cloned());
+        is_replaced.then_some(restored)
     }
 
     /// STORE-30: returns `true` while the log contains the index gap of a restore, which older

@@ -125,6 +125,7 @@ impl ClusterState {
             is_deleted_elsewhere: replica.deleted_on.is_some(),
             has_stale_leader: replica.stale_copies.keys().any(leads),
             unused_restore: may_merge.then(|| unused_restore(raft)).flatten(),
+            replaced_by: None,
         }
     }
 

@@ -58,6 +58,12 @@ pub(super) fn join(view: &View, is_voter: bool) -> Option<Step> {
     if view.fellows().any(|peer| peer.leads) {
         return None;
     }
+    // STORE-96: a leader would yield for all members, but these voters may never elect one.
+    if let Some(restored) = view.replica.replaced_by
+        && view.replica.quorum != Quorum::Connected
+    {
+        return Some(Step::Join(restored, Discard::Yielded));
+    }
     // While its own cluster may just be electing a leader, a member considers only forks of that.
     let may_elect = view.waits.handshakes || view.fellows().any(|peer| peer.holds);
     let is_loyal = is_voter || own.commands > 0 && may_elect;

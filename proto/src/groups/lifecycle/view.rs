@@ -122,6 +122,8 @@ pub(in crate::groups) struct ReplicaState {
     pub(in crate::groups) has_stale_leader: bool,
     /// The parent of a restored lineage that has not been used, and has no leader or has stopped.
     pub(in crate::groups) unused_restore: Option<Lineage>,
+    /// The restored lineage that replaces this one, whose commands add no content (STORE-96).
+    pub(in crate::groups) replaced_by: Option<Lineage>,
 }
 
 /// The evidence that a cluster may exist out of reach. Each source has its own expiry (GRP-56).

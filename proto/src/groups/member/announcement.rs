@@ -93,7 +93,7 @@ impl LocalMember {
             inherited: fork.map(|(_, commands)| commands.0),
             last_gap: replica.map_or(0, |_| self.cluster.last_gap()),
             is_stopped_voter: state.holds && state.is_stopped,
-            is_yielding: self.operator.is_yielding(),
+            is_yielding: self.operator.is_yielding() || self.replaced_by.is_some(),
         };
         let farewell = self.cluster.raft().filter(|_| self.is_closed() && !self.config.durable);
         let details = Details {

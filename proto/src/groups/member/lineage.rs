@@ -33,6 +33,8 @@ impl LocalMember {
     pub(in crate::groups) fn decide(&mut self, cx: &mut Cx<'_>) -> bool {
         self.review_stale_copies(cx);
         self.cluster.observe(&self.config, &self.bonds, cx);
+        self.replaced_by =
+            self.cluster.replacing_restore(self.options.housekeeping, &self.bonds, cx);
         let has_commands = self.cluster.last_stored_index().is_some_and(|last| !last.is_zero());
         self.bonds.check_zone(has_commands, cx);
         if self.cluster.is_blank() {
@@ -69,7 +71,8 @@ impl LocalMember {
     }
 
     fn evaluate(&self, cx: &Cx<'_>) -> (Decision, View) {
-        let view = self.cluster.view(self.state(cx.me), &self.config, &self.bonds, cx);
+        let mut view = self.cluster.view(self.state(cx.me), &self.config, &self.bonds, cx);
+        view.replica.replaced_by = self.replaced_by;
         let policy = Policy { autopilot: self.options.autopilot };
         (lifecycle::decide(&view, &policy), view)
     }
@@ -106,6 +109,9 @@ impl LocalMember {
                     self.raft(raft::Input::Committed(committed), cx);
                     return;
                 }
+            }
+            if reason == Discard::Yielded {
+                self.report_lone_yield(lineage, cx);
             }
             self.discard_replica(reason, cx);
         }
@@ -175,6 +181,7 @@ impl LocalMember {
     pub(in crate::groups) fn discard_replica(&mut self, reason: Discard, cx: &mut Cx<'_>) {
         self.report_discarded(reason, cx);
         self.cluster.keep_loss();
+        self.replaced_by = None;
         self.commit_reports = CommitReports::default();
         self.write_time = WriteTime::default();
         self.required = Abilities::NONE;

@@ -25,7 +25,8 @@ impl LocalMember {
         for rival in met {
             // The other leader ignores our message unless it knows that this member leads.
             self.announce(cx);
-            let empty = self.cluster.yields_to_restore(&rival.0, &self.bonds);
+            let empty = self.cluster.yields_to_restore(&rival.0, &self.bonds)
+                || self.replaced_by == Some(rival.1);
             let yields = empty || self.operator.yields_to(rival.1);
             let states = SplitBrainStates {
                 applied: self.commands.split_brain(),
