@@ -45,7 +45,10 @@ async fn every_procedure_keeps_the_acknowledged_writes() {
             "Restore" => {
                 let (section, single) = section.split_once("### Restore one collection").unwrap();
                 let (stop, restore) = section.split_at(section.find("a$ mosaik restore").unwrap());
+                // The section is written for three hosts, and the earlier ones have left two.
+                cluster.start("c");
                 run(&mut cluster, stop).await;
+                assert!(cluster.processes.is_empty(), "a member of the old cluster still runs");
                 after_backup = backed_up..cluster.sent() + 1;
                 run(&mut cluster, restore).await;
                 cluster.check(|key| after_backup.contains(key));
