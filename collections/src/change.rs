@@ -319,6 +319,10 @@ impl<C: Content> Watcher<C> {
             if (!same || unsure || at < *seen) && !caught_up {
                 return Found::Ahead;
             }
+            // The content is as empty after the gap before the first write as it was before.
+            if seen.is_zero() {
+                *seen = admin.when().start_index().min(at);
+            }
             let (restored, copied) = admin.restore_marks();
             let ambiguous = std::mem::take(resumed) && copied.is_some_and(|last| *seen > last);
             let continuous = same && !ambiguous && (restored..=at).contains(seen);

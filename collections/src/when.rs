@@ -110,6 +110,7 @@ impl When {
     /// [`Store`](crate::Store), writes to other collections do not count.
     pub fn updated(&self) -> GroupFuture<Version> {
         let (committed, binding) = (self.0.committed(), self.1.clone());
+        let group = self.0.clone();
         let revision = move || Some(binding.upgrade()?.revision());
         let (mut changed, before) = (committed.changed(), revision());
         Box::pin(async move {
@@ -117,6 +118,8 @@ impl When {
                 let at = changed.await;
                 changed = committed.changed();
                 match revision() {
+                    // The gap before the first write changes nothing.
+                    None if !at.is_zero() && at == group.start_index() => {}
                     None => return Version(at),
                     // The write may be later than the one that woke this task.
                     Some(now) if Some(now) != before => return Version(at.max(now.2)),

@@ -36,6 +36,7 @@ mod store_lifetimes;
 mod store_watches;
 mod stores;
 mod tickets;
+mod total_loss;
 mod type_changes;
 mod undecodable;
 mod watch_backlog;

@@ -40,7 +40,8 @@ pub enum LogError {
         through: u64,
     },
     /// The reader's offset may belong to discarded writes: a backup was restored, the replica was
-    /// replaced, or the log was recreated. It continues at the oldest entry, so it can repeat entries.
+    /// replaced, or the log was lost or recreated. It continues at the oldest entry, so it can repeat
+    /// entries.
     #[error(
         "the log was restored or replaced, so entries that were read may be gone; \
          reading continues at the oldest entry"
@@ -195,7 +196,8 @@ impl<T: Value> Reader<T> {
                 None => {
                     let last = binding.map(|binding| binding.last_deletion());
                     let recreated = deletions.is_some_and(|(at, was)| was || last != Some(at));
-                    can_resume(log, after, admin.restore_marks(), recreated)
+                    after >= admin.when().start_index().0
+                        && can_resume(log, after, admin.restore_marks(), recreated)
                 }
             };
             if !continues {

@@ -244,6 +244,14 @@ impl When {
     pub fn first_online(&self) -> Option<Index> {
         self.published.view.read(|view| view.first_online)
     }
+
+    /// Returns the index at which the state was still empty: the end of a gap before the first
+    /// command. It is zero without such a gap, or if a snapshot hides it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_index(&self) -> Index {
+        self.published.start()
+    }
 }
 
 impl fmt::Debug for When {

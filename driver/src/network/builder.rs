@@ -340,6 +340,8 @@ impl<L: Launch> NetworkBuilder<L> {
     ///   addresses that outlive their hosts, without peer ids. If one name stands for all hosts and
     ///   lists only those that run, also set the [founders](Self::with_founders).
     /// - A job queue enables sessions once it is in use and all members support them.
+    /// - The indexes of a new group start at the time in microseconds. So versions, offsets and
+    ///   fencing tokens keep rising even if all copies of its data were lost.
     ///
     /// Explicit settings, such as [`with_solo_bootstrap`](Self::with_solo_bootstrap), take
     /// precedence in any order of the calls. Between restarts, still wait until the groups are
@@ -361,6 +363,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// ```
     pub const fn with_autopilot(mut self) -> Self {
         self.config.member_options.autopilot = true;
+        self.config.member_options.unique_indexes = true;
         self
     }
 

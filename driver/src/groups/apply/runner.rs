@@ -128,6 +128,9 @@ impl<M: StateMachine> Runner<M> {
         if run.void {
             if run.first > state.applied.index().next() {
                 env.snapshots.store.set_gap_end(run.first);
+                if state.applied.index().is_zero() {
+                    env.published.set_start(run.first);
+                }
             }
             state.applied = Cursor::new(run.term, Index(run.first.0 + u64::from(run.count) - 1));
             // The size of skipped commands is unknown here, so count the maximum.

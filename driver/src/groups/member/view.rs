@@ -34,6 +34,8 @@ pub(crate) struct Published {
     pub(crate) log: Watched<Cursor>,
     /// How often the log was discarded.
     resets: AtomicU64,
+    /// The end of the gap before the first command, or zero if this member has applied none.
+    start: AtomicU64,
     pub(crate) notices: Broadcast<Notice>,
     pub(crate) probes: Probes,
     pub(crate) outages: Outages,
@@ -51,6 +53,7 @@ impl Published {
             applied: Watched::default(),
             log: Watched::default(),
             resets: AtomicU64::new(0),
+            start: AtomicU64::new(0),
             notices: Broadcast::new(limits::GROUP_NOTICES),
             probes: Probes::default(),
             outages: Outages::default(),
@@ -118,6 +121,7 @@ impl Published {
     /// Publishes that the state machine was reset to its empty state.
     pub(crate) fn reset(&self) {
         self.resets.fetch_add(1, Ordering::SeqCst);
+        self.start.store(0, Ordering::SeqCst);
         self.applied.change(|applied| *applied = Cursor::default());
         self.view.change(|view| {
             view.awaits = None;
@@ -130,6 +134,14 @@ impl Published {
 
     pub(crate) fn resets(&self) -> u64 {
         self.resets.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn start(&self) -> Index {
+        Index(self.start.load(Ordering::SeqCst))
+    }
+
+    pub(crate) fn set_start(&self, at: Index) {
+        self.start.store(at.0, Ordering::SeqCst);
     }
 
     /// Publishes that the state machine no longer serves reads, and why.

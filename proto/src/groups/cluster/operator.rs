@@ -187,10 +187,20 @@ impl ClusterState {
 
     /// GRP-94: returns the last known index of the history that an operator gave up to start this
     /// lineage, if the first command is about to be accepted. A deleted history counts too (GRP-131),
-    /// and so does one that a restore may have discarded (STORE-72).
-    pub(in crate::groups) fn replaced_history(&self, bonds: &Bonds, cx: &Cx<'_>) -> Option<Index> {
-        let replaces =
-            || self.replaces_history || bonds.index_floor(cx).is_some() || cx.follows_rollback();
+    /// and so does one that a restore may have discarded (STORE-72), or that `may_be_lost` without a
+    /// trace (GRP-146).
+    pub(in crate::groups) fn replaced_history(
+        &self,
+        bonds: &Bonds,
+        may_be_lost: bool,
+        cx: &Cx<'_>,
+    ) -> Option<Index> {
+        let replaces = || {
+            may_be_lost
+                || self.replaces_history
+                || bonds.index_floor(cx).is_some()
+                || cx.follows_rollback()
+        };
         let first = self.is_blank() && replaces() && self.raft()?.founders_are_here();
         first.then(|| self.guard.aside().reached.unwrap_or_default())
     }
