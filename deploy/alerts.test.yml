@@ -60,6 +60,35 @@ tests:
         eval_time: 7m
         exp_samples: []
 
+  - name: little room, a single refusal, and then lasting ones
+    interval: 1m
+    input_series:
+      - series: 'mosaik_memory_limit_bytes{instance="a", network="n"}'
+        values: 1000x30
+      - series: 'mosaik_memory_room_bytes{instance="a", network="n"}'
+        values: 500 50x29
+      - series: 'mosaik_memory_limit_bytes{instance="unlimited", network="n"}'
+        values: Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf
+      - series: 'mosaik_memory_room_bytes{instance="unlimited", network="n"}'
+        values: Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf
+      - series: 'mosaik_groups_content_bytes{instance="b", network="n", group="g", name="config"}'
+        values: 400x30
+      - series: 'mosaik_groups_disk_room_bytes{instance="b", network="n", group="g", name="config"}'
+        values: 900 90x10 900x18
+      - series: 'mosaik_storage_writes_refused{instance="a", network="n", reason="memory"}'
+        values: 0 1x13 2+5x15
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[12m]))
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="MosaikLittleMemory", instance="a"}', value: 1}
+          - {labels: '{alertname="MosaikLittleDiskSpace", instance="b"}', value: 1}
+      - expr: count by (alertname, reason) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="MosaikLittleMemory"}', value: 1}
+          - {labels: '{alertname="MosaikWritesRefused", reason="memory"}', value: 1}
+
   - name: a full disk on a follower
     interval: 30s
     input_series:

@@ -64,6 +64,34 @@ groups:
           summary: "{{ $labels.name }} on {{ $labels.instance }} has not applied {{ $value }} committed log entries."
           description: "Its local reads are stale. Check its state machine, processor and network."
 
+      # A single large write, or a burst, can be refused while there is room for others.
+      - alert: MosaikWritesRefused
+        expr: sum by (cluster, namespace, job, reason) (increase(mosaik_storage_writes_refused[5m])) > 0
+        for: 6m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Writes that add data keep being refused, because the {{ $labels.reason }} of a member is full."
+          description: "Remove entries, or give all members more. `mosaik groups DIR` warns on those that are full."
+
+      - alert: MosaikLittleMemory
+        expr: mosaik_memory_room_bytes < mosaik_memory_limit_bytes / 10
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of memory left for new data."
+          description: "Writes that add data are refused when that ends. Remove entries, or raise the limit of all members."
+
+      - alert: MosaikLittleDiskSpace
+        expr: mosaik_groups_disk_room_bytes <= mosaik_groups_content_bytes / 4
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} has {{ $value | humanize1024 }}B of disk space left for new data on {{ $labels.instance }}."
+          description: "The rest is kept for a snapshot. Remove entries, or enlarge the volumes."
+
       - alert: MosaikSlowDisk
         expr: sum by (cluster, namespace, job, instance) (increase(mosaik_groups_disk_slow_syncs[5m])) > 5
         for: 5m

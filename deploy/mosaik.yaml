@@ -141,7 +141,8 @@ spec:
             successThreshold: 3
             # An election makes all members unready for a moment.
             failureThreshold: 3
-          # For about 150 MB of keys and values; see docs/operations/sizing.md.
+          # For about 150 MB of keys and values; see docs/operations/sizing.md. A member reads this limit
+          # from its cgroup, and refuses new data before it is reached.
           resources:
             requests:
               cpu: 250m

@@ -60,6 +60,10 @@ pub(crate) struct Serve {
     /// The availability zone or rack of this host; the voters are spread over these
     #[arg(long, env = "MOSAIK_FAILURE_DOMAIN", value_name = "NAME")]
     failure_domain: Option<String>,
+    /// Refuse writes that add data before this process uses so much memory, such as 2GiB; `off` also
+    /// ignores the limits of its cgroup [default: those of its container or service, on Linux]
+    #[arg(long, env = "MOSAIK_MEMORY_LIMIT", value_name = "SIZE", value_parser = memory_limit)]
+    memory_limit: Option<u64>,
     #[command(flatten)]
     node: node::Arguments,
     #[command(flatten)]
@@ -87,6 +91,15 @@ fn data_dir(option: Arg) -> Arg {
     let positional = option.long(Resettable::Reset).default_value(Resettable::Reset);
     let help = "The directory with this member's key and data; created if missing";
     positional.required(true).value_name("DIR").help(help)
+}
+
+fn memory_limit(text: &str) -> Result<u64, &'static str> {
+    if text.trim().eq_ignore_ascii_case("off") {
+        return Ok(u64::MAX);
+    }
+    // A number whose unit was forgotten would refuse every write.
+    let bytes = input::bytes(text).ok().filter(|bytes| *bytes >= 1 << 20);
+    bytes.ok_or("expected a size of at least 1MiB, such as 512MiB or 2GB, or `off`")
 }
 
 pub(crate) fn run(mut serve: Serve) -> Outcome {
@@ -156,6 +169,9 @@ impl Serve {
             if let Some(name) = &self.failure_domain {
                 builder = builder.with_failure_domain(name);
             }
+            if let Some(bytes) = self.memory_limit {
+                builder = builder.with_memory_limit(bytes);
+            }
             if self.audiences.limits_members() {
                 builder = builder.with_tags(LIMITED_MEMBERS);
             }
@@ -191,6 +207,13 @@ fn stopped() -> Box<dyn std::error::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_memory_limit_is_a_plausible_size_or_off() {
+        let limits =
+            ["64MiB", "67108864", "Off", "512", "0", "much"].map(|it| memory_limit(it).ok());
+        assert_eq!(limits, [Some(64 << 20), Some(64 << 20), Some(u64::MAX), None, None, None]);
+    }
 
     #[test]
     fn the_founders_are_a_majority_whether_or_not_a_member_lists_itself() {

@@ -34,7 +34,7 @@ use crate::{Undecodable, key::Difference, types::Types};
 /// The replicated state of one kind of collection, with its key and value types.
 pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// A write, as it is stored in the log.
-    type Command: Command;
+    type Command: Command + Serialize;
     /// The response to a command.
     type Answer: Datum;
     /// The encoded key or index of an entry. `Key` is its decoded form.
@@ -125,7 +125,17 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Estimates the size of a snapshot, in constant time.
     fn bytes(&self) -> u64;
 
-    /// Returns false if the command stores no value, so that a full disk does not refuse it.
+    /// Returns the number of entries, each of which takes memory besides its bytes.
+    fn entry_count(&self) -> usize {
+        1
+    }
+
+    /// Returns the most entries that the command can add.
+    fn entries_in(_: &Self::Command) -> usize {
+        1
+    }
+
+    /// Returns false if the command stores no value, so that a full node does not refuse it.
     fn adds_data(command: &Self::Command) -> bool;
 
     /// Predicts the change of [`bytes`](Self::bytes) if the commands were applied now.

@@ -2,13 +2,11 @@
 
 use std::{
     any::{TypeId, type_name},
-    collections::HashMap,
     convert::Infallible,
     hash::Hash,
 };
 
 use bytes::Bytes;
-use foldhash::fast::RandomState;
 use mosaik_driver::Datum;
 use mosaik_proto::collections::Blob;
 
@@ -31,9 +29,6 @@ impl<T: Value + Hash + Eq> Key for T {}
 pub trait OrderedKey: Key + Ord {}
 
 impl<T: Key + Ord> OrderedKey for T {}
-
-/// A hash index by decoded key. The hasher is fast and randomly seeded per process.
-pub(crate) type ByKey<K, R> = HashMap<K, R, RandomState>;
 
 /// The error of encoding a key, a value or a command.
 pub(crate) type EncodeError = Box<dyn std::error::Error + Send + Sync>;

@@ -22,6 +22,7 @@
 //! For data without a recorded schema, appended enum variants are recognized for up to 128 earlier
 //! versions of the types.
 
+mod by_key;
 mod catalog;
 mod cell;
 mod change;

@@ -19,6 +19,7 @@ use mosaik_proto::{
     inspect::Topic,
     invariants::Check,
     limits::{JOURNAL_BYTES, SNAPSHOT_CHUNK},
+    wire,
 };
 
 use crate::{
@@ -202,6 +203,24 @@ impl<C: Content> StateMachine for Replica<C> {
 
     fn live_bytes(&self) -> Option<u64> {
         Some(self.content.bytes())
+    }
+
+    fn live_entries(&self) -> u64 {
+        self.content.entry_count() as u64
+    }
+
+    fn bytes_in(command: &C::Command) -> u64 {
+        wire::encoded_len(command) as u64
+    }
+
+    fn entries_in(command: &C::Command) -> u64 {
+        C::entries_in(command) as u64
+    }
+
+    fn without_content(&self) -> Option<Self> {
+        let mut empty = Vec::new();
+        C::empty(self.session).freeze().write(&mut empty);
+        self.restored(&mut Decoder::of(&empty)).ok()
     }
 
     fn adds_data(command: &C::Command) -> bool {

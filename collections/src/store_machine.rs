@@ -150,6 +150,8 @@ trait AnyReplica: Any + Send + Sync {
     fn digest(&self) -> u64;
     fn check_invariants(&self, check: &Check);
     fn bytes(&self) -> u64;
+    fn entry_count(&self) -> usize;
+    fn entries_in(&self, command: &[u8]) -> usize;
     fn adds_data(&self, command: &[u8]) -> bool;
     fn growth(&self, commands: &[&[u8]]) -> i64;
     fn queue(&self) -> Option<&Queue>;
@@ -216,6 +218,14 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn bytes(&self) -> u64 {
         self.content().bytes()
+    }
+
+    fn entry_count(&self) -> usize {
+        self.content().entry_count()
+    }
+
+    fn entries_in(&self, command: &[u8]) -> usize {
+        C::Command::decode(command).map_or(0, |command| C::entries_in(&command))
     }
 
     fn adds_data(&self, command: &[u8]) -> bool {
@@ -625,6 +635,23 @@ impl StateMachine for StoreMachine {
     fn live_bytes(&self) -> Option<u64> {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         Some(parts.values().map(|replica| replica.bytes()).sum())
+    }
+
+    fn live_entries(&self) -> u64 {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        parts.values().map(|replica| replica.entry_count() as u64).sum()
+    }
+
+    fn bytes_in(command: &Command) -> u64 {
+        wire::encoded_len(command) as u64
+    }
+
+    fn entries_in(command: &Command) -> u64 {
+        growth::entries_in(command) as u64
+    }
+
+    fn without_content(&self) -> Option<Self> {
+        self.restored(&mut Decoder::of(&[])).ok()
     }
 
     fn adds_data(command: &Command) -> bool {

@@ -12,8 +12,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The bytes of data that are written or removed between two trims.
+/// The bytes of data that are written or removed between two trims, usually and close to a memory limit.
 const TRIM_AFTER_BYTES: u64 = 32 * 1024 * 1024;
+const TRIM_AFTER_LEAST_BYTES: u64 = 1024 * 1024;
 /// The pause after a trim, as a multiple of its duration, because it locks the arenas.
 const PAUSE_FACTOR: u32 = 19;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -21,6 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const LINGER: Duration = Duration::from_secs(1);
 
 static TURNOVER: AtomicU64 = AtomicU64::new(0);
+static TRIM_AFTER: AtomicU64 = AtomicU64::new(TRIM_AFTER_BYTES);
 static IS_RUNNING: AtomicBool = AtomicBool::new(false);
 static IS_ENABLED: LazyLock<AtomicBool> = LazyLock::new(|| {
     AtomicBool::new(
@@ -35,10 +37,26 @@ pub(crate) fn disable() {
     IS_ENABLED.store(false, Relaxed);
 }
 
+/// Trims more often while little memory is left, so that freed memory is not taken for data.
+pub(crate) fn set_room(bytes: u64) {
+    TRIM_AFTER.store((bytes / 4).clamp(TRIM_AFTER_LEAST_BYTES, TRIM_AFTER_BYTES), Relaxed);
+    record_turnover(0);
+}
+
+/// Returns freed memory now, so that it does not add to what this thread allocates next. Blocks.
+pub(crate) fn trim_now() {
+    if IS_ENABLED.load(Relaxed) {
+        trim();
+    }
+}
+
 /// Counts bytes of data that were written or removed. Does not block.
 pub(crate) fn record_turnover(bytes: u64) {
     let total = TURNOVER.fetch_add(bytes, Relaxed).saturating_add(bytes);
-    if total >= TRIM_AFTER_BYTES && IS_ENABLED.load(Relaxed) && !IS_RUNNING.swap(true, Relaxed) {
+    if total >= TRIM_AFTER.load(Relaxed)
+        && IS_ENABLED.load(Relaxed)
+        && !IS_RUNNING.swap(true, Relaxed)
+    {
         let spawned = thread::Builder::new().name("mosaik-trim".into()).spawn(trim_while_busy);
         if let Err(error) = spawned {
             tracing::debug!(%error, "cannot start the thread that returns memory to the system");
@@ -49,7 +67,7 @@ pub(crate) fn record_turnover(bytes: u64) {
 }
 
 fn trim_while_busy() {
-    let is_due = || TURNOVER.load(Relaxed) >= TRIM_AFTER_BYTES;
+    let is_due = || TURNOVER.load(Relaxed) >= TRIM_AFTER.load(Relaxed);
     loop {
         let was_due = is_due();
         TURNOVER.store(0, Relaxed);

@@ -89,6 +89,8 @@ struct EventLoop {
     shutdown: Option<Shutdown>,
     /// The earliest deadline that any call has given the shutdown.
     leave_by: Option<Instant>,
+    /// When the memory is next measured, if it has a limit.
+    measure_at: Option<Instant>,
     stopped: bool,
     process_locks: process_locks::ProcessLocks,
     invariant_checks: Pace,
@@ -236,6 +238,9 @@ impl EventLoop {
         }
         self.groups.on_time(now);
         self.eventual.on_time(now);
+        if self.measure_at.take_if(|at| *at <= now).is_some() {
+            self.requests.shared.memory.measure();
+        }
         if let Some(event) = self.reach.on_time(self.clock.now) {
             self.step(event);
         }
@@ -315,7 +320,10 @@ impl EventLoop {
         let all =
             [self.node.deadline(), self.streams.deadline(), self.groups.deadline(), end, polled];
         let reach = Some(self.reach.deadline());
-        self.clock.poll(earliest([earliest(all), self.eventual.deadline(), reach]), cx)
+        let next = || Some(self.clock.now.mono + self.requests.shared.memory.interval()?);
+        self.measure_at = self.measure_at.or_else(next);
+        let others = [earliest(all), self.eventual.deadline(), reach, self.measure_at];
+        self.clock.poll(earliest(others), cx)
     }
 }
 

@@ -50,6 +50,7 @@ pub mod functions;
 pub mod groups;
 #[doc(hidden)]
 pub mod journal;
+mod memory;
 mod network;
 #[doc(hidden)]
 pub mod operator;

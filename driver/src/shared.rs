@@ -46,6 +46,7 @@ use self::{
     zones::{ZoneResource, Zones},
 };
 use crate::{
+    memory::Memory,
     repair::Repairs,
     runtime::{Machines, blocking::Background, clock::Clock},
     sync::{
@@ -154,6 +155,7 @@ pub(crate) struct Shared {
     /// True once the event loop has ended, which is before the node has stopped.
     pub(crate) has_ended: Watched<bool>,
     pub(crate) metrics: NodeMetrics,
+    pub(crate) memory: Arc<Memory>,
     /// The data directory, if the node has one.
     pub(crate) data_dir: Option<Arc<DataDirectory>>,
     pub(crate) repairs: Arc<Repairs>,
@@ -213,6 +215,7 @@ impl Shared {
         Self {
             budget: Budget::shared(&monitor),
             monitor,
+            memory: Arc::new(Memory::new(clock.clone(), &metrics)),
             control: Arc::default(),
             repairs: Arc::new(Repairs::new(background.clone(), dir, metrics.repairs.clone())),
             network,

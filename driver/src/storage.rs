@@ -99,7 +99,7 @@ use mosaik_proto::{
 };
 
 pub(crate) use self::queue::{Hints, Request};
-pub(crate) use self::space::{Exported, SizeGauges};
+pub(crate) use self::space::{Exported, Proposed, SizeGauges, SnapshotPlace};
 pub use self::{
     copy_detection::Copied,
     error::{Damage, StoreError},

@@ -1,9 +1,18 @@
-//! Decides which writes a node still takes when its disk is nearly full (STORE-51, STORE-76).
+//! Decides which writes a node still takes when its disk or its memory is nearly full (STORE-51,
+//! STORE-76, MEM-01).
 //!
-//! Each group or eventual collection has an [`Account`], and those on one device share a [`Volume`].
-//! The driver owns both, and reports sizes and measurements to them.
+//! Each group or eventual collection has an [`Account`], which decides. Those on one device share a
+//! [`Volume`], and those of one node its [`Memory`]. The driver owns all three, and reports sizes and
+//! measurements to them.
 
 mod account;
+mod demand;
+mod memory;
 mod volume;
 
-pub use self::{account::Account, volume::Volume};
+pub use self::{
+    account::Account,
+    demand::Demand,
+    memory::{Footprint, MemberRoom, Memory, MemoryRoom, NodeRoom, Usage},
+    volume::Volume,
+};

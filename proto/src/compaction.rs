@@ -42,6 +42,8 @@ pub const fn will_compact(live: u64, stored: u64, room: u64) -> bool {
 pub(crate) struct Garbage {
     live: Option<u64>,
     room: Option<u64>,
+    /// The memory that is left, if the log is kept there.
+    memory_room: Option<u64>,
     /// The live size at the snapshot, and the highest since.
     base: u64,
     peak: u64,
@@ -67,6 +69,10 @@ impl Garbage {
         self.room = Some(bytes);
     }
 
+    pub(crate) const fn set_memory_room(&mut self, bytes: Option<u64>) {
+        self.memory_room = bytes;
+    }
+
     pub(crate) const fn on_logged(&mut self, bytes: u64) {
         self.logged += bytes;
     }
@@ -89,7 +95,7 @@ impl Garbage {
     pub(crate) fn poll(&mut self, now: Instant, delays: u32, prompt: bool) -> bool {
         let live = self.live.unwrap_or(u64::MAX);
         let garbage = self.base.saturating_add(self.logged).saturating_sub(live);
-        let is_short = self.is_short();
+        let is_short = self.is_short() || self.lacks_memory(live / 64);
         let worth = if is_short {
             // Writes that do not grow go on, and must not use up the margin of `room_needed`.
             live / 32
@@ -163,9 +169,10 @@ impl Garbage {
         self.live.is_some_and(|live| live < self.peak / 2)
     }
 
-    /// Returns true if the disk has no room for the usual amount of obsolete data.
+    /// Returns true if there is no room for the usual amount of obsolete data.
     pub(crate) fn is_tight(&self) -> bool {
         self.lacks(|live| live.saturating_mul(2).saturating_add(limits::COMMANDS_BYTES))
+            || self.lacks_memory(self.live() / 8)
     }
 
     /// Returns true if the commands in flight, and `unwritten` bytes that wait for the disk, could take
@@ -201,6 +208,10 @@ impl Garbage {
     fn is_scarce(&self) -> bool {
         let kept = limits::SNAPSHOT_PATIENCE * limits::SNAPSHOT_AFTER_BYTES;
         self.lacks(|live| live.saturating_mul(4).saturating_add(kept))
+    }
+
+    fn lacks_memory(&self, needed: u64) -> bool {
+        self.memory_room.is_some_and(|room| room <= needed)
     }
 
     fn lacks(&self, needed: impl FnOnce(u64) -> u64) -> bool {

@@ -319,6 +319,7 @@ impl GroupsCore {
             | Fact::LiveSize { group, .. }
             | Fact::DataDeleted { group }
             | Fact::Room { group, .. }
+            | Fact::Memory { group, .. }
             | Fact::Compact { group, .. }
             | Fact::Repair { group }
             | Fact::Salvage { group, .. }

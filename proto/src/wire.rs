@@ -28,7 +28,7 @@ mod frame;
 
 pub use self::{
     close::CloseCode,
-    codec::{DecodeError, decode, decode_first, encode, encode_into},
+    codec::{DecodeError, decode, decode_first, encode, encode_into, encoded_len},
     frame::{Frame, FrameError, FrameReader, HEADER_LEN, Head, header},
 };
 use crate::ids::ChannelId;

@@ -9,6 +9,8 @@
 
 mod dropped_futures;
 mod item;
+#[cfg(target_os = "linux")]
+mod memory_limit;
 mod producer;
 mod resident_memory;
 mod snapshots;

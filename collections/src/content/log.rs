@@ -88,6 +88,17 @@ impl<T: Value> Content for LogContent<T> {
         self.log.snapshot_bytes()
     }
 
+    fn entry_count(&self) -> usize {
+        self.log.len()
+    }
+
+    fn entries_in(command: &Command) -> usize {
+        match command {
+            Command::Append(values) => values.len(),
+            _ => 1,
+        }
+    }
+
     fn adds_data(command: &Command) -> bool {
         Log::adds_data(command)
     }

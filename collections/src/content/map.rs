@@ -21,7 +21,8 @@ use mosaik_proto::{
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
 use crate::{
     Key, Value,
-    key::{ByKey, Difference, EncodeError, decode_key, search_key},
+    by_key::ByKey,
+    key::{Difference, EncodeError, decode_key, search_key},
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -100,7 +101,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
                 match &change.after {
                     Some(value) => by_key.insert(key, value.clone()),
                     None => by_key.remove(&key),
-                };
+                }
             }
             on_change(change);
         });
@@ -112,10 +113,10 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     }
 
     fn with_state(&self, table: Table) -> Self {
-        let mut by_key = ByKey::with_capacity_and_hasher(table.len(), Default::default());
-        by_key.extend(
-            table.iter().filter_map(|(key, value)| Some((decode_key(key)?, value.clone()))),
-        );
+        let by_key = table
+            .iter()
+            .filter_map(|(key, value)| Some((decode_key(key)?, value.clone())))
+            .collect();
         let leases = self.leases.restored();
         Self { by_key, table, leases, value: PhantomData }
     }
@@ -131,6 +132,18 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
 
     fn bytes(&self) -> u64 {
         self.table.bytes()
+    }
+
+    fn entry_count(&self) -> usize {
+        self.table.len()
+    }
+
+    fn entries_in(command: &Command) -> usize {
+        match command {
+            Command::Insert(entries) => entries.len(),
+            Command::Transact { then, or_else, .. } => then.len().max(or_else.len()),
+            _ => 1,
+        }
     }
 
     fn adds_data(command: &Command) -> bool {

@@ -14,7 +14,8 @@ use mosaik_proto::{
 use super::{Content, Kind, RawChange, SessionNumber};
 use crate::{
     Key, OrderedKey, Value,
-    key::{ByKey, Difference, decode_key},
+    by_key::ByKey,
+    key::{Difference, decode_key},
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -78,7 +79,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
                 match &change.after {
                     Some(after) => by_key.insert(key, after.clone()),
                     None => by_key.remove(&key),
-                };
+                }
             }
             on_change(change);
         });
@@ -107,6 +108,17 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
 
     fn bytes(&self) -> u64 {
         self.ranking.bytes()
+    }
+
+    fn entry_count(&self) -> usize {
+        self.ranking.len()
+    }
+
+    fn entries_in(command: &Command) -> usize {
+        match command {
+            Command::Insert(entries) => entries.len(),
+            _ => 1,
+        }
     }
 
     fn adds_data(command: &Command) -> bool {

@@ -219,6 +219,17 @@ impl<T: Value> Content for Jobs<T> {
         self.queue.bytes()
     }
 
+    fn entry_count(&self) -> usize {
+        self.queue.entry_count()
+    }
+
+    fn entries_in(command: &Command) -> usize {
+        match command {
+            Command::Push { jobs, .. } => jobs.len(),
+            _ => 1,
+        }
+    }
+
     fn adds_data(command: &Command) -> bool {
         Queue::adds_data(command)
     }

@@ -88,6 +88,17 @@ impl<T: Value> Content for VecContent<T> {
         self.values.bytes()
     }
 
+    fn entry_count(&self) -> usize {
+        self.values.len()
+    }
+
+    fn entries_in(command: &Command) -> usize {
+        match command {
+            Command::Extend(values) => values.len(),
+            _ => 1,
+        }
+    }
+
     fn adds_data(command: &Command) -> bool {
         Sequence::adds_data(command)
     }

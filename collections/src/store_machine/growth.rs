@@ -7,7 +7,27 @@ use mosaik_driver::Datum;
 use mosaik_proto::collections::queue::{self, Queue, Steps};
 
 use super::{AnyReplica, Command, StoreMachine};
-use crate::{content::Kind, key::EncodeError, part_id::Part};
+use crate::{
+    content::{Kind, SessionNumber},
+    key::EncodeError,
+    part_id::Part,
+};
+
+/// Returns the most entries that a command can add.
+pub(super) fn entries_in(command: &Command) -> usize {
+    let of_step = |part: &Part, command: &[u8]| {
+        part.kind.untyped(0, SessionNumber::default()).entries_in(command)
+    };
+    let of_branch = |steps: &[(Part, Bytes)]| -> usize {
+        steps.iter().map(|(part, command)| of_step(part, command)).sum()
+    };
+    match command {
+        Command::Write(part, command) => of_step(part, command),
+        Command::Transact { then, or_else, .. } => of_branch(then).max(of_branch(or_else)),
+        Command::Since(_, command) | Command::KeepIds(command) => entries_in(command),
+        Command::Delete { .. } | Command::EnableSessions => 0,
+    }
+}
 
 impl StoreMachine {
     /// STORE-76: predicts the change of the live size, from the branch that would run now.

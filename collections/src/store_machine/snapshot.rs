@@ -49,7 +49,7 @@ impl StoreMachine {
         }))
     }
 
-    fn restored(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+    pub(super) fn restored(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
         let (generation, session) = (self.generation, self.session);
         let known = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         let mut parts = Parts::new();

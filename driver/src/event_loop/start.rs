@@ -27,6 +27,7 @@ use crate::{
     },
     eventual, functions, groups,
     groups::registry::Registry as GroupRegistry,
+    memory::Probe,
     network::{
         Network, access,
         config::{BootstrapConfig, Config},
@@ -222,15 +223,15 @@ pub(super) fn start_with(
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
     let services = (clock, runtime.machines(), Background::of(&runtime));
-    let (policy, dir) = (config.policy, config.identity.opened_dir);
-    let mut shared =
-        Shared::new(entry, policy, config.network, services, catalog, dir, config.founders);
+    let (policy, dir, founders) = (config.policy, config.identity.opened_dir, config.founders);
+    let mut shared = Shared::new(entry, policy, config.network, services, catalog, dir, founders);
     shared.member_options = config.member_options;
     shared.strict = config.strict;
     shared.timing = config.groups.timing;
     shared.backoff = config.streams.backoff;
     let shared = Arc::new(shared);
     shared.change_limits(config.limits);
+    shared.memory.set_probe(Probe::new(config.memory_limit, runtime.has_virtual_time()));
     guard_tickets(&shared);
     config.secrets.reloader(&shared).into_iter().for_each(|task| runtime.spawn(task));
     let sources = config.peer_sources;
@@ -357,6 +358,7 @@ impl PendingLoop {
             reach,
             shutdown: None,
             leave_by: None,
+            measure_at: None,
             stopped: false,
             invariant_checks: Pace::default(),
             #[cfg(feature = "conformance")]

@@ -249,6 +249,7 @@ impl LoopHandler {
 
 impl Running {
     fn start(member: Arc<Member>, registry: &Registry) -> Self {
+        member.watch_memory();
         member.start_store(&registry.shared.background, &registry.shared.repairs);
         Self {
             phase: if member.settings.config.durable { Phase::Loading } else { Phase::Open },
@@ -284,7 +285,11 @@ impl Running {
         let Some(collection) = collection else { return self.changes.clear() };
         let (content, status) = (collection.content().clone(), collection.status());
         self.metrics.update(&content, &status);
-        self.member.writes.space.set_live(content.encoded_bytes());
+        let space = &self.member.writes.space;
+        space.set_live(content.encoded_bytes());
+        space.set_content(content.bytes());
+        space.set_footprint(content.encoded_bytes(), content.len() as u64);
+        space.change(|account| account.set_others_memory(collection.neighbours_memory()));
         let fault = self.fault.clone().filter(|_| !status.loaded);
         let unloadable = fault.map(|why| Blocked::StoreFailed(StoreFault::Failed(why)));
         let unavailable = status.fenced.clone().map(Blocked::Fenced).or(unloadable);

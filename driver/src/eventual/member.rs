@@ -10,7 +10,7 @@ use std::{
 
 use mosaik_proto::{
     Short,
-    admission::Account,
+    admission::{Account, NodeRoom},
     eventual::{Change, Config, Content, Input, Status},
     groups::{Blocked, Index, OperatorError},
     ids::GroupId,
@@ -28,7 +28,7 @@ use crate::{
     repair::{Registration, Repairs},
     runtime::blocking::Background,
     shared::Shared,
-    storage::LogStore,
+    storage::{LogStore, SnapshotPlace},
     sync::budget::Budget,
     sync::watch::{Watched, lock},
 };
@@ -102,6 +102,7 @@ impl Drop for Lease {
 impl Member {
     pub(super) fn new(settings: Settings, log: Option<Box<dyn LogStore>>, shared: &Shared) -> Self {
         let space = log.as_ref().and_then(|log| log.space()).unwrap_or_default();
+        space.join_node(&shared.memory, &shared.metrics, SnapshotPlace::Elsewhere);
         Self {
             writes: Arc::new(WriteQueue::new(settings.id, Arc::clone(&shared.inbox), space)),
             budget: Budget::shared(&shared.monitor),
@@ -169,6 +170,16 @@ impl Member {
 
     pub(super) fn is_released(&self) -> bool {
         self.released.load(Ordering::SeqCst)
+    }
+
+    /// Passes the memory that this node has left to the core.
+    pub(super) fn watch_memory(&self) {
+        // The queue holds the subscription, which must not keep it alive.
+        let (writes, events) = (Arc::downgrade(&self.writes), Arc::clone(&self.events));
+        self.writes.space.watch_memory(move |own| {
+            lock(&events).push(Event::Input(Input::Memory(own.map(NodeRoom::announcement))));
+            writes.upgrade().inspect(|writes| writes.notify());
+        });
     }
 
     /// Starts loading the store, if the member has one.

@@ -44,7 +44,8 @@ impl Metrics {
             gauge!("mosaik.eventual.unsynced.bytes", &labels()),
         ];
         let disk = gauge!("mosaik.eventual.disk.bytes", &labels());
-        let disk = space.export(SizeGauges { live: Gauge::noop(), disk });
+        let disk_room = gauge!("mosaik.eventual.disk.room.bytes", &labels());
+        let disk = space.export(SizeGauges { live: Gauge::noop(), disk, disk_room });
         Self { counters: counters.map(|counter| (counter, 0)), gauges, _disk: disk }
     }
 

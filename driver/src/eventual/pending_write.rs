@@ -30,7 +30,7 @@ impl PendingWrite {
         queue: &Arc<WriteQueue>,
         budget: Arc<Budget>,
         write: Write,
-        growth: impl FnOnce(Write) -> i64,
+        growth: impl Fn(Write) -> i64,
     ) -> Self {
         let submitted = queue.submit(write, growth);
         let number = if let Submitted::Failed(_) = submitted { queue.next_number() } else { 0 };

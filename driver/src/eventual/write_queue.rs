@@ -11,6 +11,7 @@ use std::{
 };
 
 use mosaik_proto::{
+    admission::Demand,
     collections::Growth,
     compaction::Effect,
     eventual::{Content, Dot, Write, WriteError, Written},
@@ -22,7 +23,7 @@ use mosaik_proto::{
 
 use crate::{
     groups::{Denied, UnreportedFailure, WakeBatch, WriteGate},
-    storage::Space,
+    storage::{Proposed, Space},
     sync::{
         event_source::{Inbox, Source},
         inbox::Queued,
@@ -159,17 +160,13 @@ impl WriteQueue {
     // --- callers ---------------------------------------------------------------------------
 
     /// Queues a write. `growth` predicts its effect on the size of the content.
-    pub(super) fn submit(&self, write: Write, growth: impl FnOnce(Write) -> i64) -> Submitted {
+    pub(super) fn submit(&self, write: Write, growth: impl Fn(Write) -> i64) -> Submitted {
         let bytes = payload(&write);
         if bytes > limits::COMMAND_BYTES {
             return Submitted::Failed(Failure::TooLarge(bytes));
         }
-        let pending = || {
-            let state = lock(&self.state);
-            state.queued_bytes + state.in_flight_bytes
-        };
-        let effect = |_| Some(Effect { logged: bytes as u64, growth: growth(write.clone()) });
-        if let Err(why) = self.space.admit(pending, || Content::adds_data(&write), effect) {
+        let proposed = ProposedWrite { queue: self, write: &write, bytes: bytes as u64, growth };
+        if let Err(why) = self.space.admit(&proposed) {
             let refusal = lock(&self.state).refusal.clone();
             return Submitted::Failed(refusal.unwrap_or(Failure::Refused(why)));
         }
@@ -362,6 +359,44 @@ impl Outcomes {
         }
         self.results.get_or_init(|| results);
         std::mem::take(&mut waiters.wakers)
+    }
+}
+
+/// A write before it is queued, with the function that predicts its effect on the size of the content.
+struct ProposedWrite<'a, G> {
+    queue: &'a WriteQueue,
+    write: &'a Write,
+    bytes: u64,
+    growth: G,
+}
+
+impl<G: Fn(Write) -> i64> Proposed for ProposedWrite<'_, G> {
+    fn demand(&self) -> Demand {
+        let state = lock(&self.queue.state);
+        let unsynced = state.unsynced.front().map(|it| &it.batch);
+        let oldest = unsynced.or_else(|| state.sent.front()).or_else(|| state.queued.front());
+        Demand {
+            bytes: self.bytes,
+            entries: 0,
+            pending_bytes: state.queued_bytes + state.in_flight_bytes,
+            pending_writes: oldest.map_or(0, |batch| state.accepted - batch.outcomes.first),
+        }
+    }
+
+    fn adds_data(&self) -> bool {
+        Content::adds_data(self.write)
+    }
+
+    fn entries(&self) -> u64 {
+        match self.write {
+            Write::Extend(pairs) => pairs.len() as u64,
+            Write::InsertAt(_, values) => values.len() as u64,
+            _ => 1,
+        }
+    }
+
+    fn effect(&self, _: bool) -> Option<Effect> {
+        Some(Effect { logged: self.bytes, growth: (self.growth)(self.write.clone()) })
     }
 }
 

@@ -4,6 +4,7 @@ pub(super) mod call;
 pub(super) mod command_queue;
 pub(super) mod encoding;
 pub(super) mod execute;
+mod proposed;
 pub(super) mod query;
 pub(super) mod read_barrier;
 pub(super) mod read_queue;

@@ -284,6 +284,10 @@ impl LoopHandler {
             && let Some(member) = self.groups.get(&group)
         {
             member.store.space.change(|account| account.set_quorum_room(bytes));
+        } else if let Report::MembersMemory { group, room } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.store.space.change(|account| account.set_others_memory(room));
         } else if let Report::Postponing { group, is_postponing } = report
             && let Some(member) = self.groups.get(&group)
         {

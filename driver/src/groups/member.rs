@@ -60,7 +60,7 @@ use crate::{
     repair::Registration,
     runtime::{blocking::Background, clock::Clock},
     shared::Shared,
-    storage::{self, LogStore},
+    storage::{self, LogStore, SnapshotPlace},
     sync::watch::{Watched, lock},
     telemetry::trace::Tracer,
 };
@@ -134,6 +134,7 @@ impl LocalMember {
         let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));
         let slow_syncs = health_metrics::slow_syncs(&shared.metrics, &settings);
         let space = store.as_ref().and_then(|store| store.space()).unwrap_or_default();
+        space.join_node(&shared.memory, &shared.metrics, snapshot_place(&config));
         let registration =
             store.as_deref().and_then(|store| Registration::new(&shared.repairs, config.id, store));
         let log = Arc::new(Store::new(shared.background.clone(), slow_syncs, space, registration));
@@ -214,6 +215,10 @@ impl LocalMember {
         Executor::start(resources, runner, self.queries.machines, spawner);
         let mut config = self.config.clone();
         config.can_vote = lock(&self.handles).next_vote().unwrap_or(false);
+        let out = Arc::clone(&self.out);
+        self.store
+            .space
+            .watch_memory(move |room| out.fact(Fact::Memory { group: out.group, room }));
         if let Some(mut store) = store {
             self.leave_log_on_disk(&mut *store);
             store_reports::open(store, &self.snapshots);
@@ -413,6 +418,14 @@ impl LocalMember {
         let result = change(&mut lock(&self.handles));
         self.out.notify();
         result
+    }
+}
+
+const fn snapshot_place(config: &GroupConfig) -> SnapshotPlace {
+    if config.snapshots && !config.durable {
+        SnapshotPlace::Memory
+    } else {
+        SnapshotPlace::Elsewhere
     }
 }
 

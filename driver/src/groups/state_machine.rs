@@ -136,9 +136,10 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         None
     }
 
-    /// Returns true if the command stores data. A node whose disk is nearly full refuses such
-    /// commands with [`Rejection::DiskFull`](super::Rejection::DiskFull), and keeps the remaining
-    /// space for the others and for compaction. By default none is refused.
+    /// Returns true if the command stores data. A node whose disk or memory is nearly full refuses such
+    /// commands with [`Rejection::DiskFull`](super::Rejection::DiskFull) or
+    /// [`MemoryFull`](super::Rejection::MemoryFull), and keeps the remaining room for the others and
+    /// for compaction. That needs [`live_bytes`](Self::live_bytes). By default none is refused.
     fn adds_data(command: &Self::Command) -> bool {
         let _ = command;
         false
@@ -149,6 +150,34 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// writes from `apply` or `read` must not do: that is why it is an option and not a method.
     #[doc(hidden)]
     const GROWTH: Option<fn(&Self, &Self::Command) -> i64> = None;
+
+    /// Returns the number of entries, each of which takes memory besides its bytes.
+    #[doc(hidden)]
+    fn live_entries(&self) -> u64 {
+        0
+    }
+
+    /// Returns the encoded size of a command, or zero if only encoding it can tell.
+    #[doc(hidden)]
+    fn bytes_in(_command: &Self::Command) -> u64 {
+        0
+    }
+
+    /// Returns the most entries that a command can add.
+    #[doc(hidden)]
+    fn entries_in(_command: &Self::Command) -> u64 {
+        1
+    }
+
+    /// Returns a state machine without content, from which a snapshot is restored as from this one. It
+    /// takes the place of this one if the memory cannot hold both states (MEM-06).
+    #[doc(hidden)]
+    fn without_content(&self) -> Option<Self>
+    where
+        Self: Sized,
+    {
+        None
+    }
 
     /// Returns background commands to submit, for example to expire entries or clean up after a
     /// dead member. The default does nothing.

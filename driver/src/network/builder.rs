@@ -568,6 +568,27 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Sets the memory that this process may use, in bytes. Before that is reached, writes that add data
+    /// to a collection fail with [`Rejection::MemoryFull`](crate::groups::Rejection::MemoryFull), here
+    /// and on the other members. Reads, removals, restarts and catch-up go on.
+    ///
+    /// On Linux the limits of the process's cgroups apply too, so a container or a systemd service
+    /// needs no setting. `u64::MAX` turns off both.
+    ///
+    /// On Linux, all memory of the process counts, except for mapped files. On other systems and in the
+    /// simulator, only an estimate of this node's collections does.
+    ///
+    /// ```no_run
+    /// # async fn example() -> anyhow::Result<()> {
+    /// let network = mosaik::Network::builder("shop").with_memory_limit(2 << 30).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn with_memory_limit(mut self, bytes: u64) -> Self {
+        self.config.memory_limit = Some(bytes);
+        self
+    }
+
     /// Serves this process's metrics in the Prometheus text format at this address. All nodes of a
     /// process share one exporter, so one address is enough, and repeating it is not an error.
     ///

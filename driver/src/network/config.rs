@@ -54,6 +54,7 @@ pub struct Config {
     /// The log size that triggers a snapshot and the size kept after one, unless the defaults apply.
     pub(crate) log_bytes: Option<(u64, u64)>,
     pub(crate) memory_budget: u64,
+    pub(crate) memory_limit: Option<u64>,
     pub(crate) congestion_control: CongestionControl,
     pub(crate) bulk_over_tcp: bool,
     pub(crate) crypto_provider: Option<Arc<rustls::crypto::CryptoProvider>>,
@@ -141,6 +142,7 @@ impl Config {
             groups: groups::Config::default(),
             log_bytes: None,
             memory_budget: limits::MEMORY_BUDGET,
+            memory_limit: None,
             congestion_control: CongestionControl::default(),
             bulk_over_tcp: true,
             crypto_provider: None,

@@ -1,20 +1,21 @@
 //! Owns the [`Account`] of one group or eventual collection, for its store and the handles that write.
 
+mod memory;
+mod writes;
+
 use std::{
     fmt,
     sync::{
         Arc, Mutex, OnceLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
 use metrics::Gauge;
-use mosaik_proto::{
-    admission::{Account, Volume},
-    compaction::Effect,
-    groups::Rejection,
-};
+use mosaik_proto::admission::{Account, Volume};
 
+use self::memory::OnNode;
+pub(crate) use self::{memory::SnapshotPlace, writes::Proposed};
 use super::{
     disk::{Disk, FreeSpace},
     volume::{Device, Wake},
@@ -26,28 +27,32 @@ use crate::{allocator::record_turnover, sync::watch::lock};
 pub struct Space {
     /// Locked before the device. No state machine is locked under it.
     account: Mutex<Account>,
-    /// The opposite of [`Account::is_unrestricted`], which writers read without the lock.
-    is_restricted: AtomicBool,
+    /// A copy of [`Account::allowance`], which writers read without the lock.
+    allowance: AtomicU64,
+    node: OnceLock<OnNode>,
     device: OnceLock<(Arc<Device>, FreeSpace)>,
     wake: OnceLock<Wake>,
     on_room: OnceLock<Box<dyn Fn(u64) + Send + Sync>>,
     gauges: Mutex<Option<SizeGauges>>,
 }
 
-/// The gauges of a store's live size and of its files.
+/// The gauges of a store's live size, of its files and of the room for more.
 #[derive(Debug)]
 pub(crate) struct SizeGauges {
     pub(crate) live: Gauge,
     pub(crate) disk: Gauge,
+    pub(crate) disk_room: Gauge,
 }
 
-/// Keeps the [`SizeGauges`] of a store up to date until it is dropped, which removes their series.
+/// Keeps the [`SizeGauges`] of a member up to date. It is dropped when the member closes, which removes
+/// their series, and its share of the memory.
 #[derive(Debug)]
 pub(crate) struct Exported(Arc<Space>);
 
 impl Drop for Exported {
     fn drop(&mut self) {
         lock(&self.0.gauges).take();
+        self.0.leave_node();
         // The state is freed when its group or collection closes.
         record_turnover(self.0.read(Account::live));
     }
@@ -81,7 +86,7 @@ impl Space {
     pub(crate) fn change<R>(&self, change: impl FnOnce(&mut Account) -> R) -> R {
         let account = &mut *lock(&self.account);
         let result = change(account);
-        self.is_restricted.store(!account.is_unrestricted(), Relaxed);
+        self.allowance.store(account.allowance(), Relaxed);
         result
     }
 
@@ -106,41 +111,6 @@ impl Space {
         has_changed
     }
 
-    /// Decides on a write. `pending` returns the bytes of earlier writes that are not on disk yet, and
-    /// `effect` gets the result of `adds_data`. No closure is called while there is plenty of room.
-    #[inline]
-    pub(crate) fn admit(
-        &self,
-        pending: impl FnOnce() -> u64,
-        adds_data: impl FnOnce() -> bool,
-        effect: impl FnOnce(bool) -> Option<Effect>,
-    ) -> Result<(), Rejection> {
-        let is_ample = self.device.get().is_none_or(|(device, _)| device.is_ample());
-        if is_ample && !self.is_restricted.load(Relaxed) {
-            return Ok(());
-        }
-        let pending = pending();
-        if self.ask(|account, volume| !account.is_spent() && account.admits_growth(volume, pending))
-        {
-            return Ok(());
-        }
-        if !adds_data() {
-            self.change(Account::claim_reserve);
-            if let Some(effect) = self.read(Account::is_overdrawn).then(|| effect(false)).flatten()
-            {
-                self.with_volume(|account, volume| account.repay(volume, effect));
-            }
-            return Ok(());
-        }
-        // Space may have been freed a moment ago. Only writes to a full disk pay for this call.
-        self.measure_volume();
-        if self.ask(|account, volume| account.admits_growth(volume, pending)) {
-            return Ok(());
-        }
-        let effect = effect(true);
-        self.with_volume(|account, volume| account.admit(volume, pending, effect))
-    }
-
     /// Makes the store measure its room although it gets no writes.
     pub(crate) fn set_postponing(&self, is_postponing: bool) {
         self.change(|account| account.set_postponing(is_postponing));
@@ -156,9 +126,11 @@ impl Space {
     }
 
     fn export_disk(&self) {
-        let bytes = self.read(Account::disk_bytes);
+        let (bytes, room) =
+            self.ask(|account, volume| (account.disk_bytes(), account.disk_room(volume)));
         if let Some(gauges) = &*lock(&self.gauges) {
             gauges.disk.set(bytes as f64);
+            gauges.disk_room.set(room.map_or(f64::INFINITY, |room| room as f64));
         }
     }
 

@@ -48,12 +48,24 @@ pub(crate) struct NodeMetrics {
     pub(crate) memory_budget: Gauge,
     /// The bytes of that budget that windows and replay buffers have reserved.
     pub(crate) memory_reserved: Gauge,
+    /// The memory limit that is closest to being reached, and what is left of it for more data.
+    pub(crate) memory_limit: Gauge,
+    pub(crate) memory_room: Gauge,
+    /// The writes that were refused for lack of room.
+    pub(crate) refused_writes: RefusedWrites,
     /// The number of panics in application predicates and sinks.
     pub(crate) panics: Counter,
     /// The number of times that the event loop did not run for seconds.
     pub(crate) stalls: Counter,
     /// The number of corrupt stores and files that were rewritten from memory.
     pub(crate) repairs: Counter,
+}
+
+/// Counters of the writes that a node has refused, by the resource that it lacked.
+#[derive(Clone, Debug)]
+pub(crate) struct RefusedWrites {
+    pub(crate) disk: Counter,
+    pub(crate) memory: Counter,
 }
 
 /// Counters of links and channels.
@@ -160,6 +172,10 @@ impl NodeMetrics {
         let name = HeldName::new(network);
         let network = SharedString::from(Short(network).to_string());
         let label = || [("network", network.clone())];
+        let refused = |reason: &'static str| {
+            let labels = [("network", network.clone()), ("reason", SharedString::from(reason))];
+            counter!("mosaik.storage.writes.refused", &labels)
+        };
         Self {
             _name: name,
             links: LinkMetrics {
@@ -192,6 +208,9 @@ impl NodeMetrics {
             groups: gauge!("mosaik.groups.active", &label()),
             memory_budget: gauge!("mosaik.memory.budget.bytes", &label()),
             memory_reserved: gauge!("mosaik.memory.reserved.bytes", &label()),
+            memory_limit: gauge!("mosaik.memory.limit.bytes", &label()),
+            memory_room: gauge!("mosaik.memory.room.bytes", &label()),
+            refused_writes: RefusedWrites { disk: refused("disk"), memory: refused("memory") },
             panics: counter!("mosaik.predicates.panicked", &label()),
             stalls: counter!("mosaik.loop.stalls", &label()),
             repairs: counter!("mosaik.storage.repairs", &label()),

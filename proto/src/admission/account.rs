@@ -1,6 +1,6 @@
 //! The sizes of one store, and the decisions that follow from them.
 
-use super::Volume;
+use super::{Demand, MemberRoom, MemoryRoom, NodeRoom, Volume};
 use crate::{
     compaction::{Budget, Effect, room_needed, shared_room},
     groups::Rejection,
@@ -29,6 +29,11 @@ pub struct Account {
     quorum_room: Option<u64>,
     /// True while the member keeps entries from the store, until there is room for them (GRP-135).
     is_postponing: bool,
+    /// The memory that this node has left, and the least that another member has (MEM-04).
+    own_memory: Option<NodeRoom>,
+    others_memory: Option<MemberRoom>,
+    /// The least memory that the content takes on any member.
+    content: u64,
 }
 
 /// How far a full disk has used the reserve (STORE-52).
@@ -45,40 +50,93 @@ enum ReserveUse {
 // --- writes --------------------------------------------------------------------------------
 
 impl Account {
-    /// Returns true if only the volume can limit writes.
+    /// Returns the [memory](Demand::memory) below which a write needs no further check, if the volume
+    /// is ample. It is the maximum if nothing limits writes.
     #[must_use]
-    pub fn is_unrestricted(&self) -> bool {
-        !self.is_spent() && self.budget(&Volume::default()).is_ample()
+    pub fn allowance(&self) -> u64 {
+        if self.is_spent() || !self.budget(&Volume::default()).is_ample() {
+            return 0;
+        }
+        let rooms = self.own_memory.map(|own| own.room).into_iter().chain(self.others_room());
+        rooms.map(|room| room.growth).fold(u64::MAX, u64::min)
     }
 
-    /// Returns true if the content may grow. `pending` are the bytes of earlier writes that are not on
-    /// disk yet.
+    /// Returns true if the write may grow the content.
     #[must_use]
-    pub fn admits_growth(&self, volume: &Volume, pending: u64) -> bool {
-        self.budget(volume).admits_growth(pending)
+    pub fn admits_growth(&self, volume: &Volume, demand: &Demand) -> bool {
+        self.fits_memory(demand, None) && self.budget(volume).admits_growth(demand.pending_bytes)
     }
 
-    /// STORE-76: judges a write that adds data by its effect, if that is known.
+    /// Decides on a write that adds data. Where the content may not grow, it is judged by its effect, if
+    /// that is known (STORE-76, MEM-03).
     ///
     /// # Errors
     /// The reason for refusing the write.
     pub fn admit(
         &mut self,
         volume: &Volume,
-        pending: u64,
+        demand: &Demand,
         effect: Option<Effect>,
     ) -> Result<(), Rejection> {
+        if !self.fits_memory(demand, effect) {
+            return Err(Rejection::MemoryFull);
+        }
         let budget = self.budget(volume);
-        if budget.admits_growth(pending) {
+        if budget.admits_growth(demand.pending_bytes) {
             return Ok(());
         }
         let effect = effect.ok_or(Rejection::DiskFull)?;
-        let overdraft = budget.admit(effect, pending, self.overdraft);
+        let overdraft = budget.admit(effect, demand.pending_bytes, self.overdraft);
         self.overdraft = overdraft.ok_or(Rejection::DiskFull)?;
         if effect.growth < 0 {
             self.claim_reserve();
         }
         Ok(())
+    }
+
+    fn fits_memory(&self, demand: &Demand, effect: Option<Effect>) -> bool {
+        let resident = |own: NodeRoom| if own.is_measured { demand.pending_bytes } else { 0 };
+        self.own_memory.is_none_or(|own| demand.fits(own.room, resident(own), effect))
+            && self.others_room().is_none_or(|room| demand.fits(room, 0, effect))
+    }
+
+    fn others_room(&self) -> Option<MemoryRoom> {
+        self.others_memory.map(|others| others.with_content(self.content))
+    }
+
+    /// Records the memory that this node has left, or that it has no limit.
+    pub fn set_own_memory(&mut self, own: Option<NodeRoom>) {
+        self.own_memory = own.map(|own| NodeRoom { content: self.content, ..own });
+    }
+
+    /// Records the least memory that the content takes on any member. Returns true if that changes
+    /// [`own_memory`](Self::own_memory), which it does only in steps that are worth telling others.
+    pub fn set_content(&mut self, bytes: u64) -> bool {
+        self.content = bytes;
+        let is_outdated = |own: NodeRoom| own.content.abs_diff(bytes) > own.room.growth / 8 + 4_096;
+        let has_changed = self.own_memory.is_some_and(is_outdated);
+        if has_changed {
+            self.set_own_memory(self.own_memory);
+        }
+        has_changed
+    }
+
+    /// Returns the memory that this node has left, if it has a limit.
+    #[must_use]
+    pub const fn own_memory(&self) -> Option<NodeRoom> {
+        self.own_memory
+    }
+
+    /// Records the least memory that another member has left, or that none has a limit.
+    pub const fn set_others_memory(&mut self, room: Option<MemberRoom>) {
+        self.others_memory = room;
+    }
+
+    /// Returns the disk space that this node has left before it refuses new data, if that is known.
+    #[must_use]
+    pub fn disk_room(&self, volume: &Volume) -> Option<u64> {
+        let room = self.budget(volume).room;
+        (volume.available != u64::MAX).then(|| room.saturating_sub(room_needed(self.live())))
     }
 
     /// Returns true if removals have to [`repay`](Self::repay).
@@ -286,7 +344,7 @@ impl Account {
     }
 
     /// Returns true if background work may take its time: the disk has room for the log to grow, and
-    /// for another store's snapshot beside this one's (STORE-78).
+    /// for another store's snapshot beside this one's (STORE-78), and no write waits for it (MEM-05).
     #[must_use]
     pub fn has_slack(&self, volume: &Volume) -> bool {
         self.has_slack_without(volume, 0)
@@ -302,7 +360,8 @@ impl Account {
     fn has_slack_without(&self, volume: &Volume, bytes: u64) -> bool {
         let Budget { live, room, .. } = self.budget(volume);
         let slack = live.saturating_add(bytes).saturating_add(2 * limits::COMMANDS_BYTES);
-        !self.is_spent() && room >= room_needed(live).saturating_add(slack)
+        let is_awaited = self.own_memory.is_some_and(|own| own.is_tight);
+        !self.is_spent() && !is_awaited && room >= room_needed(live).saturating_add(slack)
     }
 
     /// STORE-78: begins a snapshot, or returns false if it should wait for those of other stores. One

@@ -272,6 +272,13 @@ impl Queue {
         self.jobs.encoded_bytes() + self.leases.table.bytes()
     }
 
+    /// Returns the number of jobs and of leases, such as deduplication keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn entry_count(&self) -> usize {
+        self.jobs.len() + self.leases.table.len()
+    }
+
     /// Returns the highest job id or delivery token that was assigned.
     #[doc(hidden)]
     #[must_use]

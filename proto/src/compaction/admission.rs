@@ -57,7 +57,7 @@ impl Budget {
     /// Otherwise the write is charged to the *overdraft*, whose limit keeps the room for removals.
     #[must_use]
     pub fn admit(&self, effect: Effect, pending: u64, overdraft: u64) -> Option<u64> {
-        if effect.growth > (effect.logged / 64).min(MOVE_GROWTH_BYTES).cast_signed() {
+        if effect.grows() {
             return None;
         }
         let room = self.room.min(self.quorum_room);
@@ -86,6 +86,11 @@ impl Budget {
 }
 
 impl Effect {
+    /// Returns true if the write adds more than a move does.
+    pub(crate) fn grows(self) -> bool {
+        self.growth > (self.logged / 64).min(MOVE_GROWTH_BYTES).cast_signed()
+    }
+
     const fn cost(self) -> u64 {
         self.logged.saturating_add(limits::RUN_COST as u64)
     }

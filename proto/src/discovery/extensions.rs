@@ -117,6 +117,9 @@ abilities! {
     /// Withholds the items of a stream that a peer was excluded from (STR-48, STR-50).
     #[doc(hidden)]
     STREAM_EXCLUSION = 45,
+    /// Reads how much memory a member of a group or eventual collection has left (MEM-04).
+    #[doc(hidden)]
+    MEMORY_ROOM = 50,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

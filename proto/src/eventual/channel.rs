@@ -22,6 +22,8 @@ use super::{
     vector::{Dot, ReplicaId, Vector},
 };
 use crate::{
+    admission::MemberRoom,
+    discovery::Abilities,
     ids::{ChannelId, PeerId},
     limits,
     time::Instant,
@@ -47,6 +49,8 @@ pub(super) struct Channel {
     pub(super) persisted: Vector,
     /// The peer's flags, unless it runs an older version.
     pub(super) flags: Option<Flags>,
+    /// The memory that the peer has left, if it has a limit (MEM-04).
+    pub(super) memory: Option<MemberRoom>,
     pub(super) transfer: Option<Transfer>,
     /// The unanswered pull: a write that the answer must contain, and when it counts as stalled.
     pub(super) pull: Option<(Dot, Instant)>,
@@ -54,6 +58,7 @@ pub(super) struct Channel {
     pub(super) agrees: Option<bool>,
     phase: Phase,
     sent_flags: Option<Flags>,
+    sent_memory: Option<MemberRoom>,
     /// What the peer had when the unanswered `SYNC` was sent.
     syncing: Option<Vector>,
     /// The storage ticket for which the peer's `SYNC` waits.
@@ -115,11 +120,13 @@ impl Channel {
             has: Vector::default(),
             persisted: Vector::default(),
             flags: None,
+            memory: None,
             transfer: None,
             pull: None,
             agrees: None,
             phase: Phase::Hello,
             sent_flags: None,
+            sent_memory: None,
             syncing: None,
             sync_ticket: None,
             is_staging: false,
@@ -169,6 +176,16 @@ impl Channel {
         let can_send = self.sender.upgraded && self.is_open() && self.sender.has_room();
         if can_send && self.sent_flags.replace(flags) != Some(flags) {
             self.sender.send(frames::FLAGS, wire::encode(&flags), cx);
+        }
+    }
+
+    /// MEM-04: sends the memory that this replica has left, if that has changed.
+    pub(super) fn send_memory(&mut self, room: Option<MemberRoom>, cx: &mut Cx<'_>) {
+        let is_due = self.sent_memory != room && self.is_open() && self.sender.has_room();
+        let peer = || cx.env.catalog.get(&self.peer);
+        if is_due && peer().is_some_and(|entry| entry.abilities().has(Abilities::MEMORY_ROOM)) {
+            self.sent_memory = room;
+            self.sender.send(frames::MEMORY, wire::encode(&room), cx);
         }
     }
 
@@ -239,6 +256,9 @@ impl Channel {
                 (Phase::Vector | Phase::Ready, frames::FLAGS) => {
                     self.flags = Some(wire::decode(payload).map_err(violation)?);
                     self.sender.upgraded = true;
+                }
+                (Phase::Vector | Phase::Ready, frames::MEMORY) => {
+                    self.memory = wire::decode(payload).map_err(violation)?;
                 }
                 (Phase::Ready, frames::RESUME) => self.on_resume(payload)?,
                 (Phase::Ready, frames::CATCH_UP) => self.on_catch_up(payload, host, cx)?,

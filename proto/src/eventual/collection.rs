@@ -25,6 +25,7 @@ use super::{
     vector::Vector,
 };
 use crate::{
+    admission::MemberRoom,
     ids::PeerId,
     limits,
     support::fmt::Short,
@@ -57,6 +58,8 @@ pub struct Collection {
     search_ends: Option<Instant>,
     /// The latest unresolved problem with a member.
     problem: Option<(PeerId, String)>,
+    /// The memory that this node has left, if it has a limit.
+    memory: Option<MemberRoom>,
     counters: Counters,
 }
 
@@ -85,6 +88,7 @@ impl Collection {
             close_by: None,
             search_ends: None,
             problem: None,
+            memory: None,
             counters: Counters::default(),
         };
         if !collection.config.durable {
@@ -105,6 +109,13 @@ impl Collection {
         &self.replica.state
     }
 
+    /// MEM-04: returns the least memory that a neighbour has left, if any has a limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn neighbours_memory(&self) -> Option<MemberRoom> {
+        self.channels.values().filter_map(|channel| channel.memory).reduce(MemberRoom::least)
+    }
+
     pub(super) fn on_input(&mut self, input: Input, cx: &mut Cx<'_>) {
         let store = self.replica.store.as_mut().filter(|_| self.phase != Phase::Loading);
         match (input, store) {
@@ -120,6 +131,16 @@ impl Collection {
             (Input::Compact, Some(store)) => store.requested = true,
             (Input::Room(bytes), _) => {
                 self.replica.store.iter_mut().for_each(|store| store.garbage.set_room(bytes));
+            }
+            (Input::Memory(room), _) => {
+                // The memory of a catch-up is in use before its writes are part of the content.
+                let staged = self.replica.staged.as_ref();
+                let staged = staged.map_or(0, |it| it.transfer.state.content().bytes());
+                self.memory = room
+                    .map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
+                if let Some(store) = &mut self.replica.store {
+                    store.set_memory_room(room.map(|it| it.room));
+                }
             }
             (Input::Close, _) => {
                 self.close_by.get_or_insert_with(|| cx.now() + limits::EVENTUAL_LINGER);
@@ -287,6 +308,7 @@ impl Collection {
         for channel in self.channels.values_mut() {
             channel.forget_seen(state.content().seen());
             channel.send_flags(flags, cx);
+            channel.send_memory(self.memory, cx);
             channel.sync(store.as_ref(), self.durable_wanted > 0, cx);
             channel.sender.pump(state, tail, cx);
             if channel.sender.announcement().is_some_and(|at| at <= cx.now()) {

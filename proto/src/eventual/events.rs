@@ -12,6 +12,7 @@ use super::{
 };
 pub use crate::streams::Env;
 use crate::{
+    admission::MemberRoom,
     groups::{GroupKey, Schema},
     ids::{ChannelId, Digest, GroupId, LinkId, PeerId, UniqueId},
     limits,
@@ -114,6 +115,9 @@ pub enum Input {
     Compact,
     /// The bytes of disk space that the storage can still use.
     Room(u64),
+    /// The memory that this node has left, or `None` without a limit.
+    #[doc(hidden)]
+    Memory(Option<MemberRoom>),
 }
 
 /// An output for one collection's handles or storage. The host processes them in order.

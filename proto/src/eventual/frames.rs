@@ -13,8 +13,9 @@
 //! | 56 `CATCH_UP` | both | whether the next delta, a catch-up, continues a staged one |
 //! | 57 `SYNC` | both | nothing: asks for `SYNCED` |
 //! | 58 `SYNCED` | both | nothing: all that the sender had when `SYNC` arrived is on its disk |
+//! | 59 `MEMORY` | both | the memory that the sender has left, if it has a limit |
 //!
-//! The kinds from 54 need the ability `EVENTUAL_RESUME`.
+//! The kinds from 54 need the ability `EVENTUAL_RESUME`, and 59 needs `MEMORY_ROOM`.
 
 use alloc::vec::Vec;
 
@@ -38,6 +39,7 @@ pub(super) const RESUME: u8 = 55;
 pub(super) const CATCH_UP: u8 = 56;
 pub(super) const SYNC: u8 = 57;
 pub(super) const SYNCED: u8 = 58;
+pub(super) const MEMORY: u8 = 59;
 
 /// Returns the maximum payload size of a channel's first frame (WIRE-03).
 pub(crate) const fn first_limit(kind: u8) -> Option<u32> {
@@ -50,6 +52,7 @@ pub(super) const fn limit(kind: u8) -> Option<u32> {
         HELLO => Some(limits::SCHEMA_BYTES as u32 + 64),
         HAVE | RESUME => Some(limits::EVENTUAL_HAVE_ROWS as u32 * 26 + 32),
         DELTA => Some(limits::EVENTUAL_PART as u32),
+        MEMORY => Some(31),
         FLAGS | CATCH_UP => Some(1),
         PULL | DONE | SYNC | SYNCED => Some(0),
         _ => None,

@@ -31,6 +31,7 @@ mod inbound;
 mod inquiries;
 mod leader_balance;
 mod log_on_disk;
+mod memory_rooms;
 mod postponement;
 mod proposals;
 mod readiness;
@@ -211,6 +212,7 @@ impl Group {
                 self.reclaim.on_live_size(bytes, at_snapshot)
             }
             Fact::Room { bytes, .. } => self.reclaim.on_room(bytes),
+            Fact::Memory { room, .. } => self.reclaim.on_memory(member, room),
             Fact::DataDeleted { .. } => self.reclaim.on_data_deleted(member),
             Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
             Fact::Salvage { request, .. } => Recovery::salvage(member, request, cx),

@@ -8,6 +8,7 @@ use core::time::Duration;
 use super::{DeletionClaim, Index, ProcessId, Schema, StoreFault, Tombstone};
 pub use crate::discovery::MissingSeeds;
 use crate::{
+    admission::{MemberRoom, NodeRoom},
     discovery::Abilities,
     ids::{GroupId, PeerId, RequestId, UniqueId},
     raft::{Lineage, LogIndex, Position, Run},
@@ -232,6 +233,14 @@ pub enum Fact {
         /// The space in bytes.
         bytes: u64,
     },
+    /// The memory that this member has left. The driver gets [`Report::MembersMemory`] (MEM-04).
+    #[doc(hidden)]
+    Memory {
+        /// The id of the group.
+        group: GroupId,
+        /// The room, or `None` without a limit.
+        room: Option<NodeRoom>,
+    },
     /// Asks for a snapshot on all members. The reply comes when this member's is durable (GRP-110).
     Compact {
         /// The id of the group.
@@ -435,6 +444,15 @@ pub enum Report {
         group: GroupId,
         /// The space in bytes, or `None` if there is plenty or it is not known.
         bytes: Option<u64>,
+    },
+    /// The least memory that another member that can vote has left. A driver should refuse commands that
+    /// add data beyond it (MEM-04).
+    #[doc(hidden)]
+    MembersMemory {
+        /// The id of the group.
+        group: GroupId,
+        /// The room, or `None` if no member is known to have a limit.
+        room: Option<MemberRoom>,
     },
     /// This member has begun or ceased to apply entries that it has not passed to storage (GRP-135).
     /// Meanwhile its files are not up to date, and the driver reports [`Fact::Room`] when space is freed.

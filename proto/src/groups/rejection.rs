@@ -75,4 +75,10 @@ pub enum Rejection {
         "no space left for more data on the disk of this node or of the voters; remove entries or free some space"
     )]
     DiskFull,
+    /// The write adds data, and this node or another member is too close to its memory limit for it and
+    /// the writes before it. Removals are still accepted.
+    #[error(
+        "no memory left for more data on this node or on another member; remove entries or raise the memory limit"
+    )]
+    MemoryFull,
 }

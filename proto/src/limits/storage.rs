@@ -71,3 +71,5 @@ pub const RESERVE_FROM_BYTES: u64 = 128 * 1024;
 pub const RESERVE_LEAST_BYTES: u64 = 256 * 1024;
 /// The size of the largest reserve.
 pub const RESERVE_BYTES: u64 = 4 * 1024 * 1024;
+/// The memory that an entry of a collection is taken to need besides its encoding.
+pub(crate) const ENTRY_MEMORY_BYTES: u64 = 128;

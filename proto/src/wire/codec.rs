@@ -32,6 +32,17 @@ pub fn encode_into<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u8>) {
     *into = postcard::to_extend(value, taken).expect("protocol messages can be encoded");
 }
 
+/// Returns the length of a protocol message's encoding, without copying its data.
+///
+/// # Panics
+/// As [`encode`].
+#[doc(hidden)]
+#[must_use]
+pub fn encoded_len<T: Serialize + ?Sized>(value: &T) -> usize {
+    postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
+        .expect("protocol messages can be encoded")
+}
+
 /// Decodes a value that occupies all of `bytes`.
 ///
 /// # Errors

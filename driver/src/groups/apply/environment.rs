@@ -39,6 +39,12 @@ pub(crate) struct Environment {
     pub(crate) committed: Gauge,
 }
 
+/// The live size of a state machine, and the number of its entries.
+pub(crate) struct Size {
+    pub(crate) bytes: u64,
+    pub(crate) entries: u64,
+}
+
 impl Environment {
     /// The node's monotonic time.
     pub(crate) fn now(&self) -> Instant {
@@ -52,11 +58,14 @@ impl Environment {
         self.committed.set(at.index().0 as f64);
         self.out.applied(through, bytes);
         crate::allocator::record_turnover(bytes as u64);
+        self.snapshots.store.space.on_turnover(bytes as u64);
     }
 
     /// GRP-109: reports the live size if it has changed, or is that of a snapshot.
-    pub(crate) fn report_size(&self, live_bytes: impl FnOnce() -> Option<u64>, at_snapshot: bool) {
-        let Ok(Some(bytes)) = guarded(live_bytes) else { return };
+    pub(crate) fn report_size(&self, size: impl FnOnce() -> Option<Size>, at_snapshot: bool) {
+        let Ok(Some(Size { bytes, entries })) = guarded(size) else { return };
+        self.snapshots.store.space.set_content(bytes);
+        self.snapshots.store.space.set_footprint(bytes, entries);
         if self.snapshots.store.space.set_live(bytes) || at_snapshot {
             self.out.fact(Fact::LiveSize { group: self.out.group, bytes, at_snapshot });
         }

@@ -3,7 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     marker::PhantomData,
-    sync::Arc,
+    sync::{Arc, RwLockWriteGuard},
 };
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use mosaik_proto::{
 };
 
 use super::{
-    environment::Environment,
+    environment::{Environment, Size},
     initial_state::InitialState,
     jobs::{Source, Work},
     machine_lock::{MachineLock, State},
@@ -35,7 +35,7 @@ use crate::{
         persist::snapshot_chunks::Chunker,
         state_machine::{ApplyContext, StateMachine, StateSync},
     },
-    storage::SnapshotReader,
+    storage::{Loaded, SnapshotReader},
     telemetry::trace::{Entered, Operation},
 };
 
@@ -182,7 +182,7 @@ impl<M: StateMachine> Runner<M> {
         let bytes = run.cost() - rest.as_ref().map_or(0, Applying::cost);
         state.applied = Cursor::new(run.term, Index(last));
         env.applied(state.applied, through, bytes);
-        env.report_size(|| state.machine.live_bytes(), false);
+        env.report_size(|| size(&state.machine), false);
         self.interrupted = rest.is_some();
         if rest.is_none() {
             self.timers.run_upkeep(&mut state.machine, env);
@@ -226,7 +226,7 @@ impl<M: StateMachine> Runner<M> {
             return env.published.fence(why);
         };
         let old = std::mem::replace(&mut state.machine, fresh);
-        env.report_size(|| state.machine.live_bytes(), false);
+        env.report_size(|| size(&state.machine), false);
         self.untouched = true;
         state.failed = None;
         env.published.unfence();
@@ -240,7 +240,7 @@ impl<M: StateMachine> Runner<M> {
         let last = snapshot.last.index;
         let image = {
             let state = self.machine_lock.read();
-            env.report_size(|| state.machine.live_bytes(), true);
+            env.report_size(|| size(&state.machine), true);
             match &state.failed {
                 Some(why) => Err(why.to_string()),
                 None => guarded(|| self.sync.freeze(&state.machine)).and_then(|image| image),
@@ -258,10 +258,9 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Creates a state machine from a snapshot.
-    fn restore(&self, reader: &dyn SnapshotReader) -> Result<Restored<M>, Undecoded> {
-        let state = self.machine_lock.read();
+    fn restore(&self, current: &M, reader: &dyn SnapshotReader) -> Result<Restored<M>, Undecoded> {
         let Decoded { head, machine, answers } = snapshot_stream::decode(reader, |bytes| {
-            guarded(|| self.sync.restore_from(&state.machine, bytes))?
+            guarded(|| self.sync.restore_from(current, bytes))?
         })?;
         let snapshot = reader.snapshot();
         let at = Cursor::new(snapshot.last.term, Index(snapshot.commands));
@@ -269,43 +268,76 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Replaces the current state machine with the restored one.
-    fn replace(&mut self, restored: Restored<M>, env: &Environment) {
+    fn replace(
+        &mut self,
+        mut state: RwLockWriteGuard<'_, State<M>>,
+        restored: Restored<M>,
+        env: &Environment,
+    ) {
         let Restored { machine, last, at, answers, .. } = restored;
         self.answers = answers;
-        let machine_lock = Arc::clone(&self.machine_lock);
-        let old = {
-            let state = &mut *machine_lock.write();
-            state.applied = at;
-            // A snapshot does not say where its gaps are, so the last may end anywhere up to here.
-            if at.index().0 >= limits::RESTORE_GAP {
-                env.snapshots.store.set_gap_end(at.index());
-            }
-            let old = std::mem::replace(&mut state.machine, machine);
-            env.report_size(|| state.machine.live_bytes(), true);
-            self.timers.run_upkeep(&mut state.machine, env);
-            self.check_invariants(state, env);
-            old
-        };
+        state.applied = at;
+        // A snapshot does not say where its gaps are, so the last may end anywhere up to here.
+        if at.index().0 >= limits::RESTORE_GAP {
+            env.snapshots.store.set_gap_end(at.index());
+        }
+        let old = std::mem::replace(&mut state.machine, machine);
+        env.report_size(|| size(&state.machine), true);
+        self.timers.run_upkeep(&mut state.machine, env);
+        self.check_invariants(&state, env);
+        drop(state);
         self.untouched = false;
         // The application's `drop` may panic.
         let _ = guarded(|| drop(old));
         env.applied(at, last, 0);
     }
 
+    /// Restores the state machine from the stored snapshot, at the start.
+    fn load(&mut self, source: &Source, loaded: Loaded, env: &Environment) {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let restored = self.restore(&machine_lock.read().machine, &*source.reader);
+        match restored {
+            Ok(restored) => {
+                let head = restored.head.clone();
+                self.replace(machine_lock.write(), restored, env);
+                env.snapshots.report_loaded(loaded, Some(head));
+            }
+            Err(why) => env.snapshots.restore_failed(source.epoch, loaded, &why),
+        }
+    }
+
     /// Replaces the state machine with one from a fetched snapshot that has this digest.
     fn install(&mut self, source: Source, digest: Digest, env: &Environment) {
         let last = source.reader.snapshot().last.index;
-        let why = match self.restore(&*source.reader) {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let emptied = free_for_restore(&machine_lock, &source, env);
+        let restored = match &emptied {
+            Some(state) => self.restore(&state.machine, &*source.reader),
+            None => self.restore(&machine_lock.read().machine, &*source.reader),
+        };
+        let why = match restored {
             Ok(restored) if restored.head.digest == digest => {
                 if env.snapshots.accept(source) {
-                    self.replace(restored, env);
+                    self.replace(emptied.unwrap_or_else(|| machine_lock.write()), restored, env);
                     env.out.report(Input::Installed(last));
+                } else if let Some(mut state) = emptied {
+                    // The member is closing, or a reset follows.
+                    state.failed = Some("its log was discarded".into());
                 }
                 return;
             }
             Ok(_) => "the store returned other bytes than the snapshot that it staged".to_owned(),
             Err(why) => why.to_string(),
         };
+        if let Some(mut state) = emptied {
+            let what = format!(
+                "its state was freed to make room for a snapshot, which cannot be restored: {why}; \
+                 its files are unchanged, so restart it"
+            );
+            state.failed = Some(what.as_str().into());
+            env.published.fence(&what);
+            env.out.report(Input::MachineFailed { at: last, what });
+        }
         env.out.report(Input::InstallFailed { last, why: InstallFault::Refused(why) });
     }
 
@@ -336,14 +368,7 @@ impl<M: StateMachine> Run for Runner<M> {
                 self.timers.set(env.now(), env);
             }
             Work::Install { source, digest } => self.install(source, digest, env),
-            Work::Restore { source, loaded } => match self.restore(&*source.reader) {
-                Ok(restored) => {
-                    let head = restored.head.clone();
-                    self.replace(restored, env);
-                    env.snapshots.report_loaded(*loaded, Some(head));
-                }
-                Err(why) => env.snapshots.restore_failed(source.epoch, *loaded, &why),
-            },
+            Work::Restore { source, loaded } => self.load(&source, *loaded, env),
             Work::Upkeep(at) => return self.run_upkeep(at, env, may_block),
             Work::Digest(at) => self.digest(at, env),
             Work::ReadChunk { read, last, chunk } => env.read_chunk(read, last, chunk),
@@ -355,6 +380,27 @@ impl<M: StateMachine> Run for Runner<M> {
     fn answer(&self, at: Index) -> Option<EncodedResponse> {
         self.answers.get(at)
     }
+}
+
+fn size(machine: &impl StateMachine) -> Option<Size> {
+    Some(Size { bytes: machine.live_bytes()?, entries: machine.live_entries() })
+}
+
+/// MEM-06: frees the content if the memory cannot hold it beside that of a snapshot. Returns the lock
+/// in that case, so that nothing reads the state until it is restored.
+fn free_for_restore<'a, M: StateMachine>(
+    machine_lock: &'a MachineLock<M>,
+    source: &Source,
+    env: &Environment,
+) -> Option<RwLockWriteGuard<'a, State<M>>> {
+    let is_cancelled = source.epoch != env.snapshots.epoch();
+    if is_cancelled || env.snapshots.store.space.fits_restore(source.reader.bytes()) {
+        return None;
+    }
+    let mut state = machine_lock.write();
+    state.machine = state.machine.without_content()?;
+    crate::allocator::trim_now();
+    Some(state)
 }
 
 /// Returns the commands of `run` that remain after byte offset `at` and log index `last`.

@@ -10,6 +10,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
+    admission::Demand,
     groups::{Index, Outcome, Rejection},
     ids::GroupId,
     limits,
@@ -409,10 +410,14 @@ impl CommandQueue {
         lock(&self.state).ended
     }
 
-    /// Returns an upper bound on the bytes of the commands that have no outcome yet.
-    pub(crate) fn pending_bytes(&self) -> u64 {
+    /// Returns the number of commands that have no outcome yet, and an upper bound on their bytes.
+    pub(crate) fn pending(&self) -> Demand {
         let state = lock(&self.state);
-        state.accepted.1.saturating_sub(state.ended_bytes)
+        Demand {
+            pending_bytes: state.accepted.1.saturating_sub(state.ended_bytes),
+            pending_writes: state.accepted.0.saturating_sub(state.ended_commands),
+            ..Demand::default()
+        }
     }
 
     /// Returns true if commands are waiting for the event loop.

@@ -9,18 +9,15 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use mosaik_proto::{
-    compaction::Effect,
-    groups::{Index, IndexRange, Rejection},
-};
+use mosaik_proto::groups::{Index, IndexRange, Rejection};
 
 use super::{
     command_queue::{Completion, Proposal, Refused, UnsentWrite, Until},
     encoding::{Unsendable, prepare},
+    proposed::ProposedCommands,
     write_options::WriteOptions,
 };
 use crate::{
-    datum::Datum,
     groups::{
         apply::{machine_lock::MachineLock, response_cache::IndexedResponse},
         error::CommandError,
@@ -155,15 +152,11 @@ impl<M: StateMachine> Stage<M> {
         if !writes {
             return Self::Rejected(Rejection::ReadOnly);
         }
-        let admitted = space.admit(
-            || queue.pending_bytes(),
-            || commands.iter().any(M::adds_data),
-            |adds_data| effect(machine, commands, adds_data),
-        );
-        match admitted {
+        match space.admit(&ProposedCommands { queue, machine, commands }) {
             Ok(()) => Self::submit(member, until, options, commands, true),
             // The room of a closed group is no longer updated, and freeing space would not help.
             Err(why) => {
+                member.callers.metrics.refused(commands.len());
                 queue.end_reason().map_or_else(|| Self::NoRoom(why, queue.unsent()), Self::Rejected)
             }
         }
@@ -280,23 +273,6 @@ impl<M: StateMachine> Stage<M> {
             _ => {}
         }
     }
-}
-
-/// STORE-76: predicts what the commands do to the store, if the state machine can tell.
-fn effect<M: StateMachine>(
-    machine: &MachineLock<M>,
-    commands: &[M::Command],
-    adds_data: bool,
-) -> Option<Effect> {
-    let growth = M::GROWTH?;
-    let mut logged = 0;
-    for command in commands {
-        logged += command.encode().ok()?.len() as u64;
-    }
-    // A removal is admitted anyway, and may come from a destructor that runs under the lock.
-    let state = if adds_data { machine.read() } else { machine.try_read()? };
-    let growth = commands.iter().map(|command| growth(&state.machine, command)).sum();
-    Some(Effect { logged, growth })
 }
 
 fn unsendable<M: StateMachine>(

@@ -10,6 +10,9 @@ use crate::groups::member::{LocalMember, problem::Problem};
 
 const CHECK_VOTERS: &str =
     "start the voters that are down, and run `mosaik groups` on the others to see why";
+const NO_MEMORY: &str = "this member is close to its memory limit, where writes that add data are refused; remove entries or raise the limit";
+/// The memory that is left when large writes are already refused.
+const NEARLY_FULL_BYTES: u64 = 1024 * 1024;
 const FREE_SPACE: &str = "so it does not count as redundant; free space or remove entries";
 
 /// Returns the reason why the member is offline.
@@ -36,6 +39,9 @@ pub(super) fn warning(member: &LocalMember, status: &Status) -> Option<String> {
         Some(format!("this member's disk has no room for new entries, {FREE_SPACE}"))
     } else if space.ask(Account::is_nearly_full) {
         Some(format!("this member's disk is nearly full, {FREE_SPACE}"))
+    } else if space.read(Account::own_memory).is_some_and(|own| own.room.growth < NEARLY_FULL_BYTES)
+    {
+        Some(NO_MEMORY.into())
     } else {
         let usable = member.published.view.read(|view| view.health.usable_voters);
         let (voters, is_waiting) = (status.voters.len(), status.log.index() > status.committed);

@@ -37,6 +37,7 @@ impl HealthGauges {
             _sizes: space.export(SizeGauges {
                 live: gauge!("mosaik.groups.content.bytes", &labels),
                 disk: gauge!("mosaik.groups.disk.bytes", &labels),
+                disk_room: gauge!("mosaik.groups.disk.room.bytes", &labels),
             }),
         }
     }

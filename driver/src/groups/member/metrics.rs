@@ -104,6 +104,11 @@ impl GroupMetrics {
         lock(&self.commands.under_way).push_back((first + u64::from(count), now));
     }
 
+    /// Records commands that were refused before they were queued.
+    pub(crate) fn refused(&self, count: usize) {
+        self.commands.rejected.increment(count as u64);
+    }
+
     /// Records the outcome of a range of commands.
     pub(crate) fn ended(&self, first: u64, count: u32, outcome: Outcome, now: Instant) {
         match outcome {

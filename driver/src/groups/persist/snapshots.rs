@@ -143,7 +143,14 @@ impl Snapshots {
 
     /// Serializes a snapshot into memory.
     fn keep(&self, epoch: u64, snapshot: Snapshot, mut chunker: Chunker) {
-        let chunks = std::iter::from_fn(|| chunker.next_chunk().transpose()).collect();
+        let mut staged = self.store.space.stage_in_memory();
+        let count = |chunk: &Result<Bytes, String>| {
+            if let Some((staged, chunk)) = staged.as_mut().zip(chunk.as_ref().ok()) {
+                staged.add(chunk.len() as u64);
+            }
+        };
+        let chunks =
+            std::iter::from_fn(|| chunker.next_chunk().transpose()).inspect(count).collect();
         let chunks = match chunks {
             Ok(chunks) => chunks,
             Err(why) => return self.freeze_failed(snapshot.last.index, &why),

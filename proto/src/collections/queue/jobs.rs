@@ -217,6 +217,10 @@ impl Jobs {
         Counts { ready, delayed, blocked, running, dead, bytes, oldest }
     }
 
+    pub(super) const fn len(&self) -> usize {
+        self.all.len()
+    }
+
     pub(super) const fn bytes(&self) -> u64 {
         self.index.bytes
     }

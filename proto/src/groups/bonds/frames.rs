@@ -40,6 +40,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub(in crate::groups) use self::announcement::{Announcement, BootId, CommandCount, Details};
 use crate::{
     Digest,
+    admission::MemberRoom,
     groups::{
         DeletionClaim, Index, SessionState,
         death::Death,
@@ -197,6 +198,8 @@ pub(in crate::groups) enum Signal {
     Missing(Seat),
     /// An operator is transferring leadership. Needs `MEMBER_DETAILS` (GRP-141).
     Transferring,
+    /// The memory that the sender has left, or `None` without a limit. Needs `MEMORY_ROOM` (MEM-04).
+    Memory(Option<MemberRoom>),
 }
 
 /// The description of a snapshot that can be fetched.

@@ -1,10 +1,11 @@
 //! What members tell each other about their health: numbered pings, whether they are usable, the
-//! room on their disks, and their sessions.
+//! room on their disks and in their memory, and their sessions.
 
 use alloc::vec::Vec;
 
 use super::{Bonds, frames::Signal};
 use crate::{
+    admission::MemberRoom,
     discovery::Abilities,
     groups::{SessionState, context::Cx},
     ids::PeerId,
@@ -23,6 +24,9 @@ pub(super) struct Health {
     /// GRP-113: the room that the peer last announced, and the room that it was last told.
     room: Option<u64>,
     told_room: Option<u64>,
+    /// MEM-04: the same for memory.
+    memory: Option<MemberRoom>,
+    told_memory: Option<MemberRoom>,
     /// COL-18: the same for sessions.
     sessions: Option<SessionState>,
     told_sessions: Option<SessionState>,
@@ -78,6 +82,33 @@ impl Bonds {
                 && let Some(bond) = self.bond_mut(&peer)
             {
                 bond.health.told_room = room;
+            }
+        }
+    }
+
+    /// Returns the memory that is left to each connected member that can vote and has a limit.
+    pub(in crate::groups) fn memory_rooms(&self) -> impl Iterator<Item = MemberRoom> {
+        let voting = self.peers().filter(|(_, announced)| announced.can_vote);
+        voting.filter_map(|(peer, _)| self.bond(&peer)?.health.memory)
+    }
+
+    pub(in crate::groups) fn on_memory(&mut self, peer: &PeerId, room: Option<MemberRoom>) {
+        if let Some(bond) = self.bond_mut(peer) {
+            bond.health.memory = room;
+        }
+    }
+
+    /// Tells the memory that this member has left to the members that do not know it yet.
+    pub(in crate::groups) fn announce_memory(&mut self, room: Option<MemberRoom>, cx: &mut Cx<'_>) {
+        let outdated = |peer: &PeerId| {
+            self.bond(peer).is_some_and(|bond| bond.health.told_memory != room)
+                && cx.has_ability(peer, Abilities::MEMORY_ROOM)
+        };
+        for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
+            if self.signal(&peer, Signal::Memory(room), cx)
+                && let Some(bond) = self.bond_mut(&peer)
+            {
+                bond.health.told_memory = room;
             }
         }
     }

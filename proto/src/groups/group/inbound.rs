@@ -132,6 +132,10 @@ impl Group {
                 member.bonds.on_room(&peer, room);
                 member.changes |= Changes::STATUS;
             }
+            Signal::Memory(room) => {
+                member.bonds.on_memory(&peer, room);
+                member.changes |= Changes::STATUS;
+            }
             Signal::Sessions(state) => member.bonds.on_sessions(&peer, state),
             Signal::Check(id) => RedundancyChecks::on_check(member, peer, id),
             Signal::Checked(id) => self.checks.on_checked(peer, id),

@@ -3,8 +3,9 @@
 use alloc::vec::Vec;
 use core::{mem::replace, time::Duration};
 
-use super::erasure::Erasure;
+use super::{erasure::Erasure, memory_rooms::MemoryRooms};
 use crate::{
+    admission::NodeRoom,
     compaction::Garbage,
     discovery::Abilities,
     groups::{OperatorError, Report, bonds::frames::Signal, context::Cx, member::LocalMember},
@@ -41,6 +42,7 @@ pub(super) struct Reclaim {
     /// The room that this member last announced, and the quorum's room that it last reported.
     own_room: Option<u64>,
     quorum_room: Option<u64>,
+    memory: MemoryRooms,
 }
 
 #[derive(Debug)]
@@ -91,6 +93,13 @@ impl Reclaim {
 
     pub(super) fn on_room(&mut self, bytes: u64) {
         self.garbage.set_room(bytes);
+    }
+
+    pub(super) fn on_memory(&mut self, member: &LocalMember, own: Option<NodeRoom>) {
+        self.memory.set_own(own);
+        if !member.config.durable {
+            self.garbage.set_memory_room(own.map(|own| own.room.growth));
+        }
     }
 
     pub(super) const fn garbage(&self) -> &Garbage {
@@ -154,24 +163,26 @@ impl Reclaim {
         self.next_ask = cx.now();
     }
 
-    /// GRP-111: returns true while new commands would take the room of a snapshot that is under way.
+    /// GRP-111, MEM-05: returns true while new commands would take the room of a snapshot that is
+    /// under way, or would copy the state that it shares.
     pub(super) fn awaits_room(&self, member: &LocalMember) -> bool {
-        self.garbage.is_contended(0) && member.snapshots.is_under_way()
+        (self.garbage.is_contended(0) || self.memory.is_tight()) && member.snapshots.is_under_way()
     }
 
     /// GRP-111: returns true if a follower's log would take the room of its snapshot. Entries that pile
     /// up behind a failed or stalled write would do so as soon as the disk works again.
     pub(super) fn needs_throttle(&self, member: &LocalMember, unwritten: u64) -> bool {
-        self.garbage.is_contended(unwritten)
-            && (member.snapshots.is_under_way()
-                || member.faults.store().is_some()
-                || member.faults.is_store_stalled()
-                || unwritten > limits::COMMANDS_BYTES)
+        let piles_up = member.faults.store().is_some()
+            || member.faults.is_store_stalled()
+            || unwritten > limits::COMMANDS_BYTES;
+        (self.garbage.is_contended(unwritten) || self.memory.is_tight())
+            && (member.snapshots.is_under_way() || piles_up)
     }
 
     /// GRP-113: announces this member's room, and reports that of the quorum. `changed` is true if
     /// the members, or what they have announced, may have changed.
     pub(super) fn share_room(&mut self, member: &mut LocalMember, changed: bool, cx: &mut Cx<'_>) {
+        self.memory.share(member, changed, cx);
         let own = self.garbage.scarce_room();
         if replace(&mut self.own_room, own) == own && !changed {
             return;
