@@ -15,7 +15,7 @@ use mosaik::{
 use mosaik_sim::{Cluster, HostId, Role};
 use mosaik_testkit::seeds;
 
-use crate::common::{Pass, simulated_nodes::Nodes};
+use crate::common::{Pass, discover_all, simulated_nodes::Nodes};
 
 const SECOND: Duration = Duration::from_secs(1);
 const STREAMS: [&str; 3] = ["raw", "redacted", "trimmed"];
@@ -401,5 +401,70 @@ fn str_53_a_late_renewal_of_the_last_stage_loses_no_waiting_result() -> anyhow::
     pipeline.sim.pass(5 * SECOND);
     pass.grant([&node]);
     pipeline.assert_received(0..50);
+    Ok(())
+}
+
+/// The stage sends to the crashed sink while the next one waits for its ticket.
+#[test]
+fn str_53_a_sink_with_a_late_ticket_gets_what_its_predecessor_did_not() {
+    let mut pipeline = Pipeline::new(1, records());
+    let (host, node) = member(&mut pipeline.sim);
+    pipeline.sink = node.streams().corridor_sink(&records()).build();
+    for stage in STAGES {
+        pipeline.add_stage(stage);
+    }
+    let successor = pipeline.sim.add_node(Role::Server, |builder| builder);
+    let successor = pipeline.sim.start(successor);
+    pipeline.sim.wait(discover_all([&successor, &node]));
+    pipeline.sim.pass(SECOND);
+    pipeline.sim.crash(host);
+    pipeline.send(0..20);
+    Pass::new("clinic").grant([&successor]);
+    pipeline.sink = successor.streams().corridor_sink(&records()).build();
+    pipeline.assert_received(0..20);
+}
+
+#[test]
+fn str_53_the_send_queue_of_a_source_survives_late_tickets_of_all_instances() -> anyhow::Result<()>
+{
+    let mut pipeline = Pipeline::new(1, records());
+    let source = pipeline.sink_node.streams().corridor_source(&records());
+    pipeline.source = source.with_tail(8, 10_000).build()?;
+    let pass = Pass::new("clinic");
+    let [first, _] = [5, 10].map(|seconds| {
+        let (host, node) = member(&mut pipeline.sim);
+        let ticket = pass.until(pipeline.sim.expiry_in(seconds * SECOND));
+        node.discovery().replace_ticket(ticket).expect("the node runs");
+        pipeline.sim.world().host(host).spawn(forward(node.clone(), records(), "redacted"));
+        node
+    });
+    pipeline.sim.pass(7 * SECOND);
+    pipeline.send(0..300);
+    pipeline.send(300..310);
+    pipeline.sim.pass(5 * SECOND);
+    pass.grant([&first]);
+    pipeline.add_stage("trimmed");
+    assert_eq!(BTreeSet::from_iter(pipeline.received()), (0..310).collect());
+    Ok(())
+}
+
+#[test]
+fn cor_06_a_loss_without_a_sink_is_reported_to_the_next_one_only() -> anyhow::Result<()> {
+    let mut pipeline = Pipeline::new(1, records());
+    let other_type = pipeline.sink_node.streams().corridor_source::<u64>(&records()).build()?;
+    for stage in STAGES {
+        pipeline.add_stage(stage);
+    }
+    let Pipeline { mut sim, sink_node, sink, .. } = pipeline;
+    drop(sink);
+    sim.pass(SECOND);
+    for item in [1, u64::MAX, 2] {
+        sim.wait(other_type.send(item))?;
+    }
+    for (items, missed) in [(vec![1, 2], 1), (vec![], 0)] {
+        sim.pass(SECOND);
+        let mut sink = sink_node.streams().corridor_sink(&records()).build();
+        assert_eq!((received(&mut sim, &mut sink), sink.missed()), (items, missed));
+    }
     Ok(())
 }

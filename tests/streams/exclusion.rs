@@ -2,6 +2,7 @@
 
 use std::{iter, ops::Range, time::Duration};
 
+use futures::StreamExt as _;
 use mosaik::{
     discovery::PeerInfo,
     driver::Network,
@@ -245,5 +246,49 @@ fn str_51_a_worker_gets_nothing_that_queued_up_during_its_exclusion() -> anyhow:
     }
     let jobs = iter::from_fn(|| sim.within(SECOND, worker.next()).flatten());
     assert_eq!(jobs.map(|job| job.confirm()).collect::<Vec<_>>(), [0, 50]);
+    Ok(())
+}
+
+/// STR-49, STR-51: the next leader opens its consumer or worker only when its turn has begun.
+#[test]
+fn a_first_subscription_gets_nothing_from_the_send_queue_of_another_turn() -> anyhow::Result<()> {
+    for is_worker in [false, true] {
+        let mut sim = Cluster::empty(1);
+        let [source, slow, next] = sim.connected();
+        let producer = source.streams().producer().require(leads).with_tail(8, 1_000).build()?;
+        let _unread = slow.streams().consumer::<u32>().with_window(2, 1_000).build();
+        set_leader(&mut sim, &slow, true);
+        send(&mut sim, &producer, 0..50);
+        set_leader(&mut sim, &slow, false);
+        set_leader(&mut sim, &next, true);
+        let builder = next.streams().consumer::<u32>();
+        let mut items = if is_worker {
+            builder.shared("workers").build().map(|job| job.confirm()).left_stream()
+        } else {
+            builder.build().right_stream()
+        };
+        send(&mut sim, &producer, 50..51);
+        assert_eq!(sim.wait(items.next()), Some(50), "worker: {is_worker}");
+    }
+    Ok(())
+}
+
+#[test]
+fn str_51_a_worker_that_is_excluded_while_it_is_closed_gets_nothing_from_that_time()
+-> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, node] = sim.connected();
+    let producer = source.streams().producer().require(leads).lossy().build()?;
+    let join = || node.streams().consumer::<u32>().shared("workers").build();
+    set_leader(&mut sim, &node, true);
+    sim.wait(join().when().subscribed());
+    for (turn, leads) in (0..).zip([true, false, true]) {
+        set_leader(&mut sim, &node, leads);
+        send(&mut sim, &producer, 2 * turn..2 * turn + 2);
+    }
+    let mut worker = join();
+    let jobs = iter::from_fn(|| sim.within(SECOND, worker.next()).flatten());
+    assert_eq!(jobs.map(|job| job.confirm()).collect::<Vec<_>>(), [0, 1, 4, 5]);
+    assert_eq!(worker.missed(), 2);
     Ok(())
 }

@@ -185,7 +185,7 @@ impl Streams {
     /// Its [`flush`](Producer::flush) resolves when the sinks have the results of all items. Call it
     /// before the program exits, because a shutdown waits for only 5 s.
     pub fn corridor_source<D: Datum>(&self, corridor: &Corridor) -> ProducerBuilder<'_, D> {
-        self.corridor_producer(corridor, 0)
+        self.corridor_producer(corridor, 0).retain_items(corridor.is_named())
     }
 
     /// Opens the stage of a corridor that produces the stream `output`: a consumer of the stream

@@ -37,6 +37,15 @@ impl Receipts {
         added && !self.due.swap(true, Ordering::Release)
     }
 
+    /// Like [`expect`](Self::expect), but replaces the earlier requests, for which nobody may wait.
+    pub(crate) fn expect_only(&self, upto: u64) -> bool {
+        self.state.change_if(|state| {
+            state.awaited.clear();
+            false
+        });
+        self.expect(upto)
+    }
+
     /// Resolves to `true` when all items before `upto` have been delivered, or to `false` if the
     /// producer closes first. Call [`expect`](Self::expect) before.
     pub(crate) async fn until(&self, upto: u64) -> bool {

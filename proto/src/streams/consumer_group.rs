@@ -22,7 +22,7 @@ use alloc::{
 
 use bytes::Bytes;
 
-pub(super) use self::exclusion::Vacancy;
+pub(super) use self::exclusion::{Vacancy, VacancyCause};
 use self::{redelivery::History, stalled_workers::Activity};
 use super::{
     DeadLetterReason,

@@ -23,7 +23,7 @@ use self::{
 };
 use super::{
     Change, Counter, Output, Owner, ProducerConfig, State, StreamKind,
-    consumer_group::{ConsumerGroup, Vacancy},
+    consumer_group::{ConsumerGroup, VacancyCause},
     context::{Cx, Direction, Route, Timer},
     disconnected_consumers::DisconnectedConsumers,
     frames::{self, Accept, Credit, Position, Subscribe, SubscribeRequest, Undecodable},
@@ -199,6 +199,10 @@ impl Producer {
         let wanted = resume.map_or(wanted, |at| at.next);
         let wanted = if subscribe.rejoins { wanted.max(live) } else { wanted };
         let (peer, kind) = (entry.id(), self.config.kind);
+        if let Some(retention) = &self.retention {
+            // STR-53: a flush would take withheld items for delivered, although nobody has them.
+            self.audience.apply(&peer, Access::Granted, retention.delivered);
+        }
         let allowed = self.audience.withheld_from(&peer).next_allowed(wanted.max(self.log.first()));
         let cursor = self.log.seek(allowed.start);
         let mut consumer = Outgoing::new(peer, entry, channel, reader, subscribe, (cursor, kind))
@@ -371,7 +375,7 @@ impl Producer {
         cx.shared.timers.cancel(&Timer::RecheckConsumer(self.id, subscription));
         self.keep_buffer_for(&consumer, cx);
         let of = (Direction::Out, self.config.stream, consumer.peer);
-        let mut refused_by = None;
+        let mut is_refused = false;
         match how {
             End::Close(code) => {
                 cx.refused(of, By::Us, code);
@@ -379,7 +383,7 @@ impl Producer {
             }
             End::Down(DownReason::Closed(code)) if code.denies_access() => {
                 cx.refused(of, By::Them, code);
-                refused_by = Some(consumer.peer);
+                is_refused = true;
             }
             End::Down(DownReason::Local(code)) if code.denies_access() => {
                 self.set_access(&consumer.entry, Access::NotAdmitted, cx);
@@ -397,10 +401,12 @@ impl Producer {
         }
         cx.publish(Change::ChannelGone { owner, subscription, reason });
         if let Some(group) = &consumer.group {
-            let first = self.log.next();
-            let vacancy =
-                (reason == EndReason::NotAllowed).then_some(Vacancy { first, refused_by });
-            self.on_worker_gone(group, subscription, vacancy, cx);
+            let cause = match reason {
+                EndReason::NotAllowed if is_refused => VacancyCause::RefusedBy(consumer.peer),
+                EndReason::NotAllowed => VacancyCause::NoneAllowed,
+                _ => VacancyCause::Left(consumer.peer),
+            };
+            self.on_worker_gone(group, subscription, cause, cx);
         } else if reason == EndReason::LinkLost {
             self.await_reconnect(subscription, &consumer, cx);
         }

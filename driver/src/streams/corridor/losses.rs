@@ -51,7 +51,7 @@ pub(super) struct Reporter {
 impl Reporter {
     pub(super) fn new(builder: ProducerBuilder<'_, Loss>, me: PeerId, of: &Subscriptions) -> Self {
         let (Ok(reports) | Err(BuilderError::AlreadyExists(reports))) =
-            builder.lossy().with_tail(REPORTS, REPORTS * REPORT_BYTES).build();
+            builder.lossy().retain_items(true).with_tail(REPORTS, REPORTS * REPORT_BYTES).build();
         let events = of.events.subscribe().with_history();
         Self { me, events, reports }
     }
@@ -105,6 +105,11 @@ impl Reporter {
     fn send(&self, loss: Loss) {
         // A lossy producer refuses only if the node has stopped or thousands of reports are queued.
         let _ = self.reports.try_send(loss);
+        // The next sink starts after the last flush, so it gets the reports that no sink has.
+        let state = self.reports.state();
+        if state.receipts.expect_only(state.accepted()) {
+            state.notify_loop();
+        }
     }
 }
 

@@ -60,7 +60,7 @@ pub(crate) struct ProducerState {
 pub(crate) struct Options {
     /// True if the application chose the size of the replay buffer.
     pub(super) fixed_replay: bool,
-    /// True for the output of a corridor's stage (STR-53).
+    /// True if items wait for the next subscriber, as they do in a corridor (STR-53).
     pub(super) retains: bool,
     /// The types of the `require` predicates, which is all that closures can be compared by.
     pub(super) predicate_types: Vec<TypeId>,

@@ -6,25 +6,36 @@ use crate::{
     streams::{log::Log, withheld::Withheld},
 };
 
-/// The exclusion by which a consumer group lost its last worker.
+/// A time in which a consumer group has no worker.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::streams) struct Vacancy {
-    /// The first item that was offered while the group had no worker.
+    /// The first item that was offered in this time.
     pub(in crate::streams) first: u64,
-    /// The last worker, if it refused the producer.
-    pub(in crate::streams) refused_by: Option<PeerId>,
+    pub(in crate::streams) cause: VacancyCause,
+}
+
+/// Why a consumer group has no worker.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::streams) enum VacancyCause {
+    /// The producer has allowed no worker yet, or has excluded the last one.
+    NoneAllowed,
+    /// The last worker has excluded the producer.
+    RefusedBy(PeerId),
+    /// The last worker has closed or was lost, so the backlog waits for a successor.
+    Left(PeerId),
 }
 
 impl ConsumerGroup {
     /// Withholds the items that were offered while the group had no worker, as far as its new worker
     /// was excluded from them. All other items were accepted for the group, and any worker gets them.
     pub(in crate::streams) fn end_vacancy(&mut self, peer: PeerId, of_peer: &Withheld, log: &Log) {
-        let Some(Vacancy { first, refused_by }) = self.vacancy.take() else { return };
-        if refused_by == Some(peer) {
-            return self.withheld.insert(first..log.next());
-        }
-        for range in of_peer.since(first) {
-            self.withheld.insert(range);
+        let Some(Vacancy { first, cause }) = self.vacancy.take() else { return };
+        match cause {
+            VacancyCause::RefusedBy(last) if last == peer => {
+                self.withheld.insert(first..log.next());
+            }
+            VacancyCause::Left(last) if last != peer => {}
+            _ => of_peer.since(first).for_each(|range| self.withheld.insert(range)),
         }
     }
 

@@ -9,7 +9,7 @@ use crate::{
     limits,
     streams::{
         Change, Counter, Criteria, DeadJob, Output,
-        consumer_group::{Assignment, ConsumerGroup, DeadLetter, Vacancy},
+        consumer_group::{Assignment, ConsumerGroup, DeadLetter, Vacancy, VacancyCause},
         context::{Cx, Timer},
         frames::{self, Credit, Notice, Order, Resize, Settle, Share, Subscribe, Undecodable},
         log::Cursor,
@@ -72,9 +72,15 @@ impl Producer {
         let start = self.start_for_newcomer(cx.now());
         let mut group = ConsumerGroup::new(self.log.seek(start), self.max_deliveries);
         group.lost_from = lost_from;
+        group.vacancy = self.vacancy(VacancyCause::NoneAllowed);
         let name: Arc<str> = name.into();
         self.groups.insert(Arc::clone(&name), group);
         Some(name)
+    }
+
+    /// STR-51: returns the vacancy that starts now. Retained items wait for any worker (STR-53).
+    fn vacancy(&self, cause: VacancyCause) -> Option<Vacancy> {
+        self.retention.is_none().then(|| Vacancy { first: self.log.next(), cause })
     }
 
     /// Returns the subscribed peers, each with its state for diagnostics.
@@ -219,9 +225,10 @@ impl Producer {
         &mut self,
         name: &Arc<str>,
         subscription: SubscriptionId,
-        vacancy: Option<Vacancy>,
+        cause: VacancyCause,
         cx: &mut Cx<'_>,
     ) {
+        let vacancy = self.vacancy(cause);
         if let Some(group) = self.groups.get_mut(name) {
             group.leave(subscription, cx.env.now.mono);
             if group.is_empty() {

@@ -36,7 +36,7 @@ impl Audience {
         self.peers.get(peer).map_or(&NOTHING, |peer| &peer.withheld)
     }
 
-    fn apply(&mut self, peer: &PeerId, access: Access, first: u64) {
+    pub(super) fn apply(&mut self, peer: &PeerId, access: Access, first: u64) {
         let Some(peer) = self.peers.get_mut(peer) else { return };
         match access {
             Access::Granted => peer.withheld.allow_from(first),
@@ -53,7 +53,8 @@ impl Producer {
             if access == Access::Granted && !self.has_requirements() {
                 return;
             }
-            self.add_to_audience(entry, access, cx);
+            let withheld = self.earlier_exclusions(&id, access, cx);
+            self.add_to_audience(entry, withheld, cx);
         }
         let next = self.log.next();
         let audience = &mut self.audience;
@@ -152,8 +153,9 @@ impl Producer {
     /// because it may have been excluded from any of them.
     pub(super) fn restrict_if_forgotten(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) {
         if self.has_requirements() && !self.audience.peers.contains_key(&entry.id()) {
-            let buffered = 0..self.log.next();
-            self.add_to_audience(entry, Access::Granted, cx).withheld.insert(buffered);
+            let mut withheld = Withheld::new();
+            withheld.insert(0..self.log.next());
+            self.add_to_audience(entry, withheld, cx);
         }
     }
 
@@ -184,7 +186,7 @@ impl Producer {
         self.config.require.can_refuse() || !self.config.validators.is_empty()
     }
 
-    fn add_to_audience(&mut self, entry: &PeerEntry, access: Access, cx: &mut Cx<'_>) -> &mut Peer {
+    fn add_to_audience(&mut self, entry: &PeerEntry, mut withheld: Withheld, cx: &mut Cx<'_>) {
         if self.audience.peers.len() >= self.consumers.len() + limits::ABSENT_CONSUMERS {
             let absent = self.audience.peers.iter().filter(|(id, _)| !self.is_subscribed(id, cx));
             let oldest = absent.min_by_key(|(id, peer)| (cx.entry(id).is_some(), peer.seen_at));
@@ -193,13 +195,17 @@ impl Producer {
             }
         }
         let id = entry.id();
-        let withheld = self.earlier_exclusions(&id, access, cx);
         cx.shared.audiences.add(id, self.id);
         self.review_audience_at(Some(cx.now() + limits::TICKET_LOOK));
         let seen_at = self.log.next();
-        let peer =
-            Peer { entry: entry.clone(), rtt: None, access: Access::Granted, withheld, seen_at };
-        self.audience.peers.entry(id).or_insert(peer)
+        // An exclusion that includes the last offered item may include the host's send queue too.
+        let is_denied = seen_at > 0 && withheld.next_allowed(seen_at - 1).start == seen_at;
+        if is_denied {
+            withheld.insert(seen_at..u64::MAX);
+        }
+        let access = Access::granted_if(!is_denied);
+        let peer = Peer { entry: entry.clone(), rtt: None, access, withheld, seen_at };
+        self.audience.peers.insert(id, peer);
     }
 
     /// STR-49: returns the buffered items that a peer was excluded from before its first request.

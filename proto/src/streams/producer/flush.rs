@@ -31,7 +31,8 @@ impl Producer {
         }
         if arrived {
             if let Some(retention) = &mut self.retention {
-                if self.consumers.is_empty() {
+                let is_confirmed = self.groups.values().any(|group| group.applies_backpressure);
+                if self.consumers.is_empty() && !is_confirmed {
                     return;
                 }
                 retention.delivered = retention.delivered.max(upto);
