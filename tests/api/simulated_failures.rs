@@ -1,9 +1,12 @@
 //! `Cluster` fails a broken service with the right reason, and passes a correct one.
 
-use std::{future::pending, time::Duration};
+use std::{future::pending, panic, time::Duration};
 
 use mosaik::{collections::Map, driver::Network};
-use mosaik_sim::{Action, CheckError, Cluster, Node, Outcome, Role, Workload, catch};
+use mosaik_sim::{
+    Action, CheckError, Cluster, Environment, Factor, Node, Outcome, Role, Workload, catch,
+};
+use mosaik_testkit::alone::in_own_process;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::common::simulated_nodes::{Nodes, modelled};
@@ -48,6 +51,24 @@ fn a_caught_panic_fails_the_run_unless_it_is_allowed() {
         let failure = run("another message").unwrap_err().to_string();
         assert!(failure.contains(file!()) && failure.contains("negative stock"), "{failure}");
     }
+}
+
+#[test]
+fn a_panic_is_noticed_while_the_test_has_put_the_hook_aside() {
+    if !in_own_process(module_path!(), "a_panic_is_noticed_while_the_test_has_put_the_hook_aside") {
+        return;
+    }
+    let fails = || {
+        let mut sim = modelled(1);
+        let networks = sim.connected();
+        let _task = sim.spawn(panic_in(Place::Handler, networks));
+        sim.run_for(SECOND).is_err()
+    };
+    assert!(fails());
+    let hook = panic::take_hook();
+    assert!(fails());
+    panic::set_hook(hook);
+    assert!(fails());
 }
 
 #[test]

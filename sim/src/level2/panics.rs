@@ -5,9 +5,10 @@
 use std::{
     cell::RefCell,
     panic::{self, PanicHookInfo},
+    ptr,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicBool, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     },
 };
 
@@ -15,7 +16,10 @@ use mosaik_driver::PanicScope;
 
 use crate::{failure::Failure, net::HostId};
 
-static HAS_HOOK: AtomicBool = AtomicBool::new(false);
+/// The address of the hook that records panics, or zero if it has to be installed.
+static HOOK: AtomicUsize = AtomicUsize::new(0);
+/// The number of [`HookUser`]s. It is locked while the hook is changed.
+static USERS: Mutex<usize> = Mutex::new(0);
 
 thread_local! {
     /// The reporter of the simulated process that this thread runs.
@@ -95,17 +99,44 @@ impl Reporter {
     }
 }
 
+/// A world that relies on the hook.
+pub(super) struct HookUser(());
+
+impl HookUser {
+    /// Notices if the program has put the hook aside with `take_hook`, which does not drop it.
+    pub(super) fn new() -> Self {
+        let mut users = USERS.lock().unwrap_or_else(PoisonError::into_inner);
+        // Looking removes the hook for a moment, in which another world could miss a panic.
+        if *users == 0 && !std::thread::panicking() {
+            let current = panic::take_hook();
+            if ptr::from_ref(&*current).addr() != HOOK.load(SeqCst) {
+                HOOK.store(0, SeqCst);
+            }
+            panic::set_hook(current);
+        }
+        *users += 1;
+        Self(())
+    }
+}
+
+impl Drop for HookUser {
+    fn drop(&mut self) {
+        *USERS.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
+    }
+}
+
 /// Wraps the panic hook, and does so again if the program has replaced it.
 fn install_hook() {
-    static INSTALLING: Mutex<()> = Mutex::new(());
-    if HAS_HOOK.load(SeqCst) || std::thread::panicking() {
+    if HOOK.load(SeqCst) != 0 || std::thread::panicking() {
         return;
     }
-    let _installing = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
-    if !HAS_HOOK.load(SeqCst) {
+    let _users = USERS.lock().unwrap_or_else(PoisonError::into_inner);
+    if HOOK.load(SeqCst) == 0 {
         let hook = Hook { previous: panic::take_hook() };
-        panic::set_hook(Box::new(move |panic| hook.call(panic)));
-        HAS_HOOK.store(true, SeqCst);
+        let hook = Box::new(move |panic: &PanicHookInfo<'_>| hook.call(panic));
+        let address = ptr::from_ref(&*hook).addr();
+        panic::set_hook(hook);
+        HOOK.store(address, SeqCst);
     }
 }
 
@@ -124,6 +155,6 @@ impl Hook {
 
 impl Drop for Hook {
     fn drop(&mut self) {
-        HAS_HOOK.store(false, SeqCst);
+        HOOK.store(0, SeqCst);
     }
 }

@@ -10,7 +10,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{
     host::Host,
-    panics::{Panics, Reporter},
+    panics::{HookUser, Panics, Reporter},
     shared_state::Owner,
     system::ProcessHandle,
     tokio_runtime::{TICK, TokioRuntime, last_tick},
@@ -24,12 +24,14 @@ pub(super) struct TokioRuntimes {
     /// The runtimes that may have tasks or timers. The others cost a step nothing.
     active: BTreeSet<Owner>,
     pub(super) panics: Arc<Panics>,
+    hook: Option<HookUser>,
     /// The tasks that the runtime around the test had before the simulation.
     outer_tasks: usize,
 }
 
 impl TokioRuntimes {
     pub(super) fn enable(&mut self) {
+        self.hook = Some(HookUser::new());
         let reporter = Reporter { panics: Arc::clone(&self.panics), host: None };
         self.runtimes.insert(Owner::World, TokioRuntime::new(None, reporter));
         self.outer_tasks = blocked_outer_tasks();
