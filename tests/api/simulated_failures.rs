@@ -169,13 +169,18 @@ fn a_recent_fault_or_an_absent_host_excuses_a_failed_stop() {
 
 #[test]
 fn a_deployment_requires_clean_stops() {
-    let cluster = Cluster::builder(1).with_hosts(1).start(|host, builder| async move {
-        let _network = builder.build().await?;
-        host.stopping().await;
-        Err(anyhow::anyhow!("not saved"))
-    });
-    let failure = cluster.unwrap().apply(Action::Deploy).unwrap_err().to_string();
-    assert!(failure.starts_with("liveness: CleanStop"), "{failure}");
+    let firewalls = [Factor::BlockedUdp, Factor::ThrottledUdp, Factor::CutUdp];
+    let with_firewalls = firewalls.map(|factor| Environment::default().with(factor));
+    for environment in [Environment::default()].into_iter().chain(with_firewalls) {
+        let builder = Cluster::builder(1).with_hosts(1).with_environment(environment);
+        let cluster = builder.start(|host, builder| async move {
+            let _network = builder.build().await?;
+            host.stopping().await;
+            Err(anyhow::anyhow!("not saved"))
+        });
+        let failure = cluster.unwrap().apply(Action::Deploy).unwrap_err().to_string();
+        assert!(failure.starts_with("liveness: CleanStop"), "{failure}");
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]

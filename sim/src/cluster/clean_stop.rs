@@ -8,6 +8,7 @@ use mosaik_proto::time::Instant;
 
 use super::{
     deployment::{Deployment, Flow},
+    environment::Factor,
     ledger::{Rule, Violation},
 };
 use crate::net::HostId;
@@ -45,8 +46,11 @@ impl CleanStop {
 }
 
 fn is_healthy(deployment: &Deployment, host: HostId, since: Instant) -> bool {
-    let Deployment { world, hosts, faults, .. } = deployment;
+    let Deployment { world, hosts, faults, factors, .. } = deployment;
+    // In these environments the nodes listen on TCP, so a firewall for UDP separates no hosts.
+    let has_tcp = factors.iter().any(Factor::needs_tcp);
     !world.had_faults(since)
+        && (has_tcp || !world.restricts_udp())
         && !faults.had_incidents(since)
         && hosts.in_service().all(|other| other == host || world.is_running(other))
 }

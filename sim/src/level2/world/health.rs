@@ -9,7 +9,8 @@ use crate::{
 };
 
 impl World {
-    /// Returns true if a fault is in effect now, or was at some moment from `since` on.
+    /// Returns true if a fault is in effect now, or was at some moment from `since` on. A firewall
+    /// for UDP counts only when it changes.
     pub(crate) fn had_faults(&self, since: Instant) -> bool {
         let is_limited = |host| Volume::of(&self.kernel, host).lock().capacity.is_some();
         let is_cut = |from| self.hosts().any(|to| self.kernel.read(|it| it.net.is_cut(from, to)));
@@ -17,6 +18,14 @@ impl World {
             || self.kernel.read(|state| {
                 state.last_fault >= Some(since) || has_lossy_network(state) || has_bad_disk(state)
             })
+    }
+
+    /// Returns true if a firewall drops or limits the UDP packets of a host.
+    pub(crate) fn restricts_udp(&self) -> bool {
+        self.kernel.read(|state| {
+            let packets = state.packets.as_ref();
+            packets.is_some_and(|it| !it.limited.is_empty() || !it.blocked.is_empty())
+        })
     }
 
     pub(super) fn note_fault(&self, fault: &Fault) {
@@ -34,7 +43,6 @@ fn has_lossy_network(state: &State) -> bool {
         || state.net.options.dial_failure_ppm > 0
         || state.tcp.has_firewall
         || state.tcp.black_hole.is_some()
-        || state.packets.as_ref().is_some_and(|it| !it.limited.is_empty() || !it.blocked.is_empty())
 }
 
 fn has_bad_disk(state: &State) -> bool {

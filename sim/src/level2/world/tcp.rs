@@ -46,7 +46,9 @@ impl World {
     /// Panics if [`speak_quic`](Self::speak_quic) has not been called.
     pub fn limit_udp(&mut self, host: HostId, limit: Option<UdpLimit>) {
         self.kernel.with(|state| {
-            state.note_fault(state.now);
+            if state.hosts[host.0].alive {
+                state.note_fault(state.now);
+            }
             let limited = &mut state.packets().limited;
             limited.remove(&host);
             limited.extend(limit.map(|limit| (host, Firewall::new(limit))));
