@@ -58,12 +58,6 @@ mod server {
     pub(super) const fn item(count: u32) -> Cbor<Item> {
         Cbor(Item { cents: 90, count })
     }
-
-    mod tokio {
-        pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
-            mosaik_sim::level2::Host::current().spawn(task);
-        }
-    }
 }
 
 #[test]
