@@ -68,8 +68,16 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn new(scenario: Scenario) -> Self {
+        Self::in_cluster(modelled(1), scenario)
+    }
+
+    /// Uses real QUIC, for promises that need a shutdown to wait until its last frames have arrived.
+    pub(super) fn with_quic(scenario: Scenario) -> Self {
+        Self::in_cluster(Cluster::empty(1), scenario)
+    }
+
+    fn in_cluster(mut cluster: Cluster, scenario: Scenario) -> Self {
         OUTPUT.take();
-        let mut cluster = modelled(1);
         let servers = [(); 3].map(|()| {
             let host = cluster.add_node(Role::Server, |it| it.with_autopilot().with_founders(2));
             cluster.start(host)

@@ -42,7 +42,7 @@ fn zone() -> Zone {
 fn each_record_is_redacted_and_only_a_crash_repeats_any() -> anyhow::Result<()> {
     const RECORDS: usize = 400;
     for scenario in Scenario::with_outage() {
-        let mut site = Site::new(scenario);
+        let mut site = Site::with_quic(scenario);
         Pass::new("clinic").grant(&site.servers);
         let records = clinic::records(&zone())?;
         let [first, second, third] = site.servers.each_ref().map(|server| server.streams());
