@@ -17,6 +17,7 @@ mod driver;
 mod executor;
 mod launch;
 mod offloaded;
+mod pauses;
 mod runtime;
 mod sockets;
 mod task;

@@ -28,6 +28,8 @@ struct Loops {
     drivers: [Driver; 2],
     networks: [Network; 2],
     links: [Bottleneck; 2],
+    tick: Duration,
+    runs_per_tick: usize,
 }
 
 /// No socket has these addresses.
@@ -44,12 +46,14 @@ impl Loops {
             builder.build().wait().expect("a node")
         });
         let link = Bottleneck { rate, buffer, ..Bottleneck::default() };
-        Self { drivers, networks, links: [link.clone(), link] }
+        Self { drivers, networks, links: [link.clone(), link], tick: TICK, runs_per_tick: 1 }
     }
 
     fn tick(&mut self) {
         for (side, link) in self.links.iter_mut().enumerate() {
-            self.drivers[side].run(Duration::MAX);
+            for _ in 0..self.runs_per_tick {
+                self.drivers[side].run(Duration::MAX);
+            }
             while let Some(packet) = self.drivers[side].poll_transmit() {
                 link.queue.push_back(packet.data);
             }
@@ -60,7 +64,7 @@ impl Loops {
                 self.drivers[1 - side].receive(addr(side), &packet);
             }
         }
-        thread::sleep(TICK);
+        thread::sleep(self.tick);
     }
 
     /// Runs a future in the first loop, and returns the ticks that it takes.
@@ -113,6 +117,21 @@ fn streams_calls_and_writes_use_a_wide_link() {
     let write = maps[0].insert(0, item());
     let written = loops.ticks_for(async move { write.await.unwrap() });
     assert!(streamed < 60 && called < 30 && written < 50, "{streamed}, {called}, {written} ticks");
+}
+
+/// Games run the node before their logic to get the input, and after it to send the output.
+#[test]
+fn a_loop_that_runs_twice_per_tick_uses_a_wide_link() {
+    let mut loops = Loops::new(1_000, 1_000);
+    // The second run sometimes finds an acknowledgement, so the path is known to be short.
+    loops.tick = Duration::from_millis(1);
+    let peer = loops.networks[1].local().addr();
+    let synced = loops.networks[0].discovery().sync_with(peer);
+    loops.ticks_for(async move { synced.await.unwrap() });
+    loops.tick = TICK;
+    loops.runs_per_tick = 2;
+    let ticks = loops.stream(4);
+    assert!(ticks < 60, "{ticks} ticks");
 }
 
 #[track_caller]

@@ -13,11 +13,12 @@ use mosaik_proto::NetworkId;
 use super::{
     current_thread::{self, Owner},
     launch::{Embedded, Host, NetworkBuilder},
+    pauses::Pauses,
     runtime::{LoopRuntime, Threads},
     sockets::Packet,
     task::{self, Task},
 };
-use crate::{quic::catch_up::Pause, runtime::Runtime as _};
+use crate::runtime::Runtime as _;
 
 /// The longest [`Driver::timeout`].
 const TIMEOUT_MAX: Duration = Duration::from_secs(1);
@@ -89,9 +90,7 @@ pub struct Driver {
     on_wake: Option<Waker>,
     /// True if the last `run` polled a task, which may have left results in handles.
     has_polled: bool,
-    /// When a loop that follows `timeout` calls `run` next, and by how much it was last late.
-    due: Instant,
-    lateness: Duration,
+    pauses: Pauses,
     last_rounds: LastRounds,
     owner: Owner,
 }
@@ -112,8 +111,7 @@ impl Driver {
             host,
             on_wake: None,
             has_polled: false,
-            due: Instant::now(),
-            lateness: Duration::ZERO,
+            pauses: Pauses::new(Instant::now()),
             last_rounds: LastRounds::default(),
             owner: Owner::current(),
         }
@@ -172,11 +170,8 @@ impl Driver {
         let started = Instant::now();
         let _running = current_thread::enter_run();
         self.owner = Owner::current();
-        // A run that was not due says nothing about the loop's tick.
-        self.lateness = started.checked_duration_since(self.due).unwrap_or(self.lateness);
-        let pause = Pause { length: self.lateness, ended: started };
-        pause.catch_up(|| self.poll_tasks(started, budget));
-        self.due = started + self.timeout();
+        self.pauses.on_run(started).catch_up(|| self.poll_tasks(started, budget));
+        self.pauses.set_timeout(self.timeout());
     }
 
     fn poll_tasks(&mut self, started: Instant, budget: Duration) {
