@@ -71,6 +71,11 @@ impl Sites {
         self.star.sim.wait(self.caller.call_with_timeout((), secs(1))).ok()
     }
 
+    fn without_preference(mut self) -> Self {
+        self.caller = self.star.caller(|all| all);
+        self
+    }
+
     fn call_once(&mut self) -> Option<usize> {
         let key = format!("{:?}", self.star.sim.now());
         self.star.sim.wait(self.caller.call_once(key.as_str(), ())).ok()
@@ -117,6 +122,35 @@ fn calls_leave_a_handler_that_hangs_and_return_when_it_recovers() {
         sites.set_delay(NEAR, 0);
         sites.star.sim.pass(secs(2));
         assert!((0..5).all(|_| call(&mut sites) == Some(NEAR)), "kind {kind}");
+    }
+}
+
+#[test]
+fn timeouts_count_even_if_they_are_shorter_than_the_usual_wait() {
+    let mut sites = Sites::new(Form::Unary);
+    sites.set_delay(NEAR, 3);
+    assert_eq!(sites.star.sim.wait(sites.caller.call(())).ok(), Some(NEAR));
+    sites.set_delay(NEAR, HANG);
+    assert_eq!((0..10).filter(|_| sites.call().is_none()).count(), 2);
+}
+
+/// The cost of a handler does not help here: it ignores streams, and decays between rare calls.
+#[test]
+fn callers_without_a_preference_leave_a_handler_that_hangs() {
+    let kinds: [(Form, Call); 3] = [
+        (Form::Unary, Sites::call),
+        (Form::Stream, Sites::first_item),
+        (Form::Upload, Sites::upload),
+    ];
+    for (form, call) in kinds {
+        let mut sites = Sites::new(form).without_preference();
+        sites.set_delay(NEAR, HANG);
+        let mut failed = 0;
+        for _ in 0..6 {
+            failed += usize::from(call(&mut sites).is_none());
+            sites.star.sim.pass(secs(20));
+        }
+        assert_eq!(failed, 2, "{form:?}");
     }
 }
 

@@ -436,13 +436,19 @@ impl Client {
                 Failure::Lost => self.cause_of_loss(call, cx).map_or(failure, Failure::Denied),
                 failure => failure,
             });
-            self.cancel(id, cx);
+            let has_expired = matches!(result, Err(Failure::Timeout));
+            self.remove(id, if has_expired { Outcome::Expired } else { Outcome::Cancelled }, cx);
             cx.report(Report::Answered { call: id, result, took });
         }
     }
 
     /// Cancels a call, and tells the handlers that have it to stop.
     pub(super) fn cancel(&mut self, id: CallId, cx: &mut Cx<'_>) {
+        self.remove(id, Outcome::Cancelled, cx);
+    }
+
+    /// Removes a call, and ends its remaining attempts with this outcome.
+    fn remove(&mut self, id: CallId, outcome: Outcome, cx: &mut Cx<'_>) {
         let Some(call) = self.calls.remove(&id) else { return };
         for timer in [Timer::Deadline(id), Timer::Retry(id), Timer::Hedge(id)] {
             cx.shared.timers.cancel(&timer);
@@ -453,8 +459,7 @@ impl Client {
         }
         self.awaited.remove(&id);
         for number in call.attempts {
-            let Some(attempt) = self.finish_attempt(number, (call.caller, Outcome::Cancelled), cx)
-            else {
+            let Some(attempt) = self.finish_attempt(number, (call.caller, outcome), cx) else {
                 continue;
             };
             let mut was_unsent = false;

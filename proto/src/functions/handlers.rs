@@ -108,7 +108,7 @@ impl Handler {
     pub(super) fn end(&mut self, outcome: Outcome, took: Option<Duration>, now: Instant) {
         self.pending = self.pending.saturating_sub(1);
         self.health.record(outcome);
-        if outcome != Outcome::Cancelled {
+        if !matches!(outcome, Outcome::Cancelled | Outcome::Expired) {
             (self.last_response, self.missed) = (now, None);
         } else if let Some(took) = took {
             self.missed =
@@ -130,7 +130,8 @@ impl Handler {
         let detector = &mut self.hang_detector;
         match outcome {
             Outcome::Success | Outcome::Error | Outcome::Panic => detector.on_response(sent, now),
-            Outcome::Cancelled | Outcome::TimedOut => detector.on_abandoned(sent, now),
+            Outcome::Cancelled => detector.on_cancelled(sent, now),
+            Outcome::Expired | Outcome::TimedOut => detector.on_missed(sent, now),
             Outcome::Refused | Outcome::Full | Outcome::Neutral => detector.forget(sent),
         }
     }
@@ -197,8 +198,8 @@ impl Caller {
     }
 
     /// Returns the best `free` handler among the eligible ones, for which `may` returns a
-    /// round-trip time. One that hangs or is an outlier is skipped even if the healthy handlers
-    /// are full, because it would fail the whole backlog.
+    /// round-trip time. An outlier is skipped even if the healthy handlers are full, because it
+    /// would fail the whole backlog. So is one that hangs, if the caller has a preference.
     pub(super) fn best(
         &self,
         now: Instant,
@@ -206,14 +207,13 @@ impl Caller {
         free: impl Fn(&PeerId, &Handler) -> bool,
     ) -> Choice {
         let eligible = || self.handlers.iter().filter_map(|(id, it)| Some((id, it, may(id)?)));
-        // Without a preference, the cost of a handler that hangs keeps calls from it.
         let has_preference = self.selection.is_some();
         let all_hang = has_preference && eligible().all(|(_, it, _)| self.avoids(it, now));
         // A hang is only a suspicion, so a handler that panics is no alternative.
         let works = |it: &Handler| !self.avoids(it, now) && !it.health.panics(self.attempts, now);
-        let has_fallback = has_preference && eligible().any(|(_, it, _)| works(it));
-        let is_skipped = |it: &Handler| has_fallback && self.avoids(it, now);
-        let candidates = || eligible().filter(|(_, it, _)| !is_skipped(it));
+        let has_fallback = eligible().any(|(_, it, _)| works(it));
+        let is_last = |it: &Handler| has_fallback && self.avoids(it, now);
+        let candidates = || eligible().filter(|(_, it, _)| !(has_preference && is_last(it)));
         // Taking turns finds the first that recovers. Streams are more likely quiet everywhere.
         let turn = |it: &Handler| (all_hang && !it.streams).then(|| it.health.last_attempt());
         let is_outlier = |it: &Handler| {
@@ -224,8 +224,9 @@ impl Caller {
                 })
         };
         let usable = candidates().filter(|(id, it, _)| free(id, it) && !is_outlier(it));
-        match usable.map(|(id, it, rtt)| (turn(it), it.rank, it.cost(rtt, now), *id)).min() {
-            Some((.., peer)) => Choice::Handler(peer),
+        let order = |it: &Handler, rtt| (is_last(it), turn(it), it.rank, it.cost(rtt, now));
+        match usable.map(|(id, it, rtt)| (order(it, rtt), *id)).min() {
+            Some((_, peer)) => Choice::Handler(peer),
             None if candidates().next().is_some() => Choice::Full,
             None => Choice::NoHandler,
         }

@@ -47,12 +47,20 @@ impl HangDetector {
         self.waiting = 0;
     }
 
-    /// Records that a call has timed out or was cancelled before its response began.
-    pub(super) fn on_abandoned(&mut self, sent: Instant, now: Instant) {
+    /// Records that a call was cancelled before its response began, which counts if it was overdue.
+    pub(super) fn on_cancelled(&mut self, sent: Instant, now: Instant) {
+        if now.since(sent) > self.usual_wait.unwrap_or(limits::CALL_FIRST_MISS) {
+            self.on_missed(sent, now);
+        } else {
+            self.forget(sent);
+        }
+    }
+
+    /// Records that a call has ended without the response that it waited for.
+    pub(super) fn on_missed(&mut self, sent: Instant, now: Instant) {
         self.forget(sent);
-        let waited = now.since(sent);
-        let was_overdue = waited > self.usual_wait.unwrap_or(limits::CALL_FIRST_MISS);
-        if was_overdue && sent >= self.last_response {
+        if sent >= self.last_response {
+            let waited = now.since(sent);
             self.misses = (self.misses << 1) | 1;
             // A sequential caller does nothing else during a trial, so a long one needs a long pause.
             self.next_trial = now + waited.saturating_mul(2).min(limits::CALL_TRIAL_PAUSE_MAX);

@@ -27,8 +27,10 @@ pub(super) enum Outcome {
     Full,
     /// A response or a closed channel that says nothing about the handler's health.
     Neutral,
-    /// The caller stopped waiting.
+    /// The caller stopped waiting before its timeout.
     Cancelled,
+    /// The caller's timeout has passed.
+    Expired,
 }
 
 /// The recent failure rates of one handler.
@@ -52,7 +54,7 @@ impl Health {
             Outcome::Success => (0, 0),
             Outcome::Error | Outcome::Refused | Outcome::TimedOut => (1, 0),
             Outcome::Panic => (1, PANIC_WEIGHT),
-            Outcome::Full | Outcome::Neutral | Outcome::Cancelled => return,
+            Outcome::Full | Outcome::Neutral | Outcome::Cancelled | Outcome::Expired => return,
         };
         for (rate, weight) in [(&mut self.errors, error), (&mut self.panics, panic)] {
             *rate =
