@@ -68,6 +68,8 @@ fn of_streams_and_functions(node: &Network) -> Loops {
         producer => |producer| producer.when().offline();
         streams.consume::<u16>() => |mut consumer| consumer.next();
         streams.consume::<u16>() => |consumer| consumer.when().unsubscribed();
+        node.clone() => |node| node.streams().consume::<u16>().next();
+        node.clone() => |node| node.streams().consumer::<u16>().shared("all").build().next();
         streams.consumer::<u16>().shared("all").build() => |mut worker| worker.next();
         [(); 2].map(|()| streams.consume::<u16>()) => |[mut a, mut b]| select(pin!(a.next()), pin!(b.next()));
         caller.clone() => |caller| caller.call(0);
@@ -76,6 +78,16 @@ fn of_streams_and_functions(node: &Network) -> Loops {
         caller.clone() => |caller| caller.stream(0).count();
         caller.stream(0) => |mut answers| answers.next();
         caller => |caller| caller.when().offline();
+    }
+}
+
+async fn of_a_subscription(node: &Network) -> Loops {
+    let producer = node.streams().produce::<u32>();
+    let _consumer = node.streams().consumer::<u32>().with_own(true).build();
+    producer.when().subscribed().await;
+    let channel = producer.consumers().next().expect("subscribed");
+    loops! {
+        channel => |channel| channel.disconnected();
     }
 }
 
@@ -94,7 +106,9 @@ async fn of_collections(node: &Network) -> Loops {
         map.clone() => |map| map.admin().compact();
         map.changes() => |mut changes| changes.next();
         map.changes().by_version() => |mut versions| versions.next();
+        map.clone() => |map| map.changes().count();
         notes.changes() => |mut edits| edits.next();
+        notes.clone() => |notes| notes.changes().count();
         notes => |notes| notes.insert(0, 0);
         queue.worker(1) => |mut jobs| jobs.next();
         queue => |queue| queue.push(0);
@@ -103,11 +117,17 @@ async fn of_collections(node: &Network) -> Loops {
         Once::<u8>::new(node, "once") => |once| once.await_value();
         Store::new(node, "store") => |store| store.log::<u8>("log");
         Log::<u8>::new(node, "log").read_after(None) => |mut entries| entries.next();
+        Log::<u8>::new(node, "log") => |log| log.read_after(None).count();
     }
 }
 
 async fn all_loops(node: &Network) -> Loops {
-    let all = [of_the_node(node), of_streams_and_functions(node), of_collections(node).await];
+    let all = [
+        of_the_node(node),
+        of_streams_and_functions(node),
+        of_a_subscription(node).await,
+        of_collections(node).await,
+    ];
     all.into_iter().flatten().collect()
 }
 

@@ -101,8 +101,8 @@ impl Registry {
         assert!(producers.len() < limits::STREAMS, "too many producers on one node");
         let stream = config.stream;
         let metrics = shared.metrics.stream(&stream, true);
-        let subscriptions =
-            Subscriptions::new(stream, shared.me, true, shared.clock.clone(), metrics);
+        let (clock, budget) = (shared.clock.clone(), Arc::clone(&shared.budget));
+        let subscriptions = Subscriptions::new(stream, shared.me, true, clock, budget, metrics);
         let id = ProducerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);
@@ -172,8 +172,9 @@ impl Registry {
         let shared = &self.shared;
         let metrics = shared.metrics.stream(&config.stream, false);
         metrics.consumers_active.increment(1.0);
-        let clock = shared.clock.clone();
-        let subscriptions = Subscriptions::new(config.stream, shared.me, false, clock, metrics);
+        let (clock, budget) = (shared.clock.clone(), Arc::clone(&shared.budget));
+        let subscriptions =
+            Subscriptions::new(config.stream, shared.me, false, clock, budget, metrics);
         let id = ConsumerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);

@@ -22,7 +22,7 @@ use mosaik_proto::{
 
 use crate::{
     runtime::clock::Clock,
-    sync::{broadcast::Broadcast, watch::Watched},
+    sync::{broadcast::Broadcast, budget::Budget, watch::Watched},
     telemetry::{metrics::StreamMetrics, trace::Tracer},
 };
 
@@ -212,6 +212,7 @@ pub struct ChannelInfo {
     live: Arc<LiveState>,
     lag_source: Weak<dyn LagSource>,
     pub(crate) status: Arc<Watched<Status>>,
+    budget: Arc<Budget>,
 }
 
 impl ChannelInfo {
@@ -303,7 +304,8 @@ impl ChannelInfo {
     /// future is cancel safe and does not borrow the handle.
     pub fn disconnected(&self) -> impl Future<Output = ()> + Send + Sync + use<> {
         let (status, live) = (Arc::clone(&self.status), Arc::clone(&self.live));
-        async move { status.until(|_| live.ended.get().map(|_| ())).await }
+        let budget = Arc::clone(&self.budget);
+        async move { budget.until(&status, |_, _| live.ended.get().map(|_| ())).await }
     }
 }
 
@@ -336,6 +338,7 @@ pub(crate) struct Subscriptions {
     local: PeerId,
     local_produces: bool,
     clock: Clock,
+    budget: Arc<Budget>,
     pub(crate) metrics: StreamMetrics,
     pub(crate) events: Broadcast<StreamEvent>,
     losses: Losses,
@@ -364,6 +367,7 @@ impl Subscriptions {
         local: PeerId,
         local_produces: bool,
         clock: Clock,
+        budget: Arc<Budget>,
         metrics: StreamMetrics,
     ) -> Self {
         let status = Arc::new(Watched::new(Status::default()));
@@ -376,6 +380,7 @@ impl Subscriptions {
             local,
             local_produces,
             clock,
+            budget,
             metrics,
             events: Broadcast::new(EVENTS),
             losses: Losses::default(),
@@ -567,6 +572,7 @@ impl Subscriptions {
             live,
             lag_source: self.lag_source.get().cloned().unwrap_or_else(|| Weak::<NoLag>::new()),
             status: Arc::clone(&self.status),
+            budget: Arc::clone(&self.budget),
         };
         status.subscriptions.insert(subscription, info);
     }

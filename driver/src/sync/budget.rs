@@ -86,7 +86,8 @@ impl Budget {
     /// [`on_drained`](Self::on_drained). A program that is about to exit would otherwise lose them.
     #[must_use]
     pub fn with_backlog(self) -> Self {
-        self.has_backlog.store(true, Relaxed);
+        // A loop that opens its receiver again whenever it ends would never yield.
+        self.has_backlog.store(!self.monitor.is_stopping(), Relaxed);
         self
     }
 

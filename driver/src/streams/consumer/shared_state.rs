@@ -461,13 +461,20 @@ mod tests {
     use mosaik_proto::{NetworkId, PeerId, ids::StreamId};
 
     use super::*;
-    use crate::{runtime::clock::Clock, telemetry::metrics::NodeMetrics};
+    use crate::{
+        runtime::clock::Clock,
+        sync::{budget::Budget, loop_monitor::LoopMonitor},
+        telemetry::metrics::NodeMetrics,
+    };
 
     fn state() -> ConsumerState {
         let stream = StreamId::zero();
         let metrics = NodeMetrics::new(&NetworkId::zero()).stream(&stream, false);
         let me = PeerId::from_bytes([1; 32]);
-        let subscriptions = Subscriptions::new(stream, me, false, Clock::frozen(), metrics);
+        let monitor =
+            LoopMonitor::new(Box::new(Clock::frozen()), false, ::metrics::Counter::noop());
+        let budget = Budget::shared(&Arc::new(monitor));
+        let subscriptions = Subscriptions::new(stream, me, false, Clock::frozen(), budget, metrics);
         let config = ConsumerConfig::new(stream);
         ConsumerState::new(ConsumerId(1), config, None, false, subscriptions, Arc::default())
     }
