@@ -49,7 +49,7 @@ macro_rules! collection {
             #[must_use]
             pub fn store_transaction(&self) -> Option<$crate::StoreTransaction> {
                 let (group, _) = self.0.store()?;
-                Some($crate::StoreTransaction::new(group.clone()))
+                Some($crate::StoreTransaction::new(group))
             }
         }
 
@@ -153,12 +153,12 @@ macro_rules! collection {
             }
         }
 
-        /// Clones are handles to the same replica.
+        /// Clones are handles to the same replica. Each reports only the failures of its own writes.
         impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool> Clone
             for $name<$($type,)* $($constant,)? IS_WRITER>
         {
             fn clone(&self) -> Self {
-                Self(self.0.clone() $(, <$settings>::clone(&self.1))?)
+                Self(self.0.with_scope(self.0.scope().clone()) $(, <$settings>::clone(&self.1))?)
             }
         }
 

@@ -5,7 +5,7 @@ use std::{ops::RangeBounds, sync::Arc};
 use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
-    groups::{self, Admin, Blocked, Group, GroupFuture, Index, SyncError},
+    groups::{self, Admin, Blocked, Group, GroupFuture, Index, SyncError, WriteScope},
 };
 use mosaik_proto::{
     PeerId,
@@ -52,16 +52,10 @@ enum Location<C: Content> {
     Store(Group<StoreMachine>, Arc<Binding>, Arc<PartReader>),
 }
 
+/// An internal copy, whose writes count as those of the original (GRP-144).
 impl<C: Content> Clone for Handle<C> {
     fn clone(&self) -> Self {
-        let location = match &self.location {
-            Location::Standalone(group) => Location::Standalone(group.clone()),
-            Location::Store(group, part, reader) => {
-                Location::Store(group.clone(), Arc::clone(part), Arc::clone(reader))
-            }
-        };
-        let origin = Arc::clone(&self.origin);
-        Self { peer: self.peer, location, when: self.when.clone(), origin }
+        self.with_scope(self.scope().share())
     }
 }
 
@@ -104,13 +98,38 @@ impl<C: Content> Handle<C> {
     /// Creates a handle to a collection in a store.
     pub(crate) fn in_store(
         origin: Arc<Origin>,
-        group: Group<StoreMachine>,
+        store: &Group<StoreMachine>,
         binding: Arc<Binding>,
     ) -> Self {
+        let group = store.with_scope(store.scope().for_collection(binding.id()));
         binding.review();
         let when = When::in_store(group.when(), &binding);
         let reader = Arc::new(PartReader::new(Arc::clone(&binding)));
         Self { peer: origin.peer, location: Location::Store(group, binding, reader), when, origin }
+    }
+
+    /// Returns another handle, whose writes belong to this scope.
+    pub(crate) fn with_scope(&self, scope: WriteScope) -> Self {
+        let location = match &self.location {
+            Location::Standalone(group) => Location::Standalone(group.with_scope(scope)),
+            Location::Store(group, part, reader) => {
+                Location::Store(group.with_scope(scope), Arc::clone(part), Arc::clone(reader))
+            }
+        };
+        let origin = Arc::clone(&self.origin);
+        Self { peer: self.peer, location, when: self.when.clone(), origin }
+    }
+
+    /// Returns a handle for the library's own writes, which neither report failures nor leave any.
+    pub(crate) fn detached(&self) -> Self {
+        self.with_scope(self.scope().detached())
+    }
+
+    pub(crate) const fn scope(&self) -> &WriteScope {
+        match &self.location {
+            Location::Standalone(group) => group.scope(),
+            Location::Store(group, ..) => group.scope(),
+        }
     }
 
     pub(crate) async fn delete(self) -> Result<(), DeleteError> {
@@ -135,7 +154,7 @@ impl<C: Content> Handle<C> {
             C::KIND,
             origin.types::<C>(),
         );
-        let handle = Self::in_store(origin, group, Arc::new(binding));
+        let handle = Self::in_store(origin, &group, Arc::new(binding));
         handle.create().await?;
         Ok(handle)
     }
@@ -271,17 +290,20 @@ impl<C: Content> Handle<C> {
         match &self.location {
             Location::Standalone(group) => {
                 let options = options::<C>(&command);
-                Either::Left(execute(group, command, options))
+                Either::Left(execute(group, self.scope(), command, options))
             }
-            Location::Store(_, part, _) => Either::Right(part.execute::<C>(command)),
+            Location::Store(_, part, _) => Either::Right(part.execute::<C>(self.scope(), command)),
         }
     }
 
     /// Fails a write without sending it.
-    pub(crate) fn refuse<T: Send + Sync + 'static, R>(&self, error: Error<T>) -> WriteFuture<T, R> {
+    pub(crate) fn refuse<T: Send + Sync + 'static, R: 'static>(
+        &self,
+        error: Error<T>,
+    ) -> WriteFuture<T, R> {
         match &self.location {
-            Location::Standalone(group) => unsent(group, error),
-            Location::Store(group, ..) => unsent(group, error),
+            Location::Standalone(group) => unsent(group, self.scope(), error),
+            Location::Store(group, ..) => unsent(group, self.scope(), error),
         }
     }
 
@@ -318,12 +340,24 @@ impl<C: Content> Handle<C> {
         command: Result<C::Command, EncodeError>,
         result: impl FnOnce(Version, C::Answer, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> WriteFuture<T, R> {
-        let pending = self.send_call(command);
+        self.call_in(self.scope(), input, command, result)
+    }
+
+    /// Like [`call`](Self::call), for a write that belongs to another scope than this handle's.
+    pub(crate) fn call_in<T: Send + Sync + 'static, R: 'static>(
+        &self,
+        scope: &WriteScope,
+        input: T,
+        command: Result<C::Command, EncodeError>,
+        result: impl FnOnce(Version, C::Answer, T) -> Result<R, Error<T>> + Send + Sync + 'static,
+    ) -> WriteFuture<T, R> {
+        let pending = self.send_call(scope, command);
         with_input(pending, input, |(version, answer), input| result(version, answer, input))
     }
 
     fn send_call(
         &self,
+        scope: &WriteScope,
         mut command: Result<C::Command, EncodeError>,
     ) -> impl Pending<(Version, C::Answer)> + use<C> {
         if let Some(command) = command.as_mut().ok().filter(|command| C::compares(command)) {
@@ -332,14 +366,16 @@ impl<C: Content> Handle<C> {
             }
         }
         match &self.location {
-            Location::Standalone(group) => Either::Left(call(group, command)),
-            Location::Store(_, part, _) => Either::Right(part.call::<C>(command).map(|sent| {
-                let (version, answer) = sent?;
-                match answer.as_deref().and_then(C::Answer::decode_or_none) {
-                    Some(answer) => Ok((version, answer)),
-                    None => Err(Error::Unheard(Some(version))),
-                }
-            })),
+            Location::Standalone(group) => Either::Left(call(group, scope, command)),
+            Location::Store(_, part, _) => {
+                Either::Right(part.call::<C>(scope, command).map(|sent| {
+                    let (version, answer) = sent?;
+                    match answer.as_deref().and_then(C::Answer::decode_or_none) {
+                        Some(answer) => Ok((version, answer)),
+                        None => Err(Error::Unheard(Some(version))),
+                    }
+                }))
+            }
         }
     }
 }

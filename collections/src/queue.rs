@@ -210,7 +210,7 @@ impl<T: Value> Queue<T, true> {
     /// Creates a worker that holds up to `slots` jobs at once, at least 1 and at most 1,024. It
     /// joins the queue at its first [`next`](Worker::next).
     pub fn worker(&self, slots: usize) -> Worker<T> {
-        Worker::new(self.0.clone(), slots.try_into().unwrap_or(u32::MAX), self.1.max_bytes)
+        Worker::new(&self.0, slots.try_into().unwrap_or(u32::MAX), self.1.max_bytes)
     }
 
     /// Pushes a dead letter again, with all its retries. Returns its new id, or `None` if there is

@@ -127,7 +127,7 @@ impl Store<true> {
     /// # }
     /// ```
     pub fn transact(&self) -> StoreTransaction {
-        StoreTransaction::new(self.group.clone())
+        StoreTransaction::new(&self.group)
     }
 }
 
@@ -266,7 +266,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
             binding
         });
         drop(bindings);
-        Handle::in_store(Arc::clone(&self.origin), self.group.clone(), binding)
+        Handle::in_store(Arc::clone(&self.origin), &self.group, binding)
     }
 
     /// Opens a collection of a kind that older versions lack. If the store does not have it yet, a

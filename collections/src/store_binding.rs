@@ -122,6 +122,10 @@ impl Binding {
         self.group.read(|machine| machine.has_data(&self.part(machine)))
     }
 
+    pub(crate) const fn id(&self) -> StoreId {
+        self.name
+    }
+
     /// Returns the name as [`new`](Self::new) has got it.
     pub(crate) fn name(&self) -> (StoreId, Option<String>) {
         (self.name, Some(self.label.clone()).filter(|label| *label != self.name.to_string()))

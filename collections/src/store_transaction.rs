@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use mosaik_driver::{
     Datum,
-    groups::{Group, WriteOptions},
+    groups::{Group, WriteOptions, WriteScope},
 };
 use mosaik_proto::{
     collections::{Blob, Exchanged, register, sequence, table::v2 as table},
@@ -37,10 +37,11 @@ pub trait Transactional {
     fn step(&self, step: Self::Step) -> Encoded;
 }
 
-/// An encoded step or condition with the collection that it addresses, or the encoding error.
+/// An encoded step or condition with the collection that it addresses, or the encoding error, and the
+/// scope of the handle.
 #[doc(hidden)]
 #[derive(Debug)]
-pub struct Encoded<T = Bytes>(Result<(GroupId, Arc<Binding>, T), EncodeError>);
+pub struct Encoded<T = Bytes>(Result<(GroupId, Arc<Binding>, T), EncodeError>, WriteScope);
 
 const WRONG_STORE: &str = "the transaction refers to a collection of a different store";
 
@@ -85,12 +86,13 @@ impl<T: Key> Keyed for Set<T, true> {
 /// Addresses an encoded step or condition to the collection of `handle`. Fails if the collection is
 /// standalone.
 fn address_to<C: Content, T>(handle: &Handle<C>, it: Result<T, EncodeError>) -> Encoded<T> {
-    Encoded(it.and_then(|it| {
+    let addressed = it.and_then(|it| {
         let (group, part) = handle.store().ok_or(
             "the transaction refers to a standalone collection; open it through the `Store`",
         )?;
         Ok((*group.id(), Arc::clone(part), it))
-    }))
+    });
+    Encoded(addressed, handle.scope().share())
 }
 
 pub(crate) fn encoded<C: Content>(
@@ -172,6 +174,8 @@ struct Inner {
     error: Option<String>,
     /// The queue of each job to confirm, with the size limit of the handle that has received it.
     confirms: Vec<(Arc<Binding>, u64)>,
+    /// The scopes of the handles that the steps write through, and of the jobs that they confirm.
+    scopes: Vec<WriteScope>,
 }
 
 impl Inner {
@@ -179,7 +183,8 @@ impl Inner {
         self.error.get_or_insert_with(|| error.to_string());
     }
 
-    fn step(&mut self, Encoded(step): Encoded) -> Option<(Arc<Binding>, Bytes)> {
+    fn step(&mut self, Encoded(step, scope): Encoded) -> Option<(Arc<Binding>, Bytes)> {
+        self.scopes.push(scope);
         match step {
             Ok((group, part, command)) if group == *self.group.id() => {
                 return Some((part, command));
@@ -235,9 +240,10 @@ fn addressed<T: Clone>(
 }
 
 impl StoreTransaction {
-    pub(crate) fn new(group: Group<StoreMachine>) -> Self {
-        let (when, then, or_else, confirms) = Default::default();
-        Self(Box::new(Inner { group, when, then, or_else, error: None, confirms }))
+    pub(crate) fn new(store: &Group<StoreMachine>) -> Self {
+        let group = store.with_scope(store.scope().share());
+        let (when, then, or_else, confirms, scopes) = Default::default();
+        Self(Box::new(Inner { group, when, then, or_else, error: None, confirms, scopes }))
     }
 
     /// Adds a condition on a map or a set. All conditions must hold.
@@ -276,7 +282,7 @@ impl StoreTransaction {
         self.when_encoded(address_to(lock, Ok(condition)))
     }
 
-    fn when_encoded(mut self, Encoded(condition): Encoded<table::Condition>) -> Self {
+    fn when_encoded(mut self, Encoded(condition, _): Encoded<table::Condition>) -> Self {
         match condition {
             Ok((group, part, condition)) if group == *self.0.group.id() => {
                 self.0.when.push((part, condition));
@@ -298,6 +304,12 @@ impl StoreTransaction {
     pub fn or_else<C: Transactional>(mut self, collection: &C, step: C::Step) -> Self {
         let step = self.0.step(collection.step(step));
         self.0.or_else.extend(step);
+        self
+    }
+
+    /// Makes the transaction a write of this scope too.
+    pub(crate) fn in_scope(mut self, scope: &WriteScope) -> Self {
+        self.0.scopes.push(scope.share());
         self
     }
 
@@ -324,13 +336,14 @@ impl StoreTransaction {
     /// and [`Error::JobLost`] if a job to confirm was lost. The error contains the transaction, so that it can
     /// be retried.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
+        let scope = self.0.group.scope().joint(&self.0.scopes);
         let mut options = WriteOptions::default();
         options.of_session = !self.0.confirms.is_empty();
         // There is no response if one of the collections was deleted.
         options.is_refusal = Some(|response| response.is_none() || is_store_refusal(response));
         let sent = match self.0.command() {
-            Ok(command) => self.0.group.call_with(command, options),
-            Err(refusal) => return unsent(&self.0.group.clone(), refusal.into_error(self)),
+            Ok(command) => self.0.group.call_with(&scope, command, options),
+            Err(refusal) => return unsent(&self.0.group.clone(), &scope, refusal.into_error(self)),
         };
         let generations: Vec<_> = self.0.bindings().map(|it| Arc::clone(&it.generation)).collect();
         let deleted = move |version| generations.iter().any(|it| it.ended_before(version));

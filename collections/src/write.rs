@@ -9,7 +9,9 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum,
-    groups::{CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine, WriteOptions},
+    groups::{
+        CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine, WriteOptions, WriteScope,
+    },
 };
 
 use crate::{
@@ -25,9 +27,10 @@ use crate::{
 /// reads see it.
 ///
 /// Writes are queued when the method is called and are applied in call order. If a write fails
-/// whose future was dropped without being polled, the next awaited write fails with
-/// [`Error::Refused`], so it is enough to await the last of a series. Writes are refused while more
-/// than [`COMMANDS_QUEUED_BYTES`](mosaik_proto::limits::COMMANDS_QUEUED_BYTES) are queued.
+/// whose future was dropped without being polled, the next awaited write through the same handle
+/// fails with [`Error::Refused`], so it is enough to await the last of a series; see the [exact
+/// rules](Group#write-order). Writes are refused while more than
+/// [`COMMANDS_QUEUED_BYTES`](mosaik_proto::limits::COMMANDS_QUEUED_BYTES) are queued.
 ///
 /// A write therefore also starts in a `select!` branch whose condition is false. Wrap it in an
 /// `async` block to start it when it is polled.
@@ -96,6 +99,7 @@ pub(crate) fn with_input<A, T: Send + Sync + 'static, R>(
 /// Sends a command that has no response.
 pub(crate) fn execute<M: StateMachine>(
     group: &Group<M>,
+    scope: &WriteScope,
     command: Result<M::Command, EncodeError>,
     options: WriteOptions,
 ) -> impl Pending<Version> + use<M>
@@ -103,8 +107,8 @@ where
     ExecuteFuture<M>: Send + Sync,
 {
     let sent = match command {
-        Ok(command) => group.execute_with(command, options),
-        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group)),
+        Ok(command) => group.execute_with(scope, command, options),
+        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group, scope)),
     };
     Either::Left(sent.map(|sent| sent.map(Version).map_err(Error::of_command)))
 }
@@ -112,12 +116,13 @@ where
 /// Sends a command that has a response to a standalone collection.
 pub(crate) fn call<C: Content>(
     group: &Group<Replica<C>>,
+    scope: &WriteScope,
     command: Result<C::Command, EncodeError>,
 ) -> impl Pending<(Version, C::Answer)> + use<C> {
     let options = options::<C>(&command);
     let sent = match command {
-        Ok(command) => group.call_with(command, options),
-        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group)),
+        Ok(command) => group.call_with(scope, command, options),
+        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group, scope)),
     };
     Either::Left(sent.map(|sent| match sent {
         Ok((at, answer)) => Ok((Version(at), answer)),
@@ -144,6 +149,7 @@ impl Binding {
     /// encoded response, or `None` if the response is unavailable.
     pub(crate) fn call<C: Content>(
         self: &Arc<Self>,
+        scope: &WriteScope,
         command: Result<C::Command, EncodeError>,
     ) -> impl Pending<(Version, Option<Bytes>)> + use<C> {
         let mut options = options::<C>(&command);
@@ -155,7 +161,7 @@ impl Binding {
                 store_machine::Command::declaring(declaration, part, command),
                 Some(Arc::downgrade(self)),
             ),
-            Err(refusal) => return Either::Right(refusal.fail(&self.group)),
+            Err(refusal) => return Either::Right(refusal.fail(&self.group, scope)),
         };
         options.is_refusal = match (options.is_refusal, &declares) {
             (Some(_), Some(_)) => Some(is_declared_refusal::<C>),
@@ -163,7 +169,9 @@ impl Binding {
             (None, Some(_)) => Some(is_store_refusal),
             (None, None) => None,
         };
-        Either::Left(self.response(self.group.call_with(command.since(since), options), declares))
+        Either::Left(
+            self.response(self.group.call_with(scope, command.since(since), options), declares),
+        )
     }
 
     /// Awaits the response to a command. `declares` is this binding if the command declares its types.
@@ -187,16 +195,19 @@ impl Binding {
     /// Like [`call`](Self::call), for a command without a response.
     pub(crate) fn execute<C: Content>(
         self: &Arc<Self>,
+        scope: &WriteScope,
         command: Result<C::Command, EncodeError>,
     ) -> impl Pending<Version> + use<C> {
         if !self.is_declared() {
-            return Either::Right(self.execute_declaring::<C>(command));
+            return Either::Right(self.execute_declaring::<C>(scope, command));
         }
         // A response could only refuse the types, so none is awaited.
         let options = options::<C>(&command);
         match command.map_err(Refusal::Encoding).and_then(|it| self.write(&it)) {
-            Ok(command) => Either::Left(self.committed(self.group.execute_with(command, options))),
-            Err(refusal) => Either::Right(refusal.fail(&self.group)),
+            Ok(command) => {
+                Either::Left(self.committed(self.group.execute_with(scope, command, options)))
+            }
+            Err(refusal) => Either::Right(refusal.fail(&self.group, scope)),
         }
     }
 
@@ -210,9 +221,10 @@ impl Binding {
 
     fn execute_declaring<C: Content>(
         self: &Arc<Self>,
+        scope: &WriteScope,
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<()> {
-        let sent = self.call::<C>(command);
+        let sent = self.call::<C>(scope, command);
         let this = Arc::downgrade(self);
         Box::pin(async move {
             match sent.await {
@@ -231,12 +243,16 @@ impl Binding {
 impl Refusal {
     /// Returns a future that fails with this error. If it is never polled, the next awaited write
     /// fails instead.
-    fn fail<R>(self, group: &Group<impl StateMachine>) -> WriteFuture<(), R> {
+    fn fail<R: 'static>(
+        self,
+        group: &Group<impl StateMachine>,
+        scope: &WriteScope,
+    ) -> WriteFuture<(), R> {
         // A deletion must not fail the writes to other collections, whether or not this one is awaited.
         if matches!(self, Self::Deleted) {
             return finished(group.when(), || Err(Error::Deleted(())));
         }
-        unsent(group, self.into_error(()))
+        unsent(group, scope, self.into_error(()))
     }
 
     pub(crate) fn into_error<T>(self, input: T) -> Error<T> {
@@ -250,14 +266,16 @@ impl Refusal {
 
 /// Returns a future that fails with `error`. If it is never polled, the next awaited write fails
 /// instead.
-pub(crate) fn unsent<T: Send + Sync + 'static, R>(
+pub(crate) fn unsent<T: Send + Sync + 'static, R: 'static>(
     group: &Group<impl StateMachine>,
+    scope: &WriteScope,
     error: Error<T>,
 ) -> WriteFuture<T, R> {
-    let unsent = group.unsent_write();
-    finished(group.when(), move || {
+    let mut unsent = group.unsent_write(scope);
+    let result = finished(group.when(), move || Err(error));
+    Box::pin(async move {
         unsent.report();
-        Err(error)
+        result.await
     })
 }
 

@@ -74,9 +74,8 @@ pub use mosaik_proto::{
 };
 
 pub(crate) use self::client::{
-    unreported_failure::UnreportedFailure,
     wake_batch::WakeBatch,
-    write_gate::{Denied, WriteGate},
+    write_scope::{Denied, QueueState},
 };
 pub use self::{
     admin::{Admin, RetireNodeError},
@@ -105,8 +104,8 @@ pub use self::{
 #[doc(hidden)]
 pub use self::{
     client::{
-        command_queue::UnsentWrite,
         write_options::{IsRefusal, WriteOptions},
+        write_scope::{UnsentWrite, WriteScope},
     },
     persist::schema::Versioned,
     sessions::{drain::Stopping, renewal::SessionHold},

@@ -13,6 +13,7 @@ mod deletion;
 mod deployment_helpers;
 mod error_causes;
 mod eventual;
+mod failure_scopes;
 mod full_queue;
 mod incidents;
 mod late_tickets;

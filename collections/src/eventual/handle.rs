@@ -29,8 +29,9 @@ use crate::{
 /// [`When::replicated`] does.
 ///
 /// Writes are queued when the method is called and are applied in call order. If a write fails
-/// whose future was dropped without being polled, the next awaited write fails with
-/// [`Error::Refused`], so it is enough to await the last of a series.
+/// whose future was dropped without being polled, the next awaited write through the same handle
+/// fails with [`Error::Refused`], so it is enough to await the last of a series. See the [exact
+/// rules](mosaik_driver::groups::Group#write-order).
 ///
 /// # Errors
 /// A write never fails for lack of peers. The error contains the input.
@@ -142,11 +143,11 @@ impl Handle {
                 Box::pin(async move { pending.await.map_err(|failure| error(failure, input)) })
             }
             Err(why) => {
-                let unsent = self.replica.unsent_write();
+                let mut unsent = self.replica.unsent_write();
                 let budget = Arc::clone(self.replica.budget());
                 Box::pin(async move {
-                    budget.proceed().await;
                     unsent.report();
+                    budget.proceed().await;
                     Err(Error::Encoding(input, why))
                 })
             }

@@ -76,7 +76,9 @@ async fn enable_in_store(store: Group<StoreMachine>) -> Result<(), OpenError> {
         when: &When::new(store.when()),
         abilities: Some(Abilities::SESSIONS),
         exists: &|| store.read(StoreMachine::has_sessions),
-        write: &|| Box::pin(execute(&store, command(), WriteOptions::default())),
+        write: &|| {
+            Box::pin(execute(&store, &store.scope().detached(), command(), WriteOptions::default()))
+        },
     };
     creation.run().await
 }
@@ -100,7 +102,7 @@ impl<T: Value> Handle<Jobs<T>> {
         if let Some((group, _)) = self.store() {
             return Box::pin(enable_in_store(group.clone()));
         }
-        let queue = self.clone();
+        let queue = self.detached();
         Box::pin(async move {
             let creation = Creation {
                 admin: queue.admin(),
@@ -134,7 +136,7 @@ impl<T: Value> Handle<Jobs<T>> {
     }
 
     /// Fails a write that needs the gate.
-    pub(super) fn needs_sessions<I: Send + Sync + 'static, R>(
+    pub(super) fn needs_sessions<I: Send + Sync + 'static, R: 'static>(
         &self,
         input: I,
     ) -> WriteFuture<I, R> {

@@ -3,13 +3,13 @@
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::select};
-use mosaik_driver::groups::SessionHold;
+use mosaik_driver::groups::{SessionHold, WriteScope};
 use mosaik_proto::{
-    collections::queue::{Command, Failure, JobId, Receipt},
+    collections::queue::{Answer, Command, Failure, JobId, Receipt},
     limits,
 };
 
-use super::{call, millis};
+use super::millis;
 use crate::{
     Error, StoreTransaction, Value,
     content::{local_workers::LocalWorkers, queue::Jobs},
@@ -34,11 +34,19 @@ pub struct Job<T: Value> {
     /// The size limit of the handle that has created the worker.
     max_bytes: u64,
     claim: Claim<T>,
+    /// Lets the confirmation report the failed writes that may be effects of the job.
+    scope: WriteScope,
 }
 
 impl<T: Value> Job<T> {
-    pub(super) const fn new(value: T, deliveries: u32, max_bytes: u64, claim: Claim<T>) -> Self {
-        Self { value, deliveries, max_bytes, claim }
+    pub(super) const fn new(
+        value: T,
+        deliveries: u32,
+        max_bytes: u64,
+        claim: Claim<T>,
+        scope: WriteScope,
+    ) -> Self {
+        Self { value, deliveries, max_bytes, claim, scope }
     }
 
     /// Returns the id that the push returned. It is the same in all deliveries.
@@ -109,8 +117,9 @@ impl<T: Value> Job<T> {
     /// write fails.
     pub fn confirm(self) -> WriteFuture<JobId> {
         let command = Command::Confirm(self.claim.receipt);
-        let repeats = !self.claim.handle.admin().has_unsettled_writes();
-        self.claim.finish(command, repeats)
+        let is_unsettled =
+            self.claim.handle.admin().has_pending_writes() || self.scope.has_failure();
+        self.claim.finish(&self.scope, command, !is_unsettled)
     }
 
     /// Returns the job, to be delivered again after at least `delay`. This does not count as a
@@ -129,7 +138,7 @@ impl<T: Value> Job<T> {
             return self.claim.handle.needs_sessions(self.id());
         }
         let command = Command::Postpone { receipt: self.claim.receipt, delay_ms: millis(delay) };
-        self.claim.finish(command, true)
+        self.claim.finish(&self.scope.detached(), command, true)
     }
 
     /// Returns the job, to be delivered again after at least `delay`. This counts as a failed
@@ -139,7 +148,7 @@ impl<T: Value> Job<T> {
     /// [`Error::JobLost`] if the delivery has ended, or another [`Error`] if the write fails.
     pub fn retry_after(self, delay: Duration) -> WriteFuture<JobId> {
         let command = self.claim.release(Failure::Retried, Some(millis(delay)));
-        self.claim.finish(command, false)
+        self.claim.finish(&self.scope.detached(), command, false)
     }
 
     /// Makes the job a dead letter at once. The first 1,024 bytes of `reason` are kept with it.
@@ -150,7 +159,7 @@ impl<T: Value> Job<T> {
         let reason = reason.to_string();
         let reason = &reason.as_bytes()[..reason.len().min(limits::QUEUE_REASON_BYTES)];
         let command = self.claim.release(Failure::Rejected(reason.into()), None);
-        self.claim.finish(command, false)
+        self.claim.finish(&self.scope.detached(), command, false)
     }
 
     /// Moves the deadline to at least `time` from now. Call it regularly during a long job. If the
@@ -159,7 +168,8 @@ impl<T: Value> Job<T> {
     /// # Errors
     /// [`Error::JobLost`] if the delivery has ended, or another [`Error`] if the write fails.
     pub fn extend_deadline(&self, time: Duration) -> WriteFuture<JobId> {
-        self.claim.send(Command::Extend { receipt: self.claim.receipt, time_ms: millis(time) })
+        let command = Command::Extend { receipt: self.claim.receipt, time_ms: millis(time) };
+        self.claim.send(self.claim.handle.scope(), command)
     }
 }
 
@@ -205,6 +215,7 @@ impl StoreTransaction {
     /// ```
     pub fn confirming<T: Value>(self, job: &Job<T>) -> Self {
         self.confirming_in(&job.claim.handle, job.claim.valid_receipt(), job.max_bytes)
+            .in_scope(&job.scope)
     }
 
     /// Confirms the job of a client that has no worker, for `mosaik-json`.
@@ -296,18 +307,21 @@ impl<T: Value> Claim<T> {
         receipt
     }
 
-    fn send(&self, command: Command) -> WriteFuture<JobId> {
+    fn send(&self, scope: &WriteScope, command: Command) -> WriteFuture<JobId> {
         let id = self.receipt.id;
         if !self.is_current() && !self.handle.when().is_deleted() {
             return self.handle.refuse(Error::JobLost(id));
         }
-        call(&self.handle, id, Ok(command), |version, _| Some(version))
+        self.handle.call_in(scope, id, Ok(command), |version, answer, id| match answer {
+            Answer::Refused(why) => Err(Error::of_refusal(why, id)),
+            _ => Ok(version),
+        })
     }
 
     /// Sends the command that ends the delivery. If it fails, the claim's drop returns the job, or
     /// `repeats` the command until it is applied.
-    fn finish(mut self, command: Command, repeats: bool) -> WriteFuture<JobId> {
-        let sent = self.send(command.clone());
+    fn finish(mut self, scope: &WriteScope, command: Command, repeats: bool) -> WriteFuture<JobId> {
+        let sent = self.send(scope, command.clone());
         Box::pin(async move {
             let result = sent.await;
             self.on_result(result.is_ok(), repeats.then_some(command));

@@ -78,7 +78,7 @@ impl<T: Value> Queue<T, true> {
     /// [`enable_sessions`](Self::enable_sessions). The earlier job then stays.
     pub fn replace(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
         let job = job.into();
-        let queue = self.clone();
+        let queue = Self(self.0.clone(), self.1);
         self.0.after_gate(move || queue.send_replace(job))
     }
 

@@ -13,7 +13,7 @@ use std::{
 use futures_util::{Stream, stream::FusedStream};
 use mosaik_driver::{
     Budget,
-    groups::{Admin, GroupFuture},
+    groups::{Admin, GroupFuture, WriteScope},
 };
 use mosaik_proto::{
     collections::{
@@ -58,7 +58,10 @@ use crate::{
 /// tell an outage from being cut off.
 #[must_use = "a worker joins the queue at its first `next()`"]
 pub struct Worker<T: Value> {
+    /// Detached, because the failure of a write for one job does not concern the next.
     handle: Arc<Handle<Jobs<T>>>,
+    /// The scope of the handle that created the worker.
+    origin: WriteScope,
     admin: Admin,
     budget: Budget,
     slots: u32,
@@ -105,12 +108,13 @@ enum Found<T: Value> {
 }
 
 impl<T: Value> Worker<T> {
-    pub(super) fn new(handle: Handle<Jobs<T>>, slots: u32, max_bytes: u64) -> Self {
+    pub(super) fn new(handle: &Handle<Jobs<T>>, slots: u32, max_bytes: u64) -> Self {
         Self {
             admin: handle.admin(),
             budget: handle.group_when().budget().for_handle(),
             closed: Some(handle.group_when().closed_or_incompatible()),
-            handle: Arc::new(handle),
+            handle: Arc::new(handle.detached()),
+            origin: handle.scope().share(),
             slots,
             max_bytes,
             timeout: None,
@@ -279,7 +283,10 @@ impl<T: Value> Worker<T> {
 
     fn decode(&self, claim: Claim<T>, delivery: &Delivery, is_gated: bool) -> Option<Job<T>> {
         match Entry::of(&delivery.payload).value() {
-            Ok(value) => Some(Job::new(value, delivery.deliveries, self.max_bytes, claim)),
+            Ok(value) => {
+                let scope = self.admin.job_scope(&self.origin);
+                Some(Job::new(value, delivery.deliveries, self.max_bytes, claim, scope))
+            }
             Err(error) => {
                 let receipt = delivery.receipt;
                 tracing::error!(job = receipt.id.0, %error, "returning a job that this worker cannot decode");

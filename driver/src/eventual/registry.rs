@@ -101,7 +101,7 @@ impl Registry {
                 // Validators are code of the application, so they run without the lock.
                 drop(open);
                 lease.0.warn_of_ignored(has_predicate, &settings.config.validators);
-                return Replica(lease);
+                return Replica::new(lease);
             }
         }
         let member = Arc::new(Member::new(settings, log, shared));
@@ -120,7 +120,7 @@ impl Registry {
             slot.lease = Arc::downgrade(&lease);
             shared.start_search();
         }
-        Replica(lease)
+        Replica::new(lease)
     }
 
     fn configure(&self, options: Options) -> (Settings, Option<Box<dyn LogStore>>) {

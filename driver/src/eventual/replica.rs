@@ -14,7 +14,7 @@ use super::{
     pending_write::PendingWrite,
 };
 use crate::{
-    groups::{GroupFuture, UnsentWrite},
+    groups::{GroupFuture, UnsentWrite, WriteScope},
     journal::{Backlog, Progress, SharedJournal},
     sync::budget::Budget,
 };
@@ -22,7 +22,10 @@ use mosaik_proto::eventual::Status;
 
 /// A handle of this node's replica. The collection is closed when the last one is dropped.
 #[derive(Clone, Debug)]
-pub struct Replica(pub(super) Arc<Lease>);
+pub struct Replica {
+    lease: Arc<Lease>,
+    scope: WriteScope,
+}
 
 /// Waits for the state of a replica, without keeping it open.
 #[derive(Clone, Debug)]
@@ -47,8 +50,12 @@ pub enum Update {
 }
 
 impl Replica {
+    pub(super) fn new(lease: Arc<Lease>) -> Self {
+        Self { scope: lease.0.writes.scope.clone(), lease }
+    }
+
     fn member(&self) -> &Arc<Member> {
-        &self.0.0
+        &self.lease.0
     }
 
     /// Returns the id of the collection.
@@ -80,14 +87,13 @@ impl Replica {
     pub fn write(&self, write: Write) -> PendingWrite {
         let member = self.member();
         let growth = |write| member.read(|view| view.content.growth(vec![write]));
-        PendingWrite::new(&member.writes, Arc::clone(&member.budget), write, growth)
+        PendingWrite::new(&member.writes, &self.scope, Arc::clone(&member.budget), write, growth)
     }
 
     /// Returns a guard for a write that failed before it was queued.
     #[must_use]
     pub fn unsent_write(&self) -> UnsentWrite {
-        let writes = &self.member().writes;
-        UnsentWrite::new(&writes.gap, writes.next_number())
+        UnsentWrite::new(&self.scope, self.member().writes.next_number())
     }
 
     /// Replaces the stored log with a snapshot.

@@ -22,7 +22,7 @@ use mosaik_proto::{
 };
 
 use crate::{
-    groups::{Denied, UnreportedFailure, WakeBatch, WriteGate},
+    groups::{Denied, QueueState, WakeBatch, WriteScope},
     storage::{Proposed, Space},
     sync::{
         event_source::{Inbox, Source},
@@ -69,7 +69,8 @@ pub(super) struct WriteQueue {
     inbox: Arc<Inbox>,
     /// True while the collection is in the inbox, or the event loop has deferred it.
     pub(super) queued: Queued,
-    pub(super) gap: Arc<UnreportedFailure>,
+    /// The scope from which those of the handles come.
+    pub(super) scope: WriteScope,
     pub(super) space: Arc<Space>,
     state: Mutex<State>,
 }
@@ -88,7 +89,6 @@ struct State {
     synced: u64,
     /// The number of writes that were accepted.
     accepted: u64,
-    gate: WriteGate,
     /// The error of every new write, while the replica is unavailable or closed.
     refusal: Option<Failure>,
     woken: WakeBatch,
@@ -123,7 +123,7 @@ pub(super) struct Outcomes {
 pub(super) struct Waiters {
     pub(super) wakers: Vec<Waker>,
     /// The writes whose futures were dropped without being polled.
-    abandoned: Vec<usize>,
+    abandoned: Vec<(usize, WriteScope)>,
 }
 
 /// The immediate result of submitting a write.
@@ -131,7 +131,7 @@ pub(super) struct Waiters {
 pub(super) enum Submitted {
     /// The write has this index in a batch.
     Queued(Arc<Outcomes>, usize),
-    /// The write reports an earlier failure if it is awaited. The number counts such refusals.
+    /// The write reports an earlier failure if it is awaited. The number is the time of this refusal.
     AfterGap(Box<Write>, u64),
     Failed(Failure),
 }
@@ -146,8 +146,8 @@ pub(super) enum Next {
 
 impl WriteQueue {
     pub(super) fn new(id: GroupId, inbox: Arc<Inbox>, space: Arc<Space>) -> Self {
-        let gap = Arc::new(UnreportedFailure::new(id));
-        Self { id, inbox, queued: Queued::default(), gap, space, state: Mutex::default() }
+        let scope = WriteScope::root(id);
+        Self { id, inbox, queued: Queued::default(), scope, space, state: Mutex::default() }
     }
 
     /// Gives the collection a turn of the event loop.
@@ -160,7 +160,12 @@ impl WriteQueue {
     // --- callers ---------------------------------------------------------------------------
 
     /// Queues a write. `growth` predicts its effect on the size of the content.
-    pub(super) fn submit(&self, write: Write, growth: impl Fn(Write) -> i64) -> Submitted {
+    pub(super) fn submit(
+        &self,
+        scope: &WriteScope,
+        write: Write,
+        growth: impl Fn(Write) -> i64,
+    ) -> Submitted {
         let bytes = payload(&write);
         if bytes > limits::COMMAND_BYTES {
             return Submitted::Failed(Failure::TooLarge(bytes));
@@ -170,22 +175,30 @@ impl WriteQueue {
             let refusal = lock(&self.state).refusal.clone();
             return Submitted::Failed(refusal.unwrap_or(Failure::Refused(why)));
         }
-        self.enqueue(write, bytes, None)
+        self.enqueue(scope, write, bytes, None)
     }
 
     /// Queues a write that was held back only to report the earlier `refusal`.
-    pub(super) fn readmit(&self, write: Write, refusal: u64) -> Submitted {
+    pub(super) fn readmit(&self, scope: &WriteScope, write: Write, refusal: u64) -> Submitted {
         let bytes = payload(&write);
-        self.enqueue(write, bytes, Some(refusal))
+        self.enqueue(scope, write, bytes, Some(refusal))
     }
 
-    fn enqueue(&self, write: Write, bytes: usize, readmitted: Option<u64>) -> Submitted {
+    fn enqueue(
+        &self,
+        scope: &WriteScope,
+        write: Write,
+        bytes: usize,
+        readmitted: Option<u64>,
+    ) -> Submitted {
         let mut state = lock(&self.state);
         if let Some(refusal) = &state.refusal {
             return Submitted::Failed(refusal.clone());
         }
-        let queued = state.queued_bytes;
-        match state.gate.admit(&self.gap, queued, limits::COMMANDS_QUEUED_BYTES, readmitted) {
+        let limit = limits::COMMANDS_QUEUED_BYTES;
+        let queue = QueueState { next: state.accepted, bytes: state.queued_bytes, limit };
+        match readmitted.map_or_else(|| scope.admit(queue), |refusal| scope.readmit(queue, refusal))
+        {
             Ok(()) => {}
             Err(Denied::Full) => return Submitted::Failed(Failure::Refused(Rejection::QueueFull)),
             Err(Denied::Gap(refusal)) => return Submitted::AfterGap(Box::new(write), refusal),
@@ -199,11 +212,6 @@ impl WriteQueue {
     /// Returns the number that the next write gets.
     pub(super) fn next_number(&self) -> u64 {
         lock(&self.state).accepted
-    }
-
-    /// Records that a caller has received this error, so later writes are accepted again.
-    pub(super) fn on_reported(&self, why: Rejection) {
-        lock(&self.state).gate.on_reported(&self.gap, why);
     }
 
     // --- event loop ------------------------------------------------------------------------
@@ -293,7 +301,7 @@ impl WriteQueue {
             state.refusal = refusal;
         }
         for (batch, failure) in failed {
-            batch.outcomes.resolve(vec![Err(failure)], &self.gap).into_iter().for_each(Waker::wake);
+            batch.outcomes.resolve(vec![Err(failure)]).into_iter().for_each(Waker::wake);
         }
     }
 
@@ -304,7 +312,7 @@ impl WriteQueue {
         let (synced, was_full) = (state.synced, state.in_flight_bytes >= IN_FLIGHT_BYTES);
         while let Some(done) = state.unsynced.pop_front_if(|it| it.ticket <= synced) {
             state.in_flight_bytes -= done.batch.bytes;
-            wakers.append(&mut done.batch.outcomes.resolve(done.results, &self.gap));
+            wakers.append(&mut done.batch.outcomes.resolve(done.results));
         }
         state.woken.on_woken(wakers.len());
         let waits = !state.unsynced.is_empty();
@@ -340,21 +348,21 @@ impl Outcomes {
         results.get(index).or_else(|| results.last())
     }
 
-    /// Notes that a write is not awaited. If it fails, the next awaited write reports that.
-    pub(super) fn abandon(&self, index: usize, gap: &UnreportedFailure) {
-        lock(&self.waiters).abandoned.push(index);
+    /// Notes that a write is not awaited. If it fails, the next one of its scope reports that.
+    pub(super) fn abandon(&self, index: usize, scope: &WriteScope) {
+        lock(&self.waiters).abandoned.push((index, scope.share()));
         if let Some(Err(failure)) = self.of(index) {
-            gap.open(self.first + index as u64, &format_args!("{failure:?}"));
+            scope.on_failure(self.first + index as u64, false, &format_args!("{failure:?}"));
         }
     }
 
     /// Completes the batch, and returns the tasks to wake.
-    fn resolve(&self, results: Vec<Outcome>, gap: &UnreportedFailure) -> Vec<Waker> {
+    fn resolve(&self, results: Vec<Outcome>) -> Vec<Waker> {
         let waiters = &mut *lock(&self.waiters);
         // The failure must be known before a later write of the batch can see its own outcome.
-        for &index in &waiters.abandoned {
+        for (index, scope) in std::mem::take(&mut waiters.abandoned) {
             if let Some(Err(failure)) = results.get(index).or_else(|| results.last()) {
-                gap.open(self.first + index as u64, &format_args!("{failure:?}"));
+                scope.on_failure(self.first + index as u64, false, &format_args!("{failure:?}"));
             }
         }
         self.results.get_or_init(|| results);

@@ -141,12 +141,18 @@ impl Admin {
         })
     }
 
-    /// Returns true if a write of this node is pending or has failed unnoticed. The writes of workers
-    /// and locks do not count.
+    /// Returns true if a write of this node is pending. The writes of workers and locks do not count.
     #[doc(hidden)]
     #[must_use]
-    pub fn has_unsettled_writes(&self) -> bool {
-        self.member.callers.commands.has_unsettled_writes()
+    pub fn has_pending_writes(&self) -> bool {
+        self.member.callers.commands.has_pending_writes()
+    }
+
+    /// Returns the scope for confirming a job that starts now. `queue` has created its worker.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn job_scope(&self, queue: &super::WriteScope) -> super::WriteScope {
+        queue.for_job(self.member.callers.commands.next_number())
     }
 
     /// GRP-146: makes the indexes start at the time in microseconds, if this member leads the group

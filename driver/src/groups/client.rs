@@ -8,10 +8,10 @@ mod proposed;
 pub(super) mod query;
 pub(super) mod read_barrier;
 pub(super) mod read_queue;
-pub(crate) mod unreported_failure;
+mod unreported_failure;
 pub(crate) mod wake_batch;
-pub(crate) mod write_gate;
 pub(super) mod write_options;
+pub(crate) mod write_scope;
 
 use std::{
     collections::BTreeMap,

@@ -16,10 +16,11 @@ use super::{
     apply::machine_lock::MachineLock,
     client::write_options::WriteOptions,
     client::{
-        command_queue::{UnsentWrite, Until},
+        command_queue::Until,
         encoding,
         execute::{ExecuteFuture, ExecuteManyFuture},
         query::QueryFuture,
+        write_scope::{UnsentWrite, WriteScope},
     },
     config::GroupConfig,
     member::{LocalMember, handle_counts::Access, view::View},
@@ -55,18 +56,27 @@ pub enum Consistency {
 /// in call order. Beyond [`limits::COMMANDS_QUEUED_BYTES`] calls fail with
 /// [`Rejection::QueueFull`].
 ///
-/// If a command fails and its future was dropped without being polled, the next awaited call fails
-/// with [`Rejection::EarlierWriteFailed`]. So it is enough to await the last of a series.
+/// If a command fails and its future was dropped without being polled, the next awaited call
+/// through the same handle fails with [`Rejection::EarlierWriteFailed`]. So it is enough to await
+/// the last of a series. A warning is logged too, and the handle's later commands that are already
+/// in flight end as `Unknown`.
 ///
-/// A warning is logged then, and commands that are already in flight end as `Unknown`. The error
-/// goes to the next task on this node that awaits a write to the group. Workers and locks cannot
-/// take it away: their next confirmation or claim fails too, but separately. After a refusal by a
-/// collection that one is still committed, and ends as `Unknown`, so that a full queue can drain.
-/// The failure of a future that was kept, or polled and then cancelled, is not passed on. Nor is
-/// the deletion of a collection, which every later write reports anyway.
+/// - Other handles, including clones, neither get the error nor take it away. Tasks that share one
+///   handle by reference count as one caller, so give each its own clone.
+/// - A handle that is dropped leaves its failures to where it came from: the handle that it was
+///   cloned from, the `Store` that opened it, or the node. They are reported by that handle, or by
+///   one for the same collection that is obtained from there after the write. So a loader may
+///   obtain a new handle for each write.
+/// - A transaction counts as a write through each handle that it changes.
+/// - The confirmation of a job also reports a write to its store that was made and failed while the
+///   job ran, because that may be its effect. It is refused then. After a refusal by a collection it
+///   is committed and ends as `Unknown`, so that a full queue can drain. Writes to the job's own
+///   queue count only for the handle that created the worker.
+/// - The failure of a future that was kept, or polled and then cancelled, is not passed on. Nor is
+///   that of a confirmation, or the deletion of a collection, which every later write reports anyway.
 ///
-/// Each queued command counts 160 bytes besides its own. Once the queue is full, calls fail until a
-/// caller has received that error, so the accepted commands have no gaps.
+/// Each queued command counts 160 bytes besides its own. Once the queue has been full for a handle,
+/// its calls fail until one has returned that error, so its accepted commands have no gaps.
 ///
 /// [`limits::COMMANDS_QUEUED_BYTES`]: mosaik_proto::limits::COMMANDS_QUEUED_BYTES
 /// [`Rejection::QueueFull`]: mosaik_proto::groups::Rejection::QueueFull
@@ -78,6 +88,7 @@ pub struct Group<M: StateMachine> {
     shared: Arc<Shared>,
     when: When,
     access: Access,
+    scope: WriteScope,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -89,7 +100,30 @@ impl<M: StateMachine> Group<M> {
         access: Access,
     ) -> Self {
         let when = When::new(&member);
-        Self { member, machine_lock, shared, when, access }
+        let scope = member.callers.commands.scope.clone();
+        Self { member, machine_lock, shared, when, access, scope }
+    }
+
+    /// Returns another handle, whose writes belong to this scope.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_scope(&self, scope: WriteScope) -> Self {
+        self.member.join(self.access);
+        Self {
+            member: Arc::clone(&self.member),
+            machine_lock: Arc::clone(&self.machine_lock),
+            shared: Arc::clone(&self.shared),
+            when: When::new(&self.member),
+            access: self.access,
+            scope,
+        }
+    }
+
+    /// Returns the scope of this handle's writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn scope(&self) -> &WriteScope {
+        &self.scope
     }
 
     fn writes(&self) -> bool {
@@ -216,8 +250,13 @@ impl<M: StateMachine> Group<M> {
 
     /// Like [`execute`](Self::execute), for the write of a collection.
     #[doc(hidden)]
-    pub fn execute_with(&self, command: M::Command, options: WriteOptions) -> ExecuteFuture<M> {
-        self.send_with(Until::Applied, options, command)
+    pub fn execute_with(
+        &self,
+        scope: &WriteScope,
+        command: M::Command,
+        options: WriteOptions,
+    ) -> ExecuteFuture<M> {
+        self.send_with(scope, Until::Applied, options, command)
     }
 
     /// Submits an internal command of a collection. Its failure is not reported to the application.
@@ -233,8 +272,8 @@ impl<M: StateMachine> Group<M> {
     /// Returns a guard for a write that a collection could not encode as a command.
     #[doc(hidden)]
     #[must_use]
-    pub fn unsent_write(&self) -> UnsentWrite {
-        self.member.callers.commands.unsent()
+    pub fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite {
+        self.member.callers.commands.unsent(scope)
     }
 
     /// Lets the CLI delete the collections of a store by name.
@@ -265,16 +304,18 @@ impl<M: StateMachine> Group<M> {
     }
 
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
-        self.send_with(until, WriteOptions::default(), command)
+        self.send_with(&self.scope, until, WriteOptions::default(), command)
     }
 
     pub(super) fn send_with(
         &self,
+        scope: &WriteScope,
         until: Until,
         options: WriteOptions,
         command: M::Command,
     ) -> ExecuteFuture<M> {
-        ExecuteFuture::new(&self.member, &self.machine_lock, self.writes(), until, options, command)
+        let scope = self.writes().then_some(scope);
+        ExecuteFuture::new(&self.member, &self.machine_lock, scope, until, options, command)
     }
 
     /// Replicates several commands in order. Resolves to the range from the first log index to the
@@ -308,7 +349,7 @@ impl<M: StateMachine> Group<M> {
         ExecuteManyFuture::new(
             &self.member,
             &self.machine_lock,
-            self.writes(),
+            self.writes().then_some(&self.scope),
             Until::Applied,
             commands,
         )
@@ -350,7 +391,7 @@ impl<M: StateMachine> Group<M> {
         ExecuteManyFuture::new(
             &self.member,
             &self.machine_lock,
-            self.writes(),
+            self.writes().then_some(&self.scope),
             Until::Taken,
             commands,
         )
@@ -519,9 +560,7 @@ impl<M: StateMachine> Group<M> {
 
 impl<M: StateMachine> Clone for Group<M> {
     fn clone(&self) -> Self {
-        self.member.join(self.access);
-        let (member, machine_lock) = (Arc::clone(&self.member), Arc::clone(&self.machine_lock));
-        Self::of(member, machine_lock, Arc::clone(&self.shared), self.access)
+        self.with_scope(self.scope.clone())
     }
 }
 

@@ -115,7 +115,6 @@ impl Workload for Orders {
             node.next_operation(self.pause).await;
             let count = if rng.chance(100_000) { 2 + rng.below(5) } else { 1 };
             self.push(&shop, count, &mut rng).await;
-            // In this task, because another could get the error of a push that was not awaited.
             if node.role() == Role::Server && rng.chance(200_000) {
                 shop.steer(&mut rng).await;
             }

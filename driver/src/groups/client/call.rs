@@ -9,7 +9,10 @@ use std::{
 
 use mosaik_proto::groups::Index;
 
-use super::{command_queue::Until, execute::ExecuteFuture, write_options::WriteOptions};
+use super::{
+    command_queue::Until, execute::ExecuteFuture, write_options::WriteOptions,
+    write_scope::WriteScope,
+};
 use crate::{
     datum::Datum,
     groups::{
@@ -148,10 +151,11 @@ impl<M: Answering> Group<M> {
     #[doc(hidden)]
     pub fn call_with(
         &self,
+        scope: &WriteScope,
         command: M::Command,
         options: WriteOptions,
     ) -> CallFuture<M, M::Answer> {
-        let command = self.send_with(Until::Answered, options, command);
+        let command = self.send_with(scope, Until::Answered, options, command);
         CallFuture { command, silent: None, answer: PhantomData }
     }
 }

@@ -19,11 +19,10 @@ use mosaik_proto::{
 };
 
 pub(crate) use self::proposal::{Completion, Proposal, RangeOutcome, Until};
-pub use super::unreported_failure::UnsentWrite;
 use super::{
-    unreported_failure::UnreportedFailure,
     wake_batch::WakeBatch,
-    write_gate::{Denied, WriteGate},
+    write_options::WriteOptions,
+    write_scope::{Denied, QueueState, UnsentWrite, WriteScope},
 };
 use crate::{groups::apply::response_cache::EncodedResponse, sync::watch::lock};
 
@@ -59,9 +58,9 @@ pub(crate) enum NextPoll {
 pub(crate) enum Refused<E> {
     /// The group no longer accepts commands, for this reason.
     Ended(Rejection),
-    /// The queue overflowed, and no caller has received that error yet.
+    /// The queue overflowed, and the caller has not received that error yet.
     Full,
-    /// An earlier write failed unnoticed. Holds the count of such refusals, this one included.
+    /// An earlier write failed unnoticed. Holds the time of this refusal.
     Gap(u64),
     /// The command could not be encoded.
     Unwritten(E),
@@ -131,7 +130,6 @@ struct State {
     ordinary_end: u64,
     batching: Batching,
     ended: Option<Rejection>,
-    gate: WriteGate,
 }
 
 /// The state that decides whether the event loop delays the open batch to let it grow.
@@ -148,15 +146,16 @@ struct Batching {
 #[derive(Debug)]
 pub(crate) struct CommandQueue {
     state: Mutex<State>,
-    gap: Arc<UnreportedFailure>,
+    /// The scope from which those of the handles come.
+    pub(crate) scope: WriteScope,
     /// The memory limit, in bytes, for commands that the core has not taken yet.
     limit: u64,
 }
 
 impl CommandQueue {
     pub(crate) fn new(group: GroupId) -> Self {
-        let gap = Arc::new(UnreportedFailure::new(group));
-        Self { state: Mutex::default(), gap, limit: limits::COMMANDS_QUEUED_BYTES }
+        let scope = WriteScope::root(group);
+        Self { state: Mutex::default(), scope, limit: limits::COMMANDS_QUEUED_BYTES }
     }
 
     // --- called by the event loop ----------------------------------------------------------
@@ -207,7 +206,7 @@ impl CommandQueue {
     /// Completes `feed` proposals whose commands the leader has appended to its log.
     pub(crate) fn taken(&self, first: u64, count: u32, index: Index, wakers: &mut Vec<Waker>) {
         let state = &mut *lock(&self.state);
-        if first >= state.fed || self.gap.is_open() {
+        if first >= state.fed {
             return;
         }
         let end = first + u64::from(count);
@@ -215,7 +214,10 @@ impl CommandQueue {
         let from = state.parts.partition_point(|part| part.first < first);
         let to = state.parts.partition_point(|part| part.end() <= end);
         for part in state.parts.range_mut(from..to.max(from)) {
-            if let Some(call) = part.call.take_if(|call| call.until == Until::Taken) {
+            let number = part.first;
+            let is_done =
+                |call: &Proposal| call.until == Until::Taken && !call.follows_failure(number);
+            if let Some(call) = part.call.take_if(|call| is_done(call)) {
                 let (from, to) = part.indexes(first, index);
                 wakers.extend(call.note(part.count as usize, Completion::Committed(from, to)));
             }
@@ -253,18 +255,19 @@ impl CommandQueue {
         for part in parts.drain(..) {
             let Some(call) = &part.call else { continue };
             if !matches!(range.outcome, Outcome::Committed { .. }) {
-                call.fail(&self.gap, part.first);
+                call.fail(part.first);
             }
             let mut completion = range.completion(|index| part.indexes(first, index));
             if let Completion::Committed(at, _) = completion {
                 if call.until == Until::Answered {
                     let response = answer(at);
                     let bytes = response.as_ref().and_then(Option::as_deref);
-                    call.on_response(bytes, &self.gap, part.first);
+                    call.on_response(bytes, part.first);
                     completion = Completion::Answered(Box::new((at, response)));
                 }
                 // The caller must not conclude that its earlier writes succeeded too.
-                if self.follows_failure(call, part.first) {
+                if call.follows_failure(part.first) {
+                    call.scope.as_ref().inspect(|scope| scope.on_reported_as_unknown());
                     completion = Completion::Unknown;
                 }
             }
@@ -274,15 +277,6 @@ impl CommandQueue {
         state.batching.woken.on_woken(wakers.len() - before);
         state.spare = parts;
         state.end_hold()
-    }
-
-    fn follows_failure(&self, call: &Arc<Proposal>, number: u64) -> bool {
-        if call.options.of_session {
-            // A proposal that only the queue holds has no caller to report to.
-            Arc::strong_count(call) > 1 && self.gap.report_to_session(number)
-        } else {
-            self.gap.precedes(number)
-        }
     }
 
     /// Fails all proposals, because the node left the group or shut down. Commands that never
@@ -297,7 +291,7 @@ impl CommandQueue {
         };
         for part in parts {
             let Some(call) = part.call else { continue };
-            call.fail(&self.gap, part.first);
+            call.fail(part.first);
             let completion = match why {
                 Rejection::Deleted => Completion::Rejected(why),
                 _ if part.first >= taken => Completion::Closed(None),
@@ -326,8 +320,7 @@ impl CommandQueue {
         until: Until,
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
     ) -> Result<(Arc<Proposal>, bool), Refused<E>> {
-        let call = Proposal::new(1, until);
-        call.set_awaited();
+        let call = Proposal::new(1, until, WriteOptions::default(), None);
         let state = &mut *lock(&self.state);
         if state.queued_bytes() >= self.limit {
             return Err(Refused::Full);
@@ -344,14 +337,8 @@ impl CommandQueue {
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
     ) -> Result<bool, Refused<E>> {
         let state = &mut *lock(&self.state);
-        if state.ended.is_none() {
-            let queued = state.queued_bytes();
-            let admitted = if call.options.of_session {
-                state.gate.admit_session(&self.gap, queued, self.limit)
-            } else {
-                state.gate.admit(&self.gap, queued, self.limit, None)
-            };
-            match admitted {
+        if let Some(scope) = call.scope.as_ref().filter(|_| state.ended.is_none()) {
+            match scope.admit(state.for_admission(self.limit)) {
                 Ok(()) => {}
                 Err(Denied::Full) => return Err(Refused::Full),
                 Err(Denied::Gap(refusal)) => return Err(Refused::Gap(refusal)),
@@ -372,37 +359,25 @@ impl CommandQueue {
 
     /// Returns true if a proposal that got [`Refused::Gap`] and was dropped unawaited may be queued
     /// after all. That keeps the order only if no other proposal was made since.
-    pub(crate) fn readmit(&self, refusal: u64) -> bool {
-        let state = &mut *lock(&self.state);
-        state.gate.admit(&self.gap, state.queued_bytes(), self.limit, Some(refusal)).is_ok()
-    }
-
-    /// Records that a caller has received this error, so later writes are accepted again.
-    pub(crate) fn on_reported(&self, why: Rejection) {
-        lock(&self.state).gate.on_reported(&self.gap, why);
-    }
-
-    /// Like [`on_reported`](Self::on_reported), for a session write.
-    pub(crate) fn on_reported_to_session(&self, why: Rejection) {
-        let state = &mut *lock(&self.state);
-        state.gate.on_reported_to_session(&self.gap, why, state.accepted.0);
-    }
-
-    /// Records that a write which got [`Refused::Full`] was dropped without being awaited.
-    pub(crate) fn on_lost_to_overflow(&self) {
-        lock(&self.state).gate.on_lost_to_overflow();
-    }
-
-    /// Returns true if a write other than a session write is pending, or has failed unnoticed.
-    pub(crate) fn has_unsettled_writes(&self) -> bool {
+    pub(crate) fn readmit(&self, scope: &WriteScope, refusal: u64) -> bool {
         let state = lock(&self.state);
-        let is_pending = state.parts.front().is_some_and(|part| part.first < state.ordinary_end);
-        is_pending || self.gap.is_open()
+        scope.readmit(state.for_admission(self.limit), refusal).is_ok()
+    }
+
+    /// Returns true if a write other than a session write is pending.
+    pub(crate) fn has_pending_writes(&self) -> bool {
+        let state = lock(&self.state);
+        state.parts.front().is_some_and(|part| part.first < state.ordinary_end)
+    }
+
+    /// Returns the number that the next command gets.
+    pub(crate) fn next_number(&self) -> u64 {
+        lock(&self.state).accepted.0
     }
 
     /// Returns a guard for a write that failed before it was queued.
-    pub(crate) fn unsent(&self) -> UnsentWrite {
-        UnsentWrite::new(&self.gap, lock(&self.state).accepted.0)
+    pub(crate) fn unsent(&self, scope: &WriteScope) -> UnsentWrite {
+        UnsentWrite::new(scope, self.next_number())
     }
 
     /// Returns why the queue takes no more commands, once the group has ended.
@@ -431,6 +406,10 @@ impl State {
     /// The memory of the commands that the core has not taken yet.
     const fn queued_bytes(&self) -> u64 {
         self.accepted.1.saturating_sub(self.taken.1) + (self.accepted.0 - self.taken.0) * OVERHEAD
+    }
+
+    const fn for_admission(&self, limit: u64) -> QueueState {
+        QueueState { next: self.accepted.0, bytes: self.queued_bytes(), limit }
     }
 
     #[inline]

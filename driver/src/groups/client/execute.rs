@@ -12,10 +12,11 @@ use std::{
 use mosaik_proto::groups::{Index, IndexRange, Rejection};
 
 use super::{
-    command_queue::{Completion, Proposal, Refused, UnsentWrite, Until},
+    command_queue::{Completion, Proposal, Refused, Until},
     encoding::{Unsendable, prepare},
     proposed::ProposedCommands,
     write_options::WriteOptions,
+    write_scope::{UnsentWrite, WriteScope},
 };
 use crate::{
     groups::{
@@ -43,7 +44,7 @@ impl<M: StateMachine> ExecuteFuture<M> {
     pub(crate) fn new(
         member: &Arc<LocalMember>,
         machine: &MachineLock<M>,
-        writes: bool,
+        scope: Option<&WriteScope>,
         until: Until,
         options: WriteOptions,
         command: M::Command,
@@ -51,7 +52,7 @@ impl<M: StateMachine> ExecuteFuture<M> {
         let span = member.callers.tracer.begin(Operation::Execute);
         let stage = {
             let _entered = span.enter();
-            Stage::new(member, machine, writes, until, options, slice::from_ref(&command))
+            Stage::new(member, machine, scope, until, options, slice::from_ref(&command))
         };
         Self { command: Some(command), stage, span, budget: Arc::clone(&member.published.budget) }
     }
@@ -89,14 +90,14 @@ impl<M: StateMachine> ExecuteManyFuture<M> {
     pub(crate) fn new(
         member: &Arc<LocalMember>,
         machine: &MachineLock<M>,
-        writes: bool,
+        scope: Option<&WriteScope>,
         until: Until,
         commands: Vec<M::Command>,
     ) -> Self {
         let span = member.callers.tracer.begin(Operation::Execute);
         let stage = {
             let _entered = span.enter();
-            Stage::new(member, machine, writes, until, WriteOptions::default(), &commands)
+            Stage::new(member, machine, scope, until, WriteOptions::default(), &commands)
         };
         Self { commands, stage, span, budget: Arc::clone(&member.published.budget) }
     }
@@ -121,12 +122,12 @@ enum Stage<M: StateMachine> {
     /// The commands were not queued.
     Rejected(Rejection),
     /// The queue overflowed.
-    Full { member: Arc<LocalMember>, of_session: bool },
+    Full(WriteScope),
     /// The commands add data, for which there is no room.
     NoRoom(Rejection, UnsentWrite),
     /// An earlier write failed unnoticed. This call reports that if it is polled, and is queued after
     /// all if it is dropped, so that a program which never awaits its writes recovers from an outage.
-    AfterGap { member: Arc<LocalMember>, refusal: u64, options: WriteOptions },
+    AfterGap { member: Arc<LocalMember>, scope: WriteScope, refusal: u64, options: WriteOptions },
     /// The command at this position cannot be sent. Those before it are queued.
     Unsendable(Box<(usize, Unsendable<M::Command>, UnsentWrite)>),
     /// There are no commands.
@@ -136,11 +137,12 @@ enum Stage<M: StateMachine> {
 }
 
 impl<M: StateMachine> Stage<M> {
+    /// Submits the commands. A handle that only reads has no `scope`.
     #[inline]
     fn new(
         member: &Arc<LocalMember>,
         machine: &MachineLock<M>,
-        writes: bool,
+        scope: Option<&WriteScope>,
         until: Until,
         options: WriteOptions,
         commands: &[M::Command],
@@ -149,15 +151,15 @@ impl<M: StateMachine> Stage<M> {
         if commands.is_empty() {
             return Self::Empty;
         }
-        if !writes {
-            return Self::Rejected(Rejection::ReadOnly);
-        }
+        let Some(scope) = scope else { return Self::Rejected(Rejection::ReadOnly) };
         match space.admit(&ProposedCommands { queue, machine, commands }) {
-            Ok(()) => Self::submit(member, until, options, commands, true),
+            Ok(()) => Self::submit(member, scope, until, options, commands, true),
             // The room of a closed group is no longer updated, and freeing space would not help.
             Err(why) => {
                 member.callers.metrics.refused(commands.len());
-                queue.end_reason().map_or_else(|| Self::NoRoom(why, queue.unsent()), Self::Rejected)
+                queue
+                    .end_reason()
+                    .map_or_else(|| Self::NoRoom(why, queue.unsent(scope)), Self::Rejected)
             }
         }
     }
@@ -166,14 +168,14 @@ impl<M: StateMachine> Stage<M> {
     #[inline]
     fn submit(
         member: &Arc<LocalMember>,
+        scope: &WriteScope,
         until: Until,
         options: WriteOptions,
         commands: &[M::Command],
         checked: bool,
     ) -> Self {
         let (queue, tracer) = (&member.callers.commands, &member.callers.tracer);
-        let call = Proposal::with_options(commands.len(), until, options);
-        let of_session = options.of_session;
+        let call = Proposal::new(commands.len(), until, options, Some(scope));
         let mut wake = false;
         let queued = commands.iter().enumerate().try_for_each(|(at, command)| {
             let encode = prepare(command, tracer);
@@ -194,12 +196,15 @@ impl<M: StateMachine> Stage<M> {
                 call.close(commands.len() - at);
                 Self::Queued(call)
             }
-            Err((_, Refused::Full)) => Self::Full { member: Arc::clone(member), of_session },
-            Err((_, Refused::Gap(refusal))) => {
-                Self::AfterGap { member: Arc::clone(member), refusal, options }
-            }
+            Err((_, Refused::Full)) => Self::Full(scope.share()),
+            Err((_, Refused::Gap(refusal))) => Self::AfterGap {
+                member: Arc::clone(member),
+                scope: scope.share(),
+                refusal,
+                options,
+            },
             Err((at, Refused::Unwritten(why))) => {
-                Self::Unsendable(Box::new((at, why, queue.unsent())))
+                Self::Unsendable(Box::new((at, why, queue.unsent(scope))))
             }
         }
     }
@@ -221,13 +226,15 @@ impl<M: StateMachine> Stage<M> {
             span.end(completion.error());
             return Poll::Ready(result(completion, commands));
         }
+        // A caller that is cancelled while it yields must not leave its failure to another.
+        match self {
+            Self::NoRoom(_, unsent) => unsent.report(),
+            Self::Unsendable(failure) => failure.2.report(),
+            _ => {}
+        }
         ready!(budget.poll(cx));
-        let reported = |member: &LocalMember, of_session, why| {
-            if of_session {
-                member.callers.commands.on_reported_to_session(why);
-            } else {
-                member.callers.commands.on_reported(why);
-            }
+        let reported = |scope: WriteScope, why| {
+            scope.on_reported(why);
             why
         };
         let why = match std::mem::replace(self, Self::Done) {
@@ -237,21 +244,12 @@ impl<M: StateMachine> Stage<M> {
                 return Poll::Ready(Err(CommandError::GroupTerminated));
             }
             Self::Unsendable(failure) => {
-                let (at, why, unsent) = *failure;
-                unsent.report();
+                let (at, why, _) = *failure;
                 return Poll::Ready(Err(unsendable(commands().split_off(at), why)));
             }
-            Self::Rejected(why) => why,
-            Self::NoRoom(why, unsent) => {
-                unsent.report();
-                why
-            }
-            Self::Full { member, of_session } => {
-                reported(&member, of_session, Rejection::QueueFull)
-            }
-            Self::AfterGap { member, options, .. } => {
-                reported(&member, options.of_session, Rejection::EarlierWriteFailed)
-            }
+            Self::Rejected(why) | Self::NoRoom(why, _) => why,
+            Self::Full(scope) => reported(scope, Rejection::QueueFull),
+            Self::AfterGap { scope, .. } => reported(scope, Rejection::EarlierWriteFailed),
         };
         Poll::Ready(Err(CommandError::Rejected(commands(), why)))
     }
@@ -260,17 +258,12 @@ impl<M: StateMachine> Stage<M> {
     /// earlier failure.
     #[inline]
     fn abandon(&self, commands: &[M::Command]) {
-        match self {
-            Self::AfterGap { member, refusal, options }
-                if member.callers.commands.readmit(*refusal) =>
-            {
-                // Workers may have reported the earlier failure, and must learn of this one too.
-                let until =
-                    if options.is_refusal.is_some() { Until::Answered } else { Until::Applied };
-                drop(Self::submit(member, until, *options, commands, false));
-            }
-            Self::Full { member, .. } => member.callers.commands.on_lost_to_overflow(),
-            _ => {}
+        if let Self::AfterGap { member, scope, refusal, options } = self
+            && member.callers.commands.readmit(scope, *refusal)
+        {
+            // A job may have reported the earlier failure, and the next must learn of this one.
+            let until = if options.is_refusal.is_some() { Until::Answered } else { Until::Applied };
+            drop(Self::submit(member, scope, until, *options, commands, false));
         }
     }
 }

@@ -1,133 +1,161 @@
-//! Remembers the failure of a write that was not awaited, until a later write reports it (GRP-70).
+//! The failures of writes that were not awaited, until a later write reports them (GRP-70).
 
 use std::{
-    fmt,
+    collections::BTreeMap,
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        Mutex,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
-use mosaik_proto::ids::GroupId;
+use mosaik_proto::ids::{GroupId, StoreId};
 
-/// The value of `from` when no failure is unreported.
-const NONE: u64 = u64::MAX;
+use crate::sync::watch::lock;
 
-/// The first write of this node that failed without its caller learning of it.
-///
-/// Workers and locks write from tasks of their own, and must not take the report from the task that
-/// dropped the write. So their [session writes](super::write_options::WriteOptions::of_session) get a
-/// report of their own.
+/// The number of records beyond which inherited failures are no longer kept apart by collection.
+/// Each live handle can add three more.
+pub(super) const RECORDS: usize = 1_024;
+
+/// The unreported failures of this node in one group or eventual collection.
 #[derive(Debug)]
-pub(crate) struct UnreportedFailure {
-    group: GroupId,
-    /// The number of the first command at or after the failure.
-    from: AtomicU64,
-    /// Like `from`, until a session write has reported the failure.
-    sessions_from: AtomicU64,
-    /// False if the state machine refused the write. Confirmations must go on then, or a full queue
-    /// could not drain.
-    blocks_sessions: AtomicBool,
-    overflow_logged: AtomicBool,
+pub(super) struct UnreportedFailures {
+    pub(super) group: GroupId,
+    /// A logical clock, which orders the creation of scopes, failures and refusals.
+    clock: AtomicU64,
+    /// False while there is no record, so that a write needs no lock.
+    has_records: AtomicBool,
+    records: Mutex<Records>,
+    /// The number of overflows, and of failures that no write will report. They limit the logging.
+    pub(super) overflows: AtomicU64,
+    pub(super) unclaimed: AtomicU64,
 }
 
-impl UnreportedFailure {
-    pub(crate) const fn new(group: GroupId) -> Self {
+pub(super) type Records = BTreeMap<Key, Failure>;
+
+/// Who has to report a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    /// The id of a live scope.
+    pub(super) owner: u64,
+    /// True if the write was made through a handle that came from the owner, and was dropped.
+    pub(super) is_inherited: bool,
+    pub(super) target: Target,
+}
+
+/// What a handle writes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    /// A group or a standalone collection.
+    Group,
+    /// A collection in a store.
+    Collection(StoreId),
+    /// Any of them, beyond [`RECORDS`].
+    Any,
+}
+
+/// The failures under one key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Failure {
+    /// The number of the first command at or after a failure.
+    pub(super) first: Option<u64>,
+    /// True from an overflow of the queue until a caller has received that error.
+    pub(super) overflowed: bool,
+    /// The latest failure, and the latest of a write that was not committed.
+    pub(super) latest: Mark,
+    pub(super) latest_uncommitted: Mark,
+    /// The time of the handle's last write. A handle that is older does not inherit the failure.
+    pub(super) written: u64,
+    /// The time at which a write was last held back to report the failure.
+    pub(super) refusal: u64,
+}
+
+/// A command number and a time. Writes that were never queued share a number, so both are needed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Mark {
+    pub(super) number: u64,
+    pub(super) time: u64,
+}
+
+impl UnreportedFailures {
+    pub(super) fn new(group: GroupId) -> Self {
         Self {
             group,
-            from: AtomicU64::new(NONE),
-            sessions_from: AtomicU64::new(NONE),
-            blocks_sessions: AtomicBool::new(false),
-            overflow_logged: AtomicBool::new(false),
+            clock: AtomicU64::new(0),
+            has_records: AtomicBool::new(false),
+            records: Mutex::default(),
+            overflows: AtomicU64::new(0),
+            unclaimed: AtomicU64::new(0),
         }
     }
 
-    pub(crate) fn is_open(&self) -> bool {
-        self.from.load(Ordering::Relaxed) != NONE
+    #[inline]
+    pub(super) fn now(&self) -> u64 {
+        self.clock.load(Relaxed)
     }
 
-    /// Returns true if the command with this number was submitted after the failed write.
-    pub(crate) fn precedes(&self, number: u64) -> bool {
-        self.from.load(Ordering::Relaxed) <= number
+    /// Returns a time that is later than all earlier ones.
+    pub(super) fn tick(&self) -> u64 {
+        self.clock.fetch_add(1, Relaxed) + 1
     }
 
-    /// Returns true if a session write must be refused.
-    pub(crate) fn blocks_sessions(&self) -> bool {
-        self.blocks_sessions.load(Ordering::Relaxed)
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_records.load(Relaxed)
     }
 
-    /// Returns true if the committed session write with this number has to report the failure.
-    pub(crate) fn report_to_session(&self, number: u64) -> bool {
-        let follows = self.sessions_from.load(Ordering::Relaxed) <= number;
-        if follows && !self.blocks_sessions() {
-            self.close_for_sessions();
-        }
-        follows
-    }
-
-    /// Records a write that was not committed.
-    pub(crate) fn open(&self, number: u64, cause: &dyn fmt::Display) {
-        self.blocks_sessions.store(true, Ordering::Relaxed);
-        self.open_without_blocking_sessions(number, cause);
-    }
-
-    pub(crate) fn open_without_blocking_sessions(&self, number: u64, cause: &dyn fmt::Display) {
-        self.from.fetch_min(number, Ordering::Relaxed);
-        // Every report clears this, so there is one warning for each error that a caller gets.
-        if self.sessions_from.fetch_min(number, Ordering::Relaxed) == NONE {
-            tracing::warn!(
-                group = %self.group,
-                %cause,
-                "a write that was not awaited failed; the next awaited write returns an error"
-            );
-        }
-    }
-
-    pub(crate) fn on_overflow(&self, limit: u64) {
-        // Callers that await their writes get the error themselves; one line is enough for the rest.
-        if !self.overflow_logged.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                group = %self.group,
-                limit,
-                "the write queue is full; writes are refused until one of them is awaited"
-            );
-        }
-    }
-
-    /// Clears the failure, because a caller has received the error.
-    pub(crate) fn close(&self) {
-        self.from.store(NONE, Ordering::Relaxed);
-        self.close_for_sessions();
-    }
-
-    /// Clears the failure for session writes, because one of them has received the error.
-    pub(crate) fn close_for_sessions(&self) {
-        self.sessions_from.store(NONE, Ordering::Relaxed);
-        self.blocks_sessions.store(false, Ordering::Relaxed);
+    /// Calls `change` under the lock.
+    pub(super) fn with_records<R>(&self, change: impl FnOnce(&mut Records) -> R) -> R {
+        let records = &mut *lock(&self.records);
+        let result = change(records);
+        self.has_records.store(!records.is_empty(), Relaxed);
+        result
     }
 }
 
-/// A write that failed before it was queued. If this is dropped before [`report`](Self::report),
-/// the next awaited write fails in its place.
-#[derive(Debug)]
-pub struct UnsentWrite(Option<(Arc<UnreportedFailure>, u64)>);
-
-impl UnsentWrite {
-    /// Creates the guard of a write that precedes the one with this number.
-    pub(crate) fn new(gap: &Arc<UnreportedFailure>, number: u64) -> Self {
-        Self(Some((Arc::clone(gap), number)))
+impl Failure {
+    /// Describes a failed write. `is_committed` is true if the state machine refused it.
+    pub(super) fn of_write(at: Mark, is_committed: bool) -> Self {
+        Self {
+            first: Some(at.number),
+            overflowed: false,
+            latest: at,
+            latest_uncommitted: if is_committed { Mark::default() } else { at },
+            written: 0,
+            refusal: 0,
+        }
     }
 
-    /// Records that the caller receives the error, so no later write fails in its place.
-    pub fn report(mut self) {
-        self.0 = None;
+    pub(super) fn of_overflow(at: Mark) -> Self {
+        Self { first: None, overflowed: true, ..Self::of_write(at, false) }
+    }
+
+    /// Returns true if the command with this number was submitted after a failed write.
+    pub(super) fn precedes(&self, number: u64) -> bool {
+        self.first.is_some_and(|first| first <= number)
+    }
+
+    /// Adds this to the record under `key`.
+    pub(super) fn add_to(self, records: &mut Records, mut key: Key) {
+        if key.is_inherited && records.len() >= RECORDS && !records.contains_key(&key) {
+            key.target = Target::Any;
+        }
+        let record = records.entry(key).or_insert(self);
+        record.first = record.first.into_iter().chain(self.first).min();
+        record.overflowed |= self.overflowed;
+        record.latest = record.latest.max(self.latest);
+        record.latest_uncommitted = record.latest_uncommitted.max(self.latest_uncommitted);
+        record.written = record.written.min(self.written);
+        record.refusal = record.refusal.max(self.refusal);
     }
 }
 
-impl Drop for UnsentWrite {
-    fn drop(&mut self) {
-        if let Some((gap, number)) = &self.0 {
-            gap.open(*number, &"it is too large or invalid, its job is lost, or the disk is full");
-        }
+impl Mark {
+    /// Returns true if a write that failed at this mark was made after `start`.
+    pub(super) const fn follows(self, start: Self) -> bool {
+        self.number >= start.number && self.time > start.time
+    }
+
+    fn max(self, other: Self) -> Self {
+        Self { number: self.number.max(other.number), time: self.time.max(other.time) }
     }
 }

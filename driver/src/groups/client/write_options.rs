@@ -9,6 +9,6 @@ pub type IsRefusal = fn(Option<&[u8]>) -> bool;
 pub struct WriteOptions {
     /// Set if the state machine may refuse the command after it was committed.
     pub is_refusal: Option<IsRefusal>,
-    /// True for a write of a worker or a lock, such as a confirmation.
+    /// True for a write of a worker or a lock, such as a confirmation, which is no effect of a job.
     pub of_session: bool,
 }

@@ -10,7 +10,7 @@ use std::{
 
 use mosaik_proto::groups::{Index, Outcome, Rejection};
 
-use crate::groups::client::{unreported_failure::UnreportedFailure, write_options::WriteOptions};
+use crate::groups::client::{write_options::WriteOptions, write_scope::WriteScope};
 use crate::{
     groups::apply::response_cache::IndexedResponse, sync::multipart_result::MultipartResult,
 };
@@ -73,42 +73,45 @@ pub(crate) enum Until {
 pub(crate) struct Proposal {
     pub(super) until: Until,
     pub(super) options: WriteOptions,
+    /// `None` for a background command, which neither reports a failure nor leaves one.
+    pub(super) scope: Option<WriteScope>,
     answer: MultipartResult<Completion>,
     /// True once the caller has polled. A caller that then stops waiting knows that the outcome is
     /// unknown.
     awaited: AtomicBool,
-    /// Where to record a failure if the proposal is dropped without having been awaited.
+    /// The failure to record if the proposal is dropped without having been awaited.
     failed: OnceLock<Failed>,
 }
 
 /// The first command of a proposal that has failed.
 #[derive(Debug)]
 struct Failed {
-    gap: Arc<UnreportedFailure>,
     number: u64,
     /// True if the command was committed, and the state machine refused it.
     is_committed: bool,
 }
 
 impl Proposal {
-    pub(crate) fn new(commands: usize, until: Until) -> Arc<Self> {
-        Self::with_options(commands, until, WriteOptions::default())
-    }
-
-    pub(crate) fn with_options(commands: usize, until: Until, options: WriteOptions) -> Arc<Self> {
+    pub(crate) fn new(
+        commands: usize,
+        until: Until,
+        options: WriteOptions,
+        scope: Option<&WriteScope>,
+    ) -> Arc<Self> {
         let (answer, awaited) = (MultipartResult::new(commands), AtomicBool::new(false));
-        Arc::new(Self { until, options, answer, awaited, failed: OnceLock::new() })
+        let scope = scope.map(WriteScope::share);
+        Arc::new(Self { until, options, scope, answer, awaited, failed: OnceLock::new() })
     }
 
     /// Polls for the result, which is ready when all commands have completed.
     pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<Completion> {
-        self.set_awaited();
+        self.awaited.store(true, Ordering::Relaxed);
         self.answer.poll(cx)
     }
 
-    /// Marks the proposal as awaited, so that its failure is not reported to a later write.
-    pub(super) fn set_awaited(&self) {
-        self.awaited.store(true, Ordering::Relaxed);
+    /// Returns true if the command with this number follows a failure that it has to report.
+    pub(super) fn follows_failure(&self, number: u64) -> bool {
+        self.scope.as_ref().is_some_and(|scope| scope.follows_failure(number))
     }
 
     /// Records the result of this many commands. Returns the caller's waker if they were the last.
@@ -123,34 +126,30 @@ impl Proposal {
     }
 
     /// Records that the command with this number failed.
-    pub(super) fn fail(&self, gap: &Arc<UnreportedFailure>, number: u64) {
-        self.failed.get_or_init(|| Failed { gap: Arc::clone(gap), number, is_committed: false });
+    pub(super) fn fail(&self, number: u64) {
+        self.failed.get_or_init(|| Failed { number, is_committed: false });
     }
 
     /// Records the response to the command with this number, which may be a refusal.
-    pub(super) fn on_response(
-        &self,
-        response: Option<&[u8]>,
-        gap: &Arc<UnreportedFailure>,
-        number: u64,
-    ) {
+    pub(super) fn on_response(&self, response: Option<&[u8]>, number: u64) {
         // A caller that waits decodes the response itself.
         let is_refusal = self.options.is_refusal.filter(|_| !self.awaited.load(Ordering::Relaxed));
         if is_refusal.is_some_and(|is_refusal| is_refusal(response)) {
-            self.failed.get_or_init(|| Failed { gap: Arc::clone(gap), number, is_committed: true });
+            self.failed.get_or_init(|| Failed { number, is_committed: true });
         }
     }
 }
 
 impl Drop for Proposal {
     fn drop(&mut self) {
-        match self.failed.get().filter(|_| !*self.awaited.get_mut()) {
-            Some(Failed { gap, number, is_committed: true }) => {
-                let cause = "the collection refused it, for example because a queue is full";
-                gap.open_without_blocking_sessions(*number, &cause);
-            }
-            Some(Failed { gap, number, .. }) => gap.open(*number, &"it was rejected or timed out"),
-            None => {}
+        let failed = self.failed.get().filter(|_| !*self.awaited.get_mut());
+        if let Some((failed, scope)) = failed.zip(self.scope.as_ref()) {
+            let cause = if failed.is_committed {
+                "the collection refused it, for example because a queue is full"
+            } else {
+                "it was rejected or timed out"
+            };
+            scope.on_failure(failed.number, failed.is_committed, &cause);
         }
     }
 }

@@ -34,8 +34,12 @@ fn call(calls: &CommandQueue, until: Until) -> Arc<Proposal> {
     calls.call(until, bytes(b"command")).expect("the queue has capacity").0
 }
 
+fn proposal(calls: &CommandQueue, commands: usize) -> Arc<Proposal> {
+    Proposal::new(commands, Until::Applied, WriteOptions::default(), Some(&calls.scope))
+}
+
 fn many(calls: &CommandQueue, commands: usize) -> Arc<Proposal> {
-    let call = Proposal::new(commands, Until::Applied);
+    let call = proposal(calls, commands);
     (0..commands).for_each(|_| {
         calls.push(&call, bytes(b"command")).expect("the queue has capacity");
     });
@@ -138,7 +142,7 @@ fn a_fed_command_completes_when_appended_or_committed() {
 
 /// Submits a command as a handle does.
 fn submit(calls: &CommandQueue) -> Result<Arc<Proposal>, Refused<Infallible>> {
-    let call = Proposal::new(1, Until::Applied);
+    let call = proposal(calls, 1);
     calls.submit(&call, bytes(b"")).map(|_| call)
 }
 
@@ -166,7 +170,7 @@ fn grp_70_an_overflow_refuses_calls_until_it_is_reported() {
     assert_eq!(accepted, 10);
     assert_eq!(take(&calls).map(|batch| batch.count), Some(10));
     assert!(matches!(submit(&calls), Err(Refused::Full)), "it would follow a lost write");
-    calls.on_reported(Rejection::QueueFull);
+    calls.scope.on_reported(Rejection::QueueFull);
     assert!(submit(&calls).is_ok());
 }
 
@@ -181,12 +185,13 @@ fn grp_70_no_call_succeeds_after_an_unnoticed_failure() {
     ended(&calls, 2, 1, committed(2));
     assert_eq!(poll(&before), Some(Completion::Committed(Index(1), Index(1))));
     assert_eq!(poll(&after), Some(Completion::Unknown));
-    assert!(matches!(
-        [submit(&calls), submit(&calls)],
-        [Err(Refused::Gap(1)), Err(Refused::Gap(2))]
-    ));
-    assert!(!calls.readmit(1) && calls.readmit(2), "only the last keeps its place in the order");
-    calls.on_reported(Rejection::EarlierWriteFailed);
+    let [Err(Refused::Gap(first)), Err(Refused::Gap(last))] = [submit(&calls), submit(&calls)]
+    else {
+        panic!("a write was accepted after a lost one");
+    };
+    let readmitted = [first, last].map(|refusal| calls.readmit(&calls.scope, refusal));
+    assert_eq!(readmitted, [false, true], "only the last keeps its place in the order");
+    calls.scope.on_reported(Rejection::EarlierWriteFailed);
     assert!(submit(&calls).is_ok());
 }
 
@@ -224,7 +229,7 @@ fn closing_the_queue_completes_all_proposals() {
         take(&calls);
         call(&calls, Until::Applied)
     });
-    let half = Proposal::new(2, Until::Applied);
+    let half = proposal(&calls, 2);
     calls.push(&half, bytes(b"one of two")).expect("room");
     calls.end();
     assert_eq!(poll(&half), None, "the caller has the other");
@@ -239,7 +244,7 @@ fn closing_the_queue_completes_all_proposals() {
 #[test]
 fn a_partly_queued_proposal_has_an_unknown_outcome() {
     let calls = calls();
-    let half = Proposal::new(2, Until::Applied);
+    let half = proposal(&calls, 2);
     calls.push(&half, bytes(b"one of two")).expect("room");
     take(&calls);
     ended(&calls, 0, 1, committed(1));
