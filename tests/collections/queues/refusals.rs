@@ -1,9 +1,10 @@
-//! Writes that the state machine refuses after their futures were dropped (GRP-70).
+//! Writes that the state machine refuses after their futures were dropped (GRP-70, GRP-145).
 
 use mosaik::{
-    collections::{self, Error, Queue},
+    collections::{self, Error, JobId, Queue},
     groups::Rejection,
 };
+use mosaik_sim::Cluster;
 
 use super::shop::{SECOND, next, shop};
 use crate::common::simulated_nodes::Nodes as _;
@@ -29,11 +30,7 @@ fn a_loader_learns_of_a_full_queue_although_a_worker_drains_it() {
             let job = next(&mut cluster, &mut worker);
             cluster.wait(job.confirm()).is_ok()
         });
-        assert_eq!(
-            (confirmed, queue.len()),
-            ([false, true, true], 0),
-            "reported once, and committed"
-        );
+        assert_eq!((confirmed, queue.len()), ([true; 3], 0));
         assert!(is_reported(cluster.wait(queue.push(5))));
         cluster.wait(queue.push(5)).expect("the refusal was reported");
     }
@@ -59,7 +56,7 @@ fn a_write_in_flight_behind_a_refused_one_does_not_succeed() {
     let (mut cluster, [server, _second, _third]) = shop(2);
     let queue = server.queue::<u8>(&mut cluster).with_max_bytes(0);
     drop(queue.push(1));
-    let last = cluster.wait(server.store.counter("visits").add(1));
+    let last = cluster.wait(queue.remove(JobId(0)));
     assert!(matches!(last, Err(Error::Unknown(_))), "{last:?}");
 }
 
@@ -73,26 +70,31 @@ fn each_kind_of_refusal_fails_the_next_awaited_write() {
     let id = cluster.wait(queue.push(1)).expect("committed");
     let mut worker = queue.worker(1);
     let job = next(&mut cluster, &mut worker);
-    let refusals: [&dyn Fn(); 5] = [
-        &|| drop(store.transact().then(&visits, 1).then(&queue, 2.into()).commit()),
-        &|| drop(queue.push_many([2, 3])),
-        // The first write of a collection also declares its types.
-        &|| drop(steps.insert(1, 0)),
-        &|| drop(steps.insert(1, 0)),
-        &|| {
-            drop(queue.remove(id));
-            drop(store.transact().then(&visits, 1).confirming(&job).commit());
-        },
-    ];
-    for (case, refuse) in refusals.into_iter().enumerate() {
-        refuse();
+    let through_visits = |cluster: &mut Cluster| is_reported(cluster.wait(visits.add(1)));
+    let through_queue = |cluster: &mut Cluster| is_reported(cluster.wait(queue.remove(JobId(0))));
+    let through_steps = |cluster: &mut Cluster| is_reported(cluster.wait(steps.pop_back()));
+
+    drop(store.transact().then(&visits, 1).then(&queue, 2.into()).commit());
+    cluster.pass(SECOND);
+    assert!(through_visits(&mut cluster) && through_queue(&mut cluster));
+    drop(queue.push_many([2, 3]));
+    cluster.pass(SECOND);
+    assert!(through_queue(&mut cluster));
+    // The first write of a collection also declares its types.
+    for _ in 0..2 {
+        drop(steps.insert(1, 0));
         cluster.pass(SECOND);
-        assert!(is_reported(cluster.wait(visits.add(1))), "case {case}");
+        assert!(through_steps(&mut cluster));
     }
+    drop(queue.remove(id));
+    drop(store.transact().then(&visits, 1).confirming(&job).commit());
+    cluster.pass(SECOND);
+    assert!(through_visits(&mut cluster));
 
     // Neither an awaited refusal nor an empty result is passed on.
     assert!(matches!(cluster.wait(steps.insert(1, 0)), Err(Error::OutOfRange(_))));
     drop(steps.pop_back());
+    assert!(!through_steps(&mut cluster));
     cluster.wait(visits.add(1)).expect("committed");
     assert_eq!(visits.get(), 2);
 }
@@ -103,7 +105,36 @@ fn a_lock_does_not_take_the_report_of_a_failed_write() {
     let texts = server.store.map::<u8, String>("texts");
     drop(texts.insert(1, "x".repeat(9 << 20)));
     let lock = server.store.lock("reindex");
-    assert!(is_reported(cluster.wait(lock.lock())));
     drop(cluster.wait(lock.lock()).expect("locked"));
     assert!(is_reported(cluster.wait(texts.insert(2, String::new()))));
+}
+
+#[test]
+fn a_job_whose_effect_was_never_sent_is_delivered_again() {
+    let (mut cluster, [server, _second, _third]) = shop(6);
+    let queue = server.queue::<u8>(&mut cluster);
+    cluster.wait(queue.push(1)).expect("committed");
+    let mut worker = queue.worker(1);
+    let job = next(&mut cluster, &mut worker);
+    drop(server.store.cell::<String>("text").write("x".repeat(9 << 20)));
+    assert!(is_reported(cluster.wait(job.confirm())));
+    let again = next(&mut cluster, &mut worker);
+    assert_eq!(again.deliveries(), 2);
+    cluster.wait(again.confirm()).expect("the failure is older than this delivery");
+}
+
+#[test]
+fn a_confirmation_reports_neither_a_producer_nor_another_job() {
+    let (mut cluster, [server, _second, _third]) = shop(7);
+    let queue = server.queue::<u8>(&mut cluster);
+    let producer = queue.clone().with_max_bytes(0);
+    cluster.wait(queue.push_many([1, 2])).expect("committed");
+    let mut worker = queue.worker(2);
+    let [removed, job] = [(); 2].map(|()| next(&mut cluster, &mut worker));
+    cluster.wait(queue.remove(removed.id())).expect("committed");
+    drop((removed.confirm(), producer.push(3)));
+    cluster.pass(SECOND);
+    cluster.wait(job.confirm()).expect("confirmed");
+    cluster.wait(queue.push(4)).expect("committed");
+    assert!(is_reported(cluster.wait(producer.push(3))));
 }
