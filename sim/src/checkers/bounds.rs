@@ -14,6 +14,8 @@ use crate::net::Process;
 
 /// The size of the largest control frame, by which a send queue may exceed its limit.
 const FRAME: u64 = limits::SYNC_FRAME_BYTES as u64 + 64;
+/// The room for short control frames, such as a flush's request, behind a large item.
+const CONTROL: u64 = 4 * 1024;
 /// The maximum number of actions that one step may emit.
 const ACTIONS: u64 = 200_000;
 
@@ -25,11 +27,18 @@ struct Producer {
     tail: (u64, u64),
 }
 
+/// The bytes that were written to a channel and not drained.
+#[derive(Debug, Default)]
+struct Debt {
+    bytes: u64,
+    /// The size of the last frame that was written while the channel had room.
+    last_frame: u64,
+}
+
 /// Checks the limits on unsent bytes per channel, producer windows and actions per step.
 #[derive(Debug, Default)]
 pub struct Bounds {
-    /// Bytes written to a channel and not drained.
-    debts: BTreeMap<(Process, ChannelId), u64>,
+    debts: BTreeMap<(Process, ChannelId), Debt>,
     channels: BTreeMap<(Process, LinkId, ChannelId), ()>,
     /// Channels of groups, which have a bound of their own.
     groups: BTreeSet<(Process, ChannelId)>,
@@ -57,7 +66,7 @@ impl Bounds {
         self.actions = 0;
         match event {
             Event::Drained { channel, bytes } => {
-                if let Some(debt) = self.debts.get_mut(&(process, *channel)) {
+                if let Some(Debt { bytes: debt, .. }) = self.debts.get_mut(&(process, *channel)) {
                     *debt = debt.checked_sub(u64::from(*bytes)).ok_or_else(|| {
                         format!("{process:?} {channel:?}: drained {bytes} B of {debt} B")
                     })?;
@@ -119,17 +128,21 @@ impl Bounds {
                 }
             }
             Action::Write { channel, head, body } => {
-                let debt = self.debts.entry((process, *channel)).or_default();
+                let Debt { bytes: debt, last_frame } =
+                    self.debts.entry((process, *channel)).or_default();
                 let size = (head.len() + body.len()) as u64;
-                *debt += size;
-                self.most_debt = self.most_debt.max(*debt);
                 let bound = if self.groups.contains(&(process, *channel)) {
                     // A group may write one more message after its send queue reaches the limit.
                     limits::BOND_DEBT + 2 * limits::APPEND_BYTES as u64
                 } else {
                     limits::CHANNEL_DEBT
                 };
-                if *debt > bound + FRAME.max(size) {
+                if *debt < bound {
+                    *last_frame = size;
+                }
+                *debt += size;
+                self.most_debt = self.most_debt.max(*debt);
+                if *debt > bound + FRAME.max(size).max(*last_frame + CONTROL) {
                     return Err(format!(
                         "{process:?} {channel:?}: {debt} unsent bytes exceed the limit"
                     ));
