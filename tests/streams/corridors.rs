@@ -468,3 +468,33 @@ fn cor_06_a_loss_without_a_sink_is_reported_to_the_next_one_only() -> anyhow::Re
     }
     Ok(())
 }
+
+#[test]
+fn an_item_beyond_the_window_passes_a_stage() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [first, middle, last] = [(); 3].map(|()| member(&mut sim).1);
+    let corridor = Corridor::named(&zone(), "scans", ["raw", "checked"])?;
+    let source = first.streams().corridor_source::<String>(&corridor).build()?;
+    let (mut input, output) =
+        middle.streams().corridor_stage::<String, String>(&corridor, "checked")?;
+    let mut sink = last.streams().corridor_sink::<String>(&corridor).build();
+    sim.wait(source.send("x".repeat(2_500_000)))?;
+    let item = sim.wait(input.next()).expect("an item");
+    sim.wait(output.send(item))?;
+    assert!(input.try_recv().is_err());
+    sim.wait(source.flush())?;
+    assert_eq!(sink.try_recv()?.len(), 2_500_000);
+    Ok(())
+}
+
+#[test]
+fn str_53_a_flush_succeeds_if_the_shutdown_of_the_source_delivers_everything() {
+    let mut pipeline = Pipeline::new(1, records());
+    for stage in STAGES {
+        pipeline.add_stage(stage);
+    }
+    pipeline.send(0..150);
+    let node = pipeline.sim.network(pipeline.source_host).expect("running");
+    let (flushed, ()) = pipeline.sim.wait(join(pipeline.source.flush(), node.shutdown()));
+    flushed.expect("delivered");
+}

@@ -346,6 +346,8 @@ impl Producer {
 
     /// STR-33: ends the subscriptions of consumer groups that have confirmed every item.
     fn finish_groups(&mut self, cx: &mut Cx<'_>) {
+        // STR-53: the flush of retained items needs the groups that have confirmed them.
+        self.ask(cx);
         let end = self.log.next();
         let done = self.groups.iter().filter(|(_, group)| group.has_done(end));
         for name in done.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
