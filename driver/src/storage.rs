@@ -55,7 +55,7 @@ pub mod disk;
 mod disk_file;
 mod error;
 pub(crate) mod file_lock;
-mod file_sharing;
+pub(crate) mod file_sharing;
 mod hash_chain;
 mod hint_file;
 pub(crate) mod kept_files;

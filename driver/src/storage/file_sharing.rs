@@ -37,3 +37,15 @@ pub(super) fn is_shared(file: &File) -> Option<bool> {
 pub(super) const fn is_shared(_: &File) -> Option<bool> {
     None
 }
+
+/// Returns true if a file is known to have more than one hard link.
+#[cfg(unix)]
+pub(crate) fn has_several_names(file: &File) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    file.metadata().is_ok_and(|metadata| metadata.nlink() > 1)
+}
+
+#[cfg(not(unix))]
+pub(crate) const fn has_several_names(_: &File) -> bool {
+    false
+}

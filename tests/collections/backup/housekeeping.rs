@@ -112,12 +112,16 @@ fn store_96_a_job_that_was_pushed_since_the_deletion_is_never_replaced() {
 fn store_96_a_store_tells_locks_and_sessions_from_content() {
     let writes: [fn(&mut Cluster, &Store); 5] = [
         |_, _| {},
-        |cluster, store| drop(cluster.wait(store.map::<u32, u32>("rows").insert(2, 2)).unwrap()),
+        |cluster, store| {
+            cluster.wait(store.map::<u32, u32>("rows").insert(2, 2)).unwrap();
+        },
         |cluster, store| {
             let write = store.map::<u32, u32>("rows").insert_for(2, 2, Duration::from_secs(600));
             cluster.wait(write).unwrap();
         },
-        |cluster, store| drop(cluster.wait(store.counter("hits").add(1)).unwrap()),
+        |cluster, store| {
+            cluster.wait(store.counter("hits").add(1)).unwrap();
+        },
         |cluster, store| {
             let log = cluster.wait(store.log::<u32>("events")).unwrap();
             cluster.wait(log.append(1)).unwrap();

@@ -11,6 +11,8 @@ use mosaik_proto::{
     limits,
 };
 
+use crate::storage::file_sharing::has_several_names;
+
 /// The file with the latest request.
 pub(super) const REQUEST: &str = "control.in";
 /// The file with the latest response.
@@ -56,12 +58,7 @@ impl Mailbox {
 
     /// Returns true if the file has a second name, as after `cp -al` of its directory.
     pub(super) fn is_linked(&self) -> bool {
-        #[cfg(unix)]
-        if let File::Real(file) = &self.0 {
-            use std::os::unix::fs::MetadataExt as _;
-            return file.metadata().is_ok_and(|metadata| metadata.nlink() > 1);
-        }
-        false
+        matches!(&self.0, File::Real(file) if has_several_names(file))
     }
 
     /// Locks the mailbox until it is dropped. Returns false if it is locked already.
