@@ -54,6 +54,13 @@ fn deleted_queue(cluster: &mut Cluster) -> ([HostId; 3], Vec<u8>) {
     (hosts, file)
 }
 
+/// Stops a host without a handover of its votes.
+fn take_down(cluster: &mut Cluster, host: HostId) {
+    let heal = cluster.isolate(host);
+    cluster.stop(host);
+    cluster.world().inject(heal);
+}
+
 fn is_read_only(admin: &Admin) -> bool {
     matches!(admin.status().blocked, Some(Blocked::Stopped(_)))
 }
@@ -70,7 +77,7 @@ fn store_96_a_running_worker_gets_the_job_of_a_restored_queue() {
         cluster.pass(SETTLE);
         assert!(!queues[0].version().is_zero(), "the worker has written");
 
-        cluster.crash(a);
+        take_down(&mut cluster, a);
         cluster.restore(a, &file, only("mails")).unwrap();
         let restored = open(&mut cluster, a);
         assert_eq!(cluster.wait(job), Some(777));
@@ -86,7 +93,7 @@ fn store_96_a_job_that_was_pushed_since_the_deletion_is_never_replaced() {
     cluster.wait(queues[1].when().online());
     cluster.wait(queues[1].enable_sessions()).unwrap();
     cluster.wait(queues[1].admin().redundant());
-    cluster.crash(a);
+    take_down(&mut cluster, a);
     cluster.wait(queues[1].push(1)).unwrap();
 
     // Host a has not seen the job, so only the other members can protect it.
@@ -102,7 +109,7 @@ fn store_96_a_job_that_was_pushed_since_the_deletion_is_never_replaced() {
             cluster.wait(queue.when().online());
             cluster.wait(queue.admin().compact()).unwrap();
         }
-        cluster.crash(b);
+        take_down(&mut cluster, b);
         let result = cluster.restore(b, &file, only("mails").with_replace(true));
         assert!(matches!(result, Err(Error::NotDeleted { .. })), "{result:?}");
     }
@@ -145,7 +152,7 @@ fn store_96_a_store_tells_locks_and_sessions_from_content() {
         let _guard = cluster.wait(lock.lock()).unwrap();
         cluster.wait(store.map::<u32, u32>("present").insert_ephemeral(1, 1)).unwrap();
         write(&mut cluster, &store);
-        cluster.crash(host);
+        take_down(&mut cluster, host);
 
         let result = cluster.restore(host, &file, only("app"));
         let is_refused = matches!(result, Err(Error::NotDeleted { .. }));
