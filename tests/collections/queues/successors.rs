@@ -49,15 +49,20 @@ fn que_43_other_follow_ups_are_still_duplicates() {
 fn que_43_a_revived_job_continues_its_chain() {
     let (mut cluster, [server, _second, _third]) = shop(3);
     let queue = server.gated_queue::<u8>(&mut cluster);
-    let tick = || NewJob::new(0).after(SECOND).once("tick");
-    let id = cluster.wait(queue.push(tick())).expect("committed");
+    let tick = |run| NewJob::new(run).after(SECOND).once("tick");
+    cluster.wait(queue.push(tick(0))).expect("committed");
     let mut worker = queue.worker(1);
-    let job = next(&mut cluster, &mut worker);
-    cluster.wait(job.reject("no")).expect("rejected");
-    cluster.wait(queue.revive(id)).expect("revived");
-    let job = next(&mut cluster, &mut worker);
-    cluster.wait(server.store.transact().confirming(&job).then(&queue, tick())).expect("committed");
-    assert_eq!(queue.len(), 1);
+    // The first job was pushed before the worker joined, and so has no hash of its key.
+    for run in 0..2 {
+        let job = next(&mut cluster, &mut worker);
+        let id = job.id();
+        cluster.wait(job.reject("no")).expect("rejected");
+        cluster.wait(queue.revive(id)).expect("revived");
+        let job = next(&mut cluster, &mut worker);
+        let successor = server.store.transact().confirming(&job).then(&queue, tick(run));
+        cluster.wait(successor).expect("committed");
+        assert_eq!(queue.len(), 1, "run {run}");
+    }
 }
 
 #[test]

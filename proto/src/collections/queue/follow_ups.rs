@@ -91,11 +91,14 @@ impl<'a> Steps<'a> {
             let Command::Push { jobs, max_bytes } = command else { continue };
             for new in jobs {
                 let Some(first) = queue.leases.first_push(new) else { continue };
-                // A revived job has another id than the one in the lease.
+                // A revived job has another id than the one in the lease. It is known by the hash of
+                // its key, or, because only a gated queue keeps that, by its payload.
                 let has_ended =
                     queue.jobs.get(first).is_none_or(|job| matches!(job.state, State::Dead(_)));
                 let holder = confirmed.iter().find(|(id, job)| {
-                    *id == first || has_ended && job.marks.once == OnceHash::of(new)
+                    let is_same = |once| Some(once) == OnceHash::of(new);
+                    let resembles = job.marks.once.map_or(job.payload == new.payload, is_same);
+                    *id == first || has_ended && resembles
                 });
                 let Some((_, old)) = holder.filter(|(_, old)| !is_repetition(new, old)) else {
                     continue;
