@@ -388,6 +388,7 @@ impl<G: Fn(Write) -> i64> Proposed for ProposedWrite<'_, G> {
             entries: 0,
             pending_bytes: state.queued_bytes + state.in_flight_bytes,
             pending_writes: oldest.map_or(0, |batch| state.accepted - batch.outcomes.first),
+            ends_job: false,
         }
     }
 

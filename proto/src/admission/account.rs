@@ -86,6 +86,13 @@ impl Account {
             return Ok(());
         }
         let effect = effect.ok_or(Rejection::DiskFull)?;
+        if demand.ends_job && effect.grows() {
+            // The shared room includes what another store needs, which growth must not take.
+            let alone = volume.available.saturating_add(self.reserve);
+            let budget = Budget { room: alone.saturating_sub(self.withheld(volume)), ..budget };
+            let fits = budget.admits_follow_ups(effect, demand.pending_bytes);
+            return if fits { Ok(()) } else { Err(Rejection::DiskFull) };
+        }
         let overdraft = budget.admit(effect, demand.pending_bytes, self.overdraft);
         self.overdraft = overdraft.ok_or(Rejection::DiskFull)?;
         if effect.growth < 0 {

@@ -20,6 +20,8 @@ pub struct Demand {
     pub pending_bytes: u64,
     /// The number of those writes.
     pub pending_writes: u64,
+    /// True if the write ends a job, and so may grow the content further than others (QUE-44).
+    pub ends_job: bool,
 }
 
 impl Demand {
@@ -48,7 +50,8 @@ impl Demand {
             let is_small = self.pending_bytes + effect.logged <= SMALL_WRITES_BYTES;
             !effect.grows() && (frees || is_small || self.data() - resident <= room.rewrites)
         };
-        self.memory() - resident <= room.growth || effect.is_some_and(rewrites)
+        let growth = if self.ends_job { room.rewrites } else { room.growth };
+        self.memory() - resident <= growth || effect.is_some_and(rewrites)
     }
 
     /// Writes in flight are also in the log, and in the buffers of a connection or of the disk.

@@ -62,16 +62,33 @@ impl Budget {
         }
         let room = self.room.min(self.quorum_room);
         let unwritten = pending.saturating_add(effect.cost());
-        let limit = reserve_bytes(self.live).max(limits::RESERVE_LEAST_BYTES).min(room) / 8;
-        let live = self.live.saturating_add_signed(effect.growth);
-        // The live size is an estimate, and a snapshot must also fit after an overdraft.
-        let snapshot = live.saturating_add(live / 64 + limits::SEGMENT_STEP / 2 + limit);
-        if room.saturating_sub(unwritten) >= snapshot {
+        if room.saturating_sub(unwritten) >= self.snapshot_room(effect) {
             return Some(0);
         }
         let overdraft = self.overdraft_after(effect, overdraft);
         // A prediction misses the pending writes, which may have freed the same data.
-        (overdraft <= limit && unwritten <= room / 2).then_some(overdraft)
+        (overdraft <= self.overdraft_limit() && unwritten <= room / 2).then_some(overdraft)
+    }
+
+    /// QUE-44: returns true if a write that ends a job may grow the content, although others may not. It
+    /// gets half of the room that they leave beyond the next snapshot.
+    pub(crate) fn admits_follow_ups(&self, effect: Effect, pending: u64) -> bool {
+        let needed = room_needed(self.live.saturating_add_signed(effect.growth));
+        let unwritten = pending.saturating_add(effect.cost());
+        let left = self.room.min(self.quorum_room).saturating_sub(unwritten);
+        left >= needed.midpoint(self.snapshot_room(effect))
+    }
+
+    /// Returns the room that a snapshot needs after this write.
+    fn snapshot_room(&self, effect: Effect) -> u64 {
+        let live = self.live.saturating_add_signed(effect.growth);
+        // The live size is an estimate, and a snapshot must also fit after an overdraft.
+        live.saturating_add(live / 64 + limits::SEGMENT_STEP / 2 + self.overdraft_limit())
+    }
+
+    fn overdraft_limit(&self) -> u64 {
+        let room = self.room.min(self.quorum_room);
+        reserve_bytes(self.live).max(limits::RESERVE_LEAST_BYTES).min(room) / 8
     }
 
     /// Charges a write to the overdraft. A write that frees a share of the content may use that share

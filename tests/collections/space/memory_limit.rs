@@ -140,6 +140,24 @@ fn a_worker_of_a_full_store_takes_a_lock_and_confirms_its_jobs() {
     assert!(!is_refused(nodes.wait(jobs.push(value(100 * KB)))));
 }
 
+#[test]
+fn que_44_jobs_fan_out_in_a_full_store() {
+    let mut nodes = modelled(1);
+    let (_, node) = start(&mut nodes, Role::Server, Some(LIMIT));
+    let shop = Store::new(&node, "shop");
+    let [jobs, parts] =
+        ["jobs", "parts"].map(|name| nodes.wait(shop.queue::<Bytes>(name)).expect("opened"));
+    fill(&mut nodes, |_| jobs.push(value(100 * KB)));
+    let mut worker = jobs.worker(1);
+    let mut split = || {
+        let job = nodes.wait(worker.next()).expect("a job");
+        let split = shop.transact().then(&parts, value(300 * KB).into()).confirming(&job);
+        is_refused(nodes.wait(split))
+    };
+    assert!(!split(), "the producers have left a margin");
+    assert!((0..10).any(|_| split()), "the margin ends below the limit");
+}
+
 fn config() -> CollectionConfig {
     CollectionConfig::default().with_founders(3)
 }

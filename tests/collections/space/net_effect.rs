@@ -72,6 +72,38 @@ fn jobs_push_follow_ups_of_their_own_size() {
     nodes.wait(shop.compact()).expect("a snapshot still fits");
 }
 
+/// QUE-44: each job of the producers has three follow-ups, for which they have left no room.
+#[test]
+fn jobs_fan_out_to_another_queue() {
+    let mut nodes = modelled(6);
+    let (node, _volume) = start(&mut nodes, 2 * MB);
+    let shop = Store::new(&node, "shop");
+    let jobs = open_queue(&mut nodes, &shop);
+    let parts = nodes.wait(shop.queue::<Bytes>("parts")).expect("opened");
+    let count = fill(&mut nodes, |_| jobs.push(value(10 * KB)));
+    let (mut splitter, mut finisher) = (jobs.worker(1), parts.worker(1));
+    let mut left = count;
+    while left > 0 {
+        // It runs until it is refused, as it does if the next stage is slow.
+        while left > 0 {
+            let job = nodes.wait(splitter.next()).expect("a job");
+            let part = || NewJob::new(value(10 * KB));
+            let split = (0..3).fold(shop.transact(), |split, _| split.then(&parts, part()));
+            if is_disk_full(&nodes.wait(split.confirming(&job))) {
+                break;
+            }
+            left -= 1;
+        }
+        assert!((1..3 * count as usize).contains(&parts.len()), "{left} of {count} jobs are left");
+        nodes.wait(shop.compact()).expect("a snapshot still fits");
+        while !parts.is_empty() {
+            let part = nodes.wait(finisher.next()).expect("a job");
+            nodes.wait(part.confirm()).expect("confirmed");
+        }
+    }
+    assert_eq!(jobs.stats().bytes, 0);
+}
+
 #[test]
 fn items_move_and_shrink_but_do_not_grow() {
     let mut nodes = modelled(3);

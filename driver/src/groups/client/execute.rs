@@ -152,7 +152,8 @@ impl<M: StateMachine> Stage<M> {
             return Self::Empty;
         }
         let Some(scope) = scope else { return Self::Rejected(Rejection::ReadOnly) };
-        match space.admit(&ProposedCommands { queue, machine, commands }) {
+        let of_session = options.of_session;
+        match space.admit(&ProposedCommands { queue, machine, commands, of_session }) {
             Ok(()) => Self::submit(member, scope, until, options, commands, true),
             // The room of a closed group is no longer updated, and freeing space would not help.
             Err(why) => {

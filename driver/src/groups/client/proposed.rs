@@ -14,12 +14,18 @@ pub(super) struct ProposedCommands<'a, M: StateMachine> {
     pub(super) queue: &'a CommandQueue,
     pub(super) machine: &'a MachineLock<M>,
     pub(super) commands: &'a [M::Command],
+    /// Of the writes of workers and locks, only a transaction that confirms a job can grow the content.
+    pub(super) of_session: bool,
 }
 
 impl<M: StateMachine> Proposed for ProposedCommands<'_, M> {
     #[inline]
     fn demand(&self) -> Demand {
-        Demand { bytes: self.commands.iter().map(M::bytes_in).sum(), ..self.queue.pending() }
+        Demand {
+            bytes: self.commands.iter().map(M::bytes_in).sum(),
+            ends_job: self.of_session,
+            ..self.queue.pending()
+        }
     }
 
     fn adds_data(&self) -> bool {

@@ -54,7 +54,13 @@ fn store_89_files_are_not_held_in_the_room_that_their_removal_gives_back() {
 const MB: u64 = 1_000_000;
 
 fn write(bytes: u64, entries: u64, pending_writes: u64) -> Demand {
-    Demand { bytes, entries, pending_bytes: bytes * pending_writes, pending_writes }
+    Demand {
+        bytes,
+        entries,
+        pending_bytes: bytes * pending_writes,
+        pending_writes,
+        ends_job: false,
+    }
 }
 
 /// Judges a write on a node whose other members have this much memory left.
