@@ -116,6 +116,19 @@ impl<M: StateMachine> Runner<M> {
         rest.map_or(WorkResult::Done, |rest| WorkResult::Yielded(Work::Apply(rest)))
     }
 
+    /// Passes a gap, or commands that must not be applied.
+    fn skip(state: &mut State<M>, run: &Applying, env: &Environment) {
+        if run.first > state.applied.index().next() {
+            env.snapshots.store.set_gap_end(run.first);
+            if state.applied.index().is_zero() {
+                env.published.set_start(run.first);
+            }
+        }
+        state.applied = Cursor::new(run.term, Index(run.first.0 + u64::from(run.count) - 1));
+        // The size of skipped commands is unknown here, so count the maximum.
+        env.applied(state.applied, run.through(), limits::APPLY_BYTES);
+    }
+
     fn apply_to(
         &mut self,
         state: &mut State<M>,
@@ -126,15 +139,7 @@ impl<M: StateMachine> Runner<M> {
             return None;
         }
         if run.void {
-            if run.first > state.applied.index().next() {
-                env.snapshots.store.set_gap_end(run.first);
-                if state.applied.index().is_zero() {
-                    env.published.set_start(run.first);
-                }
-            }
-            state.applied = Cursor::new(run.term, Index(run.first.0 + u64::from(run.count) - 1));
-            // The size of skipped commands is unknown here, so count the maximum.
-            env.applied(state.applied, run.through(), limits::APPLY_BYTES);
+            Self::skip(state, &run, env);
             return None;
         }
         self.untouched = false;
