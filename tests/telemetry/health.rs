@@ -12,7 +12,9 @@ use std::{
 use mosaik::{collections::Map, *};
 use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_proto::limits;
-use mosaik_testkit::{TempDir, alone::in_own_process, eventually, reserved_addr, soon};
+use mosaik_testkit::{
+    TempDir, alone::in_own_process, eventually, eventually_async, reserved_addr, soon,
+};
 
 use crate::{
     common::{
@@ -173,4 +175,38 @@ async fn size_gauges_follow_the_content_the_files_and_the_memory() {
     eventually(|| gauge("groups_content") == Some(0) && gauge("groups_disk") < Some(VALUE)).await;
     soon(node.shutdown()).await;
     eventually(|| ["groups_disk", "eventual_disk"].map(gauge) == [None; 2]).await;
+}
+
+/// MEM-01: the rest of the program counts towards the limit.
+#[tokio::test(flavor = "multi_thread")]
+#[cfg(target_os = "linux")]
+async fn the_room_is_exported_and_refusals_are_counted() {
+    const LIMIT: usize = 128 << 20;
+    if !in_own_process(module_path!(), "the_room_is_exported_and_refusals_are_counted") {
+        return;
+    }
+    let (addr, dir) = (reserved_addr(), TempDir::new());
+    let builder = builder("app", addr).with_data_dir(dir.path()).with_memory_limit(LIMIT as u64);
+    let node = builder.build().await.expect("starts");
+    let metric = |name: &str, label: &str| {
+        let (page, start) = (scrape(addr, "/metrics"), format!("mosaik_{name}{{"));
+        let line = page.lines().find(|line| line.starts_with(&start) && line.contains(label))?;
+        line.rsplit(' ').next()?.parse::<usize>().ok()
+    };
+    let map = Map::<u8, u8>::new(&node, "map");
+    soon(map.insert(0, 0)).await.expect("there is room");
+    eventually(|| metric("groups_disk_room_bytes", "") > Some(0)).await;
+    assert_eq!(metric("memory_limit_bytes", ""), Some(LIMIT));
+
+    let ballast = std::hint::black_box(vec![1_u8; LIMIT]);
+    eventually(|| metric("memory_room_bytes", "") == Some(0)).await;
+    // The gauge is set a moment before the collections learn of it.
+    let mut keys = 1..=u8::MAX;
+    let refused = eventually_async(async || map.insert(keys.next()?, 0).await.err()).await;
+    assert!(matches!(refused, collections::Error::Refused(_, groups::Rejection::MemoryFull)));
+    assert_eq!(metric("storage_writes_refused", "\"memory\""), Some(1));
+    assert_eq!(metric("groups_commands_rejected", ""), Some(1));
+
+    drop(ballast);
+    eventually_async(async || map.insert(u8::MAX, 0).await).await;
 }
