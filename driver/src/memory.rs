@@ -177,11 +177,12 @@ impl Share {
 
     /// Removes the holder, because it is closed. Its handles may still exist.
     pub(crate) fn close(&self) {
-        let state = &mut *lock(&self.memory.state);
-        if let Some((held, _)) = state.holders.remove(&self.id) {
-            let freed = state.memory.set_footprint(held, Footprint::default());
-            self.memory.countdown.fetch_sub(freed.cast_signed(), Relaxed);
-        }
+        let freed = {
+            let State { memory, holders, .. } = &mut *lock(&self.memory.state);
+            let Some((held, _)) = holders.remove(&self.id) else { return };
+            memory.set_footprint(held, Footprint::default())
+        };
+        self.on_turnover(freed);
     }
 }
 

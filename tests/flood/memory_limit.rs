@@ -75,11 +75,17 @@ impl Data {
         }
     }
 
-    /// Waits until the member may be relied on while another is down.
     async fn ready(&self) {
         match self {
-            Self::Raft(map) => map.admin().redundant().await,
+            Self::Raft(map) => map.when().online().await,
             Self::Eventual(map) => map.when().synced().await,
+        }
+    }
+
+    /// Waits until any one member may fail.
+    async fn redundant(&self) {
+        if let Self::Raft(map) = self {
+            map.admin().redundant().await;
         }
     }
 
@@ -152,12 +158,10 @@ fn role() {
         }
         let node = runtime.block_on(builder.build()).expect("a node");
         let data = Data::open(&node, kind, CollectionConfig::default());
-        if let Data::Raft(map) = &data {
-            runtime.block_on(map.when().online());
-        }
         runtime.block_on(data.ready());
         say("ready", ());
         for _ in told {
+            runtime.block_on(data.redundant());
             say("summary", data.summary());
         }
     });

@@ -197,7 +197,7 @@ fn the_voter_with_the_least_memory_limits_a_writer_without_a_limit() {
     pass(&mut nodes, 3);
     assert!(is_refused(nodes.wait(writer.insert(count, value(500 * KB)))));
 
-    nodes.wait(writer.remove_many(0..10)).expect("removed");
+    nodes.wait(writer.remove_many(0..20)).expect("removed");
     pass(&mut nodes, 1);
     assert!(!is_refused(nodes.wait(writer.insert(count, value(500 * KB)))));
 }
