@@ -84,6 +84,8 @@ fn jobs_fan_out_to_another_queue() {
     let (mut splitter, mut finisher) = (jobs.worker(1), parts.worker(1));
     let mut left = count;
     while left > 0 {
+        // A snapshot that was replaced is freed in the background (STORE-89).
+        pass(&mut nodes, 2);
         // It runs until it is refused, as it does if the next stage is slow.
         while left > 0 {
             let job = nodes.wait(splitter.next()).expect("a job");
@@ -95,6 +97,7 @@ fn jobs_fan_out_to_another_queue() {
             left -= 1;
         }
         assert!((1..3 * count as usize).contains(&parts.len()), "{left} of {count} jobs are left");
+        pass(&mut nodes, 2);
         nodes.wait(shop.compact()).expect("a snapshot still fits");
         while !parts.is_empty() {
             let part = nodes.wait(finisher.next()).expect("a job");
