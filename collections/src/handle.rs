@@ -79,9 +79,6 @@ impl<C: Content> Handle<C> {
         let replica = Replica::<C>::new(origin.writes, 0, origin.session());
         let group = origin.join(replica.with_types(origin.types::<C>()));
         group.on_find_holders(|replica| replica.content().holders());
-        if C::KIND == Kind::Log {
-            group.admin().require_unique_indexes();
-        }
         if origin.writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
             // The member may be that of an earlier handle, with another number.
             group.admin().announce_session(group.read(Replica::session));

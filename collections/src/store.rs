@@ -237,17 +237,12 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// quorum; it waits for one if the store has not been online yet. From then on, nodes
     /// that run a version of mosaik without logs cannot join the store.
     ///
-    /// Offsets are not reused after the loss of all copies if the store's first leader has the
-    /// [autopilot preset](mosaik_driver::NetworkBuilder::with_autopilot), or has made this call before
-    /// the store's first write.
-    ///
     /// # Errors
     /// [`OpenError`] if the log cannot be created, for example while such a node is a member.
     pub async fn log<T: Value>(
         &self,
         name: impl Into<StoreId>,
     ) -> Result<Log<T, IS_WRITER>, OpenError> {
-        self.admin().require_unique_indexes();
         self.gated_part(name).await.map(Log)
     }
 

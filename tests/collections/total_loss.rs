@@ -1,4 +1,4 @@
-//! A group that has lost all its copies starts again without repeating an index (GRP-146).
+//! With autopilot, a group that has lost all its copies starts again without repeating an index (GRP-146).
 
 use std::time::Duration;
 
@@ -12,11 +12,9 @@ use mosaik_sim::{Cluster, HostId, Role};
 use crate::common::simulated_nodes::{Nodes as _, modelled};
 
 /// Starts a node that keeps its groups in memory.
-fn start(has_autopilot: bool) -> (Cluster, HostId, Network) {
+fn start() -> (Cluster, HostId, Network) {
     let mut cluster = modelled(1);
-    let host = cluster.add_node(Role::Client, move |builder| {
-        if has_autopilot { builder.with_autopilot() } else { builder }
-    });
+    let host = cluster.add_node(Role::Client, |builder| builder.with_autopilot());
     let network = cluster.start(host);
     (cluster, host, network)
 }
@@ -27,8 +25,8 @@ fn restart(cluster: &mut Cluster, host: HostId) -> Network {
     cluster.start(host)
 }
 
-fn check_log(has_autopilot: bool, open: fn(&mut Cluster, &Network) -> Log<u32>) {
-    let (mut cluster, host, mut network) = start(has_autopilot);
+fn check_log(open: fn(&mut Cluster, &Network) -> Log<u32>) {
+    let (mut cluster, host, mut network) = start();
     let mut cursor = None;
     for count in [5, 8, 11] {
         let log = open(&mut cluster, &network);
@@ -47,11 +45,11 @@ fn check_log(has_autopilot: bool, open: fn(&mut Cluster, &Network) -> Log<u32>) 
 
 #[test]
 fn grp_146_a_log_resets_the_cursor_of_its_lost_predecessor() {
-    check_log(false, |_, network| Log::new(network, "events"));
-    check_log(false, |cluster, network| {
+    check_log(|_, network| Log::new(network, "events"));
+    check_log(|cluster, network| {
         cluster.wait(<Store>::new(network, "shop").log("events")).expect("opened")
     });
-    check_log(true, |cluster, network| {
+    check_log(|cluster, network| {
         let store = <Store>::new(network, "shop");
         cluster.wait(store.when().online());
         cluster.wait(store.counter("starts").add(1)).expect("committed");
@@ -61,7 +59,7 @@ fn grp_146_a_log_resets_the_cursor_of_its_lost_predecessor() {
 
 #[test]
 fn grp_146_with_autopilot_versions_and_tokens_rise_and_watches_are_reset() {
-    let (mut cluster, host, mut network) = start(true);
+    let (mut cluster, host, mut network) = start();
     let (mut version, mut token) = (None, 0);
     for _ in 0..2 {
         let (map, lock) = (Map::<u8, u8>::new(&network, "map"), Lock::new(&network, "lock"));

@@ -155,13 +155,6 @@ impl Admin {
         queue.for_job(self.member.callers.commands.next_number())
     }
 
-    /// GRP-146: makes the indexes start at the time in microseconds, if this member leads the group
-    /// at its first command.
-    #[doc(hidden)]
-    pub fn require_unique_indexes(&self) {
-        self.member.change_handles(|handles| handles.unique_indexes = true);
-    }
-
     /// Makes this member call the state machine's `upkeep` soon.
     #[doc(hidden)]
     pub fn request_upkeep(&self) {

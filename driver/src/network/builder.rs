@@ -363,7 +363,6 @@ impl<L: Launch> NetworkBuilder<L> {
     /// ```
     pub const fn with_autopilot(mut self) -> Self {
         self.config.member_options.autopilot = true;
-        self.config.member_options.unique_indexes = true;
         self
     }
 

@@ -538,9 +538,6 @@ pub struct MemberOptions {
     /// The commands that do not keep a restore from replacing this member's cluster (STORE-96).
     #[doc(hidden)]
     pub housekeeping: Option<crate::collections::Housekeeping>,
-    /// As the leader, the member leaves a gap before the first command of a lineage, so that the
-    /// indexes of a lost history are not used again (GRP-146).
-    pub unique_indexes: bool,
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

@@ -29,8 +29,6 @@ pub(crate) struct HandleCounts {
     pub(crate) retired: bool,
     /// Stays set after a non-voting writer is dropped, because its writes may still be queued.
     had_writer: bool,
-    /// Set once a handle needs [`MemberOptions::unique_indexes`].
-    pub(crate) unique_indexes: bool,
     can_vote: bool,
     options: MemberOptions,
     left: bool,
@@ -78,7 +76,6 @@ impl HandleCounts {
         options.confirms_barriers = true;
         options.reports_health = true;
         options.postpones_entries = true;
-        options.unique_indexes |= self.unique_indexes;
         // A retiring voter writes until it has left or has its vote back.
         let retiring = self.demotions > 0 || options.writes_without_vote && !self.can_vote;
         options.writes_without_vote =

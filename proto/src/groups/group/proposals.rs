@@ -33,7 +33,7 @@ impl Group {
         if let Some(last) = self
             .member
             .cluster
-            .replaced_history(&self.member.bonds, self.member.options.unique_indexes, cx)
+            .replaced_history(&self.member.bonds, self.member.options.autopilot, cx)
             .filter(|_| kind == Kind::Commands)
             && !self.member.append_gap(last.0, cx)
         {
