@@ -166,8 +166,7 @@ impl LocalMember {
             jobs: Arc::clone(&jobs),
             committed,
         };
-        let mut options = shared.member_options;
-        options.housekeeping = settings.housekeeping;
+        let handles = HandleCounts::new(shared.member_options, settings.housekeeping);
         let status_log = StatusLog::new(&settings, Arc::clone(&published), shared);
         Self {
             status_log: Arc::new(status_log),
@@ -187,7 +186,7 @@ impl LocalMember {
             snapshots,
             jobs,
             idle: Mutex::new(Some(Idle { runner, env, store })),
-            handles: Mutex::new(HandleCounts::new(options)),
+            handles: Mutex::new(handles),
             gauges: OnceLock::new(),
             delete_collection: OnceLock::new(),
             find_hidden: OnceLock::new(),

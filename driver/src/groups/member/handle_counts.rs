@@ -1,6 +1,6 @@
 //! Counts a group's handles on this node. They decide whether the member votes, writes and stays.
 
-use mosaik_proto::groups::MemberOptions;
+use mosaik_proto::{collections::Housekeeping, groups::MemberOptions};
 
 /// The access level of a handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,8 @@ pub(crate) struct HandleCounts {
 
 impl HandleCounts {
     /// Starts without handles, and with the options that the node gives all its members.
-    pub(crate) fn new(options: MemberOptions) -> Self {
+    pub(crate) fn new(mut options: MemberOptions, housekeeping: Option<Housekeeping>) -> Self {
+        options.housekeeping = housekeeping;
         Self { options, ..Self::default() }
     }
 
