@@ -47,9 +47,10 @@ pub(super) async fn before_yield(
 ) -> Fallible<Duplicates> {
     let dir = &session.target.dir;
     if is_channel(dir) {
-        return file.map_or(Ok(Duplicates::default()), |_| {
-            Err(refusal("the node has no data directory").into())
-        });
+        return match file {
+            Some(_) => Err(refusal("the node has no data directory").into()),
+            None => Ok(Duplicates::default()),
+        };
     }
     if file.is_none() {
         // An attempt that cannot succeed would fill the volume under the node's other groups.

@@ -162,8 +162,10 @@ fn config() -> CollectionConfig {
     CollectionConfig::default().with_founders(3)
 }
 
+type Voter = (HostId, Map<u32, Bytes>);
+
 /// Starts three voters with these limits, and a writer that has neither a limit nor a vote.
-fn voters(limits: [Option<u64>; 3]) -> (Cluster, [(HostId, Map<u32, Bytes>); 3], Map<u32, Bytes>) {
+fn voters(limits: [Option<u64>; 3]) -> (Cluster, [Voter; 3], Map<u32, Bytes>) {
     let mut nodes = modelled(3);
     let voters = limits.map(|limit| {
         let (host, node) = start(&mut nodes, Role::Server, limit);

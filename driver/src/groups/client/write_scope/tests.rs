@@ -1,3 +1,5 @@
+#![expect(clippy::redundant_clone, reason = "a clone is the scope of another handle")]
+
 use super::*;
 use crate::groups::client::unreported_failure::RECORDS;
 
