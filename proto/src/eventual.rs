@@ -32,6 +32,7 @@ mod growth;
 mod invariants;
 mod join;
 mod members;
+mod neighbour_memory;
 mod position;
 mod replica;
 mod sender;

@@ -19,6 +19,7 @@ use super::{
     frames::Flags,
     join::Join,
     members::Members,
+    neighbour_memory::NeighbourMemory,
     replica::Replica,
     state::{State, Write, WriteError},
     store::Store,
@@ -60,6 +61,7 @@ pub struct Collection {
     problem: Option<(PeerId, String)>,
     /// The memory that this node has left, if it has a limit.
     memory: Option<MemberRoom>,
+    neighbour_memory: NeighbourMemory,
     counters: Counters,
 }
 
@@ -89,6 +91,7 @@ impl Collection {
             search_ends: None,
             problem: None,
             memory: None,
+            neighbour_memory: NeighbourMemory::default(),
             counters: Counters::default(),
         };
         if !collection.config.durable {
@@ -113,7 +116,7 @@ impl Collection {
     #[doc(hidden)]
     #[must_use]
     pub fn neighbours_memory(&self) -> Option<MemberRoom> {
-        self.channels.values().filter_map(|channel| channel.memory).reduce(MemberRoom::least)
+        self.neighbour_memory.room(&self.channels)
     }
 
     pub(super) fn on_input(&mut self, input: Input, cx: &mut Cx<'_>) {
@@ -136,6 +139,7 @@ impl Collection {
                 // The memory of a catch-up is in use before its writes are part of the content.
                 let staged = self.replica.staged.as_ref();
                 let staged = staged.map_or(0, |it| it.transfer.state.content().bytes());
+                let staged = staged.saturating_sub(self.content().bytes());
                 self.memory = room
                     .map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
                 if let Some(store) = &mut self.replica.store {
@@ -266,6 +270,7 @@ impl Collection {
         }
         self.send(cx);
         self.pull(cx);
+        self.neighbour_memory.update(self.replica.state.content(), &self.channels);
         self.channels.values_mut().for_each(|it| it.sender.count_into(&mut self.counters));
         let closed = self.close_by.is_some_and(|by| {
             by <= cx.now() || self.phase != Phase::Running || self.has_handed_over(cx)

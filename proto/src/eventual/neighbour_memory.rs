@@ -1,0 +1,41 @@
+//! The memory that a replica's neighbours have left for its writes (MEM-04).
+
+use super::{Content, channel::Channels, vector::Vector};
+use crate::admission::MemberRoom;
+
+/// Remembers removals until the neighbours have merged them.
+///
+/// A neighbour that is behind gets removals and later writes in one delta, and holds the old entries
+/// until it has all the new ones. So the removals make no room for those writes.
+#[derive(Debug, Default)]
+pub(super) struct NeighbourMemory {
+    /// The size of the content after the last step.
+    content: u64,
+    /// The smallest size that a neighbour has yet to reach, and the writes that led to it.
+    low: Option<(u64, Vector)>,
+}
+
+impl NeighbourMemory {
+    /// Follows the content and the neighbours, at the end of a step.
+    pub(super) fn update(&mut self, content: &Content, channels: &Channels) {
+        let limited = || channels.values().filter(|channel| channel.memory.is_some());
+        self.low.take_if(|(_, writes)| limited().all(|channel| channel.has.covers(writes)));
+        let before = core::mem::replace(&mut self.content, content.bytes());
+        let lowest = self.low.as_ref().map_or(before, |(bytes, _)| *bytes);
+        if self.content < lowest && limited().next().is_some() {
+            self.low = Some((self.content, content.seen().clone()));
+        }
+    }
+
+    /// Returns the least room of a neighbour, if any has a limit.
+    pub(super) fn room(&self, channels: &Channels) -> Option<MemberRoom> {
+        let rooms = channels.values().filter_map(|channel| {
+            let mut theirs = channel.memory?;
+            if let Some((bytes, _)) = self.low.as_ref().filter(|low| !channel.has.covers(&low.1)) {
+                theirs.capacity = theirs.capacity.min(bytes.saturating_add(theirs.room.growth));
+            }
+            Some(theirs)
+        });
+        rooms.reduce(MemberRoom::least)
+    }
+}
