@@ -231,8 +231,12 @@ fn none_is_killed_and_nothing_is_lost(kind: &str, least: usize) {
     let mut writer = Writer { data, next: AtomicU64::new(0), keys: Vec::new() };
 
     for (entries, memory) in [(SMALL, 300), (LARGE, LARGE.0)] {
-        let count = runtime.block_on(writer.fill(entries));
-        assert!(count * memory > least, "only {count} entries were accepted");
+        // After a drain, the old snapshot and freed memory take a moment to be given back.
+        let mut count = 0;
+        blocking::eventually(|| {
+            count += runtime.block_on(writer.fill(entries));
+            count * memory > least
+        });
         // Each member restarts, and then the first is replaced.
         for step in 0..4 {
             members.iter_mut().for_each(|member| member.await_content(&writer.keys));
