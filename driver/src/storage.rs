@@ -99,7 +99,7 @@ use mosaik_proto::{
 };
 
 pub(crate) use self::queue::{Hints, Request};
-pub(crate) use self::space::{Exported, Proposed, SizeGauges, SnapshotPlace};
+pub(crate) use self::space::{Exported, Proposed, Reserved, SizeGauges};
 pub use self::{
     copy_detection::Copied,
     error::{Damage, StoreError},

@@ -28,7 +28,7 @@ use crate::{
     repair::{Registration, Repairs},
     runtime::blocking::Background,
     shared::Shared,
-    storage::{LogStore, SnapshotPlace},
+    storage::{LogStore, Reserved},
     sync::budget::Budget,
     sync::watch::{Watched, lock},
 };
@@ -102,7 +102,7 @@ impl Drop for Lease {
 impl Member {
     pub(super) fn new(settings: Settings, log: Option<Box<dyn LogStore>>, shared: &Shared) -> Self {
         let space = log.as_ref().and_then(|log| log.space()).unwrap_or_default();
-        space.join_node(&shared.memory, &shared.metrics, SnapshotPlace::Elsewhere);
+        space.join_node(&shared.memory, &shared.metrics, Reserved::Tree);
         Self {
             writes: Arc::new(WriteQueue::new(settings.id, Arc::clone(&shared.inbox), space)),
             budget: Budget::shared(&shared.monitor),

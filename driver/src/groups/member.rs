@@ -60,7 +60,7 @@ use crate::{
     repair::Registration,
     runtime::{blocking::Background, clock::Clock},
     shared::Shared,
-    storage::{self, LogStore, SnapshotPlace},
+    storage::{self, LogStore, Reserved},
     sync::watch::{Watched, lock},
     telemetry::trace::Tracer,
 };
@@ -134,7 +134,7 @@ impl LocalMember {
         let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));
         let slow_syncs = health_metrics::slow_syncs(&shared.metrics, &settings);
         let space = store.as_ref().and_then(|store| store.space()).unwrap_or_default();
-        space.join_node(&shared.memory, &shared.metrics, snapshot_place(&config));
+        space.join_node(&shared.memory, &shared.metrics, reserved_memory(&config));
         let registration =
             store.as_deref().and_then(|store| Registration::new(&shared.repairs, config.id, store));
         let log = Arc::new(Store::new(shared.background.clone(), slow_syncs, space, registration));
@@ -420,12 +420,8 @@ impl LocalMember {
     }
 }
 
-const fn snapshot_place(config: &GroupConfig) -> SnapshotPlace {
-    if config.snapshots && !config.durable {
-        SnapshotPlace::Memory
-    } else {
-        SnapshotPlace::Elsewhere
-    }
+const fn reserved_memory(config: &GroupConfig) -> Reserved {
+    if config.snapshots && !config.durable { Reserved::Snapshot } else { Reserved::Nothing }
 }
 
 impl fmt::Debug for LocalMember {

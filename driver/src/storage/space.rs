@@ -15,7 +15,7 @@ use metrics::Gauge;
 use mosaik_proto::admission::{Account, Volume};
 
 use self::memory::OnNode;
-pub(crate) use self::{memory::SnapshotPlace, writes::Proposed};
+pub(crate) use self::{memory::Reserved, writes::Proposed};
 use super::{
     disk::{Disk, FreeSpace},
     volume::{Device, Wake},

@@ -246,6 +246,18 @@ fn a_full_member_catches_up_with_a_snapshot_of_other_data() {
     assert!(behind.keys().eq(writer.keys()) && behind.contains_key(&(3 * count)));
 }
 
+/// MEM-02
+#[test]
+fn an_eventual_collection_keeps_room_for_a_copy_of_its_tree() {
+    const BATCH: u32 = 100;
+    let mut nodes = modelled(1);
+    let (_, node) = start(&mut nodes, Role::Client, Some(LIMIT));
+    let map = eventual::Map::<u32, ()>::new(&node, "cache");
+    let keys = |batch: u32| (batch * BATCH..(batch + 1) * BATCH).map(|key| (key, ()));
+    let tree_bytes = u64::from(fill(&mut nodes, |batch| map.extend(keys(batch))) * BATCH) * 128;
+    assert!((LIMIT / 16..LIMIT / 4).contains(&tree_bytes), "{tree_bytes}");
+}
+
 /// MEM-07
 #[test]
 fn the_log_of_a_full_eventual_collection_fits_in_the_memory_that_is_left() {

@@ -16,18 +16,20 @@ use crate::{
 
 /// What an account has once it belongs to a node.
 pub(super) struct OnNode {
-    place: SnapshotPlace,
+    reserved: Reserved,
     refused: RefusedWrites,
     share: OnceLock<Share>,
     on_memory: OnceLock<Box<dyn Fn(Option<NodeRoom>) + Send + Sync>>,
 }
 
-/// Where a group or collection keeps its snapshots.
+/// MEM-02: the copy of its state for which a group or collection keeps memory free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SnapshotPlace {
-    Memory,
-    /// They are on a disk, or there are none.
-    Elsewhere,
+pub(crate) enum Reserved {
+    Nothing,
+    /// The next snapshot of a group without storage.
+    Snapshot,
+    /// The tree of an eventual collection, which a catch-up copies. The values are shared.
+    Tree,
 }
 
 impl Space {
@@ -36,10 +38,10 @@ impl Space {
         self: &Arc<Self>,
         memory: &Arc<Memory>,
         metrics: &NodeMetrics,
-        place: SnapshotPlace,
+        reserved: Reserved,
     ) {
         let refused = metrics.refused_writes.clone();
-        let node = OnNode { place, refused, share: OnceLock::new(), on_memory: OnceLock::new() };
+        let node = OnNode { reserved, refused, share: OnceLock::new(), on_memory: OnceLock::new() };
         self.node.get_or_init(|| node).share.get_or_init(|| memory.share(self));
     }
 
@@ -59,7 +61,11 @@ impl Space {
     /// Records the live size and the number of entries, as they count in memory.
     pub(crate) fn set_footprint(&self, bytes: u64, entries: u64) {
         let Some((node, share)) = self.node.get().zip(self.share()) else { return };
-        let snapshot = if node.place == SnapshotPlace::Memory { bytes } else { 0 };
+        let snapshot = match node.reserved {
+            Reserved::Nothing => 0,
+            Reserved::Snapshot => bytes,
+            Reserved::Tree => Footprint { entries, ..Footprint::default() }.content(),
+        };
         share.set_footprint(Footprint { bytes, entries, snapshot });
     }
 
@@ -121,9 +127,9 @@ impl Space {
 impl Holder for Space {
     fn on_memory(&self, own: Option<NodeRoom>) {
         let Some(node) = self.node.get() else { return };
-        let own = match node.place {
-            SnapshotPlace::Memory => own.map(NodeRoom::for_snapshots_in_memory),
-            SnapshotPlace::Elsewhere => own,
+        let own = match node.reserved {
+            Reserved::Snapshot => own.map(NodeRoom::for_snapshots_in_memory),
+            Reserved::Nothing | Reserved::Tree => own,
         };
         self.change(|account| {
             account.set_own_memory(own);
