@@ -83,7 +83,9 @@ impl Cgroup {
 
     fn free_swap(&self, dirs: &[String], read: Read<'_>) -> u64 {
         let host = read("/proc/meminfo").and_then(|text| field(&text, "SwapFree:")).unwrap_or(0);
-        if host == 0 {
+        // Version 2 follows the host's setting, and at zero kills at a limit without swapping.
+        let never_swaps = || read("/proc/sys/vm/swappiness").is_some_and(|it| it.trim() == "0");
+        if host == 0 || (self.version == Version::Two && never_swaps()) {
             return 0;
         }
         let allowed = dirs.iter().filter_map(|dir| {
@@ -178,11 +180,14 @@ mod tests {
 
     #[test]
     fn mem_01_a_container_counts_the_swap_that_it_may_use() {
-        for (allowed, used) in [("0", 3_000), ("1500", 2_000), ("max", 952)] {
+        let cases =
+            [("0", "60", 3_000), ("1500", "60", 2_000), ("max", "1", 952), ("max", "0\n", 3_000)];
+        for (allowed, swappiness, used) in cases {
             let files = [
                 ("/proc/self/mountinfo", V2),
                 ("/proc/self/cgroup", "0::/\n"),
                 ("/proc/meminfo", "SwapTotal:  8 kB\nSwapFree:   2 kB\n"),
+                ("/proc/sys/vm/swappiness", swappiness),
                 ("/cg/memory.max", "4000\n"),
                 ("/cg/memory.stat", "inactive_anon 3000\nactive_anon 0\nunevictable 0\n"),
                 ("/cg/memory.swap.max", allowed),
