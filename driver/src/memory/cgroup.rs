@@ -29,8 +29,11 @@ enum Version {
 impl Cgroup {
     pub(super) fn find(read: Read<'_>) -> Option<Self> {
         let mounts = read("/proc/self/mountinfo")?;
+        let found = mounts.lines().rev().filter_map(Self::mounted_at);
+        // The host's hierarchy, mounted into a cgroup namespace, does not show the path to this process.
+        let usable = found.filter(|cgroup| !cgroup.root.starts_with("/.."));
         // A host with both versions has the controller in the first, and a later mount hides an earlier.
-        mounts.lines().rev().filter_map(Self::mounted_at).min_by_key(|cgroup| cgroup.version)
+        usable.min_by_key(|cgroup| cgroup.version)
     }
 
     fn mounted_at(line: &str) -> Option<Self> {
@@ -212,6 +215,18 @@ mod tests {
             ];
             assert_eq!(limits(&files), expected);
         }
+    }
+
+    #[test]
+    fn mem_01_a_container_that_also_mounts_the_hierarchy_of_its_host_has_its_limit() {
+        let mounts = format!("{V2}\n31 25 0:26 /../.. /host/cg ro - cgroup2 cgroup2 rw\n");
+        let files = [
+            ("/proc/self/mountinfo", &*mounts),
+            ("/proc/self/cgroup", "0::/\n"),
+            ("/cg/memory.max", "4000\n"),
+            ("/cg/memory.stat", "inactive_anon 3000\nactive_anon 0\nunevictable 0\n"),
+        ];
+        assert_eq!(limits(&files), [(4_000, 3_000)]);
     }
 
     #[test]
