@@ -27,7 +27,7 @@ pub(crate) struct Yield {
     /// The id (lineage) of the cluster to join; needed only if the group is neither read-only nor diverged
     #[arg(long, value_name = "LINEAGE", requires = "group", value_parser = input::name)]
     to: Option<String>,
-    /// Save the discarded state in this backup file, if the volume of the data directory has no room for it
+    /// Save the discarded state in this new backup file, if the volume of the data directory has no room for it
     #[arg(long, value_name = "FILE", value_parser = input::path())]
     save_to: Option<PathBuf>,
     #[command(flatten)]

@@ -52,6 +52,10 @@ pub(super) async fn before_yield(
             None => Ok(Duplicates::default()),
         };
     }
+    // It may be a full backup, or the only copy of what an earlier `yield` has discarded.
+    if let Some(file) = file.filter(|file| fs::is_present(file)) {
+        return Err(refusal(&format!("{file:?} already exists. Name a new file")).into());
+    }
     if file.is_none() {
         // An attempt that cannot succeed would fill the volume under the node's other groups.
         let describe = |id: GroupId| backup::describe(id, &store(dir, id)).ok()?;

@@ -97,6 +97,14 @@ fn store_95_yield_saves_only_its_groups_and_never_goes_without_a_copy() {
 }
 
 #[test]
+fn store_95_yield_does_not_overwrite_an_earlier_copy() {
+    let (mut site, _maps) = filled(2);
+    let _maps = split(&mut site);
+    site.expect(2, Command::Yield(Some("a"), Some("/backup/lost")), 0, &["/backup/lost"]);
+    site.expect(2, Command::Yield(Some("b"), Some("/backup/lost")), 2, &["already exists"]);
+}
+
+#[test]
 fn store_95_a_restore_takes_the_reserves_but_no_data() {
     let (mut site, _maps) = filled(3);
     site.expect(0, Command::Backup, 0, &[]);
