@@ -304,6 +304,14 @@ impl<C: Content> Handle<C> {
         }
     }
 
+    /// Returns the guard of a write that is sent only when it is awaited.
+    pub(crate) fn unsent_write(&self) -> groups::UnsentWrite {
+        match &self.location {
+            Location::Standalone(group) => group.unsent_write(self.scope()),
+            Location::Store(group, ..) => group.unsent_write(self.scope()),
+        }
+    }
+
     /// Queues a command whose failure is not reported to the application.
     pub(crate) fn write_in_background(&self, command: &C::Command) {
         match &self.location {

@@ -38,7 +38,8 @@ impl Store<true> {
     ///
     /// A node [with the autopilot preset](mosaik_driver::NetworkBuilder::with_autopilot) does this by
     /// itself once a queue is in use and all members can. Until then, `postpone`, `pause` and
-    /// `replace` try it first, and so send nothing unless they are awaited.
+    /// `replace` try it first, and so send nothing unless they are awaited. A `pause` or `replace`
+    /// that is dropped then fails the next awaited write of its handle.
     ///
     /// # Cancel safety
     /// If the future is dropped, the rules may or may not be enabled.
@@ -126,7 +127,9 @@ impl<T: Value> Handle<Jobs<T>> {
             return write();
         }
         let enabled = self.enable_sessions();
+        let mut unsent = self.unsent_write();
         Box::pin(async move {
+            unsent.report();
             // Enabling waits for a new group without a time limit, which a write must not.
             if admin.sync_unless_new().await.is_ok() {
                 select(enabled, pin!(admin.pause(ENABLE_TIMEOUT))).await;

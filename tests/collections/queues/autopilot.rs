@@ -1,8 +1,9 @@
 //! Queues that enable sessions by themselves.
 
 use mosaik::{
-    collections::{NewJob, Queue, Store},
+    collections::{Error, NewJob, Queue, Store},
     driver::Network,
+    groups::Rejection,
 };
 use mosaik_sim::{Cluster, Role};
 
@@ -27,6 +28,17 @@ fn que_32_a_queue_gets_sessions_with_its_first_use_and_not_before() {
     let closed = unused.admin().when().closed();
     drop(unused);
     cluster.wait(closed);
+}
+
+#[test]
+fn que_32_a_write_that_is_dropped_before_the_gate_fails_the_next_one() {
+    let (mut cluster, network) = server();
+    let queue = Queue::<u8>::new(&network, "jobs");
+    cluster.wait(queue.when().online());
+    drop(queue.replace(NewJob::new(1)));
+    let next = cluster.wait(queue.push(2));
+    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
+    cluster.wait(queue.replace(NewJob::new(1))).expect("committed");
 }
 
 #[test]

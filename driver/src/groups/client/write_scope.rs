@@ -354,7 +354,7 @@ impl UnsentWrite {
 impl Drop for UnsentWrite {
     fn drop(&mut self) {
         if let Some((scope, number)) = &self.0 {
-            let cause = "it is too large or invalid, its job is lost, or the node has no room";
+            let cause = "it is too large or invalid, needs sessions, its job is lost, or the node has no room";
             scope.on_failure(*number, false, &cause);
         }
     }
