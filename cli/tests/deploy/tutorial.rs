@@ -11,6 +11,8 @@ use crate::deploy::{
 };
 
 const TUTORIAL: &str = include_str!("../../../docs/guides/tutorial.md");
+/// The version that the tutorial shows for its first write. The real one depends on the time.
+const SHOWN_VERSION: u64 = 1_798_297_949_964_002;
 pub(crate) const HOSTS: [&str; 3] = ["a", "b", "c"];
 
 /// Starts a host whose working directory is `home`.
@@ -53,6 +55,11 @@ pub(crate) fn enter(shell: &mut Process, step: &Step<'_>) {
     assert!(step.output.is_empty() || lines == step.output, "{step:?}: {lines:?}");
 }
 
+/// Returns the version in the output of `mosaik put`.
+fn version_in(line: &str) -> Option<u64> {
+    line.strip_prefix(r#"{"version":"#)?.strip_suffix('}')?.parse().ok()
+}
+
 /// Returns the first code block in a language.
 fn block(language: &str) -> &'static str {
     let (_, rest) = TUTORIAL.split_once(&format!("```{language}\n")).expect(language);
@@ -85,6 +92,7 @@ fn data_replicates_on_one_host() {
     host.run("mkdir -p target/debug && ln -s $(command -v kv) target/debug/");
     let mut first = None::<Process>;
     let mut second = open_shell(&host);
+    let mut version = 0_u64;
     let sections = ["3. Read and write from a shell", "4. See the data replicate"];
     for step in sections.iter().flat_map(|heading| steps(TUTORIAL, heading)) {
         match (step.prompt, step.command) {
@@ -94,18 +102,24 @@ fn data_replicates_on_one_host() {
                 assert!(program.exited().success());
             }
             ("1", command) => {
-                let script = format!("exec {}", command.replace("cargo run --", "kv"));
+                let script = format!("exec {}", command.replace("cargo run --", "kv"))
+                    .replace(&SHOWN_VERSION.to_string(), &version.to_string());
                 let program = Process::start(command, &mut host.command(&script));
                 if command.starts_with("cargo") {
                     program.wait_for_log("group is online");
                 }
                 first = Some(program);
             }
+            _ if step.output.iter().any(|line| version_in(line) == Some(SHOWN_VERSION)) => {
+                enter(&mut second, &Step { output: Vec::new(), ..step });
+                version = second.lines().iter().find_map(|it| version_in(it)).expect("a version");
+            }
             _ => enter(&mut second, &step),
         }
     }
     let watch = first.expect("the watch runs");
     let line = watch.find("a change", |lines| lines.first().cloned());
+    let line = line.replace(&(version + 1).to_string(), &(SHOWN_VERSION + 1).to_string());
     assert_eq!(line, block("json").trim_end());
 }
 
