@@ -5,6 +5,18 @@ pub(crate) use mosaik::driver::operator::format::{
 };
 use ratatui_core::text::Span;
 
+/// An index that no log reaches by counting, but that the time in microseconds has passed.
+pub(crate) const SKIPPED_INDEX: u64 = 1_000_000_000_000_000;
+
+/// Describes the commands up to an index, which is their number unless indexes were skipped.
+pub(crate) fn commands(index: u64) -> String {
+    if index < SKIPPED_INDEX {
+        count(index as usize, "command")
+    } else {
+        format!("commands up to index {index}")
+    }
+}
+
 /// A count with its noun: `1 node`, `3 nodes`.
 pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })

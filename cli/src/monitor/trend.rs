@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 use mosaik::inspect::Topic;
 
+use crate::format::SKIPPED_INDEX;
+
 /// Milliseconds over which rates are averaged.
 const WINDOW_MS: u64 = 2_900;
 /// How long a condition must last to count as a problem. This hides startups and elections.
@@ -53,6 +55,10 @@ impl Trend {
         self.blocked = since(self.blocked, blocked);
         if failed > last.map_or(0, |last| last.failed) {
             self.failed = Some(at);
+        }
+        // Skipped indexes are no commands.
+        if last.is_some_and(|last| count - last.count >= SKIPPED_INDEX) {
+            self.samples.clear();
         }
         if last.is_none_or(|last| last.at < at) {
             self.samples.push_back(Sample { at, count, bytes, failed });
@@ -126,5 +132,8 @@ mod tests {
         assert_eq!((trend.rates(), trend.stuck_ms()), (Some((0.0, 0.0)), Some(3_000)));
         trend.add(100, &topic);
         assert_eq!((trend.rates(), trend.stuck_ms()), (None, None));
+        topic.count += SKIPPED_INDEX;
+        trend.add(1_100, &topic);
+        assert_eq!(trend.rates(), None);
     }
 }

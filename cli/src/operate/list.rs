@@ -27,9 +27,6 @@ use crate::{
     table::{self, Column},
 };
 
-/// An index that no log reaches by counting, but that the time in microseconds has passed.
-const SKIPPED_INDEX: u64 = 1_000_000_000_000_000;
-
 #[derive(Args)]
 pub(crate) struct Groups {
     /// Wait until the node runs and its open groups reach this state; fail after --timeout
@@ -169,9 +166,9 @@ fn print_problems(group: &GroupState) {
         errln!("{}: {}", title(group), format::clean(why));
     }
     print_first_write_note(group);
-    if group.committed >= SKIPPED_INDEX && group.condition != Condition::Eventual {
+    if group.committed >= format::SKIPPED_INDEX && group.condition != Condition::Eventual {
         errln!(
-            "{}: note: a restore, recovery or yield has advanced the index to the time in microseconds",
+            "{}: note: autopilot, a restore, a recovery or a yield has advanced the index to the time in microseconds",
             title(group)
         );
     }

@@ -295,7 +295,7 @@ impl Diagnosis<'_> {
         }
         if lineages.len() > 1 {
             let each = lineages.iter().map(|(lineage, (commands, members))| {
-                let commands = format::count(*commands as usize, "command");
+                let commands = format::commands(*commands);
                 let lost = |it: &Participant<'_>| {
                     members.contains(&it.peer)
                         && it.topic.membership.as_ref().is_some_and(|member| member.read_only)

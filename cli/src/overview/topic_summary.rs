@@ -445,7 +445,7 @@ impl Part {
                 )
             }
             Some(_) => {
-                format!("{does}, has applied {}", format::count(self.count as usize, "command"))
+                format!("{does}, has applied {}", format::commands(self.count))
             }
             None => "has not bootstrapped or joined a cluster yet".into(),
         };
