@@ -83,6 +83,7 @@ impl Groups {
                 let head = ["GROUP", "LEADER", "VOTERS", "COMMITTED", "LAST", "LINEAGE", "STATE"];
                 print_table(&head, groups.iter().map(row).map(Vec::from));
                 groups.iter().for_each(print_problems);
+                print_index_note(groups);
             }
         }
         exit_code(result)
@@ -166,10 +167,16 @@ fn print_problems(group: &GroupState) {
         errln!("{}: {}", title(group), format::clean(why));
     }
     print_first_write_note(group);
-    if group.committed >= format::SKIPPED_INDEX && group.condition != Condition::Eventual {
+}
+
+/// Explains indexes that are far above the number of commands.
+fn print_index_note(groups: &[GroupState]) {
+    let has_skipped = |group: &GroupState| {
+        group.committed >= format::SKIPPED_INDEX && group.condition != Condition::Eventual
+    };
+    if groups.iter().any(has_skipped) {
         errln!(
-            "{}: note: autopilot, a restore, a recovery or a yield has advanced the index to the time in microseconds",
-            title(group)
+            "note: autopilot, a restore, a recovery or a yield has advanced the index to the time in microseconds"
         );
     }
 }
