@@ -19,6 +19,8 @@ use mosaik_proto::admission::{self, Footprint, NodeRoom, Usage};
 pub(crate) use self::probe::Probe;
 use crate::{allocator, runtime::clock::Clock, sync::watch::lock, telemetry::metrics::NodeMetrics};
 
+/// The room with which large writes are already refused.
+pub(crate) const NEARLY_FULL_BYTES: u64 = 1024 * 1024;
 /// The room from which the log warns again of its end.
 const RECOVERED_BYTES: u64 = 16 * 1024 * 1024;
 
@@ -137,7 +139,7 @@ impl Memory {
 impl State {
     fn warn_if_full(&mut self, usage: Usage, own: NodeRoom) {
         self.has_warned &= own.room.growth < RECOVERED_BYTES;
-        if own.room.growth == 0 && !std::mem::replace(&mut self.has_warned, true) {
+        if own.room.growth < NEARLY_FULL_BYTES && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
                 limit = usage.limit,
                 used = usage.used,

@@ -403,7 +403,10 @@ fn free_for_restore<'a, M: StateMachine>(
         return None;
     }
     let mut state = machine_lock.write();
-    state.machine = state.machine.without_content()?;
+    let empty = state.machine.without_content()?;
+    let old = std::mem::replace(&mut state.machine, empty);
+    // The application's `drop` may panic.
+    let _ = guarded(|| drop(old));
     crate::allocator::trim_now();
     Some(state)
 }

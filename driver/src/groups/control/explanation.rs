@@ -6,13 +6,14 @@ use mosaik_proto::{
     raft::Role,
 };
 
-use crate::groups::member::{LocalMember, problem::Problem};
+use crate::{
+    groups::member::{LocalMember, problem::Problem},
+    memory::NEARLY_FULL_BYTES,
+};
 
 const CHECK_VOTERS: &str =
     "start the voters that are down, and run `mosaik groups` on the others to see why";
 const NO_MEMORY: &str = "this member is close to its memory limit, where writes that add data are refused; remove entries or raise the limit";
-/// The memory that is left when large writes are already refused.
-const NEARLY_FULL_BYTES: u64 = 1024 * 1024;
 const FREE_SPACE: &str = "so it does not count as redundant; free space or remove entries";
 
 /// Returns the reason why the member is offline.
