@@ -117,7 +117,7 @@ struct Cursor {
 pub struct Order {
     producers: BTreeMap<Place, u64>,
     cursors: BTreeMap<(Process, ConsumerId, u64), Cursor>,
-    /// The number after the last item of each producer `start` that has reached a host.
+    /// The number after the last item or gap of each producer `start` that has reached a host.
     received: BTreeMap<(HostId, u64), u64>,
     counts: Counts,
     /// The number of producer restarts that were reported.
@@ -149,8 +149,8 @@ impl Order {
         Some((cursor.start, missing))
     }
 
-    /// Returns the number after the last item of a producer that has reached a host, or zero. The
-    /// producer's `start` must be unique among all hosts.
+    /// Returns the number after the last item or gap of a producer that has reached a host, or zero.
+    /// The producer's `start` must be unique among all hosts.
     #[must_use]
     pub fn received(&self, host: HostId, start: u64) -> u64 {
         self.received.get(&(host, start)).copied().unwrap_or_default()
@@ -177,6 +177,12 @@ impl Order {
             return Err(format!("{place:?}: gap {first}..={last} reported, {expected} is next"));
         }
         cursor.gaps.push((first, last));
+        // STR-48: withheld items at the end of the log are announced, and no later item follows.
+        if first == expected && !cursor.restarted {
+            let key = (place.process.host, cursor.start);
+            let received = self.received.entry(key).or_default();
+            *received = (*received).max(last + 1);
+        }
         Ok(())
     }
 

@@ -105,7 +105,7 @@ pub struct Subscriber {
     pub first: u64,
     /// `lag()`, in items.
     pub lag: u64,
-    /// The number after the last item that has reached the consumer's node.
+    /// The number after the last item or gap that has reached the consumer's node.
     pub received: u64,
 }
 
