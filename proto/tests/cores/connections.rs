@@ -73,6 +73,7 @@ fn links_connect_carry_channels_and_report_refusals() {
     find!(pair.take(1), Output::Connected { link: LINK, .. });
     pair.send(0, Input::EntryChanged(peer)).send(0, Input::LinkRtt { link: LINK, rtt: rtt * 9 });
     pair.send(0, Input::Measured { link: LINK, rtt: rtt * 5 });
+    pair.send(0, Input::MinRtt { link: LINK, rtt: rtt * 5 });
     pair.send(0, Input::SendControl { link: LINK, kind: frames::ITEMS, payload: "x".into() });
     find!(pair.take(1), Output::Control { kind: frames::ITEMS, .. });
 
