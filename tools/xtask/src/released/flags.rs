@@ -61,11 +61,16 @@ fn subcommands(help: &str) -> impl Iterator<Item = &str> {
 /// The spellings of the option in a line of help: short, long and environment variable.
 fn options(line: &str) -> Vec<String> {
     let head = line.trim().split("  ").next().filter(|head| head.starts_with('-')).unwrap_or("");
-    let value = if head.contains(" <") { " VALUE" } else { "" };
+    let values: &[&str] = match (head.contains(" [<"), head.contains(" <")) {
+        (true, _) => &["", " VALUE"],
+        (false, true) => &[" VALUE"],
+        (false, false) => &[""],
+    };
     let flags = head.split([' ', ',']).filter(|word| word.starts_with('-'));
     let flags = flags.filter(|flag| !["-h", "--help"].contains(flag));
     let variable = line.split_once("[env: ").and_then(|(_, rest)| rest.split([']', '=']).next());
-    flags.map(|flag| format!("{flag}{value}")).chain(variable.map(|it| format!("${it}"))).collect()
+    let spellings = flags.flat_map(|flag| values.iter().map(move |value| format!("{flag}{value}")));
+    spellings.chain(variable.map(|it| format!("${it}"))).collect()
 }
 
 #[cfg(test)]
@@ -78,5 +83,6 @@ mod tests {
                     -n, --net <NAME>  Needs --key [env: NET]\n      --json  As <JSON>\n";
         assert!(subcommands(help).eq(["top"]));
         assert!(help.lines().flat_map(options).eq(["-n VALUE", "--net VALUE", "$NET", "--json"]));
+        assert_eq!(options("      --join [<SEED>]  Join"), ["--join", "--join VALUE"]);
     }
 }
