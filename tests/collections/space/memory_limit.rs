@@ -45,9 +45,10 @@ fn fill<T, V, F: Future<Output = Result<V, Error<T>>>>(
     (0..200).find(|number| is_refused(nodes.wait(write(*number)))).expect("the limit holds less")
 }
 
-/// Defines the tests for one kind of map, of which a node holds `$copies` in memory.
+/// Defines the tests for one kind of map, of which a node holds `$copies` in memory, and a number of
+/// small entries in the range `$small`.
 macro_rules! suite {
-    ($name:ident, $map:ty, $role:expr, $copies:expr) => {
+    ($name:ident, $map:ty, $role:expr, $copies:expr, $small:expr) => {
         mod $name {
             use super::*;
 
@@ -80,7 +81,7 @@ macro_rules! suite {
                     |from, count| map.extend((from..from + count).map(|key| (key, value(1))));
                 assert!(is_refused(nodes.wait(batch(0, 50_000))));
                 fill(&mut nodes, |number| batch(number * 1_000, 1_000));
-                assert!((20_000..32_000).contains(&map.len()), "{}", map.len());
+                assert!($small.contains(&map.len()), "{}", map.len());
             }
 
             /// MEM-03
@@ -96,9 +97,10 @@ macro_rules! suite {
     };
 }
 
-suite!(durable, Map<u32, Bytes>, Role::Server, 1);
-suite!(without_a_data_directory, Map<u32, Bytes>, Role::Client, 3);
-suite!(eventually_consistent, eventual::Map<u32, Bytes>, Role::Server, 1);
+suite!(durable, Map<u32, Bytes>, Role::Server, 1, 20_000..32_000);
+suite!(without_a_data_directory, Map<u32, Bytes>, Role::Client, 3, 20_000..32_000);
+// MEM-02: it keeps room for a copy of its tree.
+suite!(eventually_consistent, eventual::Map<u32, Bytes>, Role::Server, 1, 7_000..16_000);
 
 /// MEM-01
 #[test]
@@ -244,18 +246,6 @@ fn a_full_member_catches_up_with_a_snapshot_of_other_data() {
     nodes.world().inject(heal);
     nodes.wait(behind.when().reaches(writer.version()));
     assert!(behind.keys().eq(writer.keys()) && behind.contains_key(&(3 * count)));
-}
-
-/// MEM-02
-#[test]
-fn an_eventual_collection_keeps_room_for_a_copy_of_its_tree() {
-    const BATCH: u32 = 100;
-    let mut nodes = modelled(1);
-    let (_, node) = start(&mut nodes, Role::Client, Some(LIMIT));
-    let map = eventual::Map::<u32, ()>::new(&node, "cache");
-    let keys = |batch: u32| (batch * BATCH..(batch + 1) * BATCH).map(|key| (key, ()));
-    let tree_bytes = u64::from(fill(&mut nodes, |batch| map.extend(keys(batch))) * BATCH) * 128;
-    assert!((LIMIT / 16..LIMIT / 4).contains(&tree_bytes), "{tree_bytes}");
 }
 
 /// MEM-07
