@@ -578,7 +578,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// simulator, only an estimate of this node's collections does.
     ///
     /// ```no_run
-    /// # async fn example() -> anyhow::Result<()> {
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// let network = mosaik::Network::builder("shop").with_memory_limit(2 << 30).build().await?;
     /// # Ok(())
     /// # }
