@@ -142,7 +142,8 @@ impl Bounds {
                 }
                 *debt += size;
                 self.most_debt = self.most_debt.max(*debt);
-                if *debt > bound + FRAME.max(size).max(*last_frame + CONTROL) {
+                let excess = if size <= CONTROL { *last_frame + CONTROL } else { size };
+                if *debt > bound + FRAME.max(excess) {
                     return Err(format!(
                         "{process:?} {channel:?}: {debt} unsent bytes exceed the limit"
                     ));
