@@ -435,7 +435,7 @@ impl Shared {
         run: impl FnOnce(&NodeCore, Now) -> T + Send + 'static,
     ) -> Option<T> {
         self.budget.proceed_if_stopping().await;
-        // Nobody would take the query from the queue.
+        // No event loop would take the query from the queue.
         if self.has_stopped() {
             return None;
         }

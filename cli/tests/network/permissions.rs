@@ -1,4 +1,4 @@
-//! Who can read and operate a data directory, and which node its commands reach.
+//! The permissions of a data directory, and the node that its commands reach.
 
 use std::{
     fs::{self, Permissions},

@@ -67,7 +67,7 @@ impl Account {
         self.fits_memory(demand, None) && self.budget(volume).admits_growth(demand.pending_bytes)
     }
 
-    /// Decides on a write that adds data. Where the content may not grow, it is judged by its effect, if
+    /// Decides on a write that adds data. Where the content may not grow, it is admitted by its effect, if
     /// that is known (STORE-76, MEM-03).
     ///
     /// # Errors

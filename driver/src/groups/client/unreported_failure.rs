@@ -32,7 +32,7 @@ pub(super) struct UnreportedFailures {
 
 pub(super) type Records = BTreeMap<Key, Failure>;
 
-/// Who has to report a failure.
+/// The handle that has to report a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     /// The id of a live scope.

@@ -87,7 +87,7 @@ impl Corridors {
     }
 
     fn run_part(&mut self, id: Owner, now: Instant, requests: &mut VecDeque<Request>) {
-        // COR-04: a stage goes on until the sources and earlier stages of this node have ended.
+        // COR-04: a stage continues until the sources and earlier stages of this node have ended.
         let stop_by = self.stop_by.filter(|by| *by <= now || !self.has_local_input(id));
         let Some(part) = self.parts.get_mut(&id) else { return };
         match part {

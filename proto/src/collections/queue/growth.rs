@@ -1,4 +1,4 @@
-//! The net effect of a write on a queue, by which a full volume judges it.
+//! The net effect of a write on a queue, by which a full volume admits it.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
