@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::{
-    Stream, StreamExt,
+    FutureExt, Stream, StreamExt,
     future::{self, Either, select},
     stream,
 };
@@ -20,9 +20,11 @@ use mosaik_driver::{
 };
 
 use crate::{
-    ReadError, Undecodable, Version, When,
-    content::{Content, RawChange},
+    KeySelection, ReadError, Undecodable, Version, When,
+    content::{Content, RawChange, RawEntries},
     handle::Handle,
+    replica::Replica,
+    subscriptions::Subscriber,
     undecodable::skip,
 };
 
@@ -210,10 +212,12 @@ impl<K, V> fmt::Debug for Changes<K, V> {
 }
 
 /// The state of one watch.
-struct Watcher<C: Content> {
+pub(crate) struct Watcher<C: Content> {
     collection: Handle<C>,
     /// The last version whose changes were fetched from the journal.
     seen: Index,
+    /// The version of the last step.
+    reported: Index,
     /// The replica generation that `seen` refers to. Indexes of different generations are not
     /// comparable.
     generation: u64,
@@ -221,16 +225,26 @@ struct Watcher<C: Content> {
     resumed: bool,
     next: VecDeque<(Index, RawChange<C>)>,
     backlog: Backlog,
+    /// Without one, the watcher has all keys, and reads the replica after each write to its group.
+    subscriber: Option<Subscriber<RawChange<C>>>,
+}
+
+/// What a watcher has found, still encoded.
+pub(crate) enum Step<C: Content> {
+    /// The changes of one version. A subscriber also reports its progress, as a version without any.
+    Changes(Version, Vec<RawChange<C>>),
+    /// The content of this version, because changes were missed.
+    Reset(Version, RawEntries<C>),
 }
 
 /// The result of checking the replica for new changes.
-enum Found<I> {
+enum Found<C: Content> {
     /// Any new changes were appended to the watcher's queue.
     Changes,
     /// The watcher's version is ahead of the local replica, or the replica was replaced.
     Ahead,
     /// The journal no longer has all changes. Contains the current version and content.
-    Reset(Version, I),
+    Reset(Version, RawEntries<C>),
 }
 
 /// Starts a watch after `since`, or after the current version if that is `None`.
@@ -238,55 +252,87 @@ pub(crate) fn watch<C: Content>(
     collection: Handle<C>,
     since: Option<Version>,
 ) -> Changes<C::Key, C::Value> {
-    let backlog = Backlog::default();
-    let (generation, seen) = collection.read_at(|replica, present| {
-        let seen = since.map_or(present, |version| version.0);
-        replica.journal().claim(&backlog, seen, Progress::Reading);
-        (replica.generation(), seen)
-    });
-    let watcher = Watcher {
-        collection,
-        seen,
-        generation,
-        resumed: since.is_some(),
-        next: VecDeque::new(),
-        backlog: backlog.clone(),
-    };
-    let when = watcher.collection.when().clone();
-    let budget = watcher.collection.group_when().budget().for_handle().with_backlog();
-    let versions = stream::unfold(Some(watcher), |watcher| async move {
-        let mut watcher = watcher?;
-        if let Some(changes) = watcher.next().await {
-            return Some((changes, Some(watcher)));
+    let when = collection.when().clone();
+    let budget = collection.group_when().budget().for_handle().with_backlog();
+    let watcher = Watcher::new(collection, since, None);
+    let backlog = watcher.backlog.clone();
+    let batches = watcher.into_steps().map(|step| match step {
+        Step::Changes(version, changes) => {
+            changes.iter().flat_map(|change| decode::<C>(version, change)).collect()
         }
-        let deleted = watcher.collection.when().is_deleted();
-        deleted.then(|| (reset::<C>(Version(watcher.seen), std::iter::empty()), None))
+        Step::Reset(version, entries) => reset::<C>(version, entries),
     });
-    Changes { versions: versions.fuse().boxed(), unread: VecDeque::new(), backlog, when, budget }
+    let versions = batches.filter(|batch| future::ready(!batch.is_empty())).boxed();
+    Changes { versions, unread: VecDeque::new(), backlog, when, budget }
 }
 
 impl<C: Content> Watcher<C> {
-    /// Waits for the next version that has changes, and returns them.
-    async fn next(&mut self) -> Option<Batch<C::Key, C::Value>> {
+    /// Creates a watcher that starts after `since`, or after the current version if that is `None`.
+    pub(crate) fn new(
+        collection: Handle<C>,
+        since: Option<Version>,
+        subscriber: Option<Subscriber<RawChange<C>>>,
+    ) -> Self {
+        let backlog = Backlog::default();
+        let (generation, seen) = collection.read_at(|replica, present| {
+            let seen = since.map_or(present, |version| version.0);
+            replica.journal().claim(&backlog, seen, Progress::Reading);
+            (replica.generation(), seen)
+        });
+        Self {
+            collection,
+            seen,
+            reported: seen,
+            generation,
+            resumed: since.is_some(),
+            next: VecDeque::new(),
+            backlog,
+            subscriber,
+        }
+    }
+
+    /// Returns all steps. Those of a collection that is deleted end with an empty reset.
+    pub(crate) fn into_steps(self) -> impl Stream<Item = Step<C>> + Send {
+        let steps = stream::unfold(Some(self), |watcher| async move {
+            let mut watcher = watcher?;
+            if let Some(step) = watcher.next().await {
+                let (Step::Changes(version, _) | Step::Reset(version, _)) = &step;
+                watcher.reported = version.0;
+                return Some((step, Some(watcher)));
+            }
+            let empty = Step::Reset(Version(watcher.seen), Box::new(std::iter::empty()));
+            watcher.collection.when().is_deleted().then_some((empty, None))
+        });
+        steps.fuse()
+    }
+
+    /// Waits for the next step. Returns `None` if the node has stopped or the collection was deleted.
+    async fn next(&mut self) -> Option<Step<C>> {
         let mut caught_up = false;
+        let mut was_woken = false;
         loop {
-            while let Some((at, raw)) = self.next.pop_front() {
-                let mut changes = VecDeque::new();
-                decode::<C>(Version(at), &raw, &mut changes);
-                while let Some((_, raw)) = self.next.pop_front_if(|(next, _)| *next == at) {
-                    decode::<C>(Version(at), &raw, &mut changes);
-                }
-                if !changes.is_empty() {
-                    return Some(changes);
-                }
+            if let Some(&(at, _)) = self.next.front() {
+                let count = self.next.partition_point(|(next, _)| *next == at);
+                let changes = self.next.drain(..count).map(|(_, change)| change).collect();
+                return Some(Step::Changes(Version(at), changes));
             }
             // Subscribe before reading, so that no change is missed in between.
-            let changed = self.collection.group_when().committed().changed();
+            let committed = self.collection.group_when().committed().changed();
             match self.check(std::mem::take(&mut caught_up)) {
                 _ if self.collection.when().is_deleted() => return None,
-                Found::Reset(version, entries) => return Some(reset::<C>(version, entries)),
+                Found::Reset(version, entries) => return Some(Step::Reset(version, entries)),
                 Found::Changes if !self.next.is_empty() => continue,
+                Found::Changes if was_woken && self.reported < self.seen => {
+                    return Some(Step::Changes(Version(self.seen), Vec::new()));
+                }
                 Found::Changes => {
+                    let changed = match &mut self.subscriber {
+                        Some(subscriber) => {
+                            was_woken = true;
+                            Either::Left(subscriber.woken())
+                        }
+                        None => Either::Right(committed.map(drop)),
+                    };
                     let closed = self.collection.group_when().closed();
                     if let Either::Right(_) = select(changed, closed).await {
                         return None;
@@ -308,8 +354,8 @@ impl<C: Content> Watcher<C> {
         }
     }
 
-    fn check(&mut self, caught_up: bool) -> Found<impl Iterator<Item = (C::At, C::Raw)> + use<C>> {
-        let Self { collection, seen, generation, resumed, next, backlog } = self;
+    fn check(&mut self, caught_up: bool) -> Found<C> {
+        let Self { collection, seen, generation, resumed, next, backlog, subscriber, .. } = self;
         let admin = collection.admin();
         // A replica that is catching up may not have reached the gap that invalidates the version.
         let unsure = *resumed && admin.status().blocked == Some(Blocked::CatchingUp);
@@ -326,7 +372,11 @@ impl<C: Content> Watcher<C> {
             let (restored, copied) = admin.restore_marks();
             let ambiguous = std::mem::take(resumed) && copied.is_some_and(|last| *seen > last);
             let continuous = same && !ambiguous && (restored..=at).contains(seen);
-            let missed = if continuous { replica.journal().since(*seen, at) } else { None };
+            if let Some(subscriber) = subscriber {
+                subscriber.subscribe(replica.subscriptions(), at);
+            }
+            let subscriber = subscriber.as_ref();
+            let missed = if continuous { missed(replica, subscriber, *seen, at) } else { None };
             (*seen, *generation) = (at, replica.generation());
             replica.journal().claim(backlog, at, Progress::after(missed.as_deref()));
             if let Some(changes) = missed {
@@ -334,9 +384,26 @@ impl<C: Content> Watcher<C> {
                 *next = changes.into();
                 return Found::Changes;
             }
-            Found::Reset(Version(at), replica.content().entries())
+            let selection = subscriber.map_or(KeySelection::ALL, |it| it.selection().clone());
+            Found::Reset(Version(at), replica.content().selected(&selection))
         })
     }
+}
+
+/// Returns a watcher's changes between the indexes `seen` and `present`, or `None` if some are gone.
+fn missed<C: Content>(
+    replica: &Replica<C>,
+    subscriber: Option<&Subscriber<RawChange<C>>>,
+    seen: Index,
+    present: Index,
+) -> Option<Vec<(Index, RawChange<C>)>> {
+    let Some(subscriber) = subscriber else { return replica.journal().since(seen, present) };
+    subscriber.since(seen).or_else(|| {
+        let mut changes = replica.journal().since(seen, present)?;
+        changes.retain(|(_, change)| subscriber.selection().contains(C::key_bytes(&change.at)));
+        changes.shrink_to_fit();
+        Some(changes)
+    })
 }
 
 fn reset<C: Content>(
@@ -354,26 +421,27 @@ fn reset<C: Content>(
     batch
 }
 
-fn decode<C: Content>(
+/// Decodes a change. An error comes first if it replaces a value that does not decode.
+pub(crate) fn decode<C: Content>(
     version: Version,
     change: &RawChange<C>,
-    batch: &mut Batch<C::Key, C::Value>,
-) {
+) -> impl Iterator<Item = Result<Change<C::Key, C::Value>, Undecodable>> + use<C> {
     let decode = |raw: &Option<C::Raw>| Some(C::decode(&change.at, raw.as_ref()?));
+    let mut replaced = None;
     let change = match (decode(&change.before), decode(&change.after)) {
-        (None, None) => return,
-        (_, Some(Err(error))) | (Some(Err(error)), None) => Err(error),
+        (None, None) => None,
+        (_, Some(Err(error))) | (Some(Err(error)), None) => Some(Err(error)),
         (Some(Ok((_, from))), Some(Ok((key, to)))) => {
-            Ok(Change::Updated { key, from, to, version })
+            Some(Ok(Change::Updated { key, from, to, version }))
         }
         (before, Some(Ok((key, value)))) => {
-            batch.extend(before.and_then(Result::err).map(Err));
-            Ok(Change::Inserted { key, value, version })
+            replaced = before.and_then(Result::err);
+            Some(Ok(Change::Inserted { key, value, version }))
         }
         (Some(Ok((key, value))), None) if change.ended => {
-            Ok(Change::Expired { key, value, version })
+            Some(Ok(Change::Expired { key, value, version }))
         }
-        (Some(Ok((key, value))), None) => Ok(Change::Removed { key, value, version }),
+        (Some(Ok((key, value))), None) => Some(Ok(Change::Removed { key, value, version })),
     };
-    batch.push_back(change);
+    replaced.map(Err).into_iter().chain(change)
 }

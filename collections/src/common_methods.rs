@@ -123,6 +123,17 @@ macro_rules! collection {
             pub fn changes_since(&self, version: impl Into<Version>) -> Changes<$key, $value> {
                 $crate::change::watch(self.0.clone(), Some(version.into()))
             }
+
+            /// Watches the selected keys after the version `since`, for `mosaik-json`.
+            #[doc(hidden)]
+            pub fn feed(
+                &self,
+                selection: $crate::KeySelection,
+                since: Version,
+                ticks: $crate::Ticks,
+            ) -> $crate::Feed<$key, $value> {
+                $crate::feed::feed(self.0.clone(), selection, since, ticks)
+            }
             )?
 
             /// Opens the name again with the same settings, which after a deletion gives a new collection.

@@ -29,7 +29,7 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Undecodable, key::Difference, types::Types};
+use crate::{KeySelection, Undecodable, key::Difference, types::Types};
 
 /// The replicated state of one kind of collection, with its key and value types.
 pub(crate) trait Content: Send + Sync + Sized + 'static {
@@ -144,6 +144,11 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// A snapshot of all entries, in order.
     fn entries(&self) -> impl Iterator<Item = (Self::At, Self::Raw)> + Send + use<Self>;
 
+    /// A snapshot of the selected entries, in order. Only a map is watched by key.
+    fn selected(&self, _: &KeySelection) -> RawEntries<Self> {
+        Box::new(self.entries())
+    }
+
     /// Decodes one entry.
     fn decode(at: &Self::At, raw: &Self::Raw) -> Result<(Self::Key, Self::Value), Undecodable>;
 
@@ -160,9 +165,9 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Returns the memory that an encoded value uses, in bytes.
     fn size(raw: &Self::Raw) -> usize;
 
-    /// Returns the memory that a key retains.
-    fn key_size(_: &Self::At) -> usize {
-        0
+    /// Returns the ordered encoding of a key, which is empty for a kind without keys.
+    fn key_bytes(_: &Self::At) -> &[u8] {
+        &[]
     }
 
     /// True if a condition of a transaction holds.
@@ -210,6 +215,10 @@ pub(crate) type SessionNumber = [u8; 8];
 
 /// A change to one entry, with the key and the values still encoded.
 pub(crate) type RawChange<C> = Change<<C as Content>::At, <C as Content>::Raw>;
+
+/// The entries of a snapshot, still encoded.
+pub(crate) type RawEntries<C> =
+    Box<dyn Iterator<Item = (<C as Content>::At, <C as Content>::Raw)> + Send>;
 
 /// The kind of a collection, without its type parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -99,6 +99,7 @@ mod cell;
 mod change;
 mod common_methods;
 mod counter;
+mod feed;
 mod handle;
 mod item_id;
 mod map;

@@ -34,6 +34,7 @@ mod definition;
 mod delete;
 mod error;
 pub mod eventual;
+mod feed;
 mod handle;
 mod key;
 mod lock;
@@ -47,6 +48,7 @@ mod part_id;
 mod priority_queue;
 mod queue;
 mod replica;
+mod selection;
 mod set;
 mod store;
 mod store_binding;
@@ -54,6 +56,7 @@ mod store_handles;
 mod store_machine;
 mod store_reader;
 mod store_transaction;
+mod subscriptions;
 mod transaction;
 mod types;
 mod undecodable;
@@ -100,7 +103,10 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
+    feed::{Feed, FeedEvent},
     key::encoded_size,
     lock::client::{ClientClaim, ClientClaims},
+    selection::KeySelection,
     store_transaction::Encoded,
+    subscriptions::Ticks,
 };

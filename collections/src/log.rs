@@ -12,7 +12,7 @@ use mosaik_proto::{
 
 pub use self::entries::{LogEntries, LogError};
 use crate::{
-    CollectionConfig, CollectionFromDef, Error, Value, Version, When,
+    CollectionConfig, CollectionFromDef, Error, Ticks, Value, Version, When,
     common_methods::collection,
     content::log::LogContent,
     handle::Handle,
@@ -60,7 +60,14 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
     /// entry. To read only new entries, pass [`last_offset`](Self::last_offset) after a
     /// [`sync`](Self::sync).
     pub fn read_after(&self, offset: Option<u64>) -> LogEntries<T> {
-        LogEntries::new(self.0.clone(), offset)
+        LogEntries::new(self.0.clone(), offset, None)
+    }
+
+    /// Like [`read_after`](Self::read_after), but is not woken by the writes to other collections, for
+    /// `mosaik-json`.
+    #[doc(hidden)]
+    pub fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T> {
+        LogEntries::new(self.0.clone(), offset, Some(ticks))
     }
 
     /// Returns how far a consumer that has read up to `offset` is behind: the number of later entries

@@ -4,6 +4,7 @@ mod gate;
 mod job;
 mod new_job;
 mod reports;
+mod scan;
 mod steering;
 mod worker;
 

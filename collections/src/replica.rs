@@ -24,6 +24,7 @@ use mosaik_proto::{
 
 use crate::{
     content::{Content, RawChange, SessionNumber},
+    subscriptions::Subscriptions,
     types::Types,
 };
 
@@ -33,6 +34,7 @@ pub(crate) struct Replica<C: Content> {
     writes: bool,
     /// The recent changes. It starts with the first command after a restore.
     journal: SharedJournal<RawChange<C>>,
+    subscriptions: Subscriptions<RawChange<C>>,
     /// How often this member has discarded its replica and started empty.
     generation: u64,
     session: SessionNumber,
@@ -52,6 +54,7 @@ impl<C: Content> Replica<C> {
             content,
             writes,
             journal: SharedJournal::new(JOURNAL_BYTES),
+            subscriptions: Subscriptions::default(),
             generation,
             session,
             written: Index::ZERO,
@@ -103,6 +106,7 @@ impl<C: Content> Replica<C> {
         Self {
             content,
             journal: SharedJournal::new(JOURNAL_BYTES),
+            subscriptions: Subscriptions::default(),
             written: Index::ZERO,
             types: self.types.clone(),
             ..*self
@@ -129,11 +133,17 @@ impl<C: Content> Replica<C> {
     ) -> Option<C::Answer> {
         let at = context.index();
         self.written = at;
-        self.journal.record(context.committed().index(), |journal| {
-            self.content.apply(command, at, |change: RawChange<C>| {
-                let values = [&change.before, &change.after].into_iter().flatten();
-                let bytes = C::key_size(&change.at) + values.map(C::size).sum::<usize>();
-                journal.push(at, bytes, change);
+        self.subscriptions.record(|mut subscribers| {
+            self.journal.record(context.committed().index(), |journal| {
+                self.content.apply(command, at, |change: RawChange<C>| {
+                    let key = C::key_bytes(&change.at);
+                    let values = [&change.before, &change.after].into_iter().flatten();
+                    let bytes = key.len() + values.map(C::size).sum::<usize>();
+                    if let Some(subscribers) = &mut subscribers {
+                        subscribers.push(key, at, bytes, &change);
+                    }
+                    journal.push(at, bytes, change);
+                })
             })
         })
     }
@@ -161,6 +171,10 @@ impl<C: Content> Replica<C> {
 
     pub(crate) const fn journal(&self) -> &SharedJournal<RawChange<C>> {
         &self.journal
+    }
+
+    pub(crate) const fn subscriptions(&self) -> &Subscriptions<RawChange<C>> {
+        &self.subscriptions
     }
 }
 

@@ -46,6 +46,13 @@ impl When {
         self.2.as_ref().is_some_and(|it| it.deleted().is_some()) || self.0.is_deleted()
     }
 
+    /// Returns true if the collection was deleted, or its types are incompatible with the store's.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_blocked(&self) -> bool {
+        self.blocked().is_some()
+    }
+
     /// Waits for `ready`, then stays pending forever if the collection is [blocked](Self::blocked).
     fn if_compatible(&self, ready: GroupFuture<()>) -> GroupFuture<()> {
         let this = self.clone();

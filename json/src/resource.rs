@@ -19,15 +19,16 @@ use std::{
     any::type_name,
     fmt,
     sync::{Arc, Mutex},
+    task::Poll,
 };
 
 use futures::{
     FutureExt, Stream, StreamExt,
     channel::{mpsc, oneshot},
-    future::{BoxFuture, Shared},
+    future::{BoxFuture, Shared, poll_fn, select},
     stream::{self, BoxStream},
 };
-use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Version};
+use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Ticks, Version};
 use mosaik_driver::{Datum, groups::Groups};
 use mosaik_proto::{PeerId, ids::StreamId};
 
@@ -104,6 +105,7 @@ pub(crate) struct Response {
 }
 
 /// A line of a response, or an error in its place, and the cursor after it if that has changed.
+/// An empty line is [only a cursor](Self::progress).
 pub(crate) struct Line(pub(crate) Result<String>, pub(crate) Option<u64>);
 
 /// The state that decides whether this node can serve a request.
@@ -159,8 +161,11 @@ impl Response {
     }
 
     fn all(lines: impl Iterator<Item = Result<String>> + Send + 'static) -> Self {
-        let lines = stream::iter(lines.map(|line| Line(line, None))).boxed();
-        Self { lines, cursor: None, follows: false }
+        Self::streamed(stream::iter(lines))
+    }
+
+    fn streamed(lines: impl Stream<Item = Result<String>> + Send + 'static) -> Self {
+        Self { lines: lines.map(|line| Line(line, None)).boxed(), cursor: None, follows: false }
     }
 
     fn following(cursor: Option<u64>, lines: impl Stream<Item = Line> + Send + 'static) -> Self {
@@ -171,6 +176,21 @@ impl Response {
     fn value<V: Json>(value: Result<Option<V>, ReadError>, absent: &str) -> Result<Self> {
         let value = value.map_err(read_error::<()>)?.ok_or_else(|| Error::not_found(absent))?;
         Self::one(Object::of("value", &value))
+    }
+}
+
+impl Context {
+    /// Returns a timer that has an item each second while the node runs.
+    fn ticks(&self) -> Ticks {
+        let tick = |clock: Clock| async move { clock.second().await.then_some(((), clock)) };
+        stream::unfold(self.clock.clone(), tick).boxed()
+    }
+}
+
+impl Line {
+    /// Advances the client's cursor, and gives its caller nothing.
+    const fn progress(cursor: u64) -> Self {
+        Self(Ok(String::new()), Some(cursor))
     }
 }
 
@@ -211,9 +231,19 @@ impl Replica {
         Err(self.why_offline())
     }
 
+    /// Resolves when a response that follows this replica has to end.
     pub(crate) fn offline(&self) -> BoxFuture<'static, ()> {
         match self {
-            Self::Raft(_, when) => when.offline(),
+            // `When::offline` would wake every response at each write to the store. This check needs
+            // no waker, because a deletion wakes the lines, and each heartbeat polls them.
+            Self::Raft(admin, when) => {
+                let when = when.clone();
+                let blocked =
+                    poll_fn(
+                        move |_| if when.is_blocked() { Poll::Ready(()) } else { Poll::Pending },
+                    );
+                select(admin.when().offline(), blocked).map(drop).boxed()
+            }
             Self::Eventual(when) => when.offline(),
             Self::None => std::future::pending().boxed(),
         }

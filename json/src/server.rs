@@ -209,17 +209,19 @@ impl Server {
             lines =
                 lines.take_until(select(offline, self.context.stopping.clone())).chain(end).boxed();
         }
+        let node = self.node;
         let frames = lines.flat_map(move |line| {
             let _open = &open;
-            stream::iter(split(line))
+            stream::iter(split(node, line))
         });
-        stream::iter([Ok(Frame::Open(self.node, cursor))]).chain(frames).boxed()
+        stream::iter([Ok(Frame::Open(node, cursor))]).chain(frames).boxed()
     }
 }
 
 /// Splits a line into frames. An error ends the response, unless it concerns one entry (JSON-09).
-fn split(Line(line, cursor): Line) -> VecDeque<Result<Frame>> {
+fn split(node: PeerId, Line(line, cursor): Line) -> VecDeque<Result<Frame>> {
     let mut text = match line {
+        Ok(text) if text.is_empty() => return [Ok(Frame::Open(node, cursor))].into(),
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::Unconvertible => error.to_json(),
         Err(error) => return [Err(error)].into(),

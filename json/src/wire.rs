@@ -32,6 +32,8 @@ pub(crate) const LISTINGS: usize = 16;
 pub(crate) const KIND: &str = "kind";
 /// The result of a `take` that found no job.
 pub(crate) const NO_JOB: &str = r#"{"job":null}"#;
+/// The cursor that makes a watch start with a reset, because no replica has reached this version.
+pub(crate) const RESET: u64 = u64::MAX;
 const NAME_BYTES: usize = 128;
 
 /// A name that an [`Api`](crate::Api) serves.
@@ -77,7 +79,8 @@ pub(crate) struct Request {
 /// An item of a read's response. The response to a write is one `Line`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Frame {
-    /// This node has accepted the read. With a cursor, another node can continue it.
+    /// This node has accepted the read. With a cursor, another node can continue it. A watch
+    /// repeats the frame when its cursor has passed versions without a line, which older clients ignore.
     Open(PeerId, Option<u64>),
     /// The next bytes of a long line.
     Part(String),

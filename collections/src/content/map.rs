@@ -18,9 +18,9 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
+use super::{Content, Kind, RawChange, RawEntries, SessionNumber, leases::Leases};
 use crate::{
-    Key, Value,
+    Key, KeySelection, Value,
     by_key::ByKey,
     key::{Difference, EncodeError, decode_key, search_key},
     types::{Parameter, Types},
@@ -167,6 +167,11 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         between(self.table.clone(), ALL)
     }
 
+    fn selected(&self, selection: &KeySelection) -> RawEntries<Self> {
+        let table = self.table.clone();
+        Box::new(selection.entries(move |bounds| between(table, bounds)))
+    }
+
     fn decode(key: &Blob, value: &Blob) -> Result<(K, V), Undecodable> {
         let entry = Entry::keyed(key, value);
         Ok((entry.key()?, entry.value()?))
@@ -186,8 +191,8 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         raw.len()
     }
 
-    fn key_size(key: &Blob) -> usize {
-        key.len()
+    fn key_bytes(key: &Blob) -> &[u8] {
+        key
     }
 
     fn holds(&self, condition: &Condition) -> bool {

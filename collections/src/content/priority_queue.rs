@@ -160,8 +160,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
         priority.len() + value.len()
     }
 
-    fn key_size(key: &Blob) -> usize {
-        key.len()
+    fn key_bytes(key: &Blob) -> &[u8] {
+        key
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
     when::When,
 };
 use crate::{
-    CollectionConfig, CollectionFromDef, ReadError, Value,
+    CollectionConfig, CollectionFromDef, Feed, KeySelection, ReadError, Undecodable, Value,
     key::{decode_value, encode_value},
     types::{Parameter, Types},
     undecodable::Entry,
@@ -109,8 +109,13 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     /// Watches the changes that the local replica applies after this call. A conflict that arises
     /// or is resolved is an [`Updated`](super::Change::Updated), even if the shown value stays.
     pub fn changes(&self) -> Changes<(), T> {
-        let watch = self.0.replica.watch().0;
-        Changes::of_entries(watch, |_, _, value| Ok(((), Entry::of(value).value()?)))
+        Changes::of_entries(self.0.replica.watch().0, decode)
+    }
+
+    /// Watches the value, with `resets` from the present one on, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn feed(&self, resets: bool) -> Feed<(), T> {
+        self.0.feed(KeySelection::ALL, resets, decode)
     }
 }
 
@@ -144,4 +149,8 @@ impl<T: Value> Cell<T, true> {
     pub fn clear(&self) -> WriteFuture<()> {
         self.0.write((), Ok(Write::Clear))
     }
+}
+
+fn decode<T: Value>(_: usize, _: &Blob, value: &Blob) -> Result<((), T), Undecodable> {
+    Ok(((), Entry::of(value).value()?))
 }

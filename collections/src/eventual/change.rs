@@ -11,7 +11,7 @@ use mosaik_driver::{
     eventual::{Update, Watch},
     journal::Backlog,
 };
-use mosaik_proto::collections::Blob;
+use mosaik_proto::{collections::Blob, eventual};
 
 use super::handle::entries;
 use crate::{Undecodable, undecodable::skip};
@@ -77,10 +77,10 @@ pub struct Changes<K, V> {
     backlog: Backlog,
 }
 
-type Decoded<K, V> = Result<Change<K, V>, Undecodable>;
+pub(super) type Decoded<K, V> = Result<Change<K, V>, Undecodable>;
 
 /// Decodes an entry from its index, key and value.
-type Decode<K, V> = fn(usize, &Blob, &Blob) -> Result<(K, V), Undecodable>;
+pub(super) type Decode<K, V> = fn(usize, &Blob, &Blob) -> Result<(K, V), Undecodable>;
 
 impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     /// Creates a stream that converts each update with `convert`.
@@ -89,9 +89,7 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
         mut convert: impl FnMut(Update) -> Vec<Decoded<K, V>> + Send + 'static,
     ) -> Self {
         let (backlog, budget) = (watch.backlog(), watch.budget());
-        let next = |mut watch: Watch| async move { Some((watch.next().await?, watch)) };
-        let updates = stream::unfold(watch, next).fuse();
-        let changes = updates.flat_map(move |update| stream::iter(convert(update))).boxed();
+        let changes = updates(watch).flat_map(move |update| stream::iter(convert(update))).boxed();
         Self { stream: budget.limit(changes).boxed(), backlog }
     }
 
@@ -145,32 +143,42 @@ impl<K, V> fmt::Debug for Changes<K, V> {
     }
 }
 
+pub(super) fn updates(watch: Watch) -> impl Stream<Item = Update> + Send {
+    stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) }).fuse()
+}
+
 fn convert<K, V>(update: Update, decode: Decode<K, V>) -> Vec<Decoded<K, V>> {
-    let mut all = Vec::new();
-    let changes = match update {
-        Update::Changes(changes) => changes,
+    match update {
+        Update::Changes(changes) => {
+            changes.iter().flat_map(|change| decode_change(change, decode)).collect()
+        }
         Update::Reset(content) => {
+            let mut all = Vec::new();
             let decoded = entries(content).enumerate().map(|(at, it)| decode(at, &it.0, &it.1));
             let entries =
                 decoded.filter_map(|it| it.map_err(|why| all.push(Err(why))).ok()).collect();
             all.insert(0, Ok(Change::Reset { entries }));
-            return all;
+            all
         }
-    };
-    for change in changes {
-        let decode =
-            |value: &Option<Blob>| Some(decode(change.index, &change.key, value.as_ref()?));
-        let change = match (decode(&change.before), decode(&change.after)) {
-            (None, None) => continue,
-            (_, Some(Err(error))) | (Some(Err(error)), None) => Err(error),
-            (Some(Ok((_, from))), Some(Ok((key, to)))) => Ok(Change::Updated { key, from, to }),
-            (before, Some(Ok((key, value)))) => {
-                all.extend(before.and_then(Result::err).map(Err));
-                Ok(Change::Inserted { key, value })
-            }
-            (Some(Ok((key, value))), None) => Ok(Change::Removed { key, value }),
-        };
-        all.push(change);
     }
-    all
+}
+
+/// Decodes a change. An error comes first if it replaces a value that does not decode.
+pub(super) fn decode_change<K, V>(
+    change: &eventual::Change,
+    decode: Decode<K, V>,
+) -> impl Iterator<Item = Decoded<K, V>> + use<K, V> {
+    let decode = |value: &Option<Blob>| Some(decode(change.index, &change.key, value.as_ref()?));
+    let mut replaced = None;
+    let change = match (decode(&change.before), decode(&change.after)) {
+        (None, None) => None,
+        (_, Some(Err(error))) | (Some(Err(error)), None) => Some(Err(error)),
+        (Some(Ok((_, from))), Some(Ok((key, to)))) => Some(Ok(Change::Updated { key, from, to })),
+        (before, Some(Ok((key, value)))) => {
+            replaced = before.and_then(Result::err);
+            Some(Ok(Change::Inserted { key, value }))
+        }
+        (Some(Ok((key, value))), None) => Some(Ok(Change::Removed { key, value })),
+    };
+    replaced.map(Err).into_iter().chain(change)
 }

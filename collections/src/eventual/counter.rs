@@ -2,7 +2,11 @@
 
 use std::{marker::PhantomData, mem::replace};
 
-use mosaik_driver::{Network, eventual::Update};
+use futures_util::{StreamExt, stream};
+use mosaik_driver::{
+    Network,
+    eventual::{Update, Watch},
+};
 use mosaik_proto::{
     eventual::{Content, Write},
     ids::{GroupId, StoreId},
@@ -11,10 +15,11 @@ use mosaik_proto::{
 use super::{
     change::{Change, Changes},
     common_methods::eventual,
+    feed::events,
     handle::{Handle, WriteFuture},
     when::When,
 };
-use crate::{CollectionConfig, CollectionFromDef, types::Types};
+use crate::{CollectionConfig, CollectionFromDef, Feed, types::Types};
 
 /// An `i64` counter that every member can add to at any time (a PN-counter).
 ///
@@ -54,21 +59,17 @@ impl<const IS_WRITER: bool> Counter<IS_WRITER> {
     /// additions.
     pub fn changes(&self) -> Changes<(), i64> {
         let (watch, content) = self.0.replica.watch();
-        let mut sum = content.sum();
-        Changes::new(watch, move |update| match update {
-            Update::Reset(content) => {
-                sum = content.sum();
-                vec![Ok(Change::Reset { entries: vec![((), sum)] })]
-            }
-            Update::Changes(changes) => {
-                let added = changes.iter().map(|change| change.added()).filter(|added| *added != 0);
-                let updated = |added| {
-                    let to = sum.wrapping_add(added);
-                    Ok(Change::Updated { key: (), from: replace(&mut sum, to), to })
-                };
-                added.map(updated).collect()
-            }
-        })
+        changes_of_sum(watch, content.sum())
+    }
+
+    /// Watches the value, with `resets` from the present one on, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn feed(&self, resets: bool) -> Feed<(), i64> {
+        let (watch, content) = self.0.replica.watch();
+        let sum = content.sum();
+        let first = resets.then(|| Ok(Change::Reset { entries: vec![((), sum)] }));
+        let changes = stream::iter(first).chain(changes_of_sum(watch, sum).with_errors());
+        changes.flat_map(|change| stream::iter(events(change))).boxed()
     }
 }
 
@@ -87,4 +88,22 @@ impl Counter<true> {
     pub fn add(&self, delta: i64) -> WriteFuture<i64> {
         self.0.write(delta, Ok(Write::Add(delta)))
     }
+}
+
+/// Returns the changes of a counter whose value is `sum` at the start of the watch.
+fn changes_of_sum(watch: Watch, mut sum: i64) -> Changes<(), i64> {
+    Changes::new(watch, move |update| match update {
+        Update::Reset(content) => {
+            sum = content.sum();
+            vec![Ok(Change::Reset { entries: vec![((), sum)] })]
+        }
+        Update::Changes(changes) => {
+            let added = changes.iter().map(|change| change.added()).filter(|added| *added != 0);
+            let updated = |added| {
+                let to = sum.wrapping_add(added);
+                Ok(Change::Updated { key: (), from: replace(&mut sum, to), to })
+            };
+            added.map(updated).collect()
+        }
+    })
 }

@@ -1,7 +1,8 @@
 //! The eventual set.
 
-use std::{any::type_name, borrow::Borrow, marker::PhantomData, ops::RangeBounds};
+use std::{any::type_name, borrow::Borrow, future::ready, marker::PhantomData, ops::RangeBounds};
 
+use futures_util::StreamExt;
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::Blob,
@@ -16,7 +17,8 @@ use super::{
     when::When,
 };
 use crate::{
-    CollectionConfig, CollectionFromDef, Key, ReadError,
+    CollectionConfig, CollectionFromDef, Feed, FeedEvent, Key, KeySelection, ReadError,
+    Undecodable,
     common_methods::impl_into_iterator,
     key::{decode_key, encode_key, search_key},
     types::{Parameter, Types},
@@ -117,9 +119,14 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     /// Watches the changes that the local replica applies after this call. There is no
     /// [`Updated`](super::Change::Updated), because an element is either present or absent.
     pub fn changes(&self) -> Changes<T, ()> {
-        let watch = self.0.replica.watch().0;
-        Changes::of_entries(watch, |_, key, value| Ok((Entry::keyed(key, value).key()?, ())))
-            .without_updates()
+        Changes::of_entries(self.0.replica.watch().0, decode).without_updates()
+    }
+
+    /// Watches the selected elements, with `resets` from their content on, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn feed(&self, selection: KeySelection, resets: bool) -> Feed<T, ()> {
+        let feed = self.0.feed(selection, resets, decode);
+        feed.filter(|event| ready(!matches!(event, FeedEvent::Updated(..)))).boxed()
     }
 }
 
@@ -191,4 +198,8 @@ impl<T: Key> Set<T, true> {
     pub fn clear(&self) -> WriteFuture<()> {
         self.0.write((), Ok(Write::Clear))
     }
+}
+
+fn decode<T: Key>(_: usize, key: &Blob, value: &Blob) -> Result<(T, ()), Undecodable> {
+    Ok((Entry::keyed(key, value).key()?, ()))
 }

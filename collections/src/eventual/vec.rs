@@ -17,7 +17,7 @@ use super::{
     when::When,
 };
 use crate::{
-    CollectionConfig, CollectionFromDef, ReadError, Value,
+    CollectionConfig, CollectionFromDef, Feed, KeySelection, ReadError, Undecodable, Value,
     common_methods::impl_into_iterator,
     key::{decode_value, encode_value},
     types::{Parameter, Types},
@@ -211,8 +211,13 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     /// after the changes before it. A replaced item, or a change of its
     /// [conflicts](Self::conflicts), is an [`Updated`](super::Change::Updated).
     pub fn changes(&self) -> Changes<u64, T> {
-        let watch = self.0.replica.watch().0;
-        Changes::of_entries(watch, |index, _, value| Ok((index as u64, Entry::of(value).value()?)))
+        Changes::of_entries(self.0.replica.watch().0, decode)
+    }
+
+    /// Watches the values, with `resets` from the content on, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn feed(&self, resets: bool) -> Feed<u64, T> {
+        self.0.feed(KeySelection::ALL, resets, decode)
     }
 
     /// Like [`changes`](Self::changes), with the id of each item in place of its index.
@@ -394,4 +399,8 @@ impl<T: Value> Vec<T, true> {
         let write = encode_value(&value).map(|value| Write::InsertAt(index, vec![value]));
         self.0.write(value, write)
     }
+}
+
+fn decode<T: Value>(index: usize, _: &Blob, value: &Blob) -> Result<(u64, T), Undecodable> {
+    Ok((index as u64, Entry::of(value).value()?))
 }

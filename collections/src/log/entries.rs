@@ -12,13 +12,14 @@ use futures_util::{
     future::{Either, select},
     stream::{self, BoxStream, FusedStream},
 };
-use mosaik_driver::groups::{Blocked, Index};
+use mosaik_driver::groups::{self, Blocked, Index};
 use mosaik_proto::collections::{Blob, log::Log};
 
 use crate::{
-    ReadError, Undecodable, Value,
-    content::{Content, log::LogContent},
+    KeySelection, ReadError, Ticks, Undecodable, Value,
+    content::{Content, RawChange, log::LogContent},
     handle::Handle,
+    subscriptions::Subscriber,
 };
 
 /// The entries and the bytes after which a reader releases the replica's lock. A stalled reader keeps
@@ -76,9 +77,15 @@ pub struct LogEntries<T> {
 type Item<T> = Result<(u64, T), LogError>;
 
 impl<T: Value> LogEntries<T> {
-    pub(super) fn new(log: Handle<LogContent<T>>, after: Option<u64>) -> Self {
+    pub(super) fn new(
+        log: Handle<LogContent<T>>,
+        after: Option<u64>,
+        ticks: Option<Ticks>,
+    ) -> Self {
         let budget = log.group_when().budget().for_handle();
-        let mut reader = Reader { log, seen: after, generation: None, page: VecDeque::new() };
+        let subscriber = ticks.map(|ticks| Subscriber::new(KeySelection::ALL, ticks));
+        let mut reader =
+            Reader { log, seen: after, generation: None, page: VecDeque::new(), subscriber };
         // The oldest entry is fixed now, so that removals before the first poll are reported.
         if after.is_none() && reader.log.group_when().loaded().now_or_never().is_some() {
             reader.fetch(false);
@@ -127,6 +134,8 @@ struct Reader<T: Value> {
     /// The generation of the replica in which `seen` was found. `None` for an offset from the caller.
     generation: Option<u64>,
     page: VecDeque<Result<(u64, Blob), LogError>>,
+    /// Without one, the reader looks for entries after each write to its group.
+    subscriber: Option<Subscriber<RawChange<LogContent<T>>>>,
 }
 
 impl<T: Value> Reader<T> {
@@ -141,7 +150,7 @@ impl<T: Value> Reader<T> {
             }
             let when = self.log.group_when().clone();
             // Subscribe before reading, so that no append is missed in between.
-            let changed = when.committed().changed();
+            let committed = when.committed().changed();
             match self.log.available() {
                 // The log was loaded and is empty, and the store is retried.
                 Err(ReadError::Unavailable(Blocked::StoreFailed(_)))
@@ -150,28 +159,24 @@ impl<T: Value> Reader<T> {
                 _ => {}
             }
             // A replica that replays old commands shows entries that were trimmed long ago.
-            if self.generation.is_none() && !self.wait(when.loaded()).await {
+            if self.generation.is_none() && !wait(&when, when.loaded()).await {
                 return self.end();
             }
             if !self.fetch(std::mem::take(&mut caught_up)) {
-                if !self.wait(when.online()).await {
+                if !wait(&when, when.online()).await {
                     return self.end();
                 }
                 caught_up = self.log.catch_up().await;
-            } else if self.page.is_empty() && !self.wait(changed).await {
-                return self.end();
+            } else if self.page.is_empty() {
+                let changed = match &mut self.subscriber {
+                    Some(subscriber) => Either::Left(subscriber.woken()),
+                    None => Either::Right(committed.map(drop)),
+                };
+                if !wait(&when, changed).await {
+                    return self.end();
+                }
             }
         }
-    }
-
-    /// Waits for `event`. Returns false if the replica is closed or fenced first.
-    fn wait<F: Future + Unpin>(&self, event: F) -> impl Future<Output = bool> + use<T, F> {
-        let when = self.log.group_when();
-        let fenced = when.status_is(|status| {
-            matches!(status.blocked, Some(Blocked::Fenced(_) | Blocked::TooManyGroups))
-                .then_some(())
-        });
-        select(event, select(when.closed(), fenced)).map(|first| matches!(first, Either::Left(_)))
     }
 
     fn end(&self) -> Option<Item<T>> {
@@ -182,11 +187,14 @@ impl<T: Value> Reader<T> {
     /// LOG-05, LOG-06: copies the next page. Returns false if the offset is unknown, and the replica has
     /// to catch up to tell whether it is behind or the offset was discarded.
     fn fetch(&mut self, caught_up: bool) -> bool {
-        let Self { log, seen, generation, page } = self;
+        let Self { log, seen, generation, page, subscriber } = self;
         let admin = log.admin();
         let binding = log.store().map(|(_, binding)| binding).filter(|_| generation.is_none());
         let deletions = binding.map(|binding| (binding.last_deletion(), binding.was_deleted()));
-        let fetched = log.read_at(|replica, _| {
+        let fetched = log.read_at(|replica, at| {
+            if let Some(subscriber) = subscriber {
+                subscriber.subscribe(replica.subscriptions(), at);
+            }
             let log = &replica.content().log;
             let mut after = seen.unwrap_or_else(|| log.trimmed());
             let continues = match generation {
@@ -253,4 +261,12 @@ fn can_resume(
     }
     // Offsets continue at least two above discarded ones, so a caller can ask for an entry again.
     log.contains(offset + 1) || offset >= restored.0 && !recreated
+}
+
+/// Waits for `event`. Returns false if the replica is closed or fenced first.
+fn wait<F: Future + Unpin>(when: &groups::When, event: F) -> impl Future<Output = bool> + use<F> {
+    let fenced = when.status_is(|status| {
+        matches!(status.blocked, Some(Blocked::Fenced(_) | Blocked::TooManyGroups)).then_some(())
+    });
+    select(event, select(when.closed(), fenced)).map(|first| matches!(first, Either::Left(_)))
 }

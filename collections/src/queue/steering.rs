@@ -1,5 +1,6 @@
 //! The calls by which operators see and steer the jobs of a queue.
 
+use futures_util::StreamExt;
 use mosaik_proto::{
     collections::queue::{Command, JobId, JobState},
     limits,
@@ -92,8 +93,8 @@ impl<T: Value> Queue<T, true> {
         call(&self.0, job, command, |_, ids| ids.first().copied())
     }
 
-    /// Removes all jobs, or those in one state, and returns their number. It selects the jobs once, when
-    /// the call has reached the leader, and removes them even if their state then changes.
+    /// Removes all jobs, or those in one state, and returns their number. It selects the jobs in one pass,
+    /// once the call has reached the leader, and removes them even if their state then changes.
     ///
     /// # Cancel safety
     /// Nothing is sent until the future is polled, and large removals take several writes. If it is
@@ -103,14 +104,13 @@ impl<T: Value> Queue<T, true> {
     /// [`Error`] if a write fails. Some jobs may have been removed; it is safe to retry.
     #[must_use = "the jobs are removed when the future is awaited"]
     pub fn purge(&self, state: impl Into<Option<JobState>>) -> WriteFuture<(), u64> {
-        let (queue, state) = (self.0.clone(), state.into());
+        let queue = self.0.clone();
+        let jobs = self.scan(state.into(), None);
         Box::pin(async move {
             // A write, so that the replica is current and a failure has the usual errors.
             call(&queue, (), Ok(Command::Remove(Vec::new())), |_, _| Some(())).await?;
-            // One read, because each removal can move a further job into this state.
-            let ids: Vec<_> = queue.read(|jobs| {
-                jobs.queue.list(state, JobId(0)).map(|job| job.last.receipt.id).collect()
-            });
+            // The search ends first, because each removal can move a further job into this state.
+            let ids: Vec<_> = jobs.map(|job| job.last.receipt.id).collect().await;
             let mut removed = 0;
             for page in ids.chunks(limits::QUEUE_PAGE) {
                 let command = Ok(Command::Remove(page.to_vec()));

@@ -4,7 +4,7 @@ use std::{
     fmt,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
@@ -23,9 +23,9 @@ use super::{
     router::{Route, Setback},
 };
 use crate::{
-    clock::{Clock, before},
+    clock::{Clock, before, lock},
     error::{Error, Result},
-    wire::{Failure, Frame, Function, Request},
+    wire::{Failure, Frame, Function, RESET, Request},
 };
 
 /// The time without a heartbeat after which a read moves to another node. It doubles while that brings
@@ -41,7 +41,15 @@ const SILENCE_DOUBLINGS: u32 = 5;
 /// # Cancel safety
 /// Dropping a pending `next()` loses no line.
 #[must_use = "streams do nothing unless polled"]
-pub struct Lines(Fuse<BoxStream<'static, Result<String>>>);
+pub struct Lines {
+    lines: Fuse<BoxStream<'static, Result<String>>>,
+    /// The cursor of a watch.
+    version: Option<Cursor>,
+}
+
+/// Where another node can continue a response.
+#[derive(Clone, Default)]
+struct Cursor(Arc<Mutex<Option<u64>>>);
 
 /// The response of one node.
 struct Response {
@@ -50,8 +58,7 @@ struct Response {
     clock: Clock,
     /// The node, once it has accepted the request.
     node: Option<PeerId>,
-    /// Where another node can continue.
-    cursor: Option<u64>,
+    cursor: Cursor,
     /// The start of the next line.
     parts: String,
     has_lines: bool,
@@ -67,11 +74,12 @@ struct Reader {
 
 impl Lines {
     pub(super) fn one(line: String) -> Self {
-        Self(stream::iter([Ok(line)]).boxed().fuse())
+        Self { lines: stream::iter([Ok(line)]).boxed().fuse(), version: None }
     }
 
     pub(super) async fn open(client: &Client, name: &str, request: Request) -> Result<Self> {
         let response = read(client, name, Function::Read, &request, future::ok).await?;
+        let version = (request.operation == "watch").then(|| response.cursor.clone());
         let reader = Reader { client: client.clone(), name: name.into(), request, response };
         let lines = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;
@@ -80,7 +88,15 @@ impl Lines {
                 Err(error) => Some((Err(error), None)),
             }
         });
-        Ok(Self(lines.boxed().fuse()))
+        Ok(Self { lines: lines.boxed().fuse(), version })
+    }
+
+    /// Returns the `since` with which a new watch continues after the lines that were read. It is `None`
+    /// during a reset, for an eventual collection, and for other operations.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn version(&self) -> Option<u64> {
+        self.version.as_ref()?.get().filter(|version| *version != RESET)
     }
 }
 
@@ -88,7 +104,7 @@ impl Stream for Lines {
     type Item = Result<String>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(cx)
+        self.lines.poll_next_unpin(cx)
     }
 }
 
@@ -164,11 +180,11 @@ impl Reader {
                     "the response is incomplete: {error}"
                 )));
             }
-            self.request.cursor = self.response.cursor;
+            self.request.cursor = self.response.cursor.get();
             self.client.router.clock.tick().await;
             let response =
                 read(&self.client, &self.name, Function::Read, &self.request, future::ok);
-            self.response = response.await?;
+            self.response = Response { cursor: self.response.cursor.clone(), ..response.await? };
         }
     }
 }
@@ -188,7 +204,7 @@ impl Response {
             route,
             clock,
             node: None,
-            cursor: None,
+            cursor: Cursor::default(),
             parts: String::new(),
             has_lines: false,
         };
@@ -196,7 +212,7 @@ impl Response {
             match this.frame().await? {
                 Some(Frame::Open(node, cursor)) => {
                     this.node = Some(node);
-                    this.cursor = cursor;
+                    this.cursor.advance(cursor);
                     return Ok(this);
                 }
                 Some(Frame::Heartbeat) => is_held.store(true, Ordering::Relaxed),
@@ -210,21 +226,22 @@ impl Response {
             match self.frame().await? {
                 Some(Frame::Part(part)) => self.parts += &part,
                 Some(Frame::Line(end, cursor)) => {
-                    self.cursor = cursor.or(self.cursor);
+                    self.cursor.advance(cursor);
                     self.has_lines = true;
                     self.route.silences.store(0, Ordering::Relaxed);
                     let parts = std::mem::take(&mut self.parts);
                     return Ok(Some(if parts.is_empty() { end } else { parts + &end }));
                 }
-                Some(Frame::Open(..) | Frame::Heartbeat) => {}
+                Some(Frame::Open(_, cursor)) => self.cursor.advance(cursor),
+                Some(Frame::Heartbeat) => {}
                 None => return Ok(None),
             }
         }
     }
 
     /// Returns true if no other node can continue this response.
-    const fn is_bound(&self) -> bool {
-        self.has_lines && self.cursor.is_none()
+    fn is_bound(&self) -> bool {
+        self.has_lines && self.cursor.get().is_none()
     }
 
     async fn frame(&mut self) -> Result<Option<Frame>, Setback> {
@@ -239,6 +256,19 @@ impl Response {
                 let error = Error::unavailable("the serving node does not respond");
                 Err(self.route.on_lost(self.node, error))
             }
+        }
+    }
+}
+
+impl Cursor {
+    fn get(&self) -> Option<u64> {
+        *lock(&self.0)
+    }
+
+    /// Takes over the cursor of a frame, if it has one.
+    fn advance(&self, cursor: Option<u64>) {
+        if cursor.is_some() {
+            *lock(&self.0) = cursor;
         }
     }
 }

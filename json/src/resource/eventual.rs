@@ -9,7 +9,7 @@ use mosaik_collections::{
 
 use super::{
     NO_KEY, NO_VALUE, Replica, Request, Resource, Response, Write, collection, count, rust_type,
-    selection::{Selection, remove_prefix},
+    selection::{self, has_entry, remove_prefix},
     sequences::{list_values, new_values},
     watch, write,
 };
@@ -35,14 +35,14 @@ fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -
     resource.reads(move |request| match request.operation {
         "get" => Response::value(map.try_get::<K>(&request.arguments.key()?), NO_KEY),
         "list" => {
-            let (from, selection) = Selection::of_list::<K>(&request.arguments)?;
+            let (from, selection) = selection::of_list::<K>(&request.arguments)?;
             let entries = map.try_range(range(from));
             let entries = entries
-                .take_while(move |entry| selection.has_entry(entry.as_ref().map(|(key, _)| key)));
+                .take_while(move |entry| has_entry(&selection, entry.as_ref().map(|(key, _)| key)));
             let lines = entries.map(|entry| watch::entry(entry, watch::keyed));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
         }
-        _ => watch::eventual(request, || map.changes(), || map.try_iter(), watch::keyed),
+        _ => watch::eventual(request, |keys, resets| map.feed(keys, resets), watch::keyed),
     })
 }
 
@@ -81,18 +81,13 @@ fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
             Response::value(Ok(is_present.then_some(true)), NO_KEY)
         }
         "list" => {
-            let (from, selection) = Selection::of_list::<K>(&request.arguments)?;
+            let (from, selection) = selection::of_list::<K>(&request.arguments)?;
             let keys = set.try_range(range(from));
-            let keys = keys.take_while(move |key| selection.has_entry(key.as_ref()));
+            let keys = keys.take_while(move |key| has_entry(&selection, key.as_ref()));
             let lines = keys.map(move |key| watch::entry(entry(key), watch::key_only));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
         }
-        _ => watch::eventual(
-            request,
-            || set.changes(),
-            || set.try_iter().map(entry),
-            watch::key_only,
-        ),
+        _ => watch::eventual(request, |keys, resets| set.feed(keys, resets), watch::key_only),
     })
 }
 
@@ -122,10 +117,7 @@ fn vec_reads<T: Value + Json, const W: bool>(vec: eventual::Vec<T, W>) -> Resour
     resource.reads(move |request| match request.operation {
         "get" => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
         "list" => list_values(vec.try_iter(), &request.arguments),
-        _ => {
-            let entries = || (0..).zip(vec.try_iter()).map(|(at, it)| it.map(|value| (at, value)));
-            watch::eventual(request, || vec.changes(), entries, watch::keyed)
-        }
+        _ => watch::eventual(request, |_, resets| vec.feed(resets), watch::keyed),
     })
 }
 
@@ -152,9 +144,7 @@ fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
         if request.operation == "get" {
             return Response::value(cell.try_get(), NO_VALUE);
         }
-        let entries =
-            || cell.try_get().transpose().map(|it| it.map(|value| ((), value))).into_iter();
-        watch::eventual(request, || cell.changes(), entries, watch::value_only)
+        watch::eventual(request, |_, resets| cell.feed(resets), watch::value_only)
     })
 }
 
@@ -171,8 +161,7 @@ fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
         if request.operation == "get" {
             return Response::one(Object::of("value", &counter.get()));
         }
-        let entries = || std::iter::once(Ok(((), counter.get())));
-        watch::eventual(request, || counter.changes(), entries, watch::value_only)
+        watch::eventual(request, |_, resets| counter.feed(resets), watch::value_only)
     })
 }
 

@@ -36,7 +36,8 @@ fn reads<T: Value + Json, const W: bool>(log: Log<T, W>) -> Resource {
         if arguments.has("limit") {
             return Err(arguments.invalid("limit", "cannot be combined with `follow`"));
         }
-        Ok(Response::following(after, log.read_after(after).map(line)))
+        let entries = log.follow_after(after, request.context.ticks());
+        Ok(Response::following(after, entries.map(line)))
     })
 }
 

@@ -12,7 +12,7 @@ use super::{
     Line, NO_KEY, Replica, Request, Resource, Response, Write, collection,
     comparison::{self, Comparisons},
     count, matched, read_error, rust_type,
-    selection::{Selection, remove_prefix},
+    selection::{self, has_entry, remove_prefix},
     versioned,
     watch::{self, Shape},
     write,
@@ -115,17 +115,22 @@ fn other_read<K: Key + Json, V: Value, const W: bool>(
     shape: Shape<K, V>,
 ) -> Result<Response> {
     if request.operation == "watch" {
-        return watch::raft(request, map.version(), |since| map.changes_since(since), shape);
+        return watch::raft(
+            request,
+            map.version(),
+            |keys, since, ticks| map.feed(keys, since, ticks),
+            shape,
+        );
     }
     if request.operation == "ttl" {
         let (lease, remaining) = map.lifetime(&request.arguments.key()?).ok_or_else(no_key)?;
         let line = Object::of("remaining_ms", &remaining.as_ref().map(Duration::as_millis));
         return Response::one(with_lease(line, lease));
     }
-    let (from, selection) = Selection::of_list(&request.arguments)?;
+    let (from, selection) = selection::of_list(&request.arguments)?;
     let entries = map
         .export(from.as_ref())
-        .take_while(move |entry| selection.has_entry(entry.as_ref().map(|(key, ..)| key)))
+        .take_while(move |entry| has_entry(&selection, entry.as_ref().map(|(key, ..)| key)))
         .take(request.arguments.limit()?);
     Ok(Response::all(entries.map(move |entry| {
         let (key, value, lease) = entry.map_err(read_error::<K>)?;

@@ -4,8 +4,8 @@ mod steering;
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{FutureExt, lock::Mutex, stream};
-use mosaik_collections::{JobId, NewJob, Queue, Value};
+use futures::{FutureExt, StreamExt, lock::Mutex, stream};
+use mosaik_collections::{JobId, JobState, NewJob, Queue, Value};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Delivery, Failure, Receipt},
     limits,
@@ -100,13 +100,14 @@ fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
         if request.operation == "jobs" {
             return steering::list(&queue, &request.arguments);
         }
-        let letters = queue.dead_letters().into_iter().take(request.arguments.limit()?);
-        Ok(Response::all(letters.map(|letter| {
+        let letters = queue.scan_jobs(Some(JobState::Dead), None).take(request.arguments.limit()?);
+        Ok(Response::streamed(letters.map(|letter| {
             let job = letter.job.map_err(|why| {
                 Error::new(ErrorKind::Unconvertible, why).with_key(Some(letter.id.to_string()))
             })?;
             let line = Object::of("id", &letter.id).with("deliveries", &letter.deliveries);
-            line.with("cause", &letter.cause.to_string()).with("value", &job).finish()
+            let cause = letter.cause.map(|cause| cause.to_string());
+            line.with("cause", &cause).with("value", &job).finish()
         })))
     })
 }

@@ -29,7 +29,12 @@ fn vec_reads<T: Value + Json, const W: bool>(vec: collections::Vec<T, W>) -> Res
     resource.reads(move |request| match request.operation {
         "get" => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
         "list" => list_values(vec.try_iter(), &request.arguments),
-        _ => watch::raft(request, vec.version(), |since| vec.changes_since(since), watch::keyed),
+        _ => watch::raft(
+            request,
+            vec.version(),
+            |keys, since, ticks| vec.feed(keys, since, ticks),
+            watch::keyed,
+        ),
     })
 }
 
@@ -117,7 +122,12 @@ where
                     )
                 })))
             }
-            _ => watch::raft(request, queue.version(), |since| queue.changes_since(since), ranked),
+            _ => watch::raft(
+                request,
+                queue.version(),
+                |keys, since, ticks| queue.feed(keys, since, ticks),
+                ranked,
+            ),
         }
     })
 }

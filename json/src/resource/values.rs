@@ -26,7 +26,12 @@ fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
         if request.operation == "get" {
             return Response::value(cell.try_get(), NO_VALUE);
         }
-        watch::raft(request, cell.version(), |since| cell.changes_since(since), watch::value_only)
+        watch::raft(
+            request,
+            cell.version(),
+            |keys, since, ticks| cell.feed(keys, since, ticks),
+            watch::value_only,
+        )
     })
 }
 
@@ -55,7 +60,12 @@ fn once_reads<T: Value + Json, const W: bool>(once: Once<T, W>) -> Resource {
         if request.operation == "get" {
             return Response::value(once.try_get(), NO_VALUE);
         }
-        watch::raft(request, once.version(), |since| once.changes_since(since), watch::value_only)
+        watch::raft(
+            request,
+            once.version(),
+            |keys, since, ticks| once.feed(keys, since, ticks),
+            watch::value_only,
+        )
     })
 }
 
@@ -71,8 +81,8 @@ fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
         if request.operation == "get" {
             return Response::one(Object::of("value", &counter.get()));
         }
-        let changes = |since| counter.changes_since(since);
-        watch::raft(request, counter.version(), changes, watch::value_only)
+        let feed = |keys, since, ticks| counter.feed(keys, since, ticks);
+        watch::raft(request, counter.version(), feed, watch::value_only)
     })
 }
 

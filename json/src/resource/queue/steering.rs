@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt};
 use mosaik_collections::{JobInfo, JobState, Queue, Value};
 use mosaik_proto::{collections::queue::Command, limits};
 
@@ -37,8 +37,8 @@ pub(super) fn list<T: Value + Json, const W: bool>(
         let why = format_args!("must be at most {}; continue with `after`", limits::QUEUE_PAGE);
         return Err(arguments.invalid("limit", why));
     }
-    let jobs = queue.jobs(state, arguments.optional("after")?, limit);
-    Ok(Response::all(jobs.into_iter().map(line)))
+    let jobs = queue.scan_jobs(state, arguments.optional("after")?);
+    Ok(Response::streamed(jobs.take(limit).map(line)))
 }
 
 fn line<T: Json>(job: JobInfo<T>) -> Result<String> {

@@ -1,0 +1,103 @@
+//! Feeds: the watches of `mosaik-json`, of which one node serves thousands.
+//!
+//! Unlike [`Changes`](crate::Changes), a feed selects keys before it decodes them, decodes one entry
+//! for each event, and is not woken by the writes of other keys.
+
+use std::iter;
+
+use futures_util::{StreamExt, stream};
+use mosaik_driver::Budget;
+
+use crate::{
+    Change, KeySelection, Undecodable, Version,
+    change::{Step, Watcher, decode},
+    content::Content,
+    handle::Handle,
+    subscriptions::{Subscriber, Ticks},
+};
+
+/// The events of the selected keys. It ends when the node shuts down, and after an empty reset if the
+/// collection is deleted.
+pub type Feed<K, V> = stream::BoxStream<'static, FeedEvent<K, V>>;
+
+/// An item of a [`Feed`]. An eventual collection has no versions.
+#[derive(Debug)]
+pub enum FeedEvent<K, V> {
+    /// An entry was inserted.
+    Inserted(K, V),
+    /// An entry has this new value.
+    Updated(K, V),
+    /// This entry was removed.
+    Removed(K, V),
+    /// This entry has expired.
+    Expired(K, V),
+    /// Ends the changes of a version, which may be none. A feed can resume from it.
+    Reached(Option<Version>),
+    /// The entries that follow replace everything seen before.
+    ResetBegin,
+    /// An entry of a reset.
+    Entry(K, V),
+    /// Ends the entries of a reset, which are those of this version.
+    ResetEnd(Option<Version>),
+    /// Stands for a change or an entry that does not decode.
+    Undecodable(Undecodable),
+}
+
+/// Events that are decoded when they are read.
+pub(crate) type Events<K, V> = Box<dyn Iterator<Item = FeedEvent<K, V>> + Send>;
+
+/// Starts a feed after the version `since`.
+pub(crate) fn feed<C: Content>(
+    collection: Handle<C>,
+    selection: KeySelection,
+    since: Version,
+    ticks: Ticks,
+) -> Feed<C::Key, C::Value> {
+    let budget = collection.group_when().budget().for_handle();
+    let watcher = Watcher::new(collection, Some(since), Some(Subscriber::new(selection, ticks)));
+    limited(budget, watcher.into_steps().map(events::<C>))
+}
+
+/// Flattens groups of events into a feed that yields to other tasks, however large a group is.
+pub(crate) fn limited<K: Send + 'static, V: Send + 'static>(
+    budget: Budget,
+    groups: impl futures_util::Stream<Item = Events<K, V>> + Send + 'static,
+) -> Feed<K, V> {
+    budget.limit(groups.flat_map(stream::iter).boxed()).boxed()
+}
+
+/// Returns the events of a reset.
+pub(crate) fn reset<K: Send + 'static, V: Send + 'static>(
+    entries: impl Iterator<Item = Result<(K, V), Undecodable>> + Send + 'static,
+    version: Option<Version>,
+) -> Events<K, V> {
+    let entries = entries.map(|entry| match entry {
+        Ok((key, value)) => FeedEvent::Entry(key, value),
+        Err(error) => FeedEvent::Undecodable(error),
+    });
+    let end = iter::once(FeedEvent::ResetEnd(version));
+    Box::new(iter::once(FeedEvent::ResetBegin).chain(entries).chain(end))
+}
+
+fn events<C: Content>(step: Step<C>) -> Events<C::Key, C::Value> {
+    match step {
+        Step::Changes(version, changes) => {
+            let changes = changes.into_iter().flat_map(move |raw| decode::<C>(version, &raw));
+            Box::new(changes.map(event).chain([FeedEvent::Reached(Some(version))]))
+        }
+        Step::Reset(version, entries) => {
+            reset(entries.map(|(at, raw)| C::decode(&at, &raw)), Some(version))
+        }
+    }
+}
+
+fn event<K, V>(change: Result<Change<K, V>, Undecodable>) -> FeedEvent<K, V> {
+    match change {
+        Ok(Change::Inserted { key, value, .. }) => FeedEvent::Inserted(key, value),
+        Ok(Change::Updated { key, to, .. }) => FeedEvent::Updated(key, to),
+        Ok(Change::Removed { key, value, .. }) => FeedEvent::Removed(key, value),
+        Ok(Change::Expired { key, value, .. }) => FeedEvent::Expired(key, value),
+        Ok(Change::Reset { .. }) => unreachable!("the change of one entry is no reset"),
+        Err(error) => FeedEvent::Undecodable(error),
+    }
+}

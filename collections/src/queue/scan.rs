@@ -1,0 +1,68 @@
+//! Searches the jobs of a queue in pieces, so that neither writes nor other tasks wait for it.
+
+use futures_util::{Stream, StreamExt, stream};
+use mosaik_proto::collections::queue::{self, JobId, JobState, Listed};
+
+use super::{JobInfo, Queue};
+use crate::Value;
+
+/// The jobs that are examined while the replica is locked.
+const PIECE: usize = 1_024;
+
+impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
+    /// Like [`jobs`](Self::jobs) without a limit, for `mosaik-json`. It reads no snapshot: each job has
+    /// the state in which the search found it.
+    #[doc(hidden)]
+    pub fn scan_jobs(
+        &self,
+        state: Option<JobState>,
+        after: Option<JobId>,
+    ) -> impl Stream<Item = JobInfo<T>> + Send + use<T, IS_WRITER> {
+        self.scan(state, after).map(|listed| JobInfo::new(&listed))
+    }
+
+    pub(super) fn scan(
+        &self,
+        state: Option<JobState>,
+        after: Option<JobId>,
+    ) -> impl Stream<Item = Listed> + Send + use<T, IS_WRITER> {
+        let queue = self.0.clone();
+        let budget = queue.group_when().budget().for_handle();
+        let mut after = Some(after.unwrap_or(JobId(0)));
+        let pieces = std::iter::from_fn(move || {
+            let (found, last) = after.map(|id| queue.read(|jobs| piece(&jobs.queue, state, id)))?;
+            after = last;
+            Some(found)
+        });
+        budget.limit(stream::iter(pieces)).flat_map(stream::iter)
+    }
+}
+
+/// Returns the next jobs in a state, and the id after which the search continues.
+fn piece(
+    queue: &queue::Queue,
+    state: Option<JobState>,
+    after: JobId,
+) -> (Vec<Listed>, Option<JobId>) {
+    let counts = queue.counts();
+    let count = match state {
+        Some(JobState::Ready) => counts.ready,
+        Some(JobState::Delayed) => counts.delayed,
+        Some(JobState::Blocked) => counts.blocked,
+        Some(JobState::Running) => counts.running,
+        Some(JobState::Dead) => counts.dead,
+        _ => u64::MAX,
+    };
+    if count == 0 {
+        return (Vec::new(), None);
+    }
+    // Only the dead letters have an index.
+    if state == Some(JobState::Dead) && count <= PIECE as u64 {
+        let ids = queue.dead_letters().map(|(last, _)| last.receipt.id).filter(|id| *id > after);
+        return (ids.filter_map(|id| queue.list(None, JobId(id.0 - 1)).next()).collect(), None);
+    }
+    let mut jobs: Vec<_> = queue.list(None, after).take(PIECE).collect();
+    let last = jobs.get(PIECE - 1).map(|job| job.last.receipt.id);
+    jobs.retain(|job| state.is_none_or(|state| job.state == state));
+    (jobs, last)
+}
