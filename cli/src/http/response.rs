@@ -22,6 +22,8 @@ use super::socket;
 pub(super) const JSON: &str = "application/json";
 pub(super) const JSON_LINES: &str = "application/x-ndjson";
 pub(super) const TEXT: &str = "text/plain";
+/// The header with the version after which a watch starts.
+const SINCE: &str = "mosaik-since";
 /// The interval of the empty lines that keep an idle stream open through proxies.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// The size up to which lines that are already waiting are sent together.
@@ -99,12 +101,16 @@ pub(super) fn with_header(mut to: Response, name: HeaderName, value: &'static st
 /// Streams the lines. An error becomes a line too, and the body then lacks its last chunk, so that
 /// even a client that only saves the body notices.
 pub(super) fn lines(lines: Lines, signals: Signals) -> Response {
+    let since = lines.version();
     let chunks = Chunks { lines: Some(lines), has_failed: false, signals };
     let frames = stream::unfold(chunks, |mut chunks| async move {
         let chunk = chunks.next().await?;
         Some((chunk.map(|text| Frame::data(Bytes::from(text))), chunks))
     });
-    let response = Response::new(StreamBody::new(frames).boxed_unsync());
+    let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
+    if let Some(version) = since {
+        response.headers_mut().insert(SINCE, version.into());
+    }
     // nginx holds lines back without this header.
     let response = with_header(response, HeaderName::from_static("x-accel-buffering"), "no");
     with_header(response, CONTENT_TYPE, JSON_LINES)
@@ -157,7 +163,19 @@ impl Chunks {
             return;
         };
         self.has_failed |= line.is_err();
-        chunk.push_str(&line.unwrap_or_else(|error| error.to_json()));
+        chunk.push_str(&line.unwrap_or_else(|error| self.error_line(&error)));
         chunk.push('\n');
+    }
+
+    /// JSON-26: the last line of a watch has the version to resume from, which for a quiet key is far
+    /// ahead of its last change.
+    fn error_line(&self, error: &Error) -> String {
+        let line = error.to_json();
+        let is_last = error.kind() != ErrorKind::Unconvertible;
+        let version = self.lines.as_ref().filter(|_| is_last).and_then(Lines::version);
+        match (line.strip_suffix('}'), version) {
+            (Some(fields), Some(version)) => format!("{fields},\"version\":{version}}}"),
+            _ => line,
+        }
     }
 }
