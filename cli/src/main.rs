@@ -116,7 +116,7 @@ fn main() -> ExitCode {
         Command::Completions(arguments) => man_and_completions::completions(&arguments, definition),
         Command::Man => man_and_completions::man(definition),
     };
-    done.unwrap_or_else(|error| match error.downcast_ref::<io::Error>() {
+    let code = done.unwrap_or_else(|error| match error.downcast_ref::<io::Error>() {
         // The reader closed the pipe early, as `| head` does.
         Some(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         _ => {
@@ -124,7 +124,9 @@ fn main() -> ExitCode {
             let failure = error.downcast_ref::<process::Failure>();
             ExitCode::from(failure.map_or(process::FAILED, |failure| failure.code))
         }
-    })
+    });
+    process::end_if_signalled();
+    code
 }
 
 /// Binds every option to an environment variable, by default `MOSAIK_<COMMAND>_<OPTION>`.

@@ -1,8 +1,22 @@
 //! Exit codes, the tokio runtime and shutdown signals.
 
+#[cfg(unix)]
+pub(crate) mod disposition;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
 use std::{error::Error, fmt, io, process::ExitCode};
 
 use tokio::runtime::{Builder, Runtime};
+
+#[cfg(unix)]
+pub(crate) use self::unix::{
+    end_by_signal_later, end_if_signalled, group_of, interrupt_job, interruption, stop_signal,
+};
+#[cfg(windows)]
+pub(crate) use self::windows::{end_if_signalled, interrupt_job, interruption, stop_signal};
 
 /// The result of a command. An error is printed, and ends the process with [`FAILED`].
 pub(crate) type Outcome = Fallible<ExitCode>;
@@ -52,25 +66,4 @@ impl Error for Failure {}
 /// Builds a tokio runtime with `workers` worker threads.
 pub(crate) fn runtime(workers: usize) -> io::Result<Runtime> {
     Builder::new_multi_thread().worker_threads(workers).enable_all().build()
-}
-
-/// Installs handlers for SIGINT and SIGTERM, and returns a future that resolves on either. Must be
-/// called inside a runtime.
-#[cfg(unix)]
-pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    })
-}
-
-/// Listens for Ctrl-C.
-#[cfg(not(unix))]
-pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    Ok(async { drop(tokio::signal::ctrl_c().await) })
 }

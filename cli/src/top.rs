@@ -10,6 +10,7 @@ mod view;
 use std::{
     error::Error,
     io::{self, IsTerminal, Write},
+    ops::ControlFlow,
     process::ExitCode,
     thread,
     time::{Duration, Instant},
@@ -19,7 +20,10 @@ use clap::Args;
 use crossterm::event::{self, Event};
 use serde::Serialize;
 
-use self::{screen::Screen, view::View};
+use self::{
+    screen::Screen,
+    view::{Quit, View},
+};
 #[cfg(feature = "sim")]
 use crate::monitor::Demo;
 use crate::{
@@ -111,7 +115,7 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
         return once(&source.settled()?, arguments);
     }
     let first = if arguments.json { source.settled()? } else { source.now()? };
-    let signal = runtime.spawn(runtime.block_on(async { process::stop_signal() })?);
+    let signal = runtime.spawn(runtime.block_on(async { process::interruption() })?);
     let stopped = || signal.is_finished();
     if arguments.json {
         lines(first, &mut source, arguments, stopped)
@@ -175,8 +179,12 @@ fn live(
         screen.draw(|columns, rows| view.lines(&overview, columns, rows))?;
         if event::poll(next.saturating_duration_since(Instant::now()))?
             && let Event::Key(key) = event::read()?
-            && view.press(key, &overview).is_break()
+            && let ControlFlow::Break(quit) = view.press(key, &overview)
         {
+            drop(screen);
+            if quit == Quit::CtrlC {
+                process::interrupt_job();
+            }
             break;
         }
         if next <= Instant::now() {

@@ -196,7 +196,7 @@ pub(super) fn print_response(
 /// Prints the lines of an endless response until a signal arrives or the output is closed.
 pub(super) fn follow(target: &Target<'_>, operation: &str, arguments: &str) -> Fallible<()> {
     let session = &target.session;
-    let signal = session.runtime.block_on(async { process::stop_signal() })?;
+    let signal = session.runtime.block_on(async { process::interruption() })?;
     let network = session.guest.network.clone();
     let is_stopping = Arc::new(AtomicBool::new(false));
     let stopping = Arc::clone(&is_stopping);
@@ -208,6 +208,7 @@ pub(super) fn follow(target: &Target<'_>, operation: &str, arguments: &str) -> F
         }
         stopping.store(true, Ordering::SeqCst);
         network.shutdown_within(Duration::ZERO).await;
+        process::end_if_signalled();
         std::process::exit(0);
     });
     let client = session.patient_client();

@@ -114,7 +114,7 @@ async fn download(
     file: &Path,
     allow_stale: bool,
 ) -> Result<Manifest, remote::Error> {
-    let stop = process::stop_signal().map_err(Failure::from)?;
+    let stop = process::interruption().map_err(Failure::from)?;
     tokio::select! {
         result = remote.backup(file, allow_stale) => result,
         () = stop => Err(Failure::from("interrupted; no backup was written").into()),

@@ -1,0 +1,113 @@
+//! Requests to stop on Unix.
+//!
+//! A shell ends a script or loop at Ctrl-C only if the running command has died of SIGINT. No exit code
+//! has that effect, so a command that handles the signal raises it again once it has cleaned up.
+
+use std::{
+    fs::File,
+    future::pending,
+    io,
+    sync::{Mutex, OnceLock, PoisonError},
+    time::Duration,
+};
+
+use rustix::process::{Signal, kill_current_process_group};
+use signal_hook::iterator::{SignalsInfo, exfiltrator::WithRawSiginfo};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::disposition;
+
+/// The `si_code` of a signal that no process has sent. Other systems do not tell that.
+const SI_KERNEL: Option<i32> = if cfg!(target_os = "linux") { Some(0x80) } else { None };
+/// The time in which a terminal that has caused a SIGHUP is gone.
+const HANG_UP_TIME: Duration = Duration::from_millis(200);
+
+/// The signal by which the process ends in place of an exit code.
+static FINAL_SIGNAL: OnceLock<Signal> = OnceLock::new();
+/// The origins of the SIGINTs that have arrived.
+static INTERRUPTS: Mutex<Option<SignalsInfo<WithRawSiginfo>>> = Mutex::new(None);
+
+/// Installs handlers for SIGINT and SIGTERM, and returns a future that resolves on either. Must be
+/// called inside a runtime.
+pub(crate) fn interruption() -> io::Result<impl Future<Output = ()>> {
+    // Handlers run in the order of their registration, so the origin is known when the future resolves.
+    let origins = SignalsInfo::new([Signal::INT.as_raw()])?;
+    INTERRUPTS.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(origins);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    })
+}
+
+/// Like [`interruption`], for a server. It also resolves if the terminal is closed, and any other SIGHUP
+/// is ignored.
+pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let interruption = interruption()?;
+    let closing = closing_of_terminal()?;
+    Ok(async move {
+        tokio::select! {
+            () = interruption => {}
+            () = closing => end_by_signal_later(Signal::HUP),
+        }
+    })
+}
+
+/// Makes [`end_if_signalled`] end the process by this signal.
+pub(crate) fn end_by_signal_later(signal: Signal) {
+    _ = FINAL_SIGNAL.set(signal);
+}
+
+/// Does what Ctrl-C does outside raw mode: interrupts this process and the script around it.
+pub(crate) fn interrupt_job() {
+    #[allow(unsafe_code, reason = "the standard library has no wrapper for this function")]
+    // SAFETY: the call takes no pointer.
+    let foreground = unsafe { libc::tcgetpgrp(libc::STDOUT_FILENO) };
+    if foreground == group_of(0) {
+        end_by_signal_later(Signal::INT);
+        _ = kill_current_process_group(Signal::INT);
+    }
+}
+
+/// Returns the process group of a process, or of this one for 0. A group from outside the PID namespace
+/// has the id 0, which rustix does not allow.
+#[allow(unsafe_code, reason = "the standard library has no wrapper for this function")]
+pub(crate) fn group_of(process: i32) -> i32 {
+    // SAFETY: the call takes no pointer.
+    unsafe { libc::getpgid(process) }
+}
+
+/// Ends the process by a signal if its caller has to see one. Call it just before the exit.
+pub(crate) fn end_if_signalled() {
+    // Two threads may get here, and the second must not exit first.
+    let mut interrupts = INTERRUPTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut origins = interrupts.iter_mut().flat_map(SignalsInfo::pending);
+    // A program that has sent SIGINT itself gets the exit code of an orderly stop.
+    if origins.any(|origin| SI_KERNEL.is_none_or(|code| origin.si_code == code)) {
+        end_by_signal_later(Signal::INT);
+    }
+    if let Some(signal) = FINAL_SIGNAL.get() {
+        disposition::end_by(*signal);
+    }
+}
+
+fn closing_of_terminal() -> io::Result<impl Future<Output = ()>> {
+    let has_terminal = || File::open("/dev/tty").is_ok();
+    let had_terminal = has_terminal();
+    let is_wanted = !disposition::is_ignored(Signal::HUP);
+    let hang_ups = is_wanted.then(|| signal(SignalKind::hangup())).transpose()?;
+    Ok(async move {
+        let Some(mut hang_ups) = hang_ups else { return pending().await };
+        loop {
+            hang_ups.recv().await;
+            tokio::time::sleep(HANG_UP_TIME).await;
+            if had_terminal && !has_terminal() {
+                return;
+            }
+            errln!("note: SIGHUP is ignored. Send SIGTERM to stop, and restart to change options");
+        }
+    })
+}
