@@ -23,6 +23,7 @@ use serde_json::json;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::{
+    connect::Claim,
     format, input,
     process::{self, Failure, Fallible, Outcome},
     ticket,
@@ -212,6 +213,12 @@ pub(crate) async fn start(
     for file in tickets.chain(key_file.map(Ok)) {
         tokio::spawn(file.map_err(|error| format!("--ticket: {error}"))?.watch(&network));
     }
+    if arguments.key.is_none() {
+        // The lock of the data directory keeps out other nodes, but not a guest with its key.
+        let file = &arguments.data_dir.join("key");
+        _ = Claim { file, id: network.local().id(), network: Some(*network.network_id()) }
+            .for_node();
+    }
     Ok(network)
 }
 
@@ -304,7 +311,11 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     builder = reach.port_mapping.into_iter().fold(builder, NetworkBuilder::with_port_mapping);
     builder = reach.dht.iter().cloned().fold(builder, NetworkBuilder::with_dht);
     Ok(match &arguments.key {
-        Some(file) => builder.with_secret_key(input::node_key(file)?),
+        Some(file) => {
+            let key = input::node_key(file)?;
+            Claim { file, id: key.public(), network: Some(network.into()) }.for_node()?;
+            builder.with_secret_key(key)
+        }
         None => builder.with_data_dir(&arguments.data_dir),
     })
 }

@@ -20,7 +20,7 @@ const SHARED_KEYS: usize = 8;
 /// The number of key files. Those beyond [`SHARED_KEYS`] are used only if waiting is in vain.
 const MAX_KEYS: usize = 1_024;
 /// How long a brief command may hold a key before others stop waiting for it.
-const BRIEF_HOLD: Duration = Duration::from_secs(3);
+pub(super) const BRIEF_HOLD: Duration = Duration::from_secs(3);
 /// The longest wait for a shared key.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 /// The bounds of the pause between two attempts to get a key.
@@ -34,6 +34,9 @@ pub(crate) enum Stay {
     Brief,
     /// For seconds or days. No command waits for its key.
     Long,
+    /// Like `Long`, and the command waits this long for the key of `--key`, as it does for its lock.
+    #[cfg_attr(not(unix), expect(dead_code, reason = "`mosaik lock` needs Unix"))]
+    UnderLock(Duration),
 }
 
 /// Takes a key, which is exclusive until the file is closed. Returns `None` if no key file can be
@@ -42,30 +45,8 @@ pub(super) fn take(stay: Stay) -> Option<(SecretKey, File)> {
     directories().iter().find_map(|dir| take_from(dir, stay).ok())
 }
 
-/// Waits for other brief commands that use the key in `path`, and locks the file. Returns `None`
-/// if that is not possible within `timeout`.
-pub(super) fn take_turn(path: &Path, timeout: Duration) -> Option<File> {
-    // A pipe can be opened only once, and a lock on Windows would keep others from reading.
-    let file = (cfg!(unix) && path.is_file()).then(|| File::open(path).ok())??;
-    let begun = Instant::now();
-    loop {
-        match file.try_lock() {
-            Ok(()) => return Some(file),
-            Err(TryLockError::WouldBlock) if begun.elapsed() < timeout => thread::sleep(MIN_PAUSE),
-            Err(TryLockError::WouldBlock) => {
-                errln!(
-                    "note: another command uses {}; they may disconnect each other",
-                    path.display()
-                );
-                return None;
-            }
-            Err(TryLockError::Error(_)) => return None,
-        }
-    }
-}
-
 /// Returns the places for the pool, in order of preference.
-fn directories() -> Vec<PathBuf> {
+pub(super) fn directories() -> Vec<PathBuf> {
     let path = |name| env::var_os(name).map(PathBuf::from).filter(|it| !it.as_os_str().is_empty());
     // Under `sudo`, the home directory may belong to another user.
     let owned = |name| path(name).filter(|dir| fs::metadata(dir).is_ok_and(|it| sys::is_ours(&it)));
@@ -80,17 +61,46 @@ fn directories() -> Vec<PathBuf> {
 }
 
 fn take_from(dir: &Path, stay: Stay) -> io::Result<(SecretKey, File)> {
+    create_private(dir)?;
+    let mut file = lock_any(dir)?;
+    let key = read_or_write(&mut file)?;
+    record_stay(&file, stay)?;
+    Ok((key, file))
+}
+
+/// Creates a directory if it is missing. Fails if other users have access to it.
+pub(super) fn create_private(dir: &Path) -> io::Result<()> {
     sys::private_directory(DirBuilder::new().recursive(true)).create(dir)?;
     if !sys::is_private(&fs::symlink_metadata(dir)?) {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
-    let mut file = lock_any(dir)?;
-    let key = read_or_write(&mut file)?;
+    Ok(())
+}
+
+/// Opens or creates a file that is to be locked.
+pub(super) fn open(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false);
+    sys::private_file(&mut options).open(path)
+}
+
+/// Tells other commands whether a wait for this locked file is worthwhile.
+pub(super) fn record_stay(file: &File, stay: Stay) -> io::Result<()> {
     file.set_modified(match stay {
         Stay::Brief => SystemTime::now(),
-        Stay::Long => SystemTime::now() - BRIEF_HOLD,
-    })?;
-    Ok((key, file))
+        Stay::Long | Stay::UnderLock(_) => SystemTime::now() - BRIEF_HOLD,
+    })
+}
+
+/// Returns true if a brief command has just locked the file.
+pub(super) fn is_held_briefly(file: &File) -> bool {
+    let taken = file.metadata().and_then(|it| it.modified());
+    taken.is_ok_and(|time| time.elapsed().is_ok_and(|held| held < BRIEF_HOLD))
+}
+
+/// Sleeps between two attempts to get a key, of which the first was at `begun`.
+pub(super) fn pause(begun: Instant) {
+    thread::sleep((begun.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE));
 }
 
 /// Locks the first free file.
@@ -100,18 +110,13 @@ fn lock_any(dir: &Path) -> io::Result<File> {
         let mut is_free_soon = false;
         for number in 0..MAX_KEYS {
             if number == SHARED_KEYS && is_free_soon && begun.elapsed() < MAX_WAIT {
-                thread::sleep((begun.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE));
+                pause(begun);
                 continue 'attempt;
             }
-            let mut options = File::options();
-            options.read(true).write(true).create(true).truncate(false);
-            let file = sys::private_file(&mut options).open(dir.join(format!("{number}.key")))?;
+            let file = open(&dir.join(format!("{number}.key")))?;
             match file.try_lock() {
                 Ok(()) => return Ok(file),
-                Err(TryLockError::WouldBlock) => {
-                    let held = file.metadata()?.modified()?.elapsed();
-                    is_free_soon |= held.is_ok_and(|time| time < BRIEF_HOLD);
-                }
+                Err(TryLockError::WouldBlock) => is_free_soon |= is_held_briefly(&file),
                 Err(TryLockError::Error(error)) => return Err(error),
             }
         }

@@ -11,7 +11,10 @@ use mosaik::{
     network::RelayMode,
 };
 
-use super::key_pool::{self, Stay};
+use super::{
+    key_claim::Claim,
+    key_pool::{self, Stay},
+};
 use crate::{
     input::{self, DurationArg},
     process::Fallible,
@@ -36,7 +39,7 @@ pub(crate) struct Options {
     pub(crate) bootstrap: Vec<String>,
     #[command(flatten)]
     secret: input::SecretOption,
-    /// The private key file of this client; created if missing, except for an administrator [default: one of a few reused keys]
+    /// The private key file of this client; created if missing, except for an administrator. One command uses it at a time [default: one of a few reused keys]
     #[arg(id = "guest_key", long = "key", env = "MOSAIK_GUEST_KEY", value_name = "FILE")]
     key: Option<PathBuf>,
     /// A JWT ticket for the key of --key, or a file that holds it; may be repeated
@@ -51,8 +54,8 @@ pub(crate) struct Options {
 /// The key of a guest. Keep it until the guest's node has stopped.
 pub(crate) struct Identity {
     pub(crate) key: SecretKey,
-    /// The locked key file, which keeps other commands from using the key.
-    _lock: Option<File>,
+    /// The locked files that keep other processes from using the key.
+    _locks: Vec<File>,
 }
 
 impl Options {
@@ -84,12 +87,16 @@ impl Options {
         input::SecretOption::print_warnings();
         if let Some(file) = &self.key {
             let key = input::node_key(file)?;
-            let lock = (stay == Stay::Brief).then(|| key_pool::take_turn(file, self.timeout()));
-            return Ok(Identity { key, _lock: lock.flatten() });
+            let network = match &self.network[..] {
+                [name] => Some(name.into()),
+                _ => None,
+            };
+            let claim = Claim { file, id: key.public(), network };
+            return Ok(Identity { key, _locks: claim.for_guest(stay, self.timeout())? });
         }
         Ok(match key_pool::take(stay) {
-            Some((key, lock)) => Identity { key, _lock: Some(lock) },
-            None => Identity { key: SecretKey::generate(), _lock: None },
+            Some((key, lock)) => Identity { key, _locks: vec![lock] },
+            None => Identity { key: SecretKey::generate(), _locks: Vec::new() },
         })
     }
 

@@ -59,6 +59,27 @@ fn parallel_writes_with_one_key_take_turns() {
 }
 
 #[test]
+fn a_second_process_with_one_key_is_refused_unless_it_joins_another_network() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let watch = host.follow("watch notes -n shop --key app.key");
+    fs::copy(host.0.join("app.key"), host.0.join("copy.key")).unwrap();
+    for command in ["get notes", "watch notes", "top", "http --listen 127.0.0.1:0 --token-file t"] {
+        for key in ["--key app.key", "--key app.key -n shop", "--key copy.key -n shop"] {
+            host.mosaik(&format!("{command} {key} --timeout 10ms")).fails(2, &["is taken"]);
+        }
+    }
+    host.mosaik("node -n shop -l 127.0.0.1:0 --key app.key").fails(4, &["is taken"]);
+    host.mosaik("ls -n other --key app.key --timeout 10ms").fails(3, &["No node"]);
+    host.ok(r#"put notes a "1""#);
+    assert!(watch.next_line().contains("inserted"));
+
+    let node = host.spawn("node -n shop -l 127.0.0.1:0 --data-dir seed --json");
+    node.next_line();
+    host.mosaik("ls --key seed/key --timeout 10ms").fails(2, &["is taken"]);
+}
+
+#[test]
 fn commands_work_when_all_shared_keys_are_taken_or_damaged() {
     let host = Host::new();
     let _service = Service::start(&host, "a");
