@@ -1,44 +1,47 @@
 //! `mosaik lock`, which runs a command while it holds a lock.
 //!
 //! This process holds the lease. The command is a child of a [`Supervisor`], which stops it before the
-//! lease can expire, also if this process is killed or paused.
+//! lease can expire, also if this process is killed or paused. The command stays in the caller's process
+//! group, as under `flock`, so terminals, job control and pipelines need no code here.
 
-mod descendants;
-mod keyboard;
+mod channel;
+mod family;
+mod holder;
+mod processes;
+mod rules;
 mod signals;
 mod supervisor;
+mod witness;
 
-use std::{env, ffi::OsString, pin::pin, process::ExitCode, time::Duration};
+use std::{
+    ffi::OsString,
+    pin::pin,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
 
 use clap::Args;
-use mosaik::json::{ErrorKind, Kind, remote::Lease};
+use mosaik::json::{Kind, remote::Lease};
 use rustix::process::Signal;
 use tokio::sync::oneshot;
 
 pub(crate) use self::supervisor::Supervisor;
-use self::{
-    keyboard::Keyboard,
-    signals::Signals,
-    supervisor::{Order, Supervised},
-};
-use super::session::{Nodes, SLOW_TIMEOUT, Target};
+use self::{holder::Holder, rules::Ending, signals::Signals};
+use super::session::{Nodes, SLOW_TIMEOUT, Session};
 use crate::{
-    connect::{DEFAULT_TIMEOUT, Stay},
+    connect::{DEFAULT_TIMEOUT, OUTER_ID, Stay},
     input::DurationArg,
-    process::{Failure, Fallible, Outcome, PROBLEM, UNKNOWN_OUTCOME},
+    process::{self, Failure, Fallible, Outcome, PROBLEM, UNKNOWN_OUTCOME},
 };
 
-/// How long a signal waits for the withdrawal of the request. An election takes less.
+/// How long a signal waits for the withdrawal of a request, or for a release. An election takes less.
 const WITHDRAWAL_TIME: Duration = Duration::from_secs(3);
-
-const GUEST_KEY: &str = "MOSAIK_GUEST_KEY";
-const KEY_CLASH: &str = "the command has inherited MOSAIK_GUEST_KEY. If it runs `mosaik`, give that \
-                         another key: two processes with one key disconnect each other";
 
 const EXIT_CODES: &str = "The command gets the fencing token in MOSAIK_LOCK_TOKEN, and the name in MOSAIK_LOCK_NAME.
 
 The exit code is that of the command, or 128 plus the signal that ended it. It is 1 if --wait was over,
-2 or 3 if the lock could not be requested, and 4 if the lock was lost and the command was stopped.";
+2 or 3 if the lock could not be requested, and 4 if the lock was lost and the command was stopped.
+If the command fails after Ctrl-C, it is 130, and a script around `mosaik lock` ends.";
 
 #[derive(Args)]
 #[command(after_help = EXIT_CODES)]
@@ -51,7 +54,7 @@ pub(crate) struct Lock {
     /// The time after which the lock is free if this process is killed or cut off, from 1s to 1d
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     ttl: DurationArg,
-    /// Give up if the lock is not free within this time; 0 does not wait [default: no limit]
+    /// Give up if the lock and the key of --key are not free within this time; 0 does not wait [default: no limit]
     #[arg(long, value_name = "DURATION")]
     wait: Option<DurationArg>,
     #[command(flatten)]
@@ -60,36 +63,40 @@ pub(crate) struct Lock {
 
 impl Lock {
     pub(super) fn run(&self) -> Outcome {
-        let target = self.nodes.find(&self.name, Stay::Long)?;
+        let begun = Instant::now();
+        let wait = self.wait.map_or(Duration::MAX, |wait| wait.0);
+        let target = self.nodes.find(&self.name, Stay::UnderLock(wait))?;
         if target.kind != Kind::Lock {
             return Err(
                 format!("`{}` is of the kind {}, not a lock", self.name, target.kind).into()
             );
         }
-        let runtime = &target.session.runtime;
-        let mut keyboard = Keyboard::listen()?;
-        let mut signals = runtime.block_on(async { Signals::listen() })?;
-        let lease = match self.acquire(&target, &mut signals)? {
-            Ok(lease) => lease,
-            Err(signal) => return Ok(ExitCode::from(signals::exit_code(signal.as_raw()))),
+        let session = &target.session;
+        let mut signals = session.runtime.block_on(async { Signals::listen() })?;
+        let wait = wait.saturating_sub(begun.elapsed());
+        let ending = match self.acquire(session, wait, &mut signals)? {
+            Ok(lease) => session.runtime.block_on(self.hold(session, &lease, &mut signals))?,
+            Err(signal) => Ending::Signal(signal.as_raw()),
         };
-        runtime.block_on(async {
-            let outcome = self.run_command(&lease, &mut signals, &mut keyboard).await;
-            // A lease that is almost over is not worth the wait for a quorum.
-            if let Ok(Err(error)) = tokio::time::timeout(lease.remaining(), lease.release()).await {
-                errln!("mosaik: the lock stays taken until its TTL is over: {error}");
+        match ending {
+            Ending::Code(code) => Ok(ExitCode::from(code)),
+            Ending::Signal(number) => {
+                if let Some(signal) = Signal::from_named_raw(number) {
+                    process::end_by_signal_later(signal);
+                }
+                Ok(ExitCode::from(rules::exit_code(number)))
             }
-            outcome
-        })
+            Ending::LockLost => Err(stopped("the lock was lost").into()),
+        }
     }
 
     /// Returns the lease, or the signal that has ended the wait for it.
     fn acquire(
         &self,
-        Target { session, .. }: &Target<'_>,
+        session: &Session,
+        wait: Duration,
         signals: &mut Signals,
     ) -> Fallible<Result<Lease, Signal>> {
-        let wait = self.wait.map_or(Duration::MAX, |wait| wait.0);
         // An outage ends a short wait as soon as it ends other commands.
         let timeout = self.nodes.options.timeout_or(wait.clamp(DEFAULT_TIMEOUT, SLOW_TIMEOUT));
         let client = session.client.clone().with_timeout(timeout);
@@ -104,7 +111,7 @@ impl Lock {
         let outcome = session.runtime.block_on(async {
             let signal = tokio::select! {
                 lease = &mut acquiring => return Ok(lease),
-                signal = signals.next() => signal,
+                signal = signals.arrival() => signal,
             };
             drop(interrupt);
             let withdrawal = async {
@@ -126,47 +133,40 @@ impl Lock {
         }
     }
 
-    async fn run_command(
+    /// Runs the command, and releases the lock.
+    async fn hold(
         &self,
+        session: &Session,
         lease: &Lease,
         signals: &mut Signals,
-        keyboard: &mut Keyboard,
-    ) -> Outcome {
-        let ttl = self.ttl.0;
-        if let Some(signal) = signals.pending() {
-            return Ok(ExitCode::from(signals::exit_code(signal.as_raw())));
+    ) -> Fallible<Ending> {
+        let variables = [
+            ("MOSAIK_LOCK_NAME", self.name.clone()),
+            ("MOSAIK_LOCK_TOKEN", lease.token().to_string()),
+            (OUTER_ID, session.guest.network.local().id().to_string()),
+        ];
+        let holder = Holder { lease, ttl: self.ttl.0 };
+        let ending = holder.run(&self.command, variables, signals).await;
+        let impatience = async {
+            signals.arrival().await;
+            tokio::time::sleep(WITHDRAWAL_TIME).await;
+        };
+        // A lease that is almost over is not worth the wait for a quorum.
+        let release = tokio::time::timeout(lease.remaining(), lease.release());
+        tokio::select! {
+            released = release => if let Ok(Err(error)) = released {
+                errln!("mosaik: the lock stays taken until its TTL is over: {error}");
+            },
+            () = impatience => {}
         }
-        let mut command = Supervised::start(&self.name, lease, ttl, &self.command)?;
-        let mut keep = pin!(lease.keep());
-        let mut loss = None;
-        let code = loop {
-            tokio::select! {
-                code = command.ended() => break code?,
-                error = &mut keep, if loss.is_none() => {
-                    errln!("mosaik: stopping the command: {}", error.message());
-                    if error.kind() == ErrorKind::Unavailable && env::var_os(GUEST_KEY).is_some() {
-                        errln!("mosaik: {KEY_CLASH}");
-                    }
-                    loss = Some(error);
-                    command.send(&Order::Stop);
-                }
-                signal = signals.next() => {
-                    let was_typed = keyboard.has_sent(signal);
-                    command.send(&Order::Signal { number: signal.as_raw(), was_typed });
-                }
-                () = tokio::time::sleep(supervisor::period(ttl)) => {}
-            }
-            command.send(&Order::until_end_of(lease));
-        };
-        // While this process was paused, the supervisor may have stopped the command by itself.
-        let why = match code {
-            Some(code) if loss.is_none() && lease.remaining() > supervisor::stop_margin(ttl) => {
-                return Ok(ExitCode::from(code));
-            }
-            Some(_) => "the lock was lost",
-            None => "its supervisor was killed",
-        };
-        let text = format!("the command was stopped, and may be incomplete: {why}");
-        Err(Failure::new(UNKNOWN_OUTCOME, text).into())
+        // Ctrl-C after the end of the command is meant for the script around this process.
+        if signals.pending() == Some(Signal::INT) {
+            process::end_by_signal_later(Signal::INT);
+        }
+        ending
     }
+}
+
+fn stopped(why: &str) -> Failure {
+    Failure::new(UNKNOWN_OUTCOME, format!("the command was stopped, and may be incomplete: {why}"))
 }

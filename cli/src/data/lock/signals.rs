@@ -1,58 +1,89 @@
 //! The signals that `mosaik lock` passes on to its command.
 
-use std::{fs, future::poll_fn, io, task::Poll};
+use std::{
+    future::poll_fn,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+};
 
-use mosaik::futures::FutureExt as _;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-const PASSED_ON: [Signal; 6] =
+use crate::process::disposition;
+
+pub(super) const PASSED_ON: [Signal; 6] =
     [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 
 /// Handlers that keep these signals from ending the process.
-pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
+pub(super) struct Signals {
+    arrivals: Arrivals,
+    wakers: Vec<unix::Signal>,
+}
+
+/// The handled signals, each with a flag that its handler sets. Unlike tokio's streams, a flag does not
+/// wait for another thread.
+#[derive(Clone)]
+pub(super) struct Arrivals(Vec<(Signal, Arc<AtomicBool>)>);
 
 impl Signals {
     /// Must be called inside a runtime.
     pub(super) fn listen() -> io::Result<Self> {
-        let mut handlers = Vec::new();
-        for signal in PASSED_ON {
-            // With a handler, the command would no longer inherit the effect of `nohup`.
-            if signal != Signal::HUP || !is_ignored(signal) {
-                handlers.push((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
-            }
+        let mut flags = Vec::new();
+        let mut wakers = Vec::new();
+        // With a handler, the command would not inherit the effect of `nohup` or of a script's `&`.
+        for signal in PASSED_ON.into_iter().filter(|signal| !disposition::is_ignored(*signal)) {
+            let flag = Arc::default();
+            signal_hook::flag::register(signal.as_raw(), Arc::clone(&flag))?;
+            flags.push((signal, flag));
+            wakers.push(unix::signal(SignalKind::from_raw(signal.as_raw()))?);
         }
-        Ok(Self(handlers))
+        Ok(Self { arrivals: Arrivals(flags), wakers })
     }
 
-    /// Cancel safe.
-    pub(super) async fn next(&mut self) -> Signal {
+    /// Waits for a signal, and leaves it [pending](Self::pending). Cancel safe.
+    pub(super) async fn arrival(&mut self) -> Signal {
         poll_fn(|cx| {
-            for (signal, handler) in &mut self.0 {
-                if handler.poll_recv(cx).is_ready() {
-                    return Poll::Ready(*signal);
-                }
+            for waker in &mut self.wakers {
+                while waker.poll_recv(cx) == Poll::Ready(Some(())) {}
             }
-            Poll::Pending
+            self.pending().map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }
 
-    /// Returns a signal that has arrived already.
-    pub(super) fn pending(&mut self) -> Option<Signal> {
-        self.next().now_or_never()
+    /// Returns a signal that has arrived and was not taken. SIGINT comes first.
+    pub(super) fn pending(&self) -> Option<Signal> {
+        self.arrivals.first()
+    }
+
+    /// Takes all pending signals.
+    pub(super) fn take(&self) -> Vec<Signal> {
+        let arrived = self.arrivals.0.iter().filter(|(_, flag)| flag.swap(false, Ordering::SeqCst));
+        arrived.map(|(signal, _)| *signal).collect()
+    }
+
+    pub(super) fn arrivals(&self) -> Arrivals {
+        self.arrivals.clone()
     }
 }
 
-/// Returns the exit code by which shells report a signal.
-pub(super) fn exit_code(signal: i32) -> u8 {
-    u8::try_from(128 + signal).unwrap_or(u8::MAX)
-}
+impl Arrivals {
+    /// Removes the handlers, and ends the process if one has run. For a child between `fork` and `exec`,
+    /// which would otherwise miss a signal that its process group has got a moment earlier.
+    pub(super) fn act_by_default(&self) {
+        for (signal, _) in &self.0 {
+            disposition::reset(*signal);
+        }
+        if let Some(signal) = self.first() {
+            disposition::end_by(signal);
+        }
+    }
 
-/// Only Linux tells that without `unsafe`.
-fn is_ignored(signal: Signal) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| (mask >> (signal.as_raw() - 1)) & 1 == 1)
+    fn first(&self) -> Option<Signal> {
+        self.0.iter().find(|(_, flag)| flag.load(Ordering::SeqCst)).map(|(signal, _)| *signal)
+    }
 }

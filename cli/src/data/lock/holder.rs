@@ -1,0 +1,188 @@
+//! The work of `mosaik lock` while its command runs: it renews the lease, and tells the supervisor of the
+//! lease and of signals.
+
+use std::{
+    convert::Infallible,
+    ffi::OsString,
+    io, mem,
+    os::{
+        fd::AsRawFd as _,
+        unix::{
+            net::UnixStream,
+            process::{CommandExt as _, ExitStatusExt as _},
+        },
+    },
+    process::{Command, ExitStatus},
+    thread,
+    time::Duration,
+};
+
+use mosaik::{driver::runtime::host_uptime, json::remote::Lease};
+use rustix::{
+    io::{FdFlags, fcntl_setfd},
+    process::{Signal, WaitOptions, wait},
+};
+use tokio::time::sleep;
+
+use super::{
+    channel::Channel,
+    processes,
+    rules::{self, Ending, Order, Report},
+    signals::{PASSED_ON, Signals},
+    witness::Witness,
+};
+use crate::process::{Fallible, disposition};
+
+/// How long a signal waits before it is passed on. `timeout` and systemd signal this process first, and
+/// then all others.
+const SPREAD_TIME: Duration = Duration::from_millis(100);
+/// The interval at which a witness that was killed on its own is replaced.
+const WITNESS_CHECK: Duration = Duration::from_millis(250);
+/// The pause between two rounds of SIGKILL.
+const KILL_INTERVAL: Duration = Duration::from_millis(10);
+/// The exit code of a Rust program after a panic.
+const PANICKED: i32 = 101;
+
+pub(super) struct Holder<'a> {
+    pub(super) lease: &'a Lease,
+    pub(super) ttl: Duration,
+}
+
+impl Holder<'_> {
+    /// Runs the command with these variables. Returns once the lock may be released.
+    pub(super) async fn run(
+        &self,
+        command: &[OsString],
+        variables: impl IntoIterator<Item = (&str, String)>,
+        signals: &mut Signals,
+    ) -> Fallible<Ending> {
+        // If SIGCHLD were ignored, the exit status of children would be discarded.
+        disposition::reset(Signal::CHILD);
+        processes::adopt_orphans();
+        let witness = Witness::start();
+        let (socket, inherited) = UnixStream::pair()?;
+        let channel = Channel::new(socket)?;
+        let mut supervisor = self.supervisor(&inherited)?;
+        supervisor.args(command).envs(variables);
+        let arrivals = signals.arrivals();
+        #[allow(unsafe_code, reason = "the standard library cannot prepare a child's signals")]
+        // SAFETY: the closure only reads atomics and makes system calls.
+        unsafe {
+            supervisor.pre_exec(move || {
+                arrivals.act_by_default();
+                Ok(())
+            });
+        }
+        let mut supervisor = supervisor.spawn()?;
+        drop(inherited);
+        let ending = tokio::select! {
+            biased;
+            ending = relay(&channel, signals, witness) => ending,
+            never = self.keep_lease(&channel) => match never {},
+        };
+        let status = supervisor.wait()?;
+        ending.map_or_else(|| ending_without_report(status), Ok)
+    }
+
+    fn supervisor(&self, socket: &UnixStream) -> io::Result<Command> {
+        fcntl_setfd(socket, FdFlags::empty())?;
+        // An upgrade may have replaced the file during the wait for the lock.
+        let program = if cfg!(target_os = "linux") {
+            "/proc/self/exe".into()
+        } else {
+            std::env::current_exe()?
+        };
+        let mut supervisor = Command::new(program);
+        // With another name, it survives `pkill -f 'mosaik lock'`, and can stop the command.
+        supervisor
+            .arg0("supervisor")
+            .args(["lock-supervisor", &socket.as_raw_fd().to_string()])
+            .args([self.ttl, self.end_of_lease()].map(|time| time.as_millis().to_string()))
+            .arg("--");
+        Ok(supervisor)
+    }
+
+    async fn keep_lease(&self, channel: &Channel) -> Infallible {
+        let send_deadline = || channel.send(&Order::Until(self.end_of_lease()));
+        let deadlines = async {
+            loop {
+                sleep(rules::period(self.ttl)).await;
+                send_deadline();
+            }
+        };
+        let error = tokio::select! {
+            error = self.lease.keep() => error,
+            never = deadlines => return never,
+        };
+        send_deadline();
+        channel.send(&Order::Stop);
+        errln!("mosaik: stopping the command: {}", error.message());
+        std::future::pending().await
+    }
+
+    /// The clock is read first, so that a pause in between makes the result earlier.
+    fn end_of_lease(&self) -> Duration {
+        host_uptime() + self.lease.remaining()
+    }
+}
+
+/// Passes signals on until the supervisor has finished. Returns `None` if it has ended without a report.
+async fn relay(channel: &Channel, signals: &mut Signals, mut witness: Witness) -> Option<Ending> {
+    loop {
+        let report = tokio::select! {
+            report = channel.receive() => Some(report?),
+            _ = signals.arrival() => None,
+            () = sleep(WITNESS_CHECK) => None,
+        };
+        if let Some(Report::Finished(ending)) = report {
+            witness.dismiss().await;
+            return Some(ending);
+        }
+        if signals.pending().is_some() || witness.has_ended() {
+            sleep(SPREAD_TIME).await;
+            // In this order, each signal has a witness that was there when it arrived.
+            let previous = mem::replace(&mut witness, Witness::start());
+            let arrived = signals.take();
+            let witnessed = previous.dismiss().await;
+            for number in arrived.into_iter().map(Signal::as_raw) {
+                let has_reached_group = witnessed == Some(number);
+                channel.send(&Order::Signal { number, has_reached_group });
+            }
+        }
+        match report {
+            Some(Report::CommandEnded) => channel.send(&Order::NoMoreSignals),
+            Some(Report::WaitingFor(ids)) => {
+                errln!("mosaik: the lock is kept until these processes of the command end: {ids}");
+            }
+            Some(Report::Finished(_)) | None => {}
+        }
+    }
+}
+
+/// Handles a supervisor that could not start the command, or was killed.
+fn ending_without_report(status: ExitStatus) -> Fallible<Ending> {
+    if let Some(code) = status.code().filter(|code| *code != PANICKED) {
+        return Ok(Ending::Code(u8::try_from(code).unwrap_or(u8::MAX)));
+    }
+    // These end the supervisor only before it has started the command.
+    let mut passed_on = PASSED_ON.into_iter().map(Signal::as_raw);
+    if let Some(number) = passed_on.find(|number| status.signal() == Some(*number)) {
+        return Ok(Ending::Signal(number));
+    }
+    kill_orphans();
+    Err(super::stopped("its supervisor was killed").into())
+}
+
+fn kill_orphans() {
+    loop {
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+        let orphans = processes::descendants(|_| false);
+        if orphans.is_empty() {
+            return;
+        }
+        for orphan in orphans {
+            processes::send(orphan.id, Signal::KILL);
+        }
+        thread::sleep(KILL_INTERVAL);
+    }
+}

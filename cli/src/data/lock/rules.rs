@@ -1,0 +1,294 @@
+//! The decisions of the supervisor, as a state machine without I/O.
+//!
+//! The lock is released only after [`Action::Finish`], and SIGKILL is sent only when the lease is ending.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use libc::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+use serde::{Deserialize, Serialize};
+
+/// How long the lock waits for the processes that a command has left before the user is told.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The supervision of one command. Its times are uptimes of the host.
+pub(super) struct Supervision {
+    state: State,
+    ttl: Duration,
+    /// When the lease may expire.
+    until: Duration,
+    /// The signals that `mosaik lock` has received.
+    signals: BTreeSet<i32>,
+    /// True once the process group has got SIGINT, as from Ctrl-C.
+    is_job_interrupted: bool,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Running,
+    /// The command has ended. A signal to the process group may have ended it before `mosaik lock` could
+    /// report that signal.
+    Ended(Ending),
+    /// The command was interrupted, and the lock is kept until its descendants have ended too.
+    Draining {
+        command: Ending,
+        explain_at: Option<Duration>,
+    },
+    /// The lease is ending, and all processes have got SIGTERM.
+    Stopping,
+    Finished,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Event {
+    Order(Order),
+    CommandEnded(Ending),
+    /// The command and all its descendants have ended.
+    AllEnded,
+    /// A [`period`] has passed, and no order is waiting.
+    Tick,
+}
+
+/// A message from `mosaik lock`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// The lease may expire at this time.
+    Until(Duration),
+    Signal {
+        number: i32,
+        has_reached_group: bool,
+    },
+    /// Answers [`Report::CommandEnded`]: every earlier signal has been sent as an order.
+    NoMoreSignals,
+    /// The lease will not be renewed again. The end of `mosaik lock` means the same.
+    Stop,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Lets the signal reach each process that it is meant for once.
+    PassOn {
+        number: i32,
+        has_reached_group: bool,
+    },
+    /// Sends SIGTERM to the orphans that have had no request to stop.
+    DismissOrphans,
+    /// Sends [`Report::WaitingFor`].
+    ExplainWait,
+    TerminateAll,
+    KillAll,
+    /// Sends [`Report::CommandEnded`].
+    AskForSignals,
+    /// Sends [`Report::Finished`], and exits.
+    Finish(Ending),
+}
+
+/// A message to `mosaik lock`.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Report {
+    CommandEnded,
+    /// A list of the processes for which the lock is kept.
+    WaitingFor(String),
+    Finished(Ending),
+}
+
+/// How the command has ended, or how `mosaik lock` is to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Ending {
+    Code(u8),
+    Signal(i32),
+    LockLost,
+}
+
+impl Supervision {
+    /// Returns `None` if too little of the lease is left to start a command.
+    pub(super) fn new(now: Duration, ttl: Duration, until: Duration) -> Option<Self> {
+        let signals = BTreeSet::new();
+        let new = Self { state: State::Running, ttl, until, signals, is_job_interrupted: false };
+        (!new.is_time_to_terminate(now)).then_some(new)
+    }
+
+    pub(super) fn handle(&mut self, now: Duration, event: Event, out: &mut Vec<Action>) {
+        match (event, self.state) {
+            (_, State::Finished) => {}
+            (Event::Order(Order::Until(until)), _) => self.until = until,
+            (Event::Order(Order::Signal { number, has_reached_group }), _) => {
+                self.signals.insert(number);
+                self.is_job_interrupted |= number == SIGINT && has_reached_group;
+                out.push(Action::PassOn { number, has_reached_group });
+            }
+            (Event::Order(Order::NoMoreSignals), _) => self.conclude(now, out),
+            (Event::Order(Order::Stop), _) => self.stop(now, out),
+            (Event::CommandEnded(ending), State::Running) => {
+                self.state = State::Ended(ending);
+                out.push(Action::AskForSignals);
+            }
+            (Event::AllEnded, State::Draining { command, .. }) => {
+                self.finish(self.ending_after(command), out);
+            }
+            (Event::AllEnded, State::Stopping) => self.finish(Ending::LockLost, out),
+            (Event::CommandEnded(_) | Event::AllEnded, _) => {}
+            (Event::Tick, State::Stopping) => self.stop(now, out),
+            (Event::Tick, _) if self.is_time_to_terminate(now) => self.stop(now, out),
+            (Event::Tick, State::Draining { command, explain_at }) => {
+                out.push(Action::DismissOrphans);
+                if explain_at.is_some_and(|time| time <= now) {
+                    self.state = State::Draining { command, explain_at: None };
+                    out.push(Action::ExplainWait);
+                }
+            }
+            (Event::Tick, State::Running | State::Ended(_)) => {}
+        }
+    }
+
+    /// Returns true if [`Event::AllEnded`] is awaited.
+    pub(super) const fn awaits_descendants(&self) -> bool {
+        matches!(self.state, State::Draining { .. } | State::Stopping)
+    }
+
+    fn conclude(&mut self, now: Duration, out: &mut Vec<Action>) {
+        let State::Ended(command) = self.state else { return };
+        let was_asked_to_stop = self.signals.iter().copied().any(is_request_to_stop);
+        if was_asked_to_stop || matches!(command, Ending::Signal(_)) {
+            self.state = State::Draining { command, explain_at: Some(now + PATIENCE) };
+            out.push(Action::DismissOrphans);
+        } else {
+            // A command that ends by itself may leave a daemon behind on purpose.
+            self.finish(self.ending_after(command), out);
+        }
+    }
+
+    /// A shell continues its script unless its child has died of the signal that both have got.
+    fn ending_after(&self, command: Ending) -> Ending {
+        let code = match command {
+            Ending::Code(code) => code,
+            Ending::Signal(number) => exit_code(number),
+            Ending::LockLost => return command,
+        };
+        if self.is_job_interrupted && code != 0 {
+            return Ending::Signal(SIGINT);
+        }
+        let received = self.signals.iter().find(|number| exit_code(**number) == code);
+        received.map_or(Ending::Code(code), |number| Ending::Signal(*number))
+    }
+
+    fn stop(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.conclude(now, out);
+        if matches!(self.state, State::Running | State::Draining { .. }) {
+            self.state = State::Stopping;
+            out.push(Action::TerminateAll);
+        }
+        if matches!(self.state, State::Stopping) && now + self.ttl / 10 >= self.until {
+            out.push(Action::KillAll);
+        }
+    }
+
+    fn finish(&mut self, ending: Ending, out: &mut Vec<Action>) {
+        self.state = State::Finished;
+        out.push(Action::Finish(ending));
+    }
+
+    /// `mosaik lock` sends [`Order::Stop`] at a quarter of the TTL, unless it is paused.
+    fn is_time_to_terminate(&self, now: Duration) -> bool {
+        now + self.ttl / 6 >= self.until
+    }
+}
+
+/// Returns the time between two checks of a lease.
+pub(super) fn period(ttl: Duration) -> Duration {
+    (ttl / 40).min(Duration::from_millis(250))
+}
+
+pub(super) const fn is_request_to_stop(signal: i32) -> bool {
+    matches!(signal, SIGINT | SIGTERM | SIGHUP | SIGQUIT)
+}
+
+/// Returns the exit code by which shells report a signal.
+pub(super) fn exit_code(signal: i32) -> u8 {
+    u8::try_from(128 + signal).unwrap_or(u8::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use libc::{SIGKILL, SIGUSR1};
+
+    use super::*;
+
+    const TTL: Duration = Duration::from_secs(60);
+    const ANSWER: Event = Event::Order(Order::NoMoreSignals);
+
+    fn start() -> Supervision {
+        Supervision::new(Duration::ZERO, TTL, TTL).unwrap()
+    }
+
+    fn at(supervision: &mut Supervision, second: u64, events: &[Event]) -> Vec<Action> {
+        let mut out = Vec::new();
+        for event in events {
+            supervision.handle(Duration::from_secs(second), *event, &mut out);
+        }
+        out
+    }
+
+    const fn signal(number: i32, has_reached_group: bool) -> Event {
+        Event::Order(Order::Signal { number, has_reached_group })
+    }
+
+    #[test]
+    fn the_ending_does_not_depend_on_whether_the_signal_or_the_exit_is_seen_first() {
+        use Ending::{Code, Signal};
+        for (signal, command, expected) in [
+            (signal(SIGINT, true), Code(130), Signal(SIGINT)),
+            (signal(SIGINT, true), Code(1), Signal(SIGINT)),
+            (signal(SIGINT, true), Code(0), Code(0)),
+            (signal(SIGINT, false), Code(1), Code(1)),
+            (signal(SIGTERM, true), Code(9), Code(9)),
+            (signal(SIGTERM, false), Signal(SIGTERM), Signal(SIGTERM)),
+            (signal(SIGUSR1, false), Signal(SIGKILL), Code(137)),
+        ] {
+            let end = Event::CommandEnded(command);
+            for events in [[signal, end, ANSWER], [end, signal, ANSWER]] {
+                let mut supervision = start();
+                assert_eq!(at(&mut supervision, 0, &events).last(), Some(&Action::DismissOrphans));
+                assert_eq!(at(&mut supervision, 0, &[Event::AllEnded]), [Action::Finish(expected)]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_cleanup_is_not_killed_while_the_lease_is_renewed() {
+        let mut supervision = start();
+        let end = Event::CommandEnded(Ending::Signal(SIGTERM));
+        at(&mut supervision, 0, &[signal(SIGTERM, false), end, ANSWER]);
+        let mut actions = Vec::new();
+        for second in 0..=1_000 {
+            let renewal = Event::Order(Order::Until(Duration::from_secs(second) + TTL));
+            actions.extend(at(&mut supervision, second, &[renewal, Event::Tick]));
+        }
+        actions.retain(|action| *action != Action::DismissOrphans);
+        assert_eq!(actions, [Action::ExplainWait]);
+        assert_eq!(at(&mut supervision, 1_050, &[Event::Tick]), [Action::TerminateAll]);
+        assert_eq!(at(&mut supervision, 1_054, &[Event::Tick]), [Action::KillAll]);
+    }
+
+    #[test]
+    fn a_stopped_command_has_the_rest_of_the_lease() {
+        let mut supervision = start();
+        assert_eq!(at(&mut supervision, 1, &[Event::Order(Order::Stop)]), [Action::TerminateAll]);
+        assert_eq!(at(&mut supervision, 53, &[Event::Tick]), []);
+        assert_eq!(at(&mut supervision, 54, &[Event::Tick]), [Action::KillAll]);
+        let ends = [Event::CommandEnded(Ending::Code(0)), Event::AllEnded];
+        assert_eq!(at(&mut supervision, 54, &ends), [Action::Finish(Ending::LockLost)]);
+    }
+
+    #[test]
+    fn a_command_that_has_ended_by_itself_keeps_its_code_and_its_daemon() {
+        for (second, last) in [(0, ANSWER), (0, Event::Order(Order::Stop)), (59, Event::Tick)] {
+            let actions = at(&mut start(), second, &[Event::CommandEnded(Ending::Code(3)), last]);
+            assert_eq!(actions, [Action::AskForSignals, Action::Finish(Ending::Code(3))]);
+        }
+    }
+
+    #[test]
+    fn no_command_starts_at_the_end_of_a_lease() {
+        assert!(Supervision::new(Duration::from_secs(50), TTL, TTL).is_none());
+    }
+}
