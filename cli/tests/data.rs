@@ -12,4 +12,5 @@ mod members;
 mod scripting;
 mod service;
 mod serving;
+mod signals;
 mod support;

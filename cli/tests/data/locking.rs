@@ -2,45 +2,15 @@
 
 #![cfg(target_os = "linux")]
 
-use std::{env, path::Path};
+use std::{env, fs, os::unix::process::ExitStatusExt as _, path::Path};
 
 use mosaik_testkit::{CommandOutput, Process, blocking::eventually};
 
-use crate::{
-    data::service::Service,
-    host::{Host, has_programs},
-};
+use crate::{data::service::Service, host::Host};
 
 /// Prints the ids of itself, of a child in another session, and of an orphan. All ignore SIGTERM.
 const STUBBORN: &str =
     r#"trap "" TERM; setsid sleep 600 & echo $$ $! $(sleep 600 >/dev/null & echo $!); wait"#;
-
-/// Types Ctrl-C at the command of its arguments, and then sends that SIGUSR1.
-const TERMINAL: &str = r#"
-import os, pty, signal, sys
-child, terminal = pty.fork()
-if child == 0:
-    os.execv(sys.argv[1], sys.argv[1:])
-lines = open(terminal)
-lines.readline()
-os.write(terminal, b"\x03")
-lines.readline()
-os.kill(child, signal.SIGUSR1)
-print(lines.readline())
-os.waitpid(child, 0)
-"#;
-
-/// Prints the first two of SIGINT and SIGUSR1 that it gets. An argument gives it a process group.
-const RECORDER: &str = r#"
-import os, signal, sys
-if sys.argv[1:]:
-    os.setpgid(0, 0)
-wanted = {signal.SIGINT, signal.SIGUSR1}
-signal.pthread_sigmask(signal.SIG_BLOCK, wanted)
-print("ready", flush=True)
-for _ in range(2):
-    print(signal.sigwait(wanted).name, flush=True)
-"#;
 
 fn lock(host: &Host, options: &str, script: &str) -> std::process::Command {
     let mut command = host.cli(&format!("lock till {options} -- sh -c"));
@@ -90,12 +60,12 @@ fn others_wait_until_a_signal_has_ended_the_command_and_its_children() {
         run(&host, &format!("--wait {wait}"), "echo ran").fails(1, &["taken"]);
     }
     let has_waiters = |count| host.ok("get till").contains(&format!(r#""waiters":{count}"#));
-    let impatient = Process::start("impatient", &mut lock(&host, "--ttl 1h", "echo ran"));
+    let mut impatient = Process::start("impatient", &mut lock(&host, "--ttl 1h", "echo ran"));
     eventually(|| has_waiters(1));
     let next = Process::start("next", &mut lock(&host, "", &format!("test ! -e /proc/{child}")));
     eventually(|| has_waiters(2));
-    impatient.signal("INT");
-    assert_eq!(impatient.finish().code, 130);
+    impatient.signal("TERM");
+    assert_eq!(impatient.exited().signal(), Some(libc::SIGTERM));
     holder.signal("TERM");
     assert_eq!((holder.finish().code, next.finish().code), (9, 0));
 }
@@ -105,29 +75,12 @@ fn a_signal_ends_the_wait_although_the_request_cannot_be_withdrawn() {
     let host = Host::new();
     let service = Service::start(&host, "a");
     host.ok(r#"request till lock {"ttl_ms":3600000}"#);
-    let waiter = Process::start("waiter", &mut lock(&host, "--ttl 1h --timeout 1h", "echo ran"));
+    let mut waiter =
+        Process::start("waiter", &mut lock(&host, "--ttl 1h --timeout 1h", "echo ran"));
     eventually(|| host.ok("get till").contains(r#""waiters":1"#));
     drop(service);
     waiter.signal("TERM");
-    assert_eq!(waiter.finish().code, 143);
-}
-
-#[test]
-fn ctrl_c_reaches_the_command_once() {
-    if !has_programs(&["python3"]) {
-        return;
-    }
-    let host = Host::new();
-    let _service = Service::start(&host, "a");
-    for group in [None, Some("own")] {
-        let mosaik = host.cli("lock till -- python3 -c");
-        let mut terminal = std::process::Command::new("python3");
-        terminal.args(["-c", TERMINAL]).arg(mosaik.get_program()).args(mosaik.get_args());
-        terminal.arg(RECORDER).args(group).current_dir(&*host.0);
-        terminal.envs(mosaik.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        terminal.env("PATH", env::var_os("PATH").unwrap_or_default());
-        assert_eq!(CommandOutput::of(&mut terminal).success().trim(), "SIGUSR1", "{group:?}");
-    }
+    assert_eq!(waiter.exited().signal(), Some(libc::SIGTERM));
 }
 
 #[test]
@@ -164,12 +117,39 @@ fn the_command_is_stopped_if_the_lock_is_taken_away_or_cannot_be_renewed() {
 }
 
 #[test]
-fn a_failed_renewal_names_a_key_that_the_command_has_inherited() {
+fn the_command_dies_if_both_processes_of_the_client_are_killed() {
     let host = Host::new();
-    let service = Service::start(&host, "a");
-    let mut command = lock(&host, "--ttl 4s", "echo running; exec sleep 600");
-    let holder = Process::start("holder", command.env("MOSAIK_GUEST_KEY", "shared.key"));
-    holder.next_line();
-    drop(service);
-    holder.finish().fails(4, &["inherited MOSAIK_GUEST_KEY"]);
+    let _service = Service::start(&host, "a");
+    let holder = Process::start("holder", &mut lock(&host, "", "echo $PPID $$; exec sleep 600"));
+    let ids = holder.next_line();
+    let (supervisor, command) = ids.split_once(' ').unwrap();
+    let script = format!("kill -STOP {0}; kill -KILL {supervisor} {0}", holder.pid());
+    CommandOutput::of(std::process::Command::new("sh").args(["-c", &script])).success();
+    let status = || fs::read_to_string(format!("/proc/{command}/status"));
+    eventually(|| status().map_or(true, |status| status.contains("zombie")));
+}
+
+#[test]
+fn overlapping_runs_with_one_key_take_turns() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let mut first = Process::start("first", &mut lock(&host, "--key app.key", "echo held; cat"));
+    first.next_line();
+    let second = Process::start("second", &mut lock(&host, "--key app.key", "echo ran"));
+    for wait in ["0", "200ms"] {
+        let options = format!("--key app.key --wait {wait}");
+        run(&host, &options, "echo ran").fails(1, &["app.key is taken", "did not run"]);
+    }
+    first.close_stdin();
+    assert_eq!(first.finish().code, 0);
+    assert_eq!(second.finish().success(), "ran");
+}
+
+#[test]
+fn a_nested_command_with_the_same_key_is_refused_at_once() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let mut outer = lock(&host, "", r#""$0" lock till -- true"#);
+    outer.arg(env!("CARGO_BIN_EXE_mosaik")).env("MOSAIK_GUEST_KEY", "app.key");
+    CommandOutput::of(&mut outer).fails(2, &["the `mosaik lock` around this command"]);
 }
