@@ -19,8 +19,8 @@ use mosaik::{NetworkId, PeerId};
 use super::key_pool::{self, BRIEF_HOLD, Stay};
 use crate::process::{FAILED, Failure, PROBLEM, TRY_AGAIN};
 
-/// The variable in which `mosaik lock` passes its own id to its command.
-pub(crate) const OUTER_ID: &str = "MOSAIK_LOCK_HOLDER";
+/// The variable in which `mosaik lock` passes its own id to its command. It is not a setting.
+pub(crate) const OUTER_ID: &str = "_MOSAIK_LOCK_HOLDER";
 /// The name of the marker of a command that may join any network.
 const ANY_NETWORK: &str = "any";
 
