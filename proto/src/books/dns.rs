@@ -15,7 +15,7 @@ use alloc::{
 };
 use core::{net::SocketAddr, time::Duration};
 
-use self::sampler::{Doubt, HAIRPIN_WAIT, Sampler};
+use self::sampler::{Doubt, HAIRPIN_WAIT, Probes, Sampler};
 use crate::{
     core::{Core, Outbox},
     discovery::{EndpointAddr, NamedSeed, SeedAnswer},
@@ -295,8 +295,7 @@ impl SeedFinder {
                     continue;
                 }
             }
-            *self.probes.entry(addr).or_default() += 1;
-            out.push(Operation::Identify(addr));
+            self.probe(addr, out);
             let new_flows = match self.samplers.get_mut(&addr) {
                 Some(sampler) if sampler.is_shared() => sampler.next_burst(),
                 _ => usize::from(attempts.is_multiple_of(ATTEMPTS_PER_NEW_FLOW)),
@@ -307,6 +306,11 @@ impl SeedFinder {
 
     fn may_probe(&self) -> bool {
         self.probes.values().sum::<usize>() < PROBES_MAX
+    }
+
+    fn probe(&mut self, addr: SocketAddr, out: &mut Outbox<Operation>) {
+        *self.probes.entry(addr).or_default() += 1;
+        out.push(Operation::Identify(addr));
     }
 
     fn probe_in_new_flows(&mut self, addr: SocketAddr, count: usize, out: &mut Outbox<Operation>) {
@@ -337,8 +341,10 @@ impl SeedFinder {
                 peers.advertises(&peer, address).map(|is_listed| !is_listed)
             };
             let Some(sampler) = self.samplers.get_mut(&addr) else { continue };
-            let count = sampler.poll(now, is_shared, self.probes.contains_key(&addr), peers);
-            self.probe_in_new_flows(addr, count, out);
+            match sampler.poll(now, is_shared, self.probes.contains_key(&addr), peers) {
+                Probes::InNewFlows(count) => self.probe_in_new_flows(addr, count, out),
+                Probes::InUsualFlow => self.probe(addr, out),
+            }
         }
         let is_sampling = self.samplers.values().any(|sampler| sampler.delays_bootstrap(now));
         let doubt = self.samplers.values().find_map(Sampler::doubt);
@@ -484,7 +490,8 @@ fn describe(doubt: Doubt) -> String {
         Doubt::MissingBackends => {
             "stands for this node, but connections to it fail, so it may be a \
             load balancer in front of other nodes, for which new groups wait: check it and its \
-            backends, or use `with_solo_bootstrap` if this is the only node"
+            backends, or use `with_solo_bootstrap` if this is the only node. If the cause is a \
+            firewall that admits only the node's own port, the wait ends after about 20 s"
                 .into()
         }
     }

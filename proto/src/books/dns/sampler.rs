@@ -16,6 +16,9 @@ const BURST: usize = 4;
 const BURST_INTERVAL: Duration = Duration::from_millis(200);
 /// The most probes of a round once another peer has answered. Those to dead backends get no response.
 const FIRST_PROBES: usize = 2 * OWN_ANSWERS;
+/// The probes in a row without a response after which a firewall is suspected. A random choice
+/// among five backends misses this node that often once in 45,000 times.
+const SILENT_PROBES: usize = 3 * OWN_ANSWERS;
 /// How long groups wait for the record of the peer that has responded.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
 /// The time between rounds of the first sample, and how long one lasts if another peer has answered.
@@ -42,6 +45,8 @@ pub(super) struct Sampler {
     has_contact: bool,
     /// The answers from this node since the last failure or answer from another peer.
     own_answers: usize,
+    /// The probes that have failed since anything last responded.
+    silent_probes: usize,
     bursts: usize,
 }
 
@@ -51,6 +56,9 @@ enum Phase {
     Undecided,
     /// The first sample, for which groups wait before they bootstrap.
     First(Round),
+    /// No new flow gets a response, so the usual one is probed. If that still leads to this node, a
+    /// stateless firewall drops the packets to other ports, and no sample can succeed.
+    UsualFlow { is_answered: bool },
     /// Occasional samples, which join networks that have formed separately.
     Later { next_burst: Instant },
 }
@@ -65,6 +73,17 @@ struct Round {
     responses: usize,
     has_failure: bool,
     is_repeated: bool,
+}
+
+/// The probes to start.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Probes {
+    InNewFlows(usize),
+    InUsualFlow,
+}
+
+impl Probes {
+    const NONE: Self = Self::InNewFlows(0);
 }
 
 /// Why an address that stands for this node may lead to other peers too.
@@ -86,6 +105,7 @@ impl Sampler {
             has_other_peer: false,
             has_contact: false,
             own_answers: 0,
+            silent_probes: 0,
             bursts: 0,
         }
     }
@@ -105,14 +125,18 @@ impl Sampler {
     /// Records that a probe has succeeded. An answer can also be assumed, without a probe.
     pub(super) const fn on_response(&mut self) {
         self.has_contact = true;
-        if let Phase::First(round) = &mut self.phase {
-            round.responses += 1;
+        self.silent_probes = 0;
+        match &mut self.phase {
+            Phase::First(round) => round.responses += 1,
+            Phase::UsualFlow { is_answered } => *is_answered = true,
+            Phase::Undecided | Phase::Later { .. } => {}
         }
     }
 
     /// Records that a probe has failed. It `has_contact` if it was refused, or accepted and ignored.
     pub(super) const fn on_failure(&mut self, has_contact: bool) {
         self.has_contact |= has_contact;
+        self.silent_probes = if has_contact { 0 } else { self.silent_probes.saturating_add(1) };
         self.own_answers = 0;
         if let Phase::First(round) = &mut self.phase {
             round.has_failure = true;
@@ -123,7 +147,7 @@ impl Sampler {
         self.is_shared = true;
     }
 
-    /// Returns the number of probes to start now. `is_shared` is `None` while that is unknown, and
+    /// Returns the probes to start now. `is_shared` is `None` while that is unknown, and
     /// `is_probing` is true while a probe of the address is running.
     pub(super) fn poll(
         &mut self,
@@ -131,7 +155,7 @@ impl Sampler {
         is_shared: Option<bool>,
         is_probing: bool,
         peers: &dyn Peers,
-    ) -> usize {
+    ) -> Probes {
         let is_shared = if self.has_led_here { Some(true) } else { is_shared };
         self.is_shared = is_shared.unwrap_or(self.is_shared);
         let later = Phase::Later { next_burst: now + self.interval(now, peers) };
@@ -145,26 +169,33 @@ impl Sampler {
             }
             Phase::First(round) if self.is_complete(now, round, is_probing) => self.phase = later,
             Phase::First(round) if !is_probing && now >= round.began + ROUND => {
-                return self.begin_round(now, true);
+                if self.silent_probes < SILENT_PROBES {
+                    return self.begin_round(now, true);
+                }
+                self.phase = Phase::UsualFlow { is_answered: false };
+                return Probes::InUsualFlow;
             }
             Phase::First(mut round) => {
                 if now < round.next_burst {
-                    return 0;
+                    return Probes::NONE;
                 }
                 let most = if self.has_other_peer { FIRST_PROBES } else { OWN_ANSWERS };
                 let count = BURST.min(most - round.probes);
                 round.probes += count;
                 round.next_burst = now + BURST_INTERVAL;
                 self.phase = Phase::First(round);
-                return count;
+                return Probes::InNewFlows(count);
             }
+            Phase::UsualFlow { .. } if is_probing => {}
+            Phase::UsualFlow { is_answered: true } if !self.has_other_peer => self.phase = later,
+            Phase::UsualFlow { .. } => return self.begin_round(now, true),
             Phase::Later { next_burst } if now >= next_burst && self.is_shared => {
                 self.phase = later;
-                return self.next_burst();
+                return Probes::InNewFlows(self.next_burst());
             }
             Phase::Later { .. } => {}
         }
-        0
+        Probes::NONE
     }
 
     /// Returns when [`poll`](Self::poll) must be called, apart from changes of the node's peers.
@@ -172,6 +203,7 @@ impl Sampler {
         match self.phase {
             Phase::Undecided => self.delays_bootstrap(now).then(|| now + RECORD_POLL),
             Phase::First(round) => Some(round.next_burst),
+            Phase::UsualFlow { .. } => None,
             Phase::Later { next_burst } => self.is_shared.then_some(next_burst),
         }
     }
@@ -184,7 +216,7 @@ impl Sampler {
     pub(super) fn delays_bootstrap(&self, now: Instant) -> bool {
         match self.phase {
             Phase::Undecided => now.since(self.began) < SHORT_WAIT,
-            Phase::First(_) => self.doubt().is_none(),
+            Phase::First(_) | Phase::UsualFlow { .. } => self.doubt().is_none(),
             Phase::Later { .. } => false,
         }
     }
@@ -192,7 +224,8 @@ impl Sampler {
     /// Returns why groups should wait as for a missing seed, once the first round has failed.
     pub(super) const fn doubt(&self) -> Option<Doubt> {
         match self.phase {
-            Phase::First(round) if round.is_repeated && !self.has_other_peer => {
+            _ if self.has_other_peer => None,
+            Phase::First(Round { is_repeated: true, .. }) | Phase::UsualFlow { .. } => {
                 Some(if self.has_contact { Doubt::MissingBackends } else { Doubt::Silence })
             }
             _ => None,
@@ -206,8 +239,8 @@ impl Sampler {
         1 + self.bursts % 3
     }
 
-    /// Returns the number of probes to start now.
-    fn begin_round(&mut self, now: Instant, is_repeated: bool) -> usize {
+    /// Returns the probes to start now.
+    fn begin_round(&mut self, now: Instant, is_repeated: bool) -> Probes {
         self.phase = Phase::First(Round {
             began: now,
             next_burst: now + BURST_INTERVAL,
@@ -216,7 +249,7 @@ impl Sampler {
             has_failure: false,
             is_repeated,
         });
-        BURST
+        Probes::InNewFlows(BURST)
     }
 
     /// Returns true if this round ends the first sample.

@@ -36,7 +36,7 @@ impl Peers for OneSeed {
     }
 }
 
-/// A simulated driver whose lookups and probes complete immediately.
+/// A simulated driver whose lookups and probes complete immediately. Those in new flows all fail.
 struct Host {
     finder: SeedFinder,
     peers: OneSeed,
@@ -68,6 +68,9 @@ impl Host {
                     events.extend(match operation {
                         Operation::Resolve => Some(Event::Resolved(Ok(vec![self.resolves_to]))),
                         Operation::Identify(at) => Some(Event::Identified(at, self.probe_result)),
+                        Operation::IdentifyInNewFlow(at) => {
+                            Some(Event::Identified(at, Err(DialError::Timeout)))
+                        }
                         _ => None,
                     });
                     self.peers.linked |=
@@ -130,6 +133,22 @@ fn disc_58_an_address_or_a_pinned_peer_is_not_resolved_again() {
         let mut host = Host::new("10.0.0.1:1", Ok(SEED));
         host.finder = SeedFinder::new(NamedSeed::new(name.into(), pinned));
         assert_eq!(host.count(Event::Changed), (1, 1));
+    }
+}
+
+#[test]
+fn disc_64_a_sample_ends_if_only_the_usual_flow_is_answered() {
+    let me = PeerId::from_bytes([2; 32]);
+    for (usual_flow, may_hide_peers) in [(Ok(me), false), (Err(DialError::Timeout), true)] {
+        let mut host = Host::new("192.0.2.2:1", usual_flow);
+        host.finder = SeedFinder::new(NamedSeed::new("seed:1".into(), None)).with_new_flows();
+        let at = host.resolves_to;
+        for event in [Event::Changed, Event::Resolved(Ok(vec![at]))] {
+            host.finder.handle((host.now, &host.peers), event, &mut Outbox::new());
+        }
+        host.minute(Event::Identified(at, Ok(me)));
+        let seed = &host.finder.seed;
+        assert_eq!((seed.is_sampling, seed.may_hide_peers), (false, may_hide_peers));
     }
 }
 
