@@ -223,6 +223,13 @@ impl EventLoop {
         });
     }
 
+    fn read_clocks(&mut self) {
+        if let Some(time) = self.clock.read_clocks() {
+            tracing::info!("the host was suspended for {time:.1?}");
+            self.step(node::Event::Suspended(time));
+        }
+    }
+
     /// Runs all timers that have expired.
     fn on_clock(&mut self) {
         let now = self.clock.now.mono;
@@ -252,7 +259,7 @@ impl EventLoop {
     /// Runs one round: expired timers, received packets and the inbox, then flushes output. Returns
     /// `true` if more work may be ready.
     fn round(&mut self) -> bool {
-        self.clock.read_clocks();
+        self.read_clocks();
         if self.clock.may_be_due() {
             self.on_clock();
         }
@@ -281,7 +288,8 @@ impl EventLoop {
             self.node.memory_reserved()
         });
         if !self.stopped {
-            self.requests.shared.monitor.on_round(self.clock.now.mono, || self.groups.on_resume());
+            let monitor = &self.requests.shared.monitor;
+            monitor.on_round(self.clock.now.mono, self.clock.uptime, || self.groups.on_resume());
         }
         more || turns == TURNS
     }
@@ -301,7 +309,7 @@ impl EventLoop {
             // This may be the last event that the shutdown was waiting for.
             more |= self.shutdown.is_some();
             if handled % RECEIVE_EVERY == 0 {
-                self.clock.read_clocks();
+                self.read_clocks();
                 more |= self.receive();
             }
         }

@@ -46,7 +46,8 @@ pub trait Runtime: Send + Sync + 'static {
     }
 
     /// Reads a clock that, unlike [`mono`](Self::mono), keeps running while the host is suspended.
-    /// The holder of a lock or a job needs it to know for how long it has been out of contact.
+    /// The holder of a lock or a job needs it to know for how long it has been out of contact,
+    /// and a node that its status is out of date.
     ///
     /// The default is `mono`. A runtime on the host's clocks returns [`host_uptime`].
     fn uptime(&self) -> Duration {

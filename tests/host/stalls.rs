@@ -59,6 +59,20 @@ fn a_member_is_offline_from_a_stall_until_it_has_caught_up() {
     }
 }
 
+/// The runtime has one thread, so the loop runs only while the test awaits.
+#[tokio::test]
+async fn a_node_is_not_ready_from_a_suspend_of_its_host_until_its_loop_has_run() {
+    let suspends = mosaik_fixtures::suspend::Suspends::default();
+    let builder = mosaik::driver::NetworkBuilder::new(mosaik::NetworkId::random());
+    let node = builder.with_runtime(suspends.clone()).build().await.expect("a node");
+    let map = Map::<u32, u32>::new(&node, "map");
+    mosaik_testkit::soon(map.when().online()).await;
+
+    suspends.add(24);
+    assert!(node.readiness().is_err() && !map.is_online());
+    mosaik_testkit::eventually(|| node.readiness().is_ok()).await;
+}
+
 #[test]
 fn a_sole_voter_is_online_again_at_once_and_keeps_its_singleton() {
     let mut cluster = modelled(3);

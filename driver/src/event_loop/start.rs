@@ -325,7 +325,7 @@ impl PendingLoop {
         let Self { core, seed, runtime, transport, shared, books, reach, .. } = self;
         let clock = LoopTimer::new(&runtime);
         // A loop that is never polled is stalled too.
-        shared.monitor.on_round(clock.now.mono, || ());
+        shared.monitor.on_round(clock.now.mono, clock.uptime, || ());
         let searches = !core.discovery.no_automatic_bootstrap;
         let saved = SavedMembers::new(&shared, Arc::downgrade(&transport), self.seeds);
         let (members, task) = saved.filter(|_| searches).unzip();

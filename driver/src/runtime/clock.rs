@@ -58,6 +58,10 @@ impl Scheduler for Clock {
         self.0.mono()
     }
 
+    fn uptime(&self) -> Duration {
+        self.0.uptime()
+    }
+
     fn defer(&self, waker: &Waker) {
         self.0.defer(waker);
     }

@@ -31,12 +31,15 @@ pub(super) const NO_ROUND: u64 = u64::MAX;
 
 const ADVICE: &str = "peers may consider this node dead, and its locks and jobs are lost. Keep the \
                       node's runtime running, and move blocking or long work to other threads; if \
-                      the program does both, the process was paused or had no processor";
+                      the program does both, the process was paused or had no processor, or the \
+                      host was suspended";
 
 /// The time of the event loop's last round, and what follows from its age.
 pub(crate) struct LoopMonitor {
     /// In nanoseconds of monotonic time.
     last_round: AtomicU64,
+    /// The same in nanoseconds of uptime. Its age counts a suspend of the host, as peers do.
+    last_uptime: AtomicU64,
     pub(super) yields: YieldCount,
     pub(super) first_uses: FirstUses,
     /// True from the start of the shutdown.
@@ -47,7 +50,7 @@ pub(crate) struct LoopMonitor {
     task_kind: AtomicUsize,
     /// Fires after every round.
     ran: Event,
-    /// The last round before the latest stall that was logged.
+    /// The uptime of the last round before the latest stall that was logged.
     logged: AtomicU64,
     stalls: Counter,
     /// `None` if the node may not use threads.
@@ -72,6 +75,7 @@ impl LoopMonitor {
     pub(crate) fn new(scheduler: Box<dyn Scheduler>, has_threads: bool, stalls: Counter) -> Self {
         Self {
             last_round: AtomicU64::new(NO_ROUND),
+            last_uptime: AtomicU64::new(NO_ROUND),
             yields: YieldCount(AtomicU64::new(0)),
             first_uses: FirstUses::default(),
             is_stopping: AtomicBool::new(false),
@@ -93,9 +97,9 @@ impl LoopMonitor {
     }
 
     /// Records a round. If it ends a stall, `on_resume` runs while handles still see the stall.
-    pub(crate) fn on_round(&self, now: Instant, on_resume: impl FnOnce()) {
-        let (before, now) = (self.last_round(), nanos(now));
-        let gap = Duration::from_nanos(now.saturating_sub(before));
+    pub(crate) fn on_round(&self, now: Instant, uptime: Duration, on_resume: impl FnOnce()) {
+        let before = self.last_uptime();
+        let gap = uptime.saturating_sub(Duration::from_nanos(before));
         if gap >= STALL {
             if self.count_stall(before) {
                 tracing::warn!("the node's event loop did not run for {gap:.1?}: {ADVICE}");
@@ -104,7 +108,7 @@ impl LoopMonitor {
             }
             on_resume();
         }
-        self.publish(now);
+        self.publish(nanos(now), uptime.as_nanos() as u64);
     }
 
     /// Records that the node shuts down, so that operations may fail at once.
@@ -115,11 +119,12 @@ impl LoopMonitor {
     /// Records that the loop has ended, which is no stall.
     pub(crate) fn on_end(&self) {
         self.on_stopping();
-        self.publish(NO_ROUND);
+        self.publish(NO_ROUND, NO_ROUND);
     }
 
-    fn publish(&self, round: u64) {
+    fn publish(&self, round: u64, uptime: u64) {
         self.last_round.store(round, Ordering::Release);
+        self.last_uptime.store(uptime, Ordering::Release);
         self.ran.notify(usize::MAX);
     }
 
@@ -127,7 +132,7 @@ impl LoopMonitor {
 
     /// Returns true if the loop has not run for [`STALL`]. Call it without a lock, because it logs.
     pub(crate) fn is_stalled(&self) -> bool {
-        let round = self.last_round();
+        let round = self.last_uptime();
         let age = self.age_of(round);
         // The loop may never run again, so the first caller that notices logs the stall.
         if age >= STALL && self.count_stall(round) {
@@ -177,7 +182,7 @@ impl LoopMonitor {
     fn on_backup(self: &Arc<Self>) {
         let Some(timer) = &self.backup else { return };
         timer.is_armed.store(false, Ordering::SeqCst);
-        let round = self.last_round();
+        let round = self.last_uptime();
         if self.age_of(round) >= LATE {
             timer.fired.notify(usize::MAX);
         } else if round != NO_ROUND && timer.fired.total_listeners() > 0 {
@@ -193,7 +198,11 @@ impl LoopMonitor {
     }
 
     fn age_of(&self, round: u64) -> Duration {
-        Duration::from_nanos(self.now().saturating_sub(round))
+        self.scheduler.uptime().saturating_sub(Duration::from_nanos(round))
+    }
+
+    fn last_uptime(&self) -> u64 {
+        self.last_uptime.load(Ordering::Acquire)
     }
 
     // --- called by budgets -----------------------------------------------------------------

@@ -8,6 +8,9 @@ use mosaik_proto::time::Instant;
 pub(crate) trait Scheduler: Send + Sync {
     fn now(&self) -> Instant;
 
+    /// Reads the clock that keeps running while the host is suspended.
+    fn uptime(&self) -> Duration;
+
     /// Wakes a task of this runtime after the runtime has checked its sockets and timers.
     fn defer(&self, waker: &Waker);
 

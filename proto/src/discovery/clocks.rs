@@ -100,6 +100,15 @@ impl Clocks {
         self.own.replace(own).is_some_and(|before| before.abs_diff(own) >= STEP_MS)
     }
 
+    /// Records that all wall clocks have run for `time` while the monotonic clock stood still.
+    pub(super) fn on_suspended(&mut self, time: Duration) {
+        let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        let estimates = self.estimates.values_mut().map(|estimate| &mut estimate.clock);
+        for clock in self.own.iter_mut().chain(self.reported.values_mut()).chain(estimates) {
+            *clock = clock.saturating_add(millis);
+        }
+    }
+
     /// Records that a connection delivered a future-dated record, so that it is synced again once
     /// the allowed range grows.
     pub(super) fn too_late(&mut self, link: LinkId) {

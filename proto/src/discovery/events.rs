@@ -1,6 +1,7 @@
 //! The events and actions of the discovery core.
 
 use alloc::{boxed::Box, vec::Vec};
+use core::time::Duration;
 
 use bytes::Bytes;
 
@@ -64,6 +65,8 @@ pub enum Input {
     Search(SearchEvent),
     /// Asks for an [`Output::Search`], if the status of the search has changed.
     ReviewSearch,
+    /// The host was suspended for this long, which the monotonic clock has not counted (DISC-45).
+    Suspended(Duration),
 }
 
 /// A command from the application to discovery.

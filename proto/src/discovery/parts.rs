@@ -110,6 +110,10 @@ impl Parts {
     pub(super) fn handle(&mut self, event: Input, cx: &mut Cx<'_>) {
         // First, because a stall is measured against the timers as the last step left them.
         self.detector.observe(cx.now, cx.timers.next());
+        // Before the wall clock is observed, which would otherwise seem to have been set.
+        if let Input::Suspended(time) = event {
+            self.clocks.on_suspended(time);
+        }
         let clock_was_set = self.clocks.observe(cx.now);
         if matches!(self.phase, Phase::New) {
             self.start(cx);
@@ -198,6 +202,7 @@ impl Parts {
             Input::Silent(link, silent) => {
                 self.detector.on_silence(link, silent, &self.topology, cx);
             }
+            Input::Suspended(_) => {}
             Input::Retry => self.redials.retry(cx),
             Input::Zones(ours) => self.zones.enter(ours, cx),
             Input::Search(event) => self.search.on_event(event, cx),

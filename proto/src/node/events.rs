@@ -123,6 +123,9 @@ pub enum Event {
     Reach(reach::Request),
     /// The zones that this node belongs to, replacing the previous list.
     Zones(Vec<discovery::Presence>),
+    /// The host was suspended for this long, which the monotonic clock has not counted. It must be
+    /// the first event whose wall clock shows that time.
+    Suspended(Duration),
 
     // --- from the application ---
     /// A request to discovery, answered by one [`Action::Reply`].

@@ -96,6 +96,7 @@ impl Router {
             Event::Limits(limits) => Links(L::Limits(limits)),
             Event::Found(peers) => Discovery(D::Found(peers)),
             Event::Zones(ours) => Discovery(D::Zones(ours)),
+            Event::Suspended(time) => Discovery(D::Suspended(time)),
             Event::Discovery { request, command } => Discovery(D::Command { request, command }),
             Event::Cancel(request) => Discovery(D::Cancel(request)),
             Event::Search(event) => Discovery(D::Search(event)),

@@ -1,7 +1,7 @@
 //! Tests discovery between hosts whose wall clocks are skewed.
 
 use mosaik_proto::{
-    discovery::{Config, LocalEntry, frames},
+    discovery::{Config, Input, LocalEntry, frames},
     ids::Tag,
     time::UnixMillis,
     wire,
@@ -73,6 +73,18 @@ fn disc_45_a_clock_that_is_set_right_is_noticed() {
         world.run_for(Duration::from_secs(12));
         assert!(world.converged());
     }
+}
+
+/// DISC-45: during a suspend, the wall clocks of the peers have run as far as the local one.
+#[test]
+fn disc_45_a_suspend_is_not_taken_for_clock_skew() {
+    let mut world = world(&[0, 0, 0]);
+    world.run_for(Duration::from_secs(2));
+    let raises = world.nodes[0].raises;
+    world.nodes[0].wall_offset = MINUTE;
+    world.step(0, Input::Suspended(Duration::from_secs(60)));
+    assert!(world.nodes[0].core.clock_ahead().abs() < 100);
+    assert_eq!(world.nodes[0].raises, raises);
 }
 
 /// DISC-05: after its clock was set back, a node raises its version above its previous incarnation,

@@ -20,6 +20,10 @@ impl Scheduler for Arc<Time> {
         Instant::ZERO + Duration::from_nanos(self.nanos.load(Relaxed))
     }
 
+    fn uptime(&self) -> Duration {
+        self.now().since(Instant::ZERO)
+    }
+
     fn defer(&self, _: &Waker) {
         panic!("no task is of the loop's kind");
     }
@@ -61,7 +65,8 @@ impl Bench {
     }
 
     fn round(&self) {
-        self.budget.monitor.on_round(self.time.now(), || ());
+        let now = self.time.now();
+        self.budget.monitor.on_round(now, now.since(Instant::ZERO), || ());
     }
 
     /// Works for `nanos`, and returns true if the budget then lets the task continue.
