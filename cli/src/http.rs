@@ -26,6 +26,7 @@ use self::{routes::Routes, server::Server, token::Token};
 use crate::{
     connect::{self, Guest, Stay},
     input::{self, DurationArg},
+    open_files,
     process::{self, Failure, Fallible, Outcome},
 };
 
@@ -73,6 +74,7 @@ pub(crate) struct Gateway<'a> {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
+    open_files::raise_limit();
     let runtime = process::runtime(1)?;
     // Clients that connect while the guest starts wait in the backlog.
     let gateway = runtime

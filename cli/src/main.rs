@@ -22,6 +22,7 @@ mod keys;
 mod man_and_completions;
 mod monitor;
 mod node;
+mod open_files;
 mod operate;
 mod overview;
 mod process;

@@ -24,7 +24,7 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::{
     connect::Claim,
-    format, input,
+    format, input, open_files,
     process::{self, Failure, Fallible, Outcome},
     ticket,
 };
@@ -204,6 +204,7 @@ pub(crate) async fn start(
     credentials: Credentials,
     configure: impl FnOnce(NetworkBuilder) -> NetworkBuilder,
 ) -> Fallible<Network> {
+    open_files::raise_limit();
     let Credentials { inline, files, validator, key_file } = credentials;
     let builder = validator.into_iter().fold(builder(arguments)?, NetworkBuilder::require_ticket);
     let network = configure(builder).build().await;

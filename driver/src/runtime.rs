@@ -2,6 +2,8 @@
 
 pub(crate) mod blocking;
 pub(crate) mod clock;
+#[doc(hidden)]
+pub mod descriptors;
 mod erased;
 #[doc(hidden)]
 pub mod ready_queue;

@@ -2,6 +2,7 @@
 
 use std::{
     convert::Infallible,
+    fmt::Display,
     io,
     net::SocketAddr,
     num::NonZeroU32,
@@ -13,9 +14,12 @@ use std::{
 use futures::FutureExt as _;
 use hyper::{StatusCode, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use mosaik::json::{Error, ErrorKind};
+use mosaik::{
+    driver::runtime::descriptors::Share,
+    json::{Error, ErrorKind},
+};
 use tokio::{
-    net::{TcpListener, TcpSocket},
+    net::{TcpListener, TcpSocket, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::{sleep, timeout},
 };
@@ -32,7 +36,7 @@ const BACKLOG: u32 = 1_024;
 const MAX_HEAD_BYTES: usize = 64 * 1_024;
 /// The number of refused connections that are kept open until their client has read the refusal.
 const MAX_REFUSALS: usize = 256;
-/// The pause after `accept` has failed, usually for lack of file descriptors.
+/// The pause while there is no file descriptor for a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The minimum interval between warnings about that.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -54,20 +58,9 @@ impl Server {
     pub(super) async fn accept(&self, listener: TcpListener) -> Infallible {
         let connections = Arc::new(Semaphore::new(self.max_connections));
         let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
-        let mut warned = None::<Instant>;
+        let mut acceptor = Acceptor { listener, warned: None };
         loop {
-            let socket = match listener.accept().await {
-                Ok((stream, _)) => Socket::new(stream, self.routes.client_timeout),
-                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
-                Err(error) => {
-                    if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-                        warned = Some(Instant::now());
-                        errln!("warning: new connections must wait: {error}; check `ulimit -n`");
-                    }
-                    sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
+            let socket = Socket::new(acceptor.next().await, self.routes.client_timeout);
             if let Ok(permit) = Arc::clone(&connections).try_acquire_owned() {
                 let signals = Signals::new(self.stopping.subscribe(), Arc::clone(&socket.shared));
                 tokio::spawn(serve(Arc::clone(&self.routes), socket, signals, permit));
@@ -82,6 +75,53 @@ impl Server {
         self.stopping.send_replace(true);
         // The extra second is for the responses to requests that did not finish.
         _ = timeout(STOP_GRACE + Duration::from_secs(1), self.stopping.closed()).await;
+    }
+}
+
+/// Accepts connections while there are file descriptors for them. The others wait in the backlog.
+struct Acceptor {
+    listener: TcpListener,
+    warned: Option<Instant>,
+}
+
+impl Acceptor {
+    async fn next(&mut self) -> TcpStream {
+        loop {
+            let accepted = match self.listener.accept().await {
+                Ok((stream, _)) => self.move_into_share(stream).await,
+                Err(error) => Err(error),
+            };
+            match accepted {
+                Ok(stream) => return stream,
+                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+                Err(error) => self.pause(error).await,
+            }
+        }
+    }
+
+    /// Waits until the connection has a descriptor that storage and peers do not need.
+    async fn move_into_share(&mut self, stream: TcpStream) -> io::Result<TcpStream> {
+        if Share::Clients.contains(&(&stream).into()) {
+            return Ok(stream);
+        }
+        let stream = stream.into_std()?;
+        loop {
+            self.pause("the remaining file descriptors are reserved for storage and peers").await;
+            // A duplicate gets the lowest free descriptor.
+            if let Ok(duplicate) = stream.try_clone()
+                && Share::Clients.contains(&(&duplicate).into())
+            {
+                return TcpStream::from_std(duplicate);
+            }
+        }
+    }
+
+    async fn pause(&mut self, cause: impl Display) {
+        if self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            self.warned = Some(Instant::now());
+            errln!("warning: new connections must wait: {cause}; check `ulimit -n`");
+        }
+        sleep(ACCEPT_PAUSE).await;
     }
 }
 
@@ -135,7 +175,7 @@ async fn serve(
 
 async fn refuse(socket: Socket, limit: usize, _permit: OwnedSemaphorePermit) {
     let text = format!(
-        "`mosaik http` has reached its limit of {limit} connections; nothing changed; try again, \
+        "the HTTP server has reached its limit of {limit} connections; nothing changed; try again, \
          or raise --max-connections"
     );
     let error = Error::new(ErrorKind::Unavailable, text);

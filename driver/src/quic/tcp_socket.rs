@@ -38,7 +38,10 @@ use quinn::{
 use self::connection::Connection;
 use super::{handshake_limit::Handshakes, relay_socket::Writable};
 use crate::{
-    runtime::tcp::{Listener, Tcp},
+    runtime::{
+        descriptors,
+        tcp::{Listener, Tcp},
+    },
     sync::{ready_set::ReadySet, watch::lock},
 };
 
@@ -215,6 +218,9 @@ impl TcpSocket {
                 }
                 Poll::Pending => return false,
             };
+            if !descriptors::admits(&*stream) {
+                continue;
+            }
             let Ok(permit) = self.strangers.take(addr.ip(), true) else {
                 self.strangers.report_refused(CloseCode::BUSY);
                 continue;

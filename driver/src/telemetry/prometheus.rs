@@ -23,12 +23,14 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle, Prometheu
 use mosaik_proto::{NetworkId, Short};
 
 use self::registry::TopicRegistry;
-use crate::sync::watch::lock;
+use crate::{runtime::descriptors::Share, sync::watch::lock};
 
 /// The read and write timeout of a scraper's connection.
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of open connections. A new connection beyond it closes the oldest one.
 const MAX_CONNECTIONS: usize = 32;
+/// The same while only the descriptors that are reserved for storage are free. Probes must still pass.
+const MAX_CONNECTIONS_IN_RESERVE: usize = 4;
 /// The maximum number of request bytes to read. Only the request line is used.
 const REQUEST_BYTES: usize = 4_096;
 /// How often histogram samples are aggregated and unused series removed, even without a scraper.
@@ -153,7 +155,9 @@ impl Exporter {
         let mut open = VecDeque::<(Weak<TcpStream>, JoinHandle<()>)>::new();
         for stream in listener.incoming() {
             open.retain(|(_, thread)| !thread.is_finished());
-            if open.len() >= MAX_CONNECTIONS
+            let is_in_reserve = stream.as_ref().is_ok_and(|it| !Share::Peers.contains(&it.into()));
+            let limit = if is_in_reserve { MAX_CONNECTIONS_IN_RESERVE } else { MAX_CONNECTIONS };
+            while open.len() >= limit
                 && let Some((oldest, thread)) = open.pop_front()
             {
                 _ = oldest.upgrade().map(|stream| stream.shutdown(Shutdown::Both));

@@ -4,6 +4,7 @@ use std::{
     fs,
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
     net::{Shutdown, SocketAddr, TcpStream},
+    process::Command,
 };
 
 use mosaik_testkit::{Process, timeout};
@@ -203,4 +204,14 @@ impl Response {
 pub(super) fn address(line: &str) -> SocketAddr {
     let addr = line.trim().strip_prefix("Listening on http://");
     addr.and_then(|addr| addr.parse().ok()).unwrap_or_else(|| panic!("no address in {line:?}"))
+}
+
+/// Starts a command after `ulimit` with these arguments.
+pub(super) fn with_file_limit(limit: &str, command: &Command) -> Process {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!(r#"ulimit {limit} && exec "$@""#), "sh"]);
+    shell.arg(command.get_program()).args(command.get_args());
+    shell.current_dir(command.get_current_dir().expect("the directory of a host"));
+    shell.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    Process::start("server", &mut shell)
 }

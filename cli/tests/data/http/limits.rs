@@ -1,12 +1,12 @@
 //! Clients that are too large, too slow or too many.
 
-use std::{collections::BTreeSet, process::Command, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use mosaik::json::MAX_REQUEST_BYTES;
-use mosaik_testkit::{Process, blocking::eventually, scaled};
+use mosaik_testkit::{blocking::eventually, scaled};
 use serde_json::json;
 
-use super::client::{Connection, Server, address};
+use super::client::{Connection, Server, address, with_file_limit};
 use crate::{
     data::service::Service,
     host::{Host, duration_arg},
@@ -125,11 +125,7 @@ fn the_server_survives_running_out_of_file_descriptors() {
     let host = Host::new();
     host.0.write("http.token", "0123456789abcdef");
     let mosaik = host.command("http -n shop -l 0 --token-file http.token");
-    let mut shell = Command::new("sh");
-    shell.args(["-c", r#"ulimit -n 64 && exec "$@""#, "sh"]);
-    shell.arg(mosaik.get_program()).args(mosaik.get_args()).current_dir(host.0.path());
-    shell.envs(mosaik.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    let server = Process::start("http", &mut shell);
+    let server = with_file_limit("-n 64", &mosaik);
     let addr = address(&server.next_line());
     let mut open = Vec::from_iter((0..100).map(|_| Connection::open(addr, "0123456789abcdef")));
     server.wait_for_log("ulimit");

@@ -10,7 +10,10 @@ use bytes::BytesMut;
 use mosaik_proto::tcp::bulk::Record;
 
 use super::cipher::{self, Secret, TOKEN};
-use crate::runtime::tcp::{Listener, Stream};
+use crate::runtime::{
+    descriptors,
+    tcp::{Listener, Stream},
+};
 
 /// The accepted connections that may wait for their token. A further one displaces the oldest.
 const CANDIDATES: usize = 8;
@@ -71,8 +74,10 @@ impl Outgoing {
             return Poll::Pending;
         };
         if let Poll::Ready((stream, _)) = listener.poll_accept(cx)? {
-            cipher::configure(&*stream);
-            candidates.push_back((stream, BytesMut::with_capacity(TOKEN)));
+            if descriptors::admits(&*stream) {
+                cipher::configure(&*stream);
+                candidates.push_back((stream, BytesMut::with_capacity(TOKEN)));
+            }
             cx.waker().wake_by_ref();
         }
         for _ in 0..candidates.len() {
