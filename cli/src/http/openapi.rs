@@ -50,10 +50,10 @@ pub(super) fn describe(names: &[Description]) -> Value {
     paths.insert("/v1".into(), json!({ "get": list }));
     let health = json!({
         "operationId": "health",
-        "summary": "Succeeds while the server is connected to a serving node; needs no token",
+        "summary": "Succeeds while a serving node is connected and, on a member, while that is ready; needs no token",
         "security": [],
         "responses": {
-            "200": content(JSON, "A serving node is connected", "Health"),
+            "200": content(JSON, "The server can serve requests", "Health"),
             "503": { "$ref": "#/components/responses/503" },
         },
     });
@@ -123,10 +123,11 @@ fn post(name: &Description, operation: &Operation) -> Value {
 fn schema(ty: ArgumentType) -> Value {
     match ty {
         ArgumentType::Bool => json!({ "type": "boolean" }),
-        ArgumentType::Unsigned => json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX }),
+        // Without a format, generated clients use 32 bits. A maximum above it does not compile in Java.
+        ArgumentType::Unsigned => json!({ "type": "integer", "format": "int64", "minimum": 0 }),
         ArgumentType::Signed => json!({ "type": "integer", "format": "int64" }),
         ArgumentType::String => json!({ "type": "string" }),
-        ArgumentType::Entries => json!({ "type": "array", "items": { "type": "object" } }),
+        ArgumentType::Entries => json!({ "type": "array", "items": reference("InputEntry") }),
         ArgumentType::Values => json!({ "type": "array", "items": {} }),
         ArgumentType::Conditions => json!({ "type": "array", "items": reference("Condition") }),
         ArgumentType::Steps => json!({ "type": "array", "items": reference("Step") }),
@@ -180,6 +181,10 @@ fn schemas() -> Map<String, Value> {
         "key": {}, "key_text": text, "value": {}, "ttl_ms": unsigned, "delay_ms": unsigned,
         "order_key": text, "once": text, "receipt": text,
     });
+    let entry = json!({
+        "key": {}, "key_text": text, "priority": {}, "value": {}, "ttl_ms": unsigned,
+        "ephemeral": { "type": "boolean" },
+    });
     let mut schemas = results::schemas();
     schemas.extend([
         (
@@ -188,6 +193,7 @@ fn schemas() -> Map<String, Value> {
         ),
         ("Names".into(), object(&["names"], names)),
         ("Condition".into(), object(&[], condition)),
+        ("InputEntry".into(), object(&[], entry)),
         ("Step".into(), object(&["op"], step)),
     ]);
     schemas
