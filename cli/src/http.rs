@@ -117,6 +117,7 @@ impl<'a> Gateway<'a> {
         let timeout_or = |default| timeout.map_or(default, |timeout| timeout.0);
         let client = client.with_timeout(timeout_or(connect::DEFAULT_TIMEOUT));
         let routes = Routes {
+            network: network.clone(),
             caller: client.clone().with_timeout(timeout_or(CALL_TIMEOUT)),
             client,
             token,
@@ -130,6 +131,7 @@ impl<'a> Gateway<'a> {
             _ = network.closed() => true,
             never = server.accept(listener) => match never {},
         };
+        network.begin_draining();
         server.stop().await;
         if has_failed {
             let text = "the connection to the network has stopped unexpectedly; start it again";

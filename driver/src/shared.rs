@@ -152,6 +152,8 @@ pub(crate) struct Shared {
     pub(crate) budget: Arc<Budget>,
     pub(crate) catalog: CatalogMirror,
     pub(crate) lifecycle: Watched<Lifecycle>,
+    /// True once the program has stopped taking requests, ahead of the node's shutdown.
+    pub(crate) is_draining: Watched<bool>,
     /// True once the event loop has ended, which is before the node has stopped.
     pub(crate) has_ended: Watched<bool>,
     pub(crate) metrics: NodeMetrics,
@@ -226,6 +228,7 @@ impl Shared {
             inbox: Arc::default(),
             catalog,
             lifecycle: Watched::new(Lifecycle::Running),
+            is_draining: Watched::new(false),
             has_ended: Watched::new(false),
             metrics,
             data_dir,

@@ -171,7 +171,7 @@ impl Client {
             request.cursor = Some(self.timeout.as_millis().try_into().unwrap_or(u64::MAX));
         }
         if operation == "take" {
-            self.take(name, &request).await
+            self.take(name, &request, future::pending::<()>()).await
         } else if operation == "lock" {
             self.request_lock(name, arguments, future::pending::<()>()).await
         } else if found.writes {
@@ -184,11 +184,26 @@ impl Client {
         }
     }
 
-    /// Asks for a job, and again whenever the queue has one, until `wait_ms` is over (JSON-11).
-    async fn take(&self, name: &str, request: &Request) -> Result<String> {
+    /// Like [`request_one`](Self::request_one) with the operation `take`, but stops waiting for a job
+    /// when `cancelled` resolves, and then returns `None`.
+    #[doc(hidden)]
+    pub async fn request_take(
+        &self,
+        name: &str,
+        arguments: &str,
+        cancelled: impl Future,
+    ) -> Result<Option<String>> {
+        let mut cancelled = pin!(future::maybe_done(cancelled));
+        let line = self.take(name, &new_request(name, "take", arguments)?, &mut cancelled).await?;
+        Ok((line != NO_JOB || cancelled.take_output().is_none()).then_some(line))
+    }
+
+    /// Asks for a job, and again whenever the queue has one, until `wait_ms` is over or `stop`
+    /// resolves (JSON-11).
+    async fn take(&self, name: &str, request: &Request, stop: impl Future) -> Result<String> {
         let mut line = self.write(name, request).await?;
         let wait = Arguments::parse(&request.arguments)?.millis("wait_ms")?.unwrap_or_default();
-        let mut over = pin!(self.router.clock.sleep(wait));
+        let mut over = pin!(before(stop, self.router.clock.sleep(wait)));
         while line == NO_JOB && !wait.is_zero() {
             let turn = async {
                 let turn = lines::wait_for_turn(self, name, None).await;

@@ -131,7 +131,7 @@ impl Chunks {
             tokio::select! {
                 biased;
                 () = self.signals.stopping() => {
-                    let text = "`mosaik http` is stopping; repeat the request after its restart";
+                    let text = "the HTTP server is stopping; repeat the request after its restart";
                     self.append(&mut chunk, Some(Err(Error::new(ErrorKind::Unavailable, text))));
                     self.lines = None;
                 }

@@ -9,8 +9,9 @@ use hyper::{
     body::{Body as _, Incoming},
     header::{ACCEPT, ALLOW, AUTHORIZATION, CONNECTION, CONTENT_TYPE, WWW_AUTHENTICATE},
 };
-use mosaik::json::{
-    Argument, Client, Error, ErrorKind, MAX_BATCH_BYTES, MAX_REQUEST_BYTES, Operation,
+use mosaik::{
+    Network,
+    json::{Argument, Client, Error, ErrorKind, MAX_BATCH_BYTES, MAX_REQUEST_BYTES, Operation},
 };
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
@@ -33,6 +34,8 @@ pub(super) const STOP_GRACE: Duration = Duration::from_secs(3);
 const PRECONDITIONS: [&str; 4] = ["If-Match", "If-None-Match", "If-Unmodified-Since", "If"];
 
 pub(super) struct Routes {
+    /// The server's own node: a member, or a guest, which has no groups.
+    pub(super) network: Network,
     pub(super) client: Client,
     /// The client for function calls, which may have a longer timeout.
     pub(super) caller: Client,
@@ -116,10 +119,15 @@ impl Routes {
 
     /// Answers a load balancer, which has no token, and so learns nothing about the service.
     async fn health(&self) -> Response {
-        if self.client.is_connected().await {
+        let problem = if !self.client.is_connected().await {
+            "no serving node is connected"
+        } else if self.network.readiness().is_err() {
+            // A member counts as connected to itself, also when it is cut off from the others.
+            "this node has no quorum, is catching up, or is stopping; see `mosaik groups`"
+        } else {
             return response::json(json!({ "healthy": true }).to_string());
-        }
-        response::error(&Error::new(ErrorKind::Unavailable, "no serving node is connected"))
+        };
+        response::error(&Error::new(ErrorKind::Unavailable, problem))
     }
 
     async fn read(&self, body: Incoming) -> Result<Vec<u8>, (StatusCode, Error)> {
@@ -178,6 +186,9 @@ impl Routes {
                     // A missing service is reported after the shorter timeout.
                     self.client.kind(name).await?;
                     response::json(self.caller.request_one(name, op, &arguments).await?)
+                } else if op == "take" {
+                    let taken = self.client.request_take(name, &arguments, signals.stopping());
+                    response::json(taken.await?.ok_or_else(stopped)?)
                 } else if op == "lock" {
                     response::json(self.lock(name.clone(), arguments, signals).await?)
                 } else {
@@ -228,7 +239,8 @@ impl Route {
     fn interrupted(&self) -> Error {
         match self {
             Self::Operation { op, .. } if Operation::find(op).is_some_and(|it| it.writes) => {
-                let text = "`mosaik http` has stopped; the write may or may not have been applied";
+                let text =
+                    "the HTTP server has stopped; the write may or may not have been applied";
                 Error::new(ErrorKind::UnknownOutcome, text)
             }
             _ => stopped(),
@@ -259,7 +271,7 @@ fn refusal(status: StatusCode, error: &Error) -> Response {
 }
 
 fn stopped() -> Error {
-    Error::new(ErrorKind::Unavailable, "`mosaik http` has stopped; nothing changed")
+    Error::new(ErrorKind::Unavailable, "the HTTP server has stopped; nothing changed")
 }
 
 fn invalid(text: &str) -> Error {

@@ -49,6 +49,13 @@ impl Network {
         check(&self.groups.registry)
     }
 
+    /// Makes [`readiness`](Self::readiness) fail as in a shutdown, while the node keeps running for
+    /// the program's last requests.
+    #[doc(hidden)]
+    pub fn begin_draining(&self) {
+        self.groups.registry.shared.is_draining.change(|is_draining| *is_draining = true);
+    }
+
     /// Makes `/ready` at this address answer for the node, until it has stopped.
     pub(crate) fn serve_readiness(&self, addr: Option<SocketAddr>) {
         #[cfg(feature = "prometheus")]
@@ -93,8 +100,10 @@ fn check_loop(shared: &Shared) -> Result<(), String> {
 fn check(registry: &Registry) -> Result<(), NotReady> {
     let shared = &registry.shared;
     let of_node = match shared.lifecycle.read(|lifecycle| *lifecycle) {
-        Lifecycle::Running => shared.lock_conflict().or_else(|| check_loop(shared).err()),
-        Lifecycle::Stopping => Some("the node is shutting down".into()),
+        Lifecycle::Running if !shared.is_draining.read(|is_draining| *is_draining) => {
+            shared.lock_conflict().or_else(|| check_loop(shared).err())
+        }
+        Lifecycle::Running | Lifecycle::Stopping => Some("the node is shutting down".into()),
         Lifecycle::Stopped => Some("the node has shut down".into()),
     };
     let reasons = of_node.map_or_else(|| offline_groups(registry), |reason| vec![reason]);
