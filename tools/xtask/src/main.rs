@@ -5,6 +5,7 @@
 mod command;
 mod compile;
 mod deps;
+mod dist;
 mod finding;
 mod graph;
 mod long;
@@ -55,8 +56,9 @@ const CHECKS: [Task; 10] = [
     ("sim", "run the simulation tests and fixed seeds", sim::sim),
 ];
 
-const TOOLS: [Task; 2] = [
+const TOOLS: [Task; 3] = [
     ("api", "only the public items of `released`; REWRITE=1 accepts those of proto", released::api),
+    ("dist", "write the release archive to target/dist; MOSAIK_BIN names a built CLI", dist::dist),
     ("fix", "rewrite the sources with clippy --fix and fmt", compile::fix),
 ];
 
