@@ -1,4 +1,4 @@
-# The tutorial's service and the CLI, for kv.yaml. From the root of the repository:
+# The tutorial's service and the CLI, for mosaik.yaml. From the root of the repository:
 #   docker build -f deploy/kv.Containerfile -t registry.example/kv:1 .
 
 FROM rust:1.95-slim-bookworm AS build

@@ -1,5 +1,4 @@
 # `mosaik serve` with three durable members; see docs/operations/deploying-a-service.md.
-# This manifest has not run on a real cluster.
 
 # The key `network.secret` is added separately, so that this file holds no secret and applying it
 # again keeps the value. The pods wait until the key exists.
@@ -36,6 +35,7 @@ metadata:
   name: mosaik
 spec:
   serviceName: mosaik
+  # Scale by editing this number, and apply that change alone. `kubectl scale` lasts only until the next `kubectl apply`.
   replicas: 3
   # The default starts the second pod once the first is ready, which it cannot be alone.
   podManagementPolicy: Parallel
@@ -87,6 +87,8 @@ spec:
           command: [mosaik, serve, /var/lib/mosaik]
           # The CLI reads the same variables, so `kubectl exec mosaik-0 -- mosaik ls` needs no options.
           env:
+            - name: MOSAIK_NETWORK
+              value: mosaik
             - name: MOSAIK_BOOTSTRAP
               value: mosaik:4400
             # A majority of the replicas with which the cluster first starts.

@@ -1,5 +1,4 @@
-//! The service of the tutorial, which the files `deploy/kv.*` run: a replicated map that the CLI
-//! reads and writes.
+//! The service of the tutorial: a replicated map that the CLI reads and writes.
 //!
 //! ```sh
 //! cargo run --example kv --features json,prometheus -- serve data/a

@@ -6,7 +6,7 @@ mod console;
 mod host;
 mod kubernetes;
 mod manifest;
-mod ready_made;
+mod own_program;
 mod stateful_set;
 mod systemd;
 mod tutorial;

@@ -1,6 +1,6 @@
 //! Reads the commands that a page of the manual shows.
 
-/// The page on the files `deploy/kv.*`.
+/// The page on the files in `deploy/`.
 pub(crate) const DEPLOYING: &str = include_str!("../../../docs/operations/deploying-a-service.md");
 
 /// A command in a `console` block, with the output that is shown below it.

@@ -1,9 +1,9 @@
-//! The assumptions of `deploy/kv.yaml` about start order, names, probes and volumes.
+//! The assumptions of `deploy/mosaik.yaml` about start order, names, probes and volumes.
 
 use mosaik_testkit::blocking::eventually;
 
 use crate::deploy::{
-    console::DEPLOYING,
+    console::{DEPLOYING, steps},
     host::{Host, has_all_users},
     manifest::{container, list, text},
     stateful_set::{StatefulSet, secret},
@@ -12,6 +12,12 @@ use crate::deploy::{
 /// The data directory, which is the last argument of the container's command.
 fn data_dir() -> String {
     text(list(&container()["command"]).last().expect("a command")).to_owned()
+}
+
+/// Returns the first command that a section of the page passes to `kubectl exec`.
+fn command_in_pod(heading: &str) -> &'static str {
+    let steps = steps(DEPLOYING, heading);
+    steps.iter().find_map(|step| step.command.split_once(" -- ")).expect("a command").1
 }
 
 fn item(count: u32) -> String {
@@ -99,6 +105,8 @@ fn a_pod_with_a_new_volume_takes_over_the_old_vote() {
 fn scaling_up_and_down_leaves_three_voters() {
     let Some(mut set) = StatefulSet::running() else { return };
     set.run("Scale");
+    assert_eq!(set.pods.len(), 5);
+    set.run("Scale down");
     let groups = set.pods[&0].run(&format!("mosaik groups {} --wait redundant", data_dir()));
     assert!(groups.contains(" 3/3 "), "{groups}");
 }
@@ -107,15 +115,15 @@ fn scaling_up_and_down_leaves_three_voters() {
 fn a_backup_is_restored_into_the_first_volume() {
     let Some(mut set) = StatefulSet::running() else { return };
     put(&set.pods[&0], 1);
-    let save = format!("mosaik backup {} /tmp/kv.backup >&2 && base64 /tmp/kv.backup", data_dir());
+    let save = command_in_pod("Back up").replace("> mosaik.backup", "| base64");
     let backup = set.pods[&0].run(&save);
     put(&set.pods[&0], 2);
     set.scale(0);
-    set.delete_claim("data-kv-1");
-    set.delete_claim("data-kv-2");
+    set.delete_claim("data-mosaik-1");
+    set.delete_claim("data-mosaik-2");
 
-    let restore = DEPLOYING.split('`').find(|it| it.starts_with("mosaik restore")).unwrap();
-    let script = format!("echo '{backup}' | base64 -d > /tmp/kv.backup && {restore}");
+    let restore = command_in_pod("Restore");
+    let script = format!("echo '{backup}' | base64 -d > mosaik.backup && {restore}");
     let output = set.run_with_volumes_of(0, &script);
     assert_eq!(output.contains("chown"), !has_all_users(), "only files of root need a new owner");
     for replicas in [1, 3] {

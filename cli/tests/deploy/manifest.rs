@@ -1,4 +1,4 @@
-//! The objects in `deploy/kv.yaml`.
+//! The objects in `deploy/mosaik.yaml`.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 /// Returns the object of a kind.
 pub(crate) fn object(kind: &str) -> Yaml {
-    let objects = YamlLoader::load_from_str(include_str!("../../../deploy/kv.yaml")).expect("YAML");
+    let objects =
+        YamlLoader::load_from_str(include_str!("../../../deploy/mosaik.yaml")).expect("YAML");
     objects.into_iter().find(|object| text(&object["kind"]) == kind).expect(kind)
 }
 
@@ -72,6 +73,26 @@ fn the_objects_refer_to_each_other() {
 fn the_manifest_holds_no_secret() {
     let secret = object("Secret");
     assert!(secret["data"].is_badvalue() && secret["stringData"].is_badvalue());
+}
+
+#[test]
+fn the_restore_pod_writes_the_first_volume_as_a_member_would() {
+    let file = include_str!("../../../deploy/restore.yaml");
+    let restore = YamlLoader::load_from_str(file).expect("YAML").remove(0);
+    assert!(restore["metadata"]["labels"].is_badvalue(), "the Service does not select it");
+    let spec = &restore["spec"];
+    assert_eq!(spec["securityContext"], pod()["spec"]["securityContext"]);
+    let own = &spec["containers"][0];
+    let member = container();
+    for field in ["image", "resources", "securityContext"] {
+        assert_eq!(own[field], member[field]);
+    }
+    let set = object("StatefulSet");
+    let data = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"];
+    assert_eq!(named(&own["volumeMounts"], data), named(&member["volumeMounts"], data));
+    let claim = &named(&spec["volumes"], data).expect("a volume")["persistentVolumeClaim"];
+    let first = format!("{}-{}-0", text(data), text(&set["metadata"]["name"]));
+    assert_eq!(text(&claim["claimName"]), first);
 }
 
 #[test]

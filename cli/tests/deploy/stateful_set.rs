@@ -1,4 +1,4 @@
-//! A model of what Kubernetes does with `deploy/kv.yaml`: the StatefulSet controller, the DNS
+//! A model of what Kubernetes does with `deploy/mosaik.yaml`: the StatefulSet controller, the DNS
 //! records of the Service, and the kubelet's volumes, probes and signals.
 
 use std::{
@@ -21,7 +21,7 @@ use crate::deploy::{
 };
 
 /// The number of addresses. The first is the kubelet's, and pods reuse the others.
-const ADDRESSES: u8 = 5;
+const ADDRESSES: u8 = 6;
 
 /// The pods of the StatefulSet, with their volumes.
 #[derive(Debug)]
@@ -30,6 +30,8 @@ pub(crate) struct StatefulSet {
     /// While this is set, DNS keeps its old records.
     pub(crate) is_dns_stale: bool,
     replicas: u32,
+    /// The number of replicas in the manifest, which the page edits.
+    declared_replicas: u32,
     records: String,
     /// The unused addresses, the one that has been free for longest first.
     free: VecDeque<u8>,
@@ -40,11 +42,13 @@ pub(crate) struct StatefulSet {
 impl StatefulSet {
     /// Creates the objects, but no pod yet. Returns `None` if the test is skipped.
     pub(crate) fn new() -> Option<Self> {
+        let replicas = number(&object("StatefulSet")["spec"]["replicas"]);
         let set = Self {
             lan: host::lan(ADDRESSES)?,
             pods: BTreeMap::new(),
             is_dns_stale: false,
-            replicas: number(&object("StatefulSet")["spec"]["replicas"]),
+            replicas,
+            declared_replicas: replicas,
             records: String::new(),
             free: (1..ADDRESSES).collect(),
             volumes: TempDir::new(),
@@ -70,11 +74,24 @@ impl StatefulSet {
                     assert!(step.output.is_empty() || output == step.output.join("\n"));
                 }
                 ["kubectl", "rollout", "status", it] if it == set => self.reconcile(),
-                ["kubectl", "scale", it, "--replicas", count] if it == set => {
-                    self.scale(count.parse().expect("a number"));
+                ["sed", _, "'s/replicas:", old, new, "deploy/mosaik.yaml"] => {
+                    assert_eq!(old, format!("{}/replicas:", self.declared_replicas));
+                    self.declared_replicas = new.trim_end_matches("/'").parse().expect("a number");
+                }
+                ["kubectl", "apply", "-f", "deploy/mosaik.yaml"] => {
+                    self.scale(self.declared_replicas);
+                }
+                ["kubectl", "wait", "--for=delete", ref pods @ .., "--timeout", _] => {
+                    for pod in pods.iter().map(|pod| pod.trim_start_matches("pod/")) {
+                        assert!(!self.pods.contains_key(&ordinal(pod)), "{pod} is not deleted");
+                    }
                 }
                 ["kubectl", "delete", "pod", pod] => self.delete(ordinal(pod)),
-                ["kubectl", "delete", "pvc", claim, ..] => self.delete_claim(claim),
+                ["kubectl", "delete", "pvc", ref words @ ..] => {
+                    for claim in words.iter().filter(|word| !word.starts_with("--")) {
+                        self.delete_claim(claim);
+                    }
+                }
                 _ => panic!("unknown command: {}", step.command),
             }
         }

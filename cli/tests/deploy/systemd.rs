@@ -1,9 +1,9 @@
-//! Runs `deploy/kv.service` with the command, variables and directories that systemd would give it.
+//! Runs `deploy/mosaik.service` with the command, variables and directories that systemd would give it.
 
 use std::{fs, process::Command, time::Duration};
 
 use mosaik_sim::netns::Hosts;
-use mosaik_testkit::{TempDir, blocking::eventually, example};
+use mosaik_testkit::{TempDir, blocking::eventually};
 
 use crate::deploy::{
     console::{DEPLOYING, steps},
@@ -11,8 +11,8 @@ use crate::deploy::{
     stateful_set::secret,
 };
 
-const UNIT: &str = include_str!("../../../deploy/kv.service");
-const ENV_FILE: &str = include_str!("../../../deploy/kv.env");
+const UNIT: &str = include_str!("../../../deploy/mosaik.service");
+const ENV_FILE: &str = include_str!("../../../deploy/mosaik.env");
 /// The id that the tests give to the service's user and group.
 const USER: u32 = 990;
 
@@ -81,14 +81,14 @@ fn names(lan: &Hosts, own: u8) -> String {
 fn systemd_accepts_the_unit() {
     let dir = TempDir::new();
     let program = setting("ExecStart").split(' ').next().expect("a program");
-    dir.write("kv.service", UNIT.replace(program, &example("kv").display().to_string()));
+    dir.write("mosaik.service", UNIT.replace(program, env!("CARGO_BIN_EXE_mosaik")));
     let mut verify = Command::new("systemd-analyze");
-    let Ok(output) = verify.arg("verify").arg(dir.join("kv.service")).output() else {
+    let Ok(output) = verify.arg("verify").arg(dir.join("mosaik.service")).output() else {
         return mosaik_testkit::skip("needs systemd-analyze");
     };
     // An unknown setting is only a warning. Other lines are about the units of this machine.
     let warnings = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && !warnings.contains("kv.service"), "{warnings}");
+    assert!(output.status.success() && !warnings.contains("mosaik.service"), "{warnings}");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn hosts_boot_before_their_names_resolve_and_restart_in_turn() {
     let dir = TempDir::new();
     let secret = secret();
     let mut hosts = [0, 1, 2].map(|index| start(&lan, &dir, index, &secret));
-    let ready = format!("curl -s {}/ready; true", variable("KV_METRICS"));
+    let ready = format!("curl -s {}/ready; true", variable("MOSAIK_METRICS"));
     for host in &hosts {
         eventually(|| {
             let reason = host.run(&ready);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs};
 
-use mosaik_testkit::{TempDir, blocking::eventually};
+use mosaik_testkit::{CommandOutput, TempDir, blocking::eventually};
 
 use crate::{
     deploy::{
@@ -57,4 +57,31 @@ fn three_hosts_run_a_worker_and_a_locked_job_lose_a_host_and_are_restored() {
             }
         }
     }
+}
+
+#[test]
+fn nothing_leaves_loopback_without_a_secret_or_tickets() {
+    let Some(lan) = host::lan(3) else { return };
+    let home = TempDir::new();
+    let host = start(&lan, 0, &home);
+    let options = [
+        "--listen 4400",
+        "--listen 127.0.0.1 --listen [::]:4400",
+        "--listen-tcp 4400",
+        "--http 0.0.0.0:4480",
+        "--metrics 9400",
+        "--bootstrap a,b,c",
+        "--bootstrap tcp://b:4400 --listen 127.0.0.1",
+        &format!("--external-addr {}:4400", host.addr),
+        "--dht b:6881",
+        "--port-mapping on",
+    ];
+    for options in options {
+        let ran = CommandOutput::of(&mut host.command(&format!("mosaik serve data {options}")));
+        let option = options.split(' ').next().expect("an option");
+        ran.fails(2, &[option, "needs a secret or tickets"]);
+    }
+    let empty = "MOSAIK_SECRET= mosaik serve other --listen 4400";
+    CommandOutput::of(&mut host.command(empty)).fails(2, &["secret"]);
+    assert!(!home.join("data").exists());
 }

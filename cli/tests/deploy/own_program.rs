@@ -1,23 +1,25 @@
-//! Runs `mosaik serve` with the commands and variables of `deploy/mosaik.*`, and without a secret.
+//! Runs the tutorial's service with `deploy/mosaik.*`, adapted as their page describes.
 
 use std::{collections::BTreeMap, fs, time::Duration};
 
-use mosaik_testkit::{CommandOutput, TempDir};
+use mosaik_testkit::TempDir;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::deploy::{
+    console::DEPLOYING,
     host::{self, Host, Spec, set_access},
     manifest::{list, text, variable},
     stateful_set::secret,
-    tutorial,
 };
 
 const UNIT: &str = include_str!("../../../deploy/mosaik.service");
 const MANIFEST: &str = include_str!("../../../deploy/mosaik.yaml");
+const ITEM: &str = r#"{"cents":90,"count":5}"#;
 const USER: u32 = 990;
 
 /// Starts three members, stops one, and checks that the others have the data.
 fn run_members(command: &[&str], env: &BTreeMap<String, String>) {
+    assert!(command[0].ends_with("kv"), "{command:?}");
     let Some(lan) = host::lan(3) else { return };
     let dir = TempDir::new();
     let data = command.last().expect("a directory");
@@ -50,17 +52,22 @@ fn run_members(command: &[&str], env: &BTreeMap<String, String>) {
         Host::start(&lan, index, spec)
     };
     let mut hosts = [2, 0, 1].map(start);
-    hosts[0].run("mosaik create map stock && mosaik put stock pears 1");
+    hosts[0].run(&format!("mosaik put stock pears '{ITEM}' -n kv"));
     hosts[1].run(&format!("mosaik groups {data} --wait redundant"));
     assert_eq!(hosts[1].run("curl -s 127.0.0.1:9400/ready"), "OK");
     hosts[0].stop(Duration::from_secs(30));
-    assert_eq!(hosts[2].run("mosaik get stock pears"), "1");
+    assert_eq!(hosts[2].run("mosaik get stock pears -n kv"), ITEM);
 }
 
-/// Returns the lines of a file that are no comments, with `mosaik` for `kv`.
-fn settings(file: &str) -> Vec<String> {
-    let lines = file.lines().filter(|line| !line.trim_start().starts_with('#'));
-    lines.map(|line| line.replace("kv", "mosaik")).collect()
+/// Makes the replacements that the page's last table lists.
+fn adapted(file: &str) -> String {
+    let (_, table) = DEPLOYING.split_once("| replace | with |").expect("a table");
+    let mut file = file.to_owned();
+    for row in table.lines().filter(|line| line.starts_with("| `")) {
+        let cells: Vec<_> = row.split('`').collect();
+        file = file.replace(cells[1], cells[3]);
+    }
+    file
 }
 
 fn container(manifest: &str) -> Yaml {
@@ -71,9 +78,10 @@ fn container(manifest: &str) -> Yaml {
 
 #[test]
 fn the_unit_runs_three_members() {
-    let values = |name: &'static str| UNIT.lines().filter_map(move |line| line.strip_prefix(name));
-    let in_file = include_str!("../../../deploy/mosaik.env").lines();
-    let variables = values("Environment=").flat_map(str::split_whitespace).chain(in_file);
+    let unit = adapted(UNIT);
+    let env_file = adapted(include_str!("../../../deploy/mosaik.env"));
+    let values = |name: &'static str| unit.lines().filter_map(move |line| line.strip_prefix(name));
+    let variables = values("Environment=").flat_map(str::split_whitespace).chain(env_file.lines());
     let variables = variables.filter(|line| !line.starts_with('#'));
     let env = variables.filter_map(|line| line.split_once('=')).map(|(k, v)| (k.into(), v.into()));
     let command: Vec<_> = values("ExecStart=").flat_map(str::split_whitespace).collect();
@@ -82,51 +90,7 @@ fn the_unit_runs_three_members() {
 
 #[test]
 fn the_manifest_runs_three_members() {
-    let container = container(MANIFEST);
+    let container = container(&adapted(MANIFEST));
     let command: Vec<_> = list(&container["command"]).iter().map(text).collect();
     run_members(&command, &list(&container["env"]).iter().map(variable).collect());
-}
-
-/// The tests of `deploy/kv.*` then hold for these files too.
-#[test]
-fn only_the_variables_differ_from_the_files_of_the_tutorial() {
-    let unit = |file| {
-        let mut lines = settings(file);
-        lines.retain(|line| !line.starts_with("Environment=") && !line.starts_with("Description="));
-        lines
-    };
-    assert_eq!(unit(UNIT), unit(include_str!("../../../deploy/kv.service")));
-    let manifest = |file| {
-        let file = settings(file).join("\n");
-        let (before, rest) = file.split_once(" env:\n").expect("variables");
-        format!("{before}{}", rest.split_once(" ports:\n").expect("ports").1)
-    };
-    assert_eq!(manifest(MANIFEST), manifest(include_str!("../../../deploy/kv.yaml")));
-}
-
-#[test]
-fn nothing_leaves_loopback_without_a_secret_or_tickets() {
-    let Some(lan) = host::lan(3) else { return };
-    let home = TempDir::new();
-    let host = tutorial::start(&lan, 0, &home);
-    let options = [
-        "--listen 4400",
-        "--listen 127.0.0.1 --listen [::]:4400",
-        "--listen-tcp 4400",
-        "--http 0.0.0.0:4480",
-        "--metrics 9400",
-        "--bootstrap a,b,c",
-        "--bootstrap tcp://b:4400 --listen 127.0.0.1",
-        &format!("--external-addr {}:4400", host.addr),
-        "--dht b:6881",
-        "--port-mapping on",
-    ];
-    for options in options {
-        let ran = CommandOutput::of(&mut host.command(&format!("mosaik serve data {options}")));
-        let option = options.split(' ').next().expect("an option");
-        ran.fails(2, &[option, "needs a secret or tickets"]);
-    }
-    let empty = "MOSAIK_SECRET= mosaik serve other --listen 4400";
-    CommandOutput::of(&mut host.command(empty)).fails(2, &["secret"]);
-    assert!(!home.join("data").exists());
 }
