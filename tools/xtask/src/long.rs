@@ -2,6 +2,7 @@
 
 mod benchmarks;
 mod budget;
+mod deploy;
 mod full_size;
 mod fuzz;
 mod options;
@@ -43,7 +44,7 @@ struct Run<'a> {
 }
 
 /// All parts, in the order in which they run. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 14] = [
+pub(crate) const PARTS: [Part; 15] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
@@ -98,6 +99,11 @@ pub(crate) const PARTS: [Part; 14] = [
         name: "package",
         about: "type-check every package from its archive, with the lowest direct dependencies",
         check: Check::Whole(package::package),
+    },
+    Part {
+        name: "deploy",
+        about: "the manual's procedures under load, on Kubernetes and systemd",
+        check: Check::Steps(deploy::check),
     },
     Part {
         name: "benchmarks",

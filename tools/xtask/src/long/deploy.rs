@@ -1,0 +1,40 @@
+//! Runs the scripts in `tools/deploy` on a release archive.
+
+use std::{env, path::Path};
+
+use super::Run;
+use crate::{command, dist, finding::Finding};
+
+const SUITES: [&str; 2] = ["systemd", "kubernetes"];
+
+/// Runs each suite, or reports that this host cannot.
+pub(super) fn check(run: &Run<'_>) -> Vec<Finding> {
+    run_suites(run).unwrap_or_else(|finding| vec![finding])
+}
+
+fn run_suites(run: &Run<'_>) -> Result<Vec<Finding>, Finding> {
+    if let Some(reason) = unmet_requirement(run.root)? {
+        if env::var_os("MOSAIK_REQUIRE_ALL").is_some_and(|value| value == "1") {
+            let what = format!("{reason}, and MOSAIK_REQUIRE_ALL forbids skipping it");
+            return Err(Finding::new("deploy", what));
+        }
+        println!("SKIPPED deploy: {reason}");
+        return Ok(Vec::new());
+    }
+    let folder = command::target(run.root).join("deploy");
+    let archive = dist::archive(run.root, &folder.join("archive"))?;
+    let mut found = Vec::new();
+    for suite in SUITES.into_iter().filter(|_| run.budget.admit()) {
+        let args = [&*folder.to_string_lossy(), &archive.to_string_lossy(), suite];
+        found.extend(command::run(run.root, "tools/deploy/run.sh", &args, &[]));
+    }
+    Ok(found)
+}
+
+fn unmet_requirement(root: &Path) -> Result<Option<String>, Finding> {
+    if !cfg!(target_os = "linux") {
+        return Ok(Some("needs Linux".into()));
+    }
+    let output = command::capture(root, "tools/deploy/requirements.sh", &[])?;
+    Ok(output.lines().next().map(String::from))
+}
