@@ -10,6 +10,7 @@ source "$SCRIPTS/lib/prometheus.sh"
 
 GUIDE=guides/cluster-without-rust.md
 PAGE=operations/deploying-a-service.md
+OPERATOR_HOME=/srv/ada
 # The default timeouts are too short for a busy machine, and no one is here to confirm a plan.
 UNATTENDED=(MOSAIK_TIMEOUT=60s MOSAIK_GROUPS_TIMEOUT=60s MOSAIK_RESTORE_YES=on MOSAIK_REMOVE_MEMBER_YES=on MOSAIK_RETIRE_YES=on)
 
@@ -28,8 +29,8 @@ copy() {
 after_command() {
   case $1 in
     *"> admin.id")
-      copy /home/ada/network.secret a b c
-      copy /home/ada/admin.id a b c
+      copy $OPERATOR_HOME/network.secret a b c
+      copy $OPERATOR_HOME/admin.id a b c
       ;;
     *"mosaik restore mosaik.backup"*) forget_writes_after_backup ;;
   esac
@@ -63,11 +64,11 @@ start_hosts
 step "Install the archive"
 for host in "${HOSTS[@]}"; do
   in_host "$host" sh -c '! command -v cargo rustc cc' || fail "$host has a compiler"
-  in_host "$host" useradd --create-home ada
+  in_host "$host" useradd --create-home --home-dir $OPERATOR_HOME ada
   echo "ada ALL=(ALL) NOPASSWD: ALL" >"$(root_of "$host")/etc/sudoers.d/ada"
-  cp "$WORK"/mosaik-*.tar.gz* "$(root_of "$host")/home/ada"
+  cp "$WORK"/mosaik-*.tar.gz* "$(root_of "$host")$OPERATOR_HOME"
   open_shell "$host" in_host "$host" setpriv --reuid ada --regid ada --init-groups \
-    env -C /home/ada HOME=/home/ada "${UNATTENDED[@]}"
+    env -C $OPERATOR_HOME HOME=$OPERATOR_HOME "${UNATTENDED[@]}"
 done
 EVERY_HOST=("${HOSTS[@]}")
 follow $GUIDE "Install"
@@ -77,7 +78,7 @@ step "A cluster without Rust"
 EVERY_HOST=(a)
 follow $GUIDE "Start one member"
 EVERY_HOST=(a b c)
-code_of guides/http.md "A queue worker in Python" python >"$(root_of b)/home/ada/worker.py"
+code_of guides/http.md "A queue worker in Python" python >"$(root_of b)$OPERATOR_HOME/worker.py"
 for heading in "Run three hosts" "Run a worker and a locked job" "Lose a host" "Back up and restore"; do
   follow $GUIDE "$heading"
 done
@@ -85,10 +86,11 @@ for host in a b c; do on "$host" 'kill $(jobs -p); wait'; done
 
 step "Run a seed node"
 mosaik secret generate /tmp/network.secret
+unpacked=$OPERATOR_HOME/$(basename "$WORK"/mosaik-*.tar.gz .tar.gz)
 for host in "${HOSTS[@]}"; do
-  install -m 600 /tmp/network.secret "$(root_of "$host")"/home/ada/mosaik-*/
+  install -m 600 /tmp/network.secret "$(root_of "$host")$unpacked"
   open_shell "$host" in_host "$host" env DATA=/var/lib/mosaik "${UNATTENDED[@]}"
-  on "$host" "cd /home/ada/mosaik-*/"
+  on "$host" "cd $unpacked"
 done
 EVERY_HOST=(d)
 on d 'sed -i "s/^MOSAIK_SECRET=/&$(cat network.secret)/; s/^#MOSAIK_METRICS/MOSAIK_METRICS/" deploy/node.env'
@@ -137,9 +139,8 @@ check_writes a b c
 step "Back up and restore"
 mark_backup
 runbook "Back up"
-on b "mv mosaik.backup /root/"
-copy /root/mosaik.backup b a
-on a "mv /root/mosaik.backup . && mosaik drop stock -b localhost --secret-file network.secret"
+copy "$unpacked/mosaik.backup" b a
+on a "mosaik drop stock -b localhost --secret-file network.secret"
 runbook "Restore"
 on c "mosaik get stock apples -b localhost --secret-file network.secret" '{"cents":120,"count":3}'
 await_voters 3
