@@ -10,7 +10,6 @@ mod view;
 use std::{
     error::Error,
     io::{self, IsTerminal, Write},
-    ops::ControlFlow,
     process::ExitCode,
     thread,
     time::{Duration, Instant},
@@ -20,10 +19,7 @@ use clap::Args;
 use crossterm::event::{self, Event};
 use serde::Serialize;
 
-use self::{
-    screen::Screen,
-    view::{Quit, View},
-};
+use self::{screen::Screen, view::View};
 #[cfg(feature = "sim")]
 use crate::monitor::Demo;
 use crate::{
@@ -179,12 +175,8 @@ fn live(
         screen.draw(|columns, rows| view.lines(&overview, columns, rows))?;
         if event::poll(next.saturating_duration_since(Instant::now()))?
             && let Event::Key(key) = event::read()?
-            && let ControlFlow::Break(quit) = view.press(key, &overview)
+            && view.press(key, &overview).is_break()
         {
-            drop(screen);
-            if quit == Quit::CtrlC {
-                process::interrupt_job();
-            }
             break;
         }
         if next <= Instant::now() {

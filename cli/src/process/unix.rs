@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{Signal, kill_current_process_group};
+use rustix::process::Signal;
 use signal_hook::iterator::{SignalsInfo, exfiltrator::WithRawSiginfo};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -27,30 +27,24 @@ static FINAL_SIGNAL: OnceLock<Signal> = OnceLock::new();
 /// The origins of the SIGINTs that have arrived.
 static INTERRUPTS: Mutex<Option<SignalsInfo<WithRawSiginfo>>> = Mutex::new(None);
 
-/// Installs handlers for SIGINT and SIGTERM, and returns a future that resolves on either. Must be
-/// called inside a runtime.
+/// Returns a future that resolves on SIGINT or SIGTERM. After Ctrl-C, [`end_if_signalled`] ends the process
+/// by SIGINT. Must be called inside a runtime.
 pub(crate) fn interruption() -> io::Result<impl Future<Output = ()>> {
     // Handlers run in the order of their registration, so the origin is known when the future resolves.
     let origins = SignalsInfo::new([Signal::INT.as_raw()])?;
     INTERRUPTS.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(origins);
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    })
+    sigint_or_sigterm()
 }
 
-/// Like [`interruption`], for a server. It also resolves if the terminal is closed, and any other SIGHUP
-/// is ignored.
+/// Returns a future that resolves when a server should stop: on SIGINT, on SIGTERM, or if its terminal is
+/// closed. Ctrl-C is the normal way to stop a server, so it leaves the exit code alone. Must be called
+/// inside a runtime.
 pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    let interruption = interruption()?;
+    let request = sigint_or_sigterm()?;
     let closing = closing_of_terminal()?;
     Ok(async move {
         tokio::select! {
-            () = interruption => {}
+            () = request => {}
             () = closing => end_by_signal_later(Signal::HUP),
         }
     })
@@ -59,25 +53,6 @@ pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
 /// Makes [`end_if_signalled`] end the process by this signal.
 pub(crate) fn end_by_signal_later(signal: Signal) {
     _ = FINAL_SIGNAL.set(signal);
-}
-
-/// Does what Ctrl-C does outside raw mode: interrupts this process and the script around it.
-pub(crate) fn interrupt_job() {
-    #[allow(unsafe_code, reason = "the standard library has no wrapper for this function")]
-    // SAFETY: the call takes no pointer.
-    let foreground = unsafe { libc::tcgetpgrp(libc::STDOUT_FILENO) };
-    if foreground == group_of(0) {
-        end_by_signal_later(Signal::INT);
-        _ = kill_current_process_group(Signal::INT);
-    }
-}
-
-/// Returns the process group of a process, or of this one for 0. A group from outside the PID namespace
-/// has the id 0, which rustix does not allow.
-#[allow(unsafe_code, reason = "the standard library has no wrapper for this function")]
-pub(crate) fn group_of(process: i32) -> i32 {
-    // SAFETY: the call takes no pointer.
-    unsafe { libc::getpgid(process) }
 }
 
 /// Ends the process by a signal if its caller has to see one. Call it just before the exit.
@@ -94,6 +69,18 @@ pub(crate) fn end_if_signalled() {
     }
 }
 
+fn sigint_or_sigterm() -> io::Result<impl Future<Output = ()>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    })
+}
+
+/// Resolves on a SIGHUP that comes from a closed terminal, and ignores any other.
 fn closing_of_terminal() -> io::Result<impl Future<Output = ()>> {
     let has_terminal = || File::open("/dev/tty").is_ok();
     let had_terminal = has_terminal();

@@ -24,8 +24,5 @@ pub(crate) fn interruption() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Windows has no process groups through which a script could be interrupted.
-pub(crate) const fn interrupt_job() {}
-
 /// A shell on Windows gets Ctrl-C itself, and acts on it however its command ends.
 pub(crate) const fn end_if_signalled() {}

@@ -10,13 +10,6 @@ use crate::{format, overview::Overview};
 /// A line of the screen.
 pub(super) type Line = (String, LineStyle);
 
-/// The key with which the user has quit.
-#[derive(PartialEq, Eq)]
-pub(super) enum Quit {
-    Q,
-    CtrlC,
-}
-
 /// The user's current tab, selection and filter.
 #[derive(Default)]
 pub(super) struct View {
@@ -41,17 +34,17 @@ impl View {
     }
 
     /// Handles a key press. Returns `Break` if the user quits.
-    pub(super) fn press(&mut self, key: KeyEvent, overview: &Overview) -> ControlFlow<Quit> {
+    pub(super) fn press(&mut self, key: KeyEvent, overview: &Overview) -> ControlFlow<()> {
         let tabs = Section::ALL.len() + 1;
         match key.code {
             _ if key.kind == KeyEventKind::Release => {}
             KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => {
-                return ControlFlow::Break(Quit::CtrlC);
+                return ControlFlow::Break(());
             }
             KeyCode::Char(c) if self.typing => self.filter.extend(c.to_lowercase()),
             KeyCode::Backspace if self.typing => drop(self.filter.pop()),
             KeyCode::Enter if self.typing => self.typing = false,
-            KeyCode::Char('q' | 'Q') => return ControlFlow::Break(Quit::Q),
+            KeyCode::Char('q' | 'Q') => return ControlFlow::Break(()),
             KeyCode::Char('/') => (self.typing, self.opened) = (true, None),
             KeyCode::Esc | KeyCode::Enter if self.opened.is_some() => self.opened = None,
             KeyCode::Esc if self.typing || !self.filter.is_empty() => {

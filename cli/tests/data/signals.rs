@@ -142,23 +142,23 @@ fn the_first_process_of_a_container_exits_with_the_code_of_the_signal() {
 }
 
 #[test]
-fn ctrl_c_ends_the_script_around_each_command_that_handles_it() {
+fn ctrl_c_ends_the_calling_script_unless_it_is_the_normal_way_to_quit() {
     if !has_programs(&["python3", "bash"]) {
         return;
     }
     let host = Host::new();
     let _member = member_with_locks(&host, &["job"]);
     host.ok("create log events");
-    for (command, prompt) in [
-        (r#"lock job -- sh -c 'trap "exit 1" INT; echo started; read line'"#, "started"),
-        ("watch events", "Following"),
-        ("tail events", "Following"),
-        ("top", "\x1b[?1049h"),
-        ("node -n other --listen 127.0.0.1:0 --json", "started"),
+    for (command, prompt, expected) in [
+        (r#"lock job -- sh -c 'trap "exit 1" INT; echo started; read line'"#, "started", "INT"),
+        ("watch events", "Following", "INT"),
+        ("tail events", "Following", "INT"),
+        ("top", "\x1b[?1049h", "0"),
+        ("node -n other --listen 127.0.0.1:0 --json", "started", "0"),
     ] {
-        let script = format!(r#""$0" {command}; exit 0"#);
+        let script = format!(r#""$0" {command}; exit $?"#);
         let ending = on_terminal(&host, &["type", "INT", prompt], &["bash", "-c", &script, MOSAIK]);
-        assert_eq!(ending, "INT", "{command}");
+        assert_eq!(ending, expected, "{command}");
     }
     let mut watch = host.follow("watch events");
     watch.signal("INT");

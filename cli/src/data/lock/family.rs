@@ -8,10 +8,9 @@ use std::{collections::BTreeSet, process::Child, time::Instant};
 use rustix::process::{Signal, WaitOptions, wait};
 
 use super::{
-    processes::{self, Process},
+    processes::{self, Process, group_of},
     rules::{self, Ending},
 };
-use crate::process::group_of;
 
 /// Without adoption, the table of processes is read for at most one part in so many of the time.
 const TRACKING_SHARE: u32 = 50;

@@ -52,6 +52,14 @@ pub(super) fn descendants(is_known: impl Fn(&Process) -> bool) -> Vec<Process> {
     found
 }
 
+/// Returns the process group of a process, or of this one for 0. A group from outside the PID namespace
+/// has the id 0, which rustix does not allow.
+#[allow(unsafe_code, reason = "the standard library has no wrapper for this function")]
+pub(super) fn group_of(process: i32) -> i32 {
+    // SAFETY: the call takes no pointer.
+    unsafe { libc::getpgid(process) }
+}
+
 /// Sends a signal to a process, which may have just ended.
 pub(super) fn send(id: i32, signal: Signal) {
     if let Some(id) = Pid::from_raw(id) {
