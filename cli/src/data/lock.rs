@@ -5,13 +5,13 @@
 //! group, as under `flock`, so terminals, job control and pipelines need no code here.
 
 mod channel;
-mod family;
 mod holder;
+mod process_tree;
 mod processes;
 mod rules;
+mod sentinel;
 mod signals;
 mod supervisor;
-mod witness;
 
 use std::{
     ffi::OsString,
@@ -26,7 +26,7 @@ use rustix::process::Signal;
 use tokio::sync::oneshot;
 
 pub(crate) use self::supervisor::Supervisor;
-use self::{holder::Holder, rules::Ending, signals::Signals};
+use self::{holder::Holder, rules::Exit, signals::Signals};
 use super::session::{Nodes, SLOW_TIMEOUT, Session};
 use crate::{
     connect::{DEFAULT_TIMEOUT, OUTER_ID, Stay},
@@ -74,19 +74,19 @@ impl Lock {
         let session = &target.session;
         let mut signals = session.runtime.block_on(async { Signals::listen() })?;
         let wait = wait.saturating_sub(begun.elapsed());
-        let ending = match self.acquire(session, wait, &mut signals)? {
+        let exit = match self.acquire(session, wait, &mut signals)? {
             Ok(lease) => session.runtime.block_on(self.hold(session, &lease, &mut signals))?,
-            Err(signal) => Ending::Signal(signal.as_raw()),
+            Err(signal) => Exit::Signal(signal.as_raw()),
         };
-        match ending {
-            Ending::Code(code) => Ok(ExitCode::from(code)),
-            Ending::Signal(number) => {
+        match exit {
+            Exit::Code(code) => Ok(ExitCode::from(code)),
+            Exit::Signal(number) => {
                 if let Some(signal) = Signal::from_named_raw(number) {
                     process::end_by_signal_later(signal);
                 }
                 Ok(ExitCode::from(rules::exit_code(number)))
             }
-            Ending::LockLost => Err(stopped("the lock was lost").into()),
+            Exit::LockLost => Err(stopped("the lock was lost").into()),
         }
     }
 
@@ -139,15 +139,15 @@ impl Lock {
         session: &Session,
         lease: &Lease,
         signals: &mut Signals,
-    ) -> Fallible<Ending> {
+    ) -> Fallible<Exit> {
         let variables = [
             ("MOSAIK_LOCK_NAME", self.name.clone()),
             ("MOSAIK_LOCK_TOKEN", lease.token().to_string()),
             (OUTER_ID, session.guest.network.local().id().to_string()),
         ];
         let holder = Holder { lease, ttl: self.ttl.0 };
-        let ending = holder.run(&self.command, variables, signals).await;
-        let impatience = async {
+        let exit = holder.run(&self.command, variables, signals).await;
+        let interrupted = async {
             signals.arrival().await;
             tokio::time::sleep(WITHDRAWAL_TIME).await;
         };
@@ -157,13 +157,13 @@ impl Lock {
             released = release => if let Ok(Err(error)) = released {
                 errln!("mosaik: the lock stays taken until its TTL is over: {error}");
             },
-            () = impatience => {}
+            () = interrupted => {}
         }
         // Ctrl-C after the end of the command is meant for the script around this process.
         if signals.pending() == Some(Signal::INT) {
             process::end_by_signal_later(Signal::INT);
         }
-        ending
+        exit
     }
 }
 

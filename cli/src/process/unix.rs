@@ -17,9 +17,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::disposition;
 
-/// The `si_code` of a signal that no process has sent. Other systems do not tell that.
+/// The `si_code` of a signal that no process has sent. Only Linux reports it.
 const SI_KERNEL: Option<i32> = if cfg!(target_os = "linux") { Some(0x80) } else { None };
-/// The time in which a terminal that has caused a SIGHUP is gone.
+/// How long a closed terminal may still be opened after its SIGHUP.
 const HANG_UP_TIME: Duration = Duration::from_millis(200);
 
 /// The signal by which the process ends in place of an exit code.

@@ -27,17 +27,17 @@ use tokio::time::sleep;
 use super::{
     channel::Channel,
     processes,
-    rules::{self, Ending, Order, Report},
+    rules::{self, Exit, Instruction, Report},
+    sentinel::Sentinel,
     signals::{PASSED_ON, Signals},
-    witness::Witness,
 };
 use crate::process::{Fallible, disposition};
 
 /// How long a signal waits before it is passed on. `timeout` and systemd signal this process first, and
 /// then all others.
-const SPREAD_TIME: Duration = Duration::from_millis(100);
-/// The interval at which a witness that was killed on its own is replaced.
-const WITNESS_CHECK: Duration = Duration::from_millis(250);
+const GROUP_SIGNAL_DELAY: Duration = Duration::from_millis(100);
+/// The interval at which a sentinel that was killed on its own is replaced.
+const SENTINEL_CHECK: Duration = Duration::from_millis(250);
 /// The pause between two rounds of SIGKILL.
 const KILL_INTERVAL: Duration = Duration::from_millis(10);
 /// The exit code of a Rust program after a panic.
@@ -55,11 +55,11 @@ impl Holder<'_> {
         command: &[OsString],
         variables: impl IntoIterator<Item = (&str, String)>,
         signals: &mut Signals,
-    ) -> Fallible<Ending> {
+    ) -> Fallible<Exit> {
         // If SIGCHLD were ignored, the exit status of children would be discarded.
         disposition::reset(Signal::CHILD);
         processes::adopt_orphans();
-        let witness = Witness::start();
+        let sentinel = Sentinel::start();
         let (socket, inherited) = UnixStream::pair()?;
         let channel = Channel::new(socket)?;
         let mut supervisor = self.supervisor(&inherited)?;
@@ -69,19 +69,19 @@ impl Holder<'_> {
         // SAFETY: the closure only reads atomics and makes system calls.
         unsafe {
             supervisor.pre_exec(move || {
-                arrivals.act_by_default();
+                arrivals.restore_default_actions();
                 Ok(())
             });
         }
         let mut supervisor = supervisor.spawn()?;
         drop(inherited);
-        let ending = tokio::select! {
+        let exit = tokio::select! {
             biased;
-            ending = relay(&channel, signals, witness) => ending,
+            exit = relay(&channel, signals, sentinel) => exit,
             never = self.keep_lease(&channel) => match never {},
         };
         let status = supervisor.wait()?;
-        ending.map_or_else(|| ending_without_report(status), Ok)
+        exit.map_or_else(|| exit_without_report(status), Ok)
     }
 
     fn supervisor(&self, socket: &UnixStream) -> io::Result<Command> {
@@ -103,7 +103,7 @@ impl Holder<'_> {
     }
 
     async fn keep_lease(&self, channel: &Channel) -> Infallible {
-        let send_deadline = || channel.send(&Order::Until(self.end_of_lease()));
+        let send_deadline = || channel.send(&Instruction::Until(self.end_of_lease()));
         let deadlines = async {
             loop {
                 sleep(rules::period(self.ttl)).await;
@@ -115,7 +115,7 @@ impl Holder<'_> {
             never = deadlines => return never,
         };
         send_deadline();
-        channel.send(&Order::Stop);
+        channel.send(&Instruction::Stop);
         errln!("mosaik: stopping the command: {}", error.message());
         std::future::pending().await
     }
@@ -127,30 +127,30 @@ impl Holder<'_> {
 }
 
 /// Passes signals on until the supervisor has finished. Returns `None` if it has ended without a report.
-async fn relay(channel: &Channel, signals: &mut Signals, mut witness: Witness) -> Option<Ending> {
+async fn relay(channel: &Channel, signals: &mut Signals, mut sentinel: Sentinel) -> Option<Exit> {
     loop {
         let report = tokio::select! {
             report = channel.receive() => Some(report?),
             _ = signals.arrival() => None,
-            () = sleep(WITNESS_CHECK) => None,
+            () = sleep(SENTINEL_CHECK) => None,
         };
-        if let Some(Report::Finished(ending)) = report {
-            witness.dismiss().await;
-            return Some(ending);
+        if let Some(Report::Finished(exit)) = report {
+            sentinel.stop().await;
+            return Some(exit);
         }
-        if signals.pending().is_some() || witness.has_ended() {
-            sleep(SPREAD_TIME).await;
-            // In this order, each signal has a witness that was there when it arrived.
-            let previous = mem::replace(&mut witness, Witness::start());
+        if signals.pending().is_some() || sentinel.has_ended() {
+            sleep(GROUP_SIGNAL_DELAY).await;
+            // In this order, each signal has a sentinel that was there when it arrived.
+            let previous = mem::replace(&mut sentinel, Sentinel::start());
             let arrived = signals.take();
-            let witnessed = previous.dismiss().await;
+            let group_signal = previous.stop().await;
             for number in arrived.into_iter().map(Signal::as_raw) {
-                let has_reached_group = witnessed == Some(number);
-                channel.send(&Order::Signal { number, has_reached_group });
+                let has_reached_group = group_signal == Some(number);
+                channel.send(&Instruction::Signal { number, has_reached_group });
             }
         }
         match report {
-            Some(Report::CommandEnded) => channel.send(&Order::NoMoreSignals),
+            Some(Report::CommandEnded) => channel.send(&Instruction::NoMoreSignals),
             Some(Report::WaitingFor(ids)) => {
                 errln!("mosaik: the lock is kept until these processes of the command end: {ids}");
             }
@@ -160,14 +160,14 @@ async fn relay(channel: &Channel, signals: &mut Signals, mut witness: Witness) -
 }
 
 /// Handles a supervisor that could not start the command, or was killed.
-fn ending_without_report(status: ExitStatus) -> Fallible<Ending> {
+fn exit_without_report(status: ExitStatus) -> Fallible<Exit> {
     if let Some(code) = status.code().filter(|code| *code != PANICKED) {
-        return Ok(Ending::Code(u8::try_from(code).unwrap_or(u8::MAX)));
+        return Ok(Exit::Code(u8::try_from(code).unwrap_or(u8::MAX)));
     }
     // These end the supervisor only before it has started the command.
     let mut passed_on = PASSED_ON.into_iter().map(Signal::as_raw);
     if let Some(number) = passed_on.find(|number| status.signal() == Some(*number)) {
-        return Ok(Ending::Signal(number));
+        return Ok(Exit::Signal(number));
     }
     kill_orphans();
     Err(super::stopped("its supervisor was killed").into())

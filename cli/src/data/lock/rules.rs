@@ -8,7 +8,7 @@ use libc::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use serde::{Deserialize, Serialize};
 
 /// How long the lock waits for the processes that a command has left before the user is told.
-const PATIENCE: Duration = Duration::from_secs(10);
+const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The supervision of one command. Its times are uptimes of the host.
 pub(super) struct Supervision {
@@ -27,10 +27,10 @@ enum State {
     Running,
     /// The command has ended. A signal to the process group may have ended it before `mosaik lock` could
     /// report that signal.
-    Ended(Ending),
+    Ended(Exit),
     /// The command was interrupted, and the lock is kept until its descendants have ended too.
     Draining {
-        command: Ending,
+        command: Exit,
         explain_at: Option<Duration>,
     },
     /// The lease is ending, and all processes have got SIGTERM.
@@ -40,24 +40,24 @@ enum State {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
-    Order(Order),
-    CommandEnded(Ending),
+    Instruction(Instruction),
+    CommandEnded(Exit),
     /// The command and all its descendants have ended.
     AllEnded,
-    /// A [`period`] has passed, and no order is waiting.
+    /// A [`period`] has passed, and no instruction is waiting.
     Tick,
 }
 
 /// A message from `mosaik lock`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum Instruction {
     /// The lease may expire at this time.
     Until(Duration),
     Signal {
         number: i32,
         has_reached_group: bool,
     },
-    /// Answers [`Report::CommandEnded`]: every earlier signal has been sent as an order.
+    /// Answers [`Report::CommandEnded`]: every earlier signal has been sent as an instruction.
     NoMoreSignals,
     /// The lease will not be renewed again. The end of `mosaik lock` means the same.
     Stop,
@@ -65,13 +65,13 @@ pub(super) enum Order {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// Lets the signal reach each process that it is meant for once.
+    /// Forwards the signal to its targets, except those that have received it with the group.
     PassOn {
         number: i32,
         has_reached_group: bool,
     },
     /// Sends SIGTERM to the orphans that have had no request to stop.
-    DismissOrphans,
+    TerminateOrphans,
     /// Sends [`Report::WaitingFor`].
     ExplainWait,
     TerminateAll,
@@ -79,7 +79,7 @@ pub(super) enum Action {
     /// Sends [`Report::CommandEnded`].
     AskForSignals,
     /// Sends [`Report::Finished`], and exits.
-    Finish(Ending),
+    Finish(Exit),
 }
 
 /// A message to `mosaik lock`.
@@ -88,12 +88,12 @@ pub(super) enum Report {
     CommandEnded,
     /// A list of the processes for which the lock is kept.
     WaitingFor(String),
-    Finished(Ending),
+    Finished(Exit),
 }
 
 /// How the command has ended, or how `mosaik lock` is to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Ending {
+pub(super) enum Exit {
     Code(u8),
     Signal(i32),
     LockLost,
@@ -110,27 +110,27 @@ impl Supervision {
     pub(super) fn handle(&mut self, now: Duration, event: Event, out: &mut Vec<Action>) {
         match (event, self.state) {
             (_, State::Finished) => {}
-            (Event::Order(Order::Until(until)), _) => self.until = until,
-            (Event::Order(Order::Signal { number, has_reached_group }), _) => {
+            (Event::Instruction(Instruction::Until(until)), _) => self.until = until,
+            (Event::Instruction(Instruction::Signal { number, has_reached_group }), _) => {
                 self.signals.insert(number);
                 self.is_job_interrupted |= number == SIGINT && has_reached_group;
                 out.push(Action::PassOn { number, has_reached_group });
             }
-            (Event::Order(Order::NoMoreSignals), _) => self.conclude(now, out),
-            (Event::Order(Order::Stop), _) => self.stop(now, out),
-            (Event::CommandEnded(ending), State::Running) => {
-                self.state = State::Ended(ending);
+            (Event::Instruction(Instruction::NoMoreSignals), _) => self.finish_or_drain(now, out),
+            (Event::Instruction(Instruction::Stop), _) => self.stop(now, out),
+            (Event::CommandEnded(exit), State::Running) => {
+                self.state = State::Ended(exit);
                 out.push(Action::AskForSignals);
             }
             (Event::AllEnded, State::Draining { command, .. }) => {
-                self.finish(self.ending_after(command), out);
+                self.finish(self.exit_after(command), out);
             }
-            (Event::AllEnded, State::Stopping) => self.finish(Ending::LockLost, out),
+            (Event::AllEnded, State::Stopping) => self.finish(Exit::LockLost, out),
             (Event::CommandEnded(_) | Event::AllEnded, _) => {}
             (Event::Tick, State::Stopping) => self.stop(now, out),
             (Event::Tick, _) if self.is_time_to_terminate(now) => self.stop(now, out),
             (Event::Tick, State::Draining { command, explain_at }) => {
-                out.push(Action::DismissOrphans);
+                out.push(Action::TerminateOrphans);
                 if explain_at.is_some_and(|time| time <= now) {
                     self.state = State::Draining { command, explain_at: None };
                     out.push(Action::ExplainWait);
@@ -145,34 +145,34 @@ impl Supervision {
         matches!(self.state, State::Draining { .. } | State::Stopping)
     }
 
-    fn conclude(&mut self, now: Duration, out: &mut Vec<Action>) {
+    fn finish_or_drain(&mut self, now: Duration, out: &mut Vec<Action>) {
         let State::Ended(command) = self.state else { return };
         let was_asked_to_stop = self.signals.iter().copied().any(is_request_to_stop);
-        if was_asked_to_stop || matches!(command, Ending::Signal(_)) {
-            self.state = State::Draining { command, explain_at: Some(now + PATIENCE) };
-            out.push(Action::DismissOrphans);
+        if was_asked_to_stop || matches!(command, Exit::Signal(_)) {
+            self.state = State::Draining { command, explain_at: Some(now + EXPLAIN_AFTER) };
+            out.push(Action::TerminateOrphans);
         } else {
             // A command that ends by itself may leave a daemon behind on purpose.
-            self.finish(self.ending_after(command), out);
+            self.finish(self.exit_after(command), out);
         }
     }
 
     /// A shell continues its script unless its child has died of the signal that both have got.
-    fn ending_after(&self, command: Ending) -> Ending {
+    fn exit_after(&self, command: Exit) -> Exit {
         let code = match command {
-            Ending::Code(code) => code,
-            Ending::Signal(number) => exit_code(number),
-            Ending::LockLost => return command,
+            Exit::Code(code) => code,
+            Exit::Signal(number) => exit_code(number),
+            Exit::LockLost => return command,
         };
         if self.is_job_interrupted && code != 0 {
-            return Ending::Signal(SIGINT);
+            return Exit::Signal(SIGINT);
         }
         let received = self.signals.iter().find(|number| exit_code(**number) == code);
-        received.map_or(Ending::Code(code), |number| Ending::Signal(*number))
+        received.map_or(Exit::Code(code), |number| Exit::Signal(*number))
     }
 
     fn stop(&mut self, now: Duration, out: &mut Vec<Action>) {
-        self.conclude(now, out);
+        self.finish_or_drain(now, out);
         if matches!(self.state, State::Running | State::Draining { .. }) {
             self.state = State::Stopping;
             out.push(Action::TerminateAll);
@@ -182,12 +182,12 @@ impl Supervision {
         }
     }
 
-    fn finish(&mut self, ending: Ending, out: &mut Vec<Action>) {
+    fn finish(&mut self, exit: Exit, out: &mut Vec<Action>) {
         self.state = State::Finished;
-        out.push(Action::Finish(ending));
+        out.push(Action::Finish(exit));
     }
 
-    /// `mosaik lock` sends [`Order::Stop`] at a quarter of the TTL, unless it is paused.
+    /// `mosaik lock` sends [`Instruction::Stop`] at a quarter of the TTL, unless it is paused.
     fn is_time_to_terminate(&self, now: Duration) -> bool {
         now + self.ttl / 6 >= self.until
     }
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     const TTL: Duration = Duration::from_secs(60);
-    const ANSWER: Event = Event::Order(Order::NoMoreSignals);
+    const ANSWER: Event = Event::Instruction(Instruction::NoMoreSignals);
 
     fn start() -> Supervision {
         Supervision::new(Duration::ZERO, TTL, TTL).unwrap()
@@ -229,12 +229,12 @@ mod tests {
     }
 
     const fn signal(number: i32, has_reached_group: bool) -> Event {
-        Event::Order(Order::Signal { number, has_reached_group })
+        Event::Instruction(Instruction::Signal { number, has_reached_group })
     }
 
     #[test]
-    fn the_ending_does_not_depend_on_whether_the_signal_or_the_exit_is_seen_first() {
-        use Ending::{Code, Signal};
+    fn the_result_does_not_depend_on_whether_the_signal_or_the_exit_is_seen_first() {
+        use Exit::{Code, Signal};
         for (signal, command, expected) in [
             (signal(SIGINT, true), Code(130), Signal(SIGINT)),
             (signal(SIGINT, true), Code(1), Signal(SIGINT)),
@@ -247,7 +247,10 @@ mod tests {
             let end = Event::CommandEnded(command);
             for events in [[signal, end, ANSWER], [end, signal, ANSWER]] {
                 let mut supervision = start();
-                assert_eq!(at(&mut supervision, 0, &events).last(), Some(&Action::DismissOrphans));
+                assert_eq!(
+                    at(&mut supervision, 0, &events).last(),
+                    Some(&Action::TerminateOrphans)
+                );
                 assert_eq!(at(&mut supervision, 0, &[Event::AllEnded]), [Action::Finish(expected)]);
             }
         }
@@ -256,14 +259,14 @@ mod tests {
     #[test]
     fn a_cleanup_is_not_killed_while_the_lease_is_renewed() {
         let mut supervision = start();
-        let end = Event::CommandEnded(Ending::Signal(SIGTERM));
+        let end = Event::CommandEnded(Exit::Signal(SIGTERM));
         at(&mut supervision, 0, &[signal(SIGTERM, false), end, ANSWER]);
         let mut actions = Vec::new();
         for second in 0..=1_000 {
-            let renewal = Event::Order(Order::Until(Duration::from_secs(second) + TTL));
+            let renewal = Event::Instruction(Instruction::Until(Duration::from_secs(second) + TTL));
             actions.extend(at(&mut supervision, second, &[renewal, Event::Tick]));
         }
-        actions.retain(|action| *action != Action::DismissOrphans);
+        actions.retain(|action| *action != Action::TerminateOrphans);
         assert_eq!(actions, [Action::ExplainWait]);
         assert_eq!(at(&mut supervision, 1_050, &[Event::Tick]), [Action::TerminateAll]);
         assert_eq!(at(&mut supervision, 1_054, &[Event::Tick]), [Action::KillAll]);
@@ -272,18 +275,23 @@ mod tests {
     #[test]
     fn a_stopped_command_has_the_rest_of_the_lease() {
         let mut supervision = start();
-        assert_eq!(at(&mut supervision, 1, &[Event::Order(Order::Stop)]), [Action::TerminateAll]);
+        assert_eq!(
+            at(&mut supervision, 1, &[Event::Instruction(Instruction::Stop)]),
+            [Action::TerminateAll]
+        );
         assert_eq!(at(&mut supervision, 53, &[Event::Tick]), []);
         assert_eq!(at(&mut supervision, 54, &[Event::Tick]), [Action::KillAll]);
-        let ends = [Event::CommandEnded(Ending::Code(0)), Event::AllEnded];
-        assert_eq!(at(&mut supervision, 54, &ends), [Action::Finish(Ending::LockLost)]);
+        let ends = [Event::CommandEnded(Exit::Code(0)), Event::AllEnded];
+        assert_eq!(at(&mut supervision, 54, &ends), [Action::Finish(Exit::LockLost)]);
     }
 
     #[test]
     fn a_command_that_has_ended_by_itself_keeps_its_code_and_its_daemon() {
-        for (second, last) in [(0, ANSWER), (0, Event::Order(Order::Stop)), (59, Event::Tick)] {
-            let actions = at(&mut start(), second, &[Event::CommandEnded(Ending::Code(3)), last]);
-            assert_eq!(actions, [Action::AskForSignals, Action::Finish(Ending::Code(3))]);
+        for (second, last) in
+            [(0, ANSWER), (0, Event::Instruction(Instruction::Stop)), (59, Event::Tick)]
+        {
+            let actions = at(&mut start(), second, &[Event::CommandEnded(Exit::Code(3)), last]);
+            assert_eq!(actions, [Action::AskForSignals, Action::Finish(Exit::Code(3))]);
         }
     }
 

@@ -72,9 +72,9 @@ impl Signals {
 }
 
 impl Arrivals {
-    /// Removes the handlers, and ends the process if one has run. For a child between `fork` and `exec`,
-    /// which would otherwise miss a signal that its process group has got a moment earlier.
-    pub(super) fn act_by_default(&self) {
+    /// Removes the handlers, and raises any signal that one of them has caught. A child calls this between
+    /// `fork` and `exec`, so that it does not miss a signal that was sent to its group a moment earlier.
+    pub(super) fn restore_default_actions(&self) {
         for (signal, _) in &self.0 {
             disposition::reset(*signal);
         }

@@ -27,9 +27,9 @@ use tokio::{
 
 use super::{
     channel::Channel,
-    family::Family,
+    process_tree::ProcessTree,
     processes,
-    rules::{self, Action, Event, Order, Report, Supervision},
+    rules::{self, Action, Event, Instruction, Report, Supervision},
     signals::Signals,
 };
 use crate::{
@@ -73,7 +73,7 @@ impl Supervisor {
         let mut supervision = supervision.ok_or_else(|| {
             Failure::new(NO_ANSWER, "the lock was lost before the command could start")
         })?;
-        let mut family = self.start(&signals)?;
+        let mut tree = self.start(&signals)?;
         // A signal to the process group must not end or pause this process. In the same session, it
         // would change whether the group counts as orphaned, and so the effect of Ctrl-Z.
         _ = setsid();
@@ -82,25 +82,25 @@ impl Supervisor {
         let mut is_connected = true;
         loop {
             let event = tokio::select! {
-                // After a pause of this process, the orders that are waiting may extend the deadline.
+                // After a pause of this process, the instructions that are waiting may extend the deadline.
                 biased;
-                order = channel.receive(), if is_connected => {
-                    is_connected = order.is_some();
-                    Some(Event::Order(order.unwrap_or(Order::Stop)))
+                instruction = channel.receive(), if is_connected => {
+                    is_connected = instruction.is_some();
+                    Some(Event::Instruction(instruction.unwrap_or(Instruction::Stop)))
                 }
                 _ = exits.recv() => None,
                 _ = ticks.tick() => Some(Event::Tick),
             };
-            family.track();
+            tree.track();
             let mut actions = Vec::new();
-            for event in family.reap().map(Event::CommandEnded).into_iter().chain(event) {
+            for event in tree.reap().map(Event::CommandEnded).into_iter().chain(event) {
                 supervision.handle(host_uptime(), event, &mut actions);
             }
-            if supervision.awaits_descendants() && family.is_gone() {
+            if supervision.awaits_descendants() && tree.is_gone() {
                 supervision.handle(host_uptime(), Event::AllEnded, &mut actions);
             }
             for action in actions {
-                execute(action, &mut family, channel);
+                execute(action, &mut tree, channel);
                 if matches!(action, Action::Finish(_)) {
                     return Ok(ExitCode::SUCCESS);
                 }
@@ -108,7 +108,7 @@ impl Supervisor {
         }
     }
 
-    fn start(&self, signals: &Signals) -> Result<Family, Failure> {
+    fn start(&self, signals: &Signals) -> Result<ProcessTree, Failure> {
         let adopts_orphans = processes::adopt_orphans();
         let program = &self.command[0];
         let mut command = Command::new(program);
@@ -120,7 +120,7 @@ impl Supervisor {
                 // If both other processes are killed, nothing else could stop the command.
                 #[cfg(target_os = "linux")]
                 let _ = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
-                arrivals.act_by_default();
+                arrivals.restore_default_actions();
                 Ok(())
             });
         }
@@ -129,23 +129,23 @@ impl Supervisor {
             let code = if is_missing { NOT_FOUND } else { NOT_EXECUTABLE };
             Failure::new(code, format!("cannot run {}: {error}", program.display()))
         })?;
-        Ok(Family::new(&child, adopts_orphans))
+        Ok(ProcessTree::new(&child, adopts_orphans))
     }
 }
 
-fn execute(action: Action, family: &mut Family, channel: &Channel) {
+fn execute(action: Action, tree: &mut ProcessTree, channel: &Channel) {
     match action {
         Action::PassOn { number, has_reached_group } => {
             if let Some(signal) = Signal::from_named_raw(number) {
-                family.pass_on(signal, has_reached_group);
+                tree.pass_on(signal, has_reached_group);
             }
         }
-        Action::DismissOrphans => family.dismiss_orphans(),
+        Action::TerminateOrphans => tree.terminate_orphans(),
         // A write to standard error could block, so `mosaik lock` prints the message.
-        Action::ExplainWait => channel.send(&Report::WaitingFor(format::long_list(family.ids()))),
-        Action::TerminateAll => family.send_to_all(Signal::TERM),
-        Action::KillAll => family.send_to_all(Signal::KILL),
+        Action::ExplainWait => channel.send(&Report::WaitingFor(format::long_list(tree.ids()))),
+        Action::TerminateAll => tree.send_to_all(Signal::TERM),
+        Action::KillAll => tree.send_to_all(Signal::KILL),
         Action::AskForSignals => channel.send(&Report::CommandEnded),
-        Action::Finish(ending) => channel.send(&Report::Finished(ending)),
+        Action::Finish(exit) => channel.send(&Report::Finished(exit)),
     }
 }

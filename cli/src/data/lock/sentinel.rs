@@ -17,9 +17,9 @@ use crate::process::disposition;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Without a `cat`, every signal counts as one for `mosaik lock` alone.
-pub(super) struct Witness(Option<Child>);
+pub(super) struct Sentinel(Option<Child>);
 
-impl Witness {
+impl Sentinel {
     pub(super) fn start() -> Self {
         let start = |program| {
             let mut cat = Command::new(program);
@@ -41,9 +41,9 @@ impl Witness {
         self.0.as_mut().is_some_and(|cat| matches!(cat.try_wait(), Ok(Some(_))))
     }
 
-    /// Ends the witness, and returns the signal that it has got. A signal takes effect before the end of
+    /// Ends the sentinel, and returns the signal that it has got. A signal takes effect before the end of
     /// the input does, however late the process is scheduled.
-    pub(super) async fn dismiss(mut self) -> Option<i32> {
+    pub(super) async fn stop(mut self) -> Option<i32> {
         let cat = self.0.as_mut()?;
         cat.stdin = None;
         loop {
