@@ -12,7 +12,9 @@ use std::{error::Error, fmt, io, process::ExitCode};
 use tokio::runtime::{Builder, Runtime};
 
 #[cfg(unix)]
-pub(crate) use self::unix::{end_by_signal_later, end_if_signalled, interruption, stop_signal};
+pub(crate) use self::unix::{
+    end_by_signal_later, end_if_signalled, has_terminal, interruption, stop_signal,
+};
 #[cfg(windows)]
 pub(crate) use self::windows::{end_if_signalled, interruption, stop_signal};
 

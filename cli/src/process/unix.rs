@@ -69,6 +69,11 @@ pub(crate) fn end_if_signalled() {
     }
 }
 
+/// Returns true if this process has a controlling terminal that is still open.
+pub(crate) fn has_terminal() -> bool {
+    File::open("/dev/tty").is_ok()
+}
+
 fn sigint_or_sigterm() -> io::Result<impl Future<Output = ()>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -82,7 +87,6 @@ fn sigint_or_sigterm() -> io::Result<impl Future<Output = ()>> {
 
 /// Resolves on a SIGHUP that comes from a closed terminal, and ignores any other.
 fn closing_of_terminal() -> io::Result<impl Future<Output = ()>> {
-    let has_terminal = || File::open("/dev/tty").is_ok();
     let had_terminal = has_terminal();
     let is_wanted = !disposition::is_ignored(Signal::HUP);
     let hang_ups = is_wanted.then(|| signal(SignalKind::hangup())).transpose()?;

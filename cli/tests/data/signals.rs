@@ -28,6 +28,7 @@ const MOSAIK: &str = env!("CARGO_BIN_EXE_mosaik");
 ///
 /// `flock` dies at once, and passes nothing on. `mosaik lock` differs on purpose, as `timeout` does: it
 /// passes on a signal that the command has not got, and waits for the result. No worker outlives it.
+/// HUP may ask for a reload, so it is passed on to the command alone, and an orphan gets TERM.
 const TABLE: &str = "
     kind       | signals                | targets                | flock      | mosaik lock
     plain      | INT QUIT TERM HUP USR1 | group terminal         | *: dies    | *: dies
@@ -40,7 +41,8 @@ const TABLE: &str = "
     own-group  | QUIT TERM HUP USR1     | process group terminal | *: exits   | 7: * exits
     script     | INT TERM HUP           | group terminal         | *: * exits | *: * exits
     script     | QUIT                   | group terminal         | *: * exits | 8: * exits
-    script     | TERM HUP               | process                | *: exits   | *: * exits
+    script     | TERM                   | process                | *: exits   | *: * exits
+    script     | HUP                    | process                | *: exits   | *: TERM exits
     script     | INT QUIT               | process                | *: exits   | 8: * exits
     background | INT                    | group terminal         | *: exits   | *: dies
     background | QUIT                   | group terminal         | *: exits   | 9: dies

@@ -27,11 +27,11 @@ use tokio::time::sleep;
 use super::{
     channel::Channel,
     processes,
-    rules::{self, Exit, Instruction, Report},
+    rules::{self, Exit, Instruction, Report, Scope},
     sentinel::Sentinel,
     signals::{PASSED_ON, Signals},
 };
-use crate::process::{Fallible, disposition};
+use crate::process::{Fallible, disposition, has_terminal};
 
 /// How long a signal waits before it is passed on. `timeout` and systemd signal this process first, and
 /// then all others.
@@ -128,6 +128,7 @@ impl Holder<'_> {
 
 /// Passes signals on until the supervisor has finished. Returns `None` if it has ended without a report.
 async fn relay(channel: &Channel, signals: &mut Signals, mut sentinel: Sentinel) -> Option<Exit> {
+    let had_terminal = has_terminal();
     loop {
         let report = tokio::select! {
             report = channel.receive() => Some(report?),
@@ -145,8 +146,12 @@ async fn relay(channel: &Channel, signals: &mut Signals, mut sentinel: Sentinel)
             let arrived = signals.take();
             let group_signal = previous.stop().await;
             for number in arrived.into_iter().map(Signal::as_raw) {
-                let has_reached_group = group_signal == Some(number);
-                channel.send(&Instruction::Signal { number, has_reached_group });
+                let scope = if group_signal == Some(number) {
+                    Scope::Group
+                } else {
+                    rules::scope_of(number, had_terminal && !has_terminal())
+                };
+                channel.send(&Instruction::Signal { number, scope });
             }
         }
         match report {

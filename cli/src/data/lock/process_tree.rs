@@ -9,7 +9,7 @@ use rustix::process::{Signal, WaitOptions, wait};
 
 use super::{
     processes::{self, Process, group_of},
-    rules::{self, Exit},
+    rules::{self, Exit, Scope},
 };
 
 /// Without a subreaper, the pause between two searches is this many times as long as a search.
@@ -80,16 +80,17 @@ impl ProcessTree {
         self.processes.iter().map(|process| process.id)
     }
 
-    /// Sends a signal to the command, or to what it has left behind, and a request to stop also to the
-    /// processes in its process group. Skips the processes that have got the signal with the group.
-    pub(super) fn pass_on(&mut self, signal: Signal, has_reached_group: bool) {
+    /// Sends a signal to the processes of its scope, or to all that are left once the command has ended.
+    /// Skips those that have received it with the group.
+    pub(super) fn pass_on(&mut self, signal: Signal, scope: Scope) {
         let is_request = rules::is_request_to_stop(signal.as_raw());
         self.search();
-        let needs_signal = |group| !has_reached_group || group != self.group;
+        let needs_signal = |group| scope != Scope::Group || group != self.group;
         // The search finds nothing without a `/proc` of this namespace.
         let mut recipients = Vec::from_iter(self.command.filter(|id| needs_signal(group_of(*id))));
         for process in &self.processes {
-            let is_target = self.command.is_none() || is_request && process.group == self.group;
+            let is_in_scope = scope != Scope::Command && process.group == self.group;
+            let is_target = is_in_scope || self.command.is_none();
             if is_target && Some(process.id) != self.command && needs_signal(process.group) {
                 recipients.push(process.id);
             }

@@ -55,7 +55,7 @@ pub(super) enum Instruction {
     Until(Duration),
     Signal {
         number: i32,
-        has_reached_group: bool,
+        scope: Scope,
     },
     /// Answers [`Report::CommandEnded`]: every earlier signal has been sent as an instruction.
     NoMoreSignals,
@@ -63,12 +63,23 @@ pub(super) enum Instruction {
     Stop,
 }
 
+/// The processes that a signal is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Scope {
+    /// The command alone.
+    Command,
+    /// The command, and its descendants in the process group.
+    Descendants,
+    /// The process group, which has already received it.
+    Group,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Forwards the signal to its targets, except those that have received it with the group.
     PassOn {
         number: i32,
-        has_reached_group: bool,
+        scope: Scope,
     },
     /// Sends SIGTERM to the orphans that have had no request to stop.
     TerminateOrphans,
@@ -111,10 +122,10 @@ impl Supervision {
         match (event, self.state) {
             (_, State::Finished) => {}
             (Event::Instruction(Instruction::Until(until)), _) => self.until = until,
-            (Event::Instruction(Instruction::Signal { number, has_reached_group }), _) => {
+            (Event::Instruction(Instruction::Signal { number, scope }), _) => {
                 self.signals.insert(number);
-                self.is_job_interrupted |= number == SIGINT && has_reached_group;
-                out.push(Action::PassOn { number, has_reached_group });
+                self.is_job_interrupted |= number == SIGINT && scope == Scope::Group;
+                out.push(Action::PassOn { number, scope });
             }
             (Event::Instruction(Instruction::NoMoreSignals), _) => self.finish_or_drain(now, out),
             (Event::Instruction(Instruction::Stop), _) => self.stop(now, out),
@@ -198,6 +209,16 @@ pub(super) fn period(ttl: Duration) -> Duration {
     (ttl / 40).min(Duration::from_millis(250))
 }
 
+/// Returns the scope of a signal that was sent to `mosaik lock` alone.
+pub(super) const fn scope_of(signal: i32, is_terminal_closed: bool) -> Scope {
+    // Any other SIGHUP may ask a server to reload, and would kill its workers.
+    if is_request_to_stop(signal) && (signal != SIGHUP || is_terminal_closed) {
+        Scope::Descendants
+    } else {
+        Scope::Command
+    }
+}
+
 pub(super) const fn is_request_to_stop(signal: i32) -> bool {
     matches!(signal, SIGINT | SIGTERM | SIGHUP | SIGQUIT)
 }
@@ -228,21 +249,21 @@ mod tests {
         out
     }
 
-    const fn signal(number: i32, has_reached_group: bool) -> Event {
-        Event::Instruction(Instruction::Signal { number, has_reached_group })
+    const fn signal(number: i32, scope: Scope) -> Event {
+        Event::Instruction(Instruction::Signal { number, scope })
     }
 
     #[test]
     fn the_result_does_not_depend_on_whether_the_signal_or_the_exit_is_seen_first() {
         use Exit::{Code, Signal};
         for (signal, command, expected) in [
-            (signal(SIGINT, true), Code(130), Signal(SIGINT)),
-            (signal(SIGINT, true), Code(1), Signal(SIGINT)),
-            (signal(SIGINT, true), Code(0), Code(0)),
-            (signal(SIGINT, false), Code(1), Code(1)),
-            (signal(SIGTERM, true), Code(9), Code(9)),
-            (signal(SIGTERM, false), Signal(SIGTERM), Signal(SIGTERM)),
-            (signal(SIGUSR1, false), Signal(SIGKILL), Code(137)),
+            (signal(SIGINT, Scope::Group), Code(130), Signal(SIGINT)),
+            (signal(SIGINT, Scope::Group), Code(1), Signal(SIGINT)),
+            (signal(SIGINT, Scope::Group), Code(0), Code(0)),
+            (signal(SIGINT, Scope::Descendants), Code(1), Code(1)),
+            (signal(SIGTERM, Scope::Group), Code(9), Code(9)),
+            (signal(SIGTERM, Scope::Descendants), Signal(SIGTERM), Signal(SIGTERM)),
+            (signal(SIGUSR1, Scope::Command), Signal(SIGKILL), Code(137)),
         ] {
             let end = Event::CommandEnded(command);
             for events in [[signal, end, ANSWER], [end, signal, ANSWER]] {
@@ -260,7 +281,7 @@ mod tests {
     fn a_cleanup_is_not_killed_while_the_lease_is_renewed() {
         let mut supervision = start();
         let end = Event::CommandEnded(Exit::Signal(SIGTERM));
-        at(&mut supervision, 0, &[signal(SIGTERM, false), end, ANSWER]);
+        at(&mut supervision, 0, &[signal(SIGTERM, Scope::Descendants), end, ANSWER]);
         let mut actions = Vec::new();
         for second in 0..=1_000 {
             let renewal = Event::Instruction(Instruction::Until(Duration::from_secs(second) + TTL));

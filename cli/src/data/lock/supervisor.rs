@@ -135,9 +135,9 @@ impl Supervisor {
 
 fn execute(action: Action, tree: &mut ProcessTree, channel: &Channel) {
     match action {
-        Action::PassOn { number, has_reached_group } => {
+        Action::PassOn { number, scope } => {
             if let Some(signal) = Signal::from_named_raw(number) {
-                tree.pass_on(signal, has_reached_group);
+                tree.pass_on(signal, scope);
             }
         }
         Action::TerminateOrphans => tree.terminate_orphans(),
