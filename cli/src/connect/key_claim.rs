@@ -1,9 +1,9 @@
 //! Keeps a second process from using the key of `--key`. Its connections would replace those of the
 //! first.
 //!
-//! A process locks two files. The key file excludes other users and containers that share it. A marker
-//! in the directory of the [pool](super::key_pool), named after the id and the network, excludes copies
-//! of the key, and works for pipes and on Windows.
+//! A process locks the key file, which excludes other users and containers that share it. It also locks
+//! markers in a directory of the [pool](super::key_pool) that is named after the key's id. They exclude
+//! copies of the key, work for pipes and on Windows, and let one key serve several networks.
 
 use std::{
     env,
@@ -16,12 +16,13 @@ use std::{
 
 use mosaik::{NetworkId, PeerId};
 
-use super::key_pool::{self, BRIEF_HOLD, Stay};
+use super::key_pool::{self, BRIEF_HOLD, MAX_WAIT, Stay};
 use crate::process::{FAILED, Failure, PROBLEM, TRY_AGAIN};
 
 /// The variable in which `mosaik lock` passes its own id to its command. It is not a setting.
 pub(crate) const OUTER_ID: &str = "_MOSAIK_LOCK_HOLDER";
-/// The name of the marker of a command that may join any network.
+/// The marker that a command locks exclusively if it may join any network. All others share it, and lock
+/// a marker with the id of their network.
 const ANY_NETWORK: &str = "any";
 
 /// The intent to use a key.
@@ -34,65 +35,102 @@ pub(crate) struct Claim<'a> {
 
 /// Another process uses the key.
 struct InUse {
+    /// True if that process is a single request that has just started.
     is_free_soon: bool,
+}
+
+/// How long a process waits for the key, and how it fails afterwards.
+struct Wait {
+    limit: Duration,
+    /// The least limit while single requests take turns with the key.
+    limit_behind_requests: Duration,
+    code: u8,
+    outcome: &'static str,
 }
 
 impl Claim<'_> {
     /// Waits for the key. It is exclusive until the returned files are closed.
     pub(super) fn for_guest(&self, stay: Stay, timeout: Duration) -> Result<Vec<File>, Failure> {
-        let (limit, code, outcome) = match stay {
-            Stay::Brief | Stay::Long => (timeout, FAILED, "nothing was changed"),
-            Stay::UnderLock(wait) => (wait, PROBLEM, "the command did not run"),
+        let wait = match stay {
+            // Parallel requests, as from `xargs -P`, queue up as they do for the keys of the pool.
+            Stay::Brief | Stay::Long => Wait {
+                limit: timeout,
+                limit_behind_requests: MAX_WAIT,
+                code: FAILED,
+                outcome: "nothing was changed",
+            },
+            // A single request of another command is no reason to skip a job.
+            Stay::UnderLock(limit) => Wait {
+                limit,
+                limit_behind_requests: BRIEF_HOLD,
+                code: PROBLEM,
+                outcome: "the command did not run",
+            },
         };
+        self.take(stay, &wait)
+    }
+
+    /// Takes the key until this process ends. In a restart, the previous process may still be stopping.
+    pub(crate) fn for_node(&self) -> Result<(), Failure> {
+        let wait = Wait {
+            limit: BRIEF_HOLD,
+            limit_behind_requests: BRIEF_HOLD,
+            code: TRY_AGAIN,
+            outcome: "the node did not start",
+        };
+        self.take(Stay::Long, &wait).map(mem::forget)
+    }
+
+    fn take(&self, stay: Stay, wait: &Wait) -> Result<Vec<File>, Failure> {
         let is_nested = env::var(OUTER_ID).is_ok_and(|id| id == self.id.to_string());
-        let mut is_announced = !io::stderr().is_terminal();
+        let mut should_announce = io::stderr().is_terminal();
         let begun = Instant::now();
         loop {
             let InUse { is_free_soon } = match self.attempt(stay) {
                 Ok(files) => return Ok(files),
                 Err(in_use) => in_use,
             };
-            // A single request of another command is no reason to skip a job.
-            let limit = if is_free_soon { limit.max(BRIEF_HOLD) } else { limit };
             if is_nested && !is_free_soon {
                 let user = "the `mosaik lock` around this command";
-                return Err(self.refusal(FAILED, user, outcome));
+                return Err(Failure::new(FAILED, self.refusal(user, wait, "Pass another --key")));
             }
-            if begun.elapsed() >= limit {
-                return Err(self.refusal(code, "another process", outcome));
+            let waited = begun.elapsed();
+            if waited >= wait.limit && (!is_free_soon || waited >= wait.limit_behind_requests) {
+                let advice = "Try again when it has ended, or pass another --key";
+                return Err(Failure::new(wait.code, self.refusal("another process", wait, advice)));
             }
-            if !is_free_soon && !mem::replace(&mut is_announced, true) {
+            if !is_free_soon && mem::take(&mut should_announce) {
                 errln!("Waiting for another process that uses the key {}", self.file.display());
             }
             key_pool::pause(begun);
         }
     }
 
-    /// Takes the key until this process ends.
-    pub(crate) fn for_node(&self) -> Result<(), Failure> {
-        let refusal = |_| self.refusal(TRY_AGAIN, "another process", "the node did not start");
-        self.attempt(Stay::Long).map(mem::forget).map_err(refusal)
-    }
-
     /// A file that cannot be opened or locked at all is skipped, as on a read-only system.
     fn attempt(&self, stay: Stay) -> Result<Vec<File>, InUse> {
-        let markers = self.marker_directory();
-        let marker = markers.as_ref().and_then(|dir| key_pool::open(&dir.join(self.name())).ok());
-        if let Some(marker) = marker.as_ref().filter(|marker| is_taken(marker)) {
+        let directory = self.marker_directory();
+        let open = |name: &str| key_pool::open(&directory.as_ref()?.join(name)).ok();
+        let any = open(ANY_NETWORK);
+        let own = self.network.and_then(|network| open(&network.to_string()));
+        let lock_any = if self.network.is_some() { File::try_lock_shared } else { File::try_lock };
+        let held = any.as_ref().filter(|marker| is_refused(&lock_any(marker)));
+        let held = held.or_else(|| own.as_ref().filter(|marker| is_refused(&marker.try_lock())));
+        if let Some(marker) = held {
             return Err(InUse { is_free_soon: key_pool::is_held_briefly(marker) });
         }
         // A pipe can be opened only once, and a lock on Windows would keep others from reading.
         let is_lockable = cfg!(unix) && self.file.is_file();
         let key = is_lockable.then(|| File::open(self.file).ok()).flatten();
-        if key.as_ref().is_some_and(is_taken)
-            && !markers.is_some_and(|dir| self.is_used_in_other_network(&dir))
+        if key.as_ref().is_some_and(|key| is_refused(&key.try_lock()))
+            && !directory.is_some_and(|directory| self.is_used_in_other_network(&directory))
         {
             return Err(InUse { is_free_soon: false });
         }
-        if let Some(marker) = &marker {
+        for marker in any.iter().chain(&own) {
             _ = key_pool::record_stay(marker, stay);
         }
-        Ok(key.into_iter().chain(marker).collect())
+        // Files are closed in order. A waiter that gets the markers must find the key file free.
+        Ok([key, own, any].into_iter().flatten().collect())
     }
 
     fn marker_directory(&self) -> Option<PathBuf> {
@@ -102,32 +140,26 @@ impl Claim<'_> {
         key_pool::create_private(&dir).is_ok().then_some(dir)
     }
 
-    fn name(&self) -> String {
-        self.network.map_or_else(|| ANY_NETWORK.to_owned(), |network| network.to_string())
-    }
-
     /// Returns true if the key's user is known to be in another network, where it does no harm.
     fn is_used_in_other_network(&self, markers: &Path) -> bool {
-        let others = fs::read_dir(markers).into_iter().flatten().flatten();
-        let held: Vec<_> = others
-            .filter(|marker| marker.file_name() != *self.name())
-            .filter(|marker| File::open(marker.path()).is_ok_and(|file| is_taken(&file)))
-            .collect();
-        let are_all_named = held.iter().all(|marker| marker.file_name() != ANY_NETWORK);
-        self.network.is_some() && !held.is_empty() && are_all_named
+        let Some(own) = self.network.map(|network| network.to_string()) else { return false };
+        let markers = fs::read_dir(markers).into_iter().flatten().flatten();
+        markers
+            .filter(|marker| marker.file_name() != *own && marker.file_name() != ANY_NETWORK)
+            .filter_map(|marker| File::open(marker.path()).ok())
+            .any(|marker| is_refused(&marker.try_lock_shared()))
     }
 
-    fn refusal(&self, code: u8, user: &str, outcome: &str) -> Failure {
-        let text = format!(
-            "the key {} is taken by {user}; {outcome}. A key serves one process at a time, so pass \
-             another with --key",
-            self.file.display()
-        );
-        Failure::new(code, text)
+    fn refusal(&self, user: &str, wait: &Wait, advice: &str) -> String {
+        format!(
+            "the key {} is taken by {user}, and serves one process at a time; {}. {advice}",
+            self.file.display(),
+            wait.outcome
+        )
     }
 }
 
-/// Locks the file, unless another process has.
-fn is_taken(file: &File) -> bool {
-    matches!(file.try_lock(), Err(TryLockError::WouldBlock))
+/// Returns true if an attempt to lock a file has failed because another process holds it.
+const fn is_refused(attempt: &Result<(), TryLockError>) -> bool {
+    matches!(attempt, Err(TryLockError::WouldBlock))
 }

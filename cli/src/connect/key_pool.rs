@@ -22,7 +22,7 @@ const MAX_KEYS: usize = 1_024;
 /// How long a brief command may hold a key before others stop waiting for it.
 pub(super) const BRIEF_HOLD: Duration = Duration::from_secs(3);
 /// The longest wait for a shared key.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(60);
 /// The bounds of the pause between two attempts to get a key.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_millis(100);

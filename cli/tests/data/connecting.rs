@@ -65,8 +65,8 @@ fn a_second_process_with_one_key_is_refused_unless_it_joins_another_network() {
     let watch = host.follow("watch notes -n shop --key app.key");
     fs::copy(host.0.join("app.key"), host.0.join("copy.key")).unwrap();
     for command in ["get notes", "watch notes", "top", "http --listen 127.0.0.1:0 --token-file t"] {
-        for key in ["--key app.key", "--key app.key -n shop", "--key copy.key -n shop"] {
-            host.mosaik(&format!("{command} {key} --timeout 10ms")).fails(2, &["is taken"]);
+        for key in ["app.key", "app.key -n shop", "copy.key", "copy.key -n shop"] {
+            host.mosaik(&format!("{command} --key {key} --timeout 10ms")).fails(2, &["is taken"]);
         }
     }
     host.mosaik("node -n shop -l 127.0.0.1:0 --key app.key").fails(4, &["is taken"]);
@@ -77,6 +77,28 @@ fn a_second_process_with_one_key_is_refused_unless_it_joins_another_network() {
     let node = host.spawn("node -n shop -l 127.0.0.1:0 --data-dir seed --json");
     node.next_line();
     host.mosaik("ls --key seed/key --timeout 10ms").fails(2, &["is taken"]);
+}
+
+#[test]
+fn a_command_outwaits_its_timeout_while_single_requests_take_turns_with_its_key() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    host.ok("ls --key app.key");
+    let markers = host.0.join("book/guest-keys").join(host.ok("key id app.key"));
+    // The test stands in for a queue of requests, which lasts until another command has given up.
+    let marker = fs::File::create(markers.join("any")).unwrap();
+    marker.lock().unwrap();
+    let next_request = || marker.set_modified(SystemTime::now()).unwrap();
+    next_request();
+    let mut queued = host.spawn("ls -n other --key app.key --timeout 10ms");
+    let mut job = host.spawn("lock till --key app.key --wait 3500ms -- true");
+    eventually(|| {
+        next_request();
+        job.status().is_some()
+    });
+    assert_eq!((job.exited().code(), queued.status()), (Some(1), None));
+    drop(marker);
+    queued.finish().fails(3, &["No node"]);
 }
 
 #[test]
