@@ -67,6 +67,11 @@ impl Options {
         self.timeout.map_or(default, |timeout| timeout.0)
     }
 
+    /// Returns true if `--key` is given.
+    pub(crate) const fn has_key(&self) -> bool {
+        self.key.is_some()
+    }
+
     /// Fails if `--key` names a missing file, for a command that a new key could never run.
     pub(crate) fn require_existing_key(&self) -> Fallible<()> {
         match self.key.as_ref().filter(|file| matches!(file.try_exists(), Ok(false))) {

@@ -1,5 +1,7 @@
 //! `mosaik put`, `del`, `clear`, `touch`, `push`, `pub`, `call` and `request`.
 
+use std::io::{self, BufRead as _, IsTerminal as _};
+
 use clap::Args;
 use mosaik::json::{Kind, Operation};
 
@@ -159,7 +161,8 @@ pub(crate) struct Request {
 
 impl Put {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let key = self.key.as_deref().filter(|key| *key != STDIN || self.value.is_some());
+        let target = self.target(key)?;
         let operation = target.choose(&["put", "append", "add"])?;
         let arguments = self
             .condition
@@ -167,7 +170,6 @@ impl Put {
             .flag("if_absent", self.if_absent)
             .millis("ttl_ms", self.ttl)
             .json("priority", self.priority.as_ref());
-        let key = self.key.as_deref().filter(|key| *key != STDIN || self.value.is_some());
         if target.kind == Kind::Log {
             return match key {
                 Some(_) => Err("a log has no keys; add a value with `mosaik push`".into()),
@@ -185,6 +187,19 @@ impl Put {
             _ => Some(arguments::value(self.value.as_deref().unwrap_or(STDIN))?),
         };
         write(&target, operation, &arguments.string("key_text", key).json("value", value))
+    }
+
+    fn target(&self, key: Option<&str>) -> Fallible<Target<'_>> {
+        if key.is_some() && self.value.is_none() {
+            // Only the kind tells whether a value follows on standard input.
+            let target = self.nodes.find(&self.name, Stay::Brief)?;
+            let is_set = matches!(target.kind, Kind::Set | Kind::EventualSet);
+            let is_map = target.has("list") && target.has("put") && !is_set;
+            if !is_map || !may_share_key_with_input(&self.nodes) {
+                return Ok(target);
+            }
+        }
+        find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))
     }
 
     /// Writes to a cell or counter, whose value is in the position of the key.
@@ -252,7 +267,8 @@ impl Condition {
 
 impl Push {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let target =
+            find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))?;
         let arguments = Arguments::default()
             .millis("delay_ms", self.delay)
             .string("order_key", self.order_key.as_deref())
@@ -264,14 +280,16 @@ impl Push {
 
 impl Pub {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let target =
+            find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))?;
         write_values(&target, target.choose(&["pub"])?, Arguments::default(), self.value.as_deref())
     }
 }
 
 impl Call {
     pub(super) fn run(&self) -> Fallible<()> {
-        let mut target = self.nodes.find(&self.name, Stay::Brief)?;
+        let mut target =
+            find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or_default())?;
         target.session.client = target.session.patient_client();
         let operation = target.choose(&["call"])?;
         let arguments = Arguments::default()
@@ -298,6 +316,21 @@ impl Request {
         }
         read::print_response(&target, &self.operation, &arguments)
     }
+}
+
+/// Finds the name to which `value` is written. If that is [`STDIN`], the command that produces it may
+/// need the same key, as in `mosaik get a | mosaik put b`, so the key stays free until input arrives.
+fn find_for_value<'a>(nodes: &Nodes, name: &'a str, value: &str) -> Fallible<Target<'a>> {
+    if value == STDIN && may_share_key_with_input(nodes) {
+        // The input stays in the buffer, and an error is reported when it is read.
+        _ = io::stdin().lock().fill_buf();
+    }
+    nodes.find(name, Stay::Brief)
+}
+
+fn may_share_key_with_input(nodes: &Nodes) -> bool {
+    let is_pipe = || !io::stdin().is_terminal() && print::regular_file(io::stdin()).is_none();
+    nodes.options.has_key() && is_pipe()
 }
 
 /// Writes the value of the command line, or else all values of standard input.

@@ -59,6 +59,24 @@ fn parallel_writes_with_one_key_take_turns() {
 }
 
 #[test]
+fn a_write_leaves_its_key_to_the_command_that_produces_its_input() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    host.ok(r#"put notes a "1" --key app.key"#);
+    for write in ["put notes b", "put notes c -", "push steps"] {
+        let mut writer = host.spawn(&format!("{write} --key app.key"));
+        // A command with another key gives the writer time to start.
+        host.ok("ls");
+        host.ok("get notes a --key app.key");
+        writer.say(if write == "push steps" { "1" } else { r#""1""# });
+        writer.close_stdin();
+        writer.finish().success();
+    }
+    assert_eq!([host.ok("get notes b"), host.ok("get notes c")], [r#""1""#; 2]);
+    assert_eq!(host.ok("get steps"), r#"{"value":1}"#);
+}
+
+#[test]
 fn a_second_process_with_one_key_is_refused_unless_it_joins_another_network() {
     let host = Host::new();
     let _service = Service::start(&host, "a");
