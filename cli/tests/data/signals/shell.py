@@ -66,7 +66,7 @@ class Job:
 def run_signal(name, target, kind, *wrapper):
     """Prints how the wrapper has ended, and then what the worker has reported."""
     # `mosaik lock` passes signals on in order, so this one shows that no duplicate is on its way.
-    last = "SIGTERM" if name == "QUIT" else "SIGQUIT"
+    last = "SIGINT" if name == "QUIT" else "SIGQUIT"
     path = os.path.join(os.path.dirname(__file__), "worker.py")
     mode = {"plain": "default", "background": "default", "own-group": "own-group"}.get(kind, "catch")
     script = {
