@@ -2,19 +2,25 @@
 
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
+use mosaik_sim::Cluster;
 use mosaik_testkit::{alone::in_own_process, eventually, soon};
 
-use crate::common::counter::{online_counters, status_where};
+use crate::common::{
+    counter::{online_counters, status_where},
+    simulated_nodes::Nodes,
+};
 
 /// A metric: the latest value of a gauge, the sum of a counter, or the number of values in a
 /// histogram.
@@ -128,4 +134,22 @@ async fn group_metrics_have_their_documented_names() {
     assert_eq!(board.get("mosaik.groups.active[\"network\"]"), Some(1));
     drop(groups);
     eventually(|| board.get("mosaik.groups.active[\"network\"]") == Some(0)).await;
+}
+
+/// REACH-05: the member that is gone has advertised the loopback address of the one that dials it.
+#[test]
+fn dialling_a_dead_member_counts_no_refusal() {
+    let recorder = TestRecorder::default();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let mut cluster = Cluster::empty(1);
+    let [_, _, (dead, _)] = &cluster.voters(|builder| {
+        let everywhere = SocketAddr::from(([0, 0, 0, 0], 4400));
+        builder.with_addresses(everywhere).with_tcp_address(everywhere)
+    });
+    let refused =
+        || recorder.get(r#"mosaik.links.refused["network", "reason"]"#).expect("exported");
+    let before = refused();
+    cluster.crash(dead.host);
+    cluster.pass(Duration::from_secs(60));
+    assert_eq!(refused(), before);
 }

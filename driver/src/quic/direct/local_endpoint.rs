@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeSet, VecDeque},
     fmt, io,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -61,6 +61,7 @@ pub(crate) struct LocalEndpoint {
     /// The original address of each socket. `bound` holds the current ones.
     original_addrs: Vec<SocketAddr>,
     bound: Mutex<Vec<SocketAddr>>,
+    tcp_listeners: Mutex<Vec<SocketAddr>>,
     responders: Mutex<Responders>,
 }
 
@@ -90,6 +91,7 @@ impl LocalEndpoint {
             host: InterfaceCache::default(),
             bound: Mutex::new(original_addrs.clone()),
             original_addrs,
+            tcp_listeners: Mutex::default(),
             responders: Mutex::default(),
         };
         Ok((Arc::new(this), sockets))
@@ -198,9 +200,13 @@ impl LocalEndpoint {
             }
         }
         let flows = lock(&self.responders).take(peer, &mut addrs);
-        let addrs = self.in_dial_order(&addrs);
+        let mut addrs = self.in_dial_order(&addrs);
         if addrs.is_empty() && flows.is_empty() {
             return Err(DialError::NoAddress);
+        }
+        addrs.retain(|addr| !self.is_own(*addr));
+        if addrs.is_empty() && flows.is_empty() {
+            return Err(DialError::WrongPeer);
         }
         if self.system.simulated().is_some_and(SimulatedHost::fails_dial) {
             return Err(DialError::Transport);
@@ -235,13 +241,30 @@ impl LocalEndpoint {
     /// omitted.
     pub(super) fn targets(&self, addrs: Vec<SocketAddr>) -> VecDeque<DialTarget> {
         let addrs = self.host.in_dial_order(addrs).into_iter().map(Address::Udp);
-        addrs.filter_map(|addr| self.target(addr)).collect()
+        addrs.filter(|addr| !self.is_own(*addr)).filter_map(|addr| self.target(addr)).collect()
     }
 
     /// Returns the parameters for dialling TCP addresses.
     pub(super) fn tcp_targets(&self, addrs: Vec<SocketAddr>) -> VecDeque<DialTarget> {
         let addrs = self.host.in_dial_order(addrs).into_iter().map(Address::Tcp);
-        addrs.filter_map(|addr| self.target(addr)).collect()
+        addrs.filter(|addr| !self.is_own(*addr)).filter_map(|addr| self.target(addr)).collect()
+    }
+
+    /// REACH-05: returns true if this node listens at the address. Peers on other hosts advertise
+    /// the same loopback and bridge addresses, and dialling one would count as a refused handshake.
+    fn is_own(&self, address: Address) -> bool {
+        let addr = address.socket();
+        let is_on_host = || {
+            addr.ip() == Ipv4Addr::LOCALHOST
+                || addr.ip() == Ipv6Addr::LOCALHOST
+                || self.host.ips().contains(&addr.ip())
+        };
+        let receives = |own: &SocketAddr| {
+            let is_wildcard = own.ip() == unspecified(addr.ip());
+            own.port() == addr.port() && (own.ip() == addr.ip() || is_wildcard && is_on_host())
+        };
+        let sockets = if address.is_tcp() { &self.tcp_listeners } else { &self.bound };
+        lock(sockets).iter().any(receives)
     }
 
     /// Sorts addresses for dialling, those for UDP first. Each transport has its own limit.
@@ -278,6 +301,10 @@ impl LocalEndpoint {
     }
 
     // --- sockets ---------------------------------------------------------------------------
+
+    pub(super) fn set_tcp_listeners(&self, addrs: &BTreeSet<SocketAddr>) {
+        *lock(&self.tcp_listeners) = addrs.iter().copied().collect();
+    }
 
     /// Returns true if `port` is the index of a socket that was bound at startup.
     pub(super) fn listens_at(&self, port: usize) -> bool {

@@ -53,6 +53,7 @@ impl Sockets {
         let tcp = Arc::new(BoundTcp::new(tcp, &self.local, addrs));
         let (setup, bound) = TcpSetup::bind(tcp, addrs, bulk)?;
         self.tcp = Some(setup);
+        self.local.set_tcp_listeners(&bound);
         Ok(bound)
     }
 
