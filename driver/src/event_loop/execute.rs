@@ -49,6 +49,7 @@ impl EventLoop {
             out.drain().for_each(|output| self.execute_one(output));
         }
         self.out = out;
+        self.links.set_neighbors(self.node.paths().len());
         self.functions.run();
         self.streams.run_corridors(self.clock.now.mono);
     }
@@ -119,7 +120,7 @@ impl EventLoop {
                     self.links.admitted(path.link);
                 }
             }
-            Action::CountLinks(counter) => self.links.count(counter, self.node.paths().len()),
+            Action::CountLinks(counter) => self.links.count(counter),
             Action::CountDiscovery(discovery::Counter::Refused(refused)) => {
                 shared.metrics.discovery.refuse(refused);
             }

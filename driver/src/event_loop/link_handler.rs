@@ -30,6 +30,8 @@ pub(crate) struct LinkHandler {
     /// Passes the links that have tasks to the event loop.
     registry: Arc<Registry>,
     backend: Backend,
+    /// The last value of the gauge of connected peers.
+    neighbors: usize,
 }
 
 /// What performs the I/O of connections.
@@ -52,6 +54,7 @@ impl LinkHandler {
             runtime: runtime.clone(),
             transport: Arc::clone(transport),
             shared: Arc::clone(shared),
+            neighbors: 0,
             backend: match sockets {
                 Some(sockets) => Backend::Direct(Box::new(PolledDriver::new(sockets, shared))),
                 None => Backend::Tasks(TaskLinks::new(shared, &registry)),
@@ -150,10 +153,16 @@ impl LinkHandler {
         self.transport.set_limits(limits);
     }
 
-    /// Increments a connection metric, and sets the gauge of connected peers to `neighbors`.
-    pub(crate) fn count(&self, counter: Counter, neighbors: usize) {
+    /// Updates the gauge of connected peers.
+    pub(crate) fn set_neighbors(&mut self, neighbors: usize) {
+        if std::mem::replace(&mut self.neighbors, neighbors) != neighbors {
+            self.shared.metrics.links.neighbors.set(neighbors as f64);
+        }
+    }
+
+    /// Increments a connection metric.
+    pub(crate) fn count(&self, counter: Counter) {
         let metrics = &self.shared.metrics.links;
-        metrics.neighbors.set(neighbors as f64);
         match counter {
             Counter::Admitted => {}
             Counter::Refused(code) => {
