@@ -5,6 +5,7 @@ mod compaction;
 pub(super) mod handle_counts;
 pub(super) mod health_metrics;
 mod log_reads;
+mod lost_voters;
 pub(super) mod metrics;
 mod outages;
 pub(super) mod outbox;
@@ -316,9 +317,10 @@ impl LocalMember {
     fn on_status(&self, status: Status) {
         self.callers.metrics.status(&status);
         self.status_log.on_status(&status);
-        self.published.outages.on_status(&status, self.clock.mono());
+        let now = self.clock.mono();
+        self.published.outages.on_status(&status, now);
         let is_online = status.online;
-        self.published.show(status);
+        self.published.show(status, now);
         if is_online && self.published.upkeep_when_online.swap(false, Ordering::SeqCst) {
             self.request_upkeep();
         }

@@ -44,10 +44,25 @@ pub(super) fn warning(member: &LocalMember, status: &Status) -> Option<String> {
     {
         Some(NO_MEMORY.into())
     } else {
-        let usable = member.published.view.read(|view| view.health.usable_voters);
-        let (voters, is_waiting) = (status.voters.len(), status.log.index() > status.committed);
-        (is_waiting && voters > 1 && usable <= voters / 2).then(|| {
-            format!("writes are waiting, and only {usable} of {voters} voters are healthy; {CHECK_VOTERS}")
-        })
+        voters_warning(member, status)
     }
+}
+
+fn voters_warning(member: &LocalMember, status: &Status) -> Option<String> {
+    let usable = member.published.view.read(|view| view.health.usable_voters);
+    let lost = member.published.view.read(|view| view.lost_voters.count());
+    let voters = status.voters.len();
+    let is_waiting = status.log.index() > status.committed;
+    if is_waiting && voters > 1 && usable <= voters / 2 {
+        return Some(format!(
+            "writes are waiting, and only {usable} of {voters} voters are healthy; {CHECK_VOTERS}"
+        ));
+    }
+    (lost > 0).then(|| {
+        format!(
+            "the group has shrunk from {} to {voters} voters, because members were unreachable; start \
+             or replace them. To stay at this size, restart the others one at a time",
+            voters + lost
+        )
+    })
 }

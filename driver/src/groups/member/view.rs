@@ -16,7 +16,7 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use super::{outages::Outages, probes::Probes};
+use super::{lost_voters::LostVoters, outages::Outages, probes::Probes};
 use crate::sync::{
     broadcast::Broadcast, budget::Budget, loop_monitor::LoopMonitor, watch::Watched,
 };
@@ -69,7 +69,7 @@ impl Published {
     }
 
     /// Publishes a new status from the core.
-    pub(crate) fn show(&self, status: Status) {
+    pub(crate) fn show(&self, status: Status, now: Instant) {
         let log = status.log;
         self.log.change_if(|known| std::mem::replace(known, log) != log);
         let applied = self.applied.read(|at| at.index());
@@ -85,6 +85,7 @@ impl Published {
                 view.first_online.or_else(|| status.online.then_some(status.committed));
             // The core has noticed the stall's effects, and decides when the member is online again.
             view.resumed_at.take_if(|_| !status.online);
+            view.lost_voters.on_status(&status, now);
             view.status = Arc::new(status);
         });
         // The executor may have applied up to there already.
@@ -188,6 +189,7 @@ pub(crate) struct View {
     /// True if this member may submit writes although it is not a voter.
     pub(crate) writes_without_vote: bool,
     pub(crate) health: Health,
+    pub(crate) lost_voters: LostVoters,
     /// True while the latest configuration is joint, or not known to be committed.
     pub(crate) is_changing_voters: bool,
     /// Set while the group has no commands, and lacks only its founders.
@@ -250,6 +252,7 @@ impl View {
             load: Load::Unknown,
             writes_without_vote: false,
             health: Health::default(),
+            lost_voters: LostVoters::default(),
             is_changing_voters: false,
             founders_wait: None,
             resumed_at: None,
