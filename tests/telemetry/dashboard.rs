@@ -13,7 +13,9 @@ use crate::{
 };
 
 /// The panels that must be above zero in a busy, healthy network.
-const BUSY: [&str; 11] = [
+const BUSY: [&str; 13] = [
+    "Members online",
+    "Memory used",
     "Peers known",
     "Links",
     "Traffic",
@@ -30,8 +32,10 @@ const BUSY: [&str; 11] = [
 /// Starts two nodes that keep sending, calling and executing. Returns the address of their metrics.
 pub(crate) async fn busy_network() -> SocketAddr {
     let (addr, id) = (reserved_addr(), NetworkId::random());
-    let start =
-        async || Network::builder(id).with_prometheus_addr(addr).build().await.expect("starts");
+    let start = async || {
+        let builder = Network::builder(id).with_prometheus_addr(addr).with_memory_limit(1 << 32);
+        builder.build().await.expect("starts")
+    };
     let nodes = [start().await, start().await];
     discover_all(&nodes).await;
     let (producer, mut consumer) =
