@@ -1,5 +1,5 @@
 # Prometheus alerting rules; see docs/reference/metrics.md. List this file under `rule_files`.
-# After a change, run `promtool test rules alerts.test.yml`.
+# Each rule is tested on the metrics of its failure: `cargo test --all-features --test all telemetry::alerts`.
 #
 # `network` and `group` are hashes of names, so deployments can share them. The rules tell deployments apart by `cluster`, `namespace`
 # and `job`; a label that is absent does no harm. If yours differ by another label, add it to each list.
@@ -7,14 +7,44 @@
 groups:
   - name: mosaik
     rules:
+      # --- availability ---
+
+      # A member that was last seen offline still counts while it restarts, so that a crash loop does not reset the timer.
       - alert: MosaikGroupUnavailable
-        expr: max by (cluster, namespace, job, network, group, name) (mosaik_groups_online) == 0
+        expr: >-
+          max by (cluster, namespace, job, network, group, name) (
+            mosaik_groups_online
+            or (last_over_time(mosaik_groups_online[2m]) == 0 unless on (cluster, namespace, job, instance) mosaik_groups_active)
+          ) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.name }} is offline on every member, so writes fail."
           description: "Run `mosaik groups DIR` on a member for the reason."
+
+      - alert: MosaikAllMembersDown
+        expr: >-
+          max by (cluster, namespace, job, network) (max_over_time(mosaik_groups_active[1d])) > 0
+          unless on (cluster, namespace, job, network) mosaik_groups_active
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No member of {{ $labels.job }} reports metrics."
+          description: "Check the processes and their logs. If you have removed the deployment, silence this alert for a day."
+
+      # The leader knows the state of every voter.
+      - alert: MosaikQuorumUnusable
+        expr: >-
+          max by (cluster, namespace, job, network, group, name)
+          (mosaik_groups_usable_voters <= mosaik_groups_voters / 2 and mosaik_groups_is_leader == 1)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} has a leader, but only {{ $value }} voters that can store new data."
+          description: "Run `mosaik groups DIR` on each member. Those with a full or failing disk say so."
 
       - alert: MosaikMemberOffline
         expr: mosaik_groups_online == 0 and on (cluster, namespace, job, network, group) mosaik_groups_online == 1
@@ -32,9 +62,53 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.name }} has no leader on {{ $labels.instance }}."
-          description: "This member is cut off, or the group has lost its quorum. Run `mosaik members DIR`."
+          description: "This member is cut off, or the group has lost its quorum. Run `mosaik groups DIR` on it."
 
-      # The leader knows the state of every voter.
+      # A job may have other targets, so only those count that were nodes. The alert itself remembers that beyond an hour.
+      - alert: MosaikNodeDown
+        expr: >-
+          up == 0 and on (cluster, namespace, job, instance)
+          (last_over_time(mosaik_groups_active[1h]) or last_over_time(ALERTS{alertname="MosaikNodeDown"}[1h]))
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes."
+          description: "Check the process and its log. If you have removed the node, remove its target too."
+
+      - alert: MosaikNodeIsolated
+        expr: mosaik_discovery_gossip_neighbors == 0 and max_over_time(mosaik_discovery_gossip_neighbors[1h]) > 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has lost all its peers."
+          description: "Its log names a refused secret or ticket. Otherwise check the network."
+
+      # --- split brain: before the sides have met, and afterwards ---
+
+      - alert: MosaikSeveralLeaders
+        expr: sum by (cluster, namespace, job, network, group, name) (mosaik_groups_is_leader) > 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} has {{ $value }} leaders, so there are several clusters (split brain)."
+          description: "Run `mosaik groups DIR` on each member, and compare LINEAGE. Reconnect them, and follow the runbook's Split brain."
+
+      - alert: MosaikSplitBrain
+        expr: >-
+          count by (cluster, namespace, job, network, group, name)
+          (mosaik_groups_blocked{reason=~"split_brain|read_only|diverged"} == 1)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} has two clusters with different writes (split brain)."
+          description: "Run `mosaik groups DIR` on each member to see which side is read-only, and follow the runbook's Split brain."
+
+      # --- redundancy ---
+
       - alert: MosaikVoterUnusable
         expr: >-
           max by (cluster, namespace, job, network, group, name)
@@ -44,25 +118,61 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.name }} has {{ $value }} voters that are unreachable, behind or without a working disk."
-          description: "Do not restart another member. Run `mosaik members DIR`."
+          description: "Do not restart another member. Run `mosaik groups DIR` on each: it names unreachable voters, and that member's own problem."
 
-      - alert: MosaikSeveralLeaders
-        expr: sum by (cluster, namespace, job, network, group, name) (mosaik_groups_is_leader) > 1
-        for: 2m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.name }} has {{ $value }} leaders, so there are several clusters (split brain)."
-          description: "Run `mosaik groups DIR` on each, and follow the runbook."
-
-      - alert: MosaikMemberLagging
-        expr: mosaik_groups_lag > 10000
+      - alert: MosaikVotersLost
+        expr: >-
+          max by (cluster, namespace, job, network, group, name) (mosaik_groups_lost_voters and mosaik_groups_online == 1) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.name }} on {{ $labels.instance }} has not applied {{ $value }} committed log entries."
-          description: "Its local reads are stale. Check its state machine, processor and network."
+          summary: "{{ $labels.name }} has {{ $value }} voters fewer, because members were unreachable."
+          description: "Start or replace them. `mosaik groups DIR` shows the loss, and `mosaik members DIR` the members that are left."
+
+      # An evicted pod hands over its vote just as in a scale-down. The quantile ignores the extra voters during a handover.
+      - alert: MosaikFewerVoters
+        expr: >-
+          max by (cluster, namespace, job, network, group, name) (mosaik_groups_voters and mosaik_groups_online == 1)
+          < floor(quantile_over_time(0.9,
+            max by (cluster, namespace, job, network, group, name) (mosaik_groups_voters and mosaik_groups_online == 1)[1h:1m]
+          ))
+          unless on (cluster, namespace, job, network, group) (mosaik_groups_lost_voters > 0 and mosaik_groups_online == 1)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} has shrunk to {{ $value }} voters, because members have stopped."
+          description: "Unless you have scaled down, start them: `mosaik members DIR` lists those that are left. This alert ends within an hour either way."
+
+      - alert: MosaikTwoVoters
+        expr: max by (cluster, namespace, job, network, group, name) (mosaik_groups_voters and mosaik_groups_online == 1) == 2
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} has two voters, so writes fail if either stops."
+          description: "Add a third member. `mosaik members DIR` lists the voters."
+
+      # --- room for data ---
+
+      - alert: MosaikDiskFull
+        expr: min by (cluster, namespace, job, instance) (mosaik_groups_disk_room_bytes or mosaik_eventual_disk_room_bytes) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no disk space left for new data."
+          description: "What `df` shows as free is kept for a snapshot. `mosaik groups DIR` there names the groups. Remove entries, or enlarge the volumes."
+
+      - alert: MosaikMemoryFull
+        expr: mosaik_memory_room_bytes < 1024 * 1024
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no memory left for new data."
+          description: "`mosaik groups DIR` there names the groups. Remove entries, or raise the limit of all members."
 
       # A single large write, or a burst, can be refused while there is room for others.
       - alert: MosaikWritesRefused
@@ -74,6 +184,15 @@ groups:
           summary: "Writes that add data keep being refused, because the {{ $labels.reason }} of a member is full."
           description: "Remove entries, or give all members more. `mosaik groups DIR` warns on those that are full."
 
+      - alert: MosaikLittleDiskSpace
+        expr: mosaik_groups_disk_room_bytes <= mosaik_groups_content_bytes / 4
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} has {{ $value | humanize1024 }}B of disk space left for new data on {{ $labels.instance }}."
+          description: "The rest of what `df DIR` shows as free is kept for a snapshot. Remove entries, or enlarge the volumes."
+
       - alert: MosaikLittleMemory
         expr: mosaik_memory_room_bytes < mosaik_memory_limit_bytes / 10
         for: 5m
@@ -83,14 +202,16 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of memory left for new data."
           description: "Writes that add data are refused when that ends. Remove entries, or raise the limit of all members."
 
-      - alert: MosaikLittleDiskSpace
-        expr: mosaik_groups_disk_room_bytes <= mosaik_groups_content_bytes / 4
+      # --- speed ---
+
+      - alert: MosaikMemberLagging
+        expr: mosaik_groups_lag > 10000
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.name }} has {{ $value | humanize1024 }}B of disk space left for new data on {{ $labels.instance }}."
-          description: "The rest is kept for a snapshot. Remove entries, or enlarge the volumes."
+          summary: "{{ $labels.name }} on {{ $labels.instance }} has not applied {{ $value }} committed log entries."
+          description: "Its local reads are stale. Run `mosaik groups DIR` there, and check its state machine, processor and network."
 
       - alert: MosaikSlowDisk
         expr: sum by (cluster, namespace, job, instance) (increase(mosaik_groups_disk_slow_syncs[5m])) > 5
@@ -100,12 +221,3 @@ groups:
         annotations:
           summary: "Syncs of the log on {{ $labels.instance }} keep taking 250 ms or longer."
           description: "Writes may wait for them. Check the disk, and what else uses it."
-
-      - alert: MosaikNodeIsolated
-        expr: mosaik_discovery_gossip_neighbors == 0 and max_over_time(mosaik_discovery_gossip_neighbors[1h]) > 1
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }} has lost all its peers."
-          description: "Its log names a refused secret or ticket. Otherwise check the network."

@@ -11,4 +11,4 @@ mod procedures;
 mod redundancy;
 mod retiring;
 
-pub(super) use hosts::listed_groups;
+pub(crate) use hosts::listed_groups;

@@ -5,7 +5,7 @@ mod backup;
 mod basic_operations;
 mod clones;
 #[cfg(unix)]
-mod closed;
+pub(crate) mod closed;
 mod cluster;
 mod config;
 mod damage;

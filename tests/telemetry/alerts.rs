@@ -1,7 +1,10 @@
-//! The alerting rules in `deploy/`.
+//! The alerting rules in `deploy/`, evaluated by `promtool` on the metrics of nodes that fail.
 #![cfg(feature = "prometheus")]
 
-use std::process::Command;
+mod failures;
+mod recorder;
+mod replay;
+mod site;
 
 use mosaik_testkit::alone::in_own_process;
 
@@ -9,19 +12,30 @@ use crate::telemetry::{dashboard::busy_network, prometheus::scrape};
 
 const RULES: &str = include_str!("../../deploy/alerts.yml");
 
+/// Returns the names of the metrics that the rules read.
+fn metrics_of_rules() -> impl Iterator<Item = &'static str> {
+    let words = RULES.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    words.filter(|word| word.starts_with("mosaik_"))
+}
+
+/// A scenario names an alert only to assert that it fires.
 #[test]
-fn the_rules_pass_their_unit_tests() {
-    let tests = include_str!("../../deploy/alerts.test.yml");
-    for alert in RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
-        assert!(tests.contains(&format!("alertname=\"{alert}\"")), "{alert} never fires in a test");
+fn every_alert_has_a_scenario() {
+    let scenarios = include_str!("alerts/failures.rs");
+    let alerts: Vec<_> =
+        RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: Mosaik")).collect();
+    assert_eq!(alerts.len(), RULES.matches("alert: ").count());
+    for alert in alerts {
+        assert!(scenarios.contains(&format!("\"{alert}\"")), "no scenario raises Mosaik{alert}");
     }
-    let mut promtool = Command::new("promtool");
-    promtool.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy"));
-    let Ok(output) = promtool.args(["test", "rules", "alerts.test.yml"]).output() else {
-        return mosaik_testkit::skip("needs `promtool` to evaluate the rules");
-    };
-    let [out, err] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-    assert!(output.status.success(), "{out}{err}");
+}
+
+#[test]
+fn the_manual_lists_every_alert() {
+    let manual = include_str!("../../docs/reference/metrics.md");
+    for alert in RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        assert!(manual.contains(&format!("| `{alert}` |")), "{alert} has no row");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,12 +44,11 @@ async fn the_rules_use_only_exported_metrics() {
         return;
     }
     let page = scrape(busy_network().await, "/metrics");
-    let words = RULES.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
-    let metrics: Vec<_> = words.filter(|word| word.starts_with("mosaik_")).collect();
-    assert!(!metrics.is_empty());
-    for metric in metrics {
+    assert!(metrics_of_rules().count() > 0);
+    for metric in metrics_of_rules() {
         let series = page.lines().find(|line| line.starts_with(&format!("{metric}{{")));
         let series = series.unwrap_or_else(|| panic!("{metric} is not exported"));
-        assert!(series.contains("name=") || !metric.starts_with("mosaik_groups"), "{series}");
+        let is_of_group = series.contains("group=");
+        assert!(series.contains("name=") || !is_of_group, "{series}");
     }
 }
