@@ -1,6 +1,11 @@
 //! `mosaik serve --http`.
 
-use super::client::Server;
+use std::net::TcpStream;
+
+use mosaik_testkit::{blocking::eventually, reserved_addr};
+use serde_json::Value;
+
+use super::client::{Connection, Server, with_file_limit};
 use crate::host::Host;
 
 #[test]
@@ -20,4 +25,92 @@ fn a_member_creates_and_drops_names_over_http_and_stops_gracefully() {
     assert_eq!(server.post("stock/get", r#"{"key":"k"}"#).status, 404);
     server.running.signal("TERM");
     assert!(server.running.exited().success());
+}
+
+#[test]
+fn health_fails_while_the_member_cannot_serve() {
+    let host = Host::new();
+    let first = host.spawn("serve a --founders 2 --http 0 --token-file http.token");
+    let server = Server::of(&host, first);
+    let health = || server.connect().request("GET /health");
+    health().fails(503, "unavailable");
+    let _second = host.spawn("serve b --founders 2");
+    eventually(|| health().status == 200);
+}
+
+#[test]
+fn a_take_that_waits_is_refused_when_the_member_stops() {
+    let host = Host::new();
+    let server = Server::of(&host, host.spawn("serve data --http 0 --token-file http.token"));
+    host.ok("create queue mails");
+    assert_eq!(server.post("mails/take", r#"{"wait_ms":1}"#).ok()["job"], Value::Null);
+    let mut worker = server.connect();
+    // The interim response shows that the server has begun the request.
+    let body = r#"{"wait_ms":300000}"#;
+    let headers = format!("Content-Length: {}\r\nExpect: 100-continue", body.len());
+    worker.send_head("POST /v1/mails/take", &headers);
+    assert_eq!(worker.response().status, 100);
+    worker.send(body);
+    server.running.signal("TERM");
+    worker.response().fails(503, "unavailable");
+}
+
+#[test]
+fn connections_leave_file_descriptors_for_storage() {
+    const FILES: usize = 128;
+    let host = Host::new();
+    let [peers, metrics] = [(); 2].map(|()| reserved_addr());
+    let serve = host.cli(&format!(
+        "serve data --http 0 --token-file http.token --client-timeout 1h --listen-tcp {peers} \
+         --metrics {metrics}"
+    ));
+    let server = Server::of(&host, with_file_limit(&format!("-n {FILES}"), &serve));
+    host.ok("create map stock");
+    let mut writer = server.connect();
+    writer.request("GET /v1").ok();
+
+    let fill = |addr| Vec::from_iter((0..FILES).map(|_| TcpStream::connect(addr).unwrap()));
+    let _clients = fill(server.addr);
+    server.running.wait_for_log("reserved for storage and peers");
+    let _peers = fill(peers);
+    server.running.wait_for_log("refusing TCP connections");
+    let _scrapers = fill(metrics);
+    assert_eq!(Connection::open(metrics, "").request("GET /health").status, 200);
+
+    writer.post("stock/put", r#"{"key":"k","value":1}"#).ok();
+    host.ok("compact data");
+    writer.post("stock/put", r#"{"key":"k","value":2}"#).ok();
+}
+
+#[test]
+fn a_member_raises_its_soft_limit_on_open_files() {
+    let host = Host::new();
+    let serve = host.cli("serve data --http 0 --token-file http.token --client-timeout 1h");
+    let server = Server::of(&host, with_file_limit("-Sn 64", &serve));
+    let _open = Vec::from_iter((0..64).map(|_| server.connect()));
+    assert_eq!(server.connect().request("GET /").status, 404);
+}
+
+#[test]
+fn generated_clients_get_wide_integers_and_the_fields_of_entries() {
+    fn check(schema: &Value) {
+        assert!(schema["type"] != "integer" || schema["format"] == "int64", "{schema}");
+        assert!(schema["maximum"].is_null(), "{schema}");
+        let is_opaque =
+            schema["items"]["type"] == "object" && schema["items"]["properties"].is_null();
+        assert!(!is_opaque, "{schema}");
+        match schema {
+            Value::Object(fields) => fields.values().for_each(check),
+            Value::Array(items) => items.iter().for_each(check),
+            _ => {}
+        }
+    }
+    let host = Host::new();
+    let server = Server::of(&host, host.spawn("serve data --http 0 --token-file http.token"));
+    for kind in ["map", "queue", "log", "lock"] {
+        host.ok(&format!("create {kind} {kind}"));
+    }
+    let description = server.connect().request("GET /openapi.json").ok();
+    assert!(description["paths"]["/v1/lock/renew"].is_object());
+    check(&description);
 }
