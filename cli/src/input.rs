@@ -23,7 +23,7 @@ pub(crate) use self::{
     list_variables::with_lists_split,
     secret::SecretOption,
     units::{DurationArg, Timestamp, byte_rate, bytes},
-    who::{Who, members, who},
+    who::{Who, administrators, members, who},
 };
 use crate::process::Fallible;
 
@@ -70,6 +70,11 @@ pub(crate) fn text(bytes: Vec<u8>) -> Option<String> {
     };
     let (pairs, []) = bytes.as_chunks() else { return None };
     char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
+}
+
+/// Returns true for white space and the byte-order mark.
+pub(crate) fn is_blank(character: char) -> bool {
+    character.is_whitespace() || character == '\u{feff}'
 }
 
 /// Parses a non-empty name, without surrounding whitespace or a byte-order mark.

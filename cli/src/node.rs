@@ -119,9 +119,9 @@ pub(crate) struct ConnectivityOptions {
 pub(crate) struct AccessOptions {
     #[command(flatten)]
     pub(crate) secret: input::SecretOption,
-    /// Who may inspect the node: anybody, nobody, or a comma-separated list of peer ids
-    #[arg(long, env = "MOSAIK_INSPECTION", value_name = "WHO", default_value = "nobody")]
-    inspection: Inspection,
+    /// Who may inspect the node: anybody, nobody, or a comma-separated list of peer ids [default: nobody]
+    #[arg(long, env = "MOSAIK_INSPECTION", value_name = "WHO")]
+    pub(crate) inspection: Option<Inspection>,
     /// A peer that is never admitted; may be repeated
     #[arg(long, env = "MOSAIK_DENY", value_name = "PEER", value_delimiter = ',')]
     deny: Vec<PeerId>,
@@ -286,7 +286,8 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     if reach.listen_tcp.is_empty() && reach.external_addr.iter().any(|addr| addr.is_tcp()) {
         return Err("a tcp:// address in --external-addr needs --listen-tcp".into());
     }
-    let inspection = access.inspection.clone().named(&arguments.name);
+    let inspection =
+        access.inspection.clone().unwrap_or_else(Inspection::nobody).named(&arguments.name);
     let denied = access.deny.clone();
     let mut builder = Network::builder(network)
         .with_addresses(listen_addrs(&reach.listen))

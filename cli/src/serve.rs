@@ -39,6 +39,10 @@ const WORKERS: usize = 4;
     mut_arg("network", |arg| arg.required(false).default_value(DEFAULT_NETWORK)),
     mut_arg("name", |arg| arg.default_value("member")),
     mut_arg("key", |arg| arg.help("A private key file (hex or Ed25519 PEM) to use instead of the one in DIR")),
+    mut_arg("inspection", |arg| arg.help(
+        "Who gets this member's reports in `top` and `why`: anybody, nobody, or a comma-separated \
+         list of peer ids [default: the administrators]"
+    )),
     mut_arg("listen", |arg| arg.default_value(Resettable::Reset).help(
         "The UDP port or address to listen on; may be repeated [default: 4400 with --bootstrap, \
          and otherwise a free port on loopback]"
@@ -108,15 +112,18 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
         let address = if serve.node.reach.bootstrap.is_empty() { "127.0.0.1:0" } else { "4400" };
         serve.node.reach.listen.push(node::listen(address)?);
     }
-    let configure = serve.node_settings(has_listen)?;
+    let is_exposed = exposure::check(&serve.node, serve.gateway.http, has_listen)?;
     node::start_log(&serve.node)?;
     let credentials = Credentials::read(&serve.node)?;
     let audiences = serve.audiences.resolve(credentials.validator.as_ref())?;
+    serve.audiences.log();
+    serve.node.access.inspection.get_or_insert_with(|| audiences.inspection.clone());
     let workers = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     process::runtime(workers.min(WORKERS))?.block_on(async {
         let stop = process::stop_signal()?;
         let GatewayOptions { http, options, timeout } = &serve.gateway;
         let gateway = http.map(|addr| Gateway::bind(addr, options, "--http")).transpose()?;
+        let configure = |builder| serve.configure(builder, is_exposed);
         let network = node::start(&serve.node, credentials, configure).await?;
         serve.audiences.check_member(network.local().id())?;
         let _administration = audiences.serve_administration(&network)?;
@@ -153,33 +160,27 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
 }
 
 impl Serve {
-    /// Returns what this command adds to the settings of a node.
-    fn node_settings(
-        &self,
-        has_listen: bool,
-    ) -> Fallible<impl FnOnce(NetworkBuilder) -> NetworkBuilder + use<'_>> {
-        let is_exposed = exposure::check(&self.node, self.gateway.http, has_listen)?;
+    /// Adds the settings of this command to those of a node.
+    fn configure(&self, builder: NetworkBuilder, is_exposed: bool) -> NetworkBuilder {
         let seeds = input::seeds(&self.node.reach.bootstrap).len();
         let founders = self.founders.map_or_else(|| default_founders(seeds), usize::from);
-        Ok(move |builder: NetworkBuilder| {
-            let mut builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
-            if self.autopilot {
-                builder = builder.with_autopilot();
-            }
-            if let Some(name) = &self.failure_domain {
-                builder = builder.with_failure_domain(name);
-            }
-            if let Some(bytes) = self.memory_limit {
-                builder = builder.with_memory_limit(bytes);
-            }
-            if self.audiences.limits_members() {
-                builder = builder.with_tags(LIMITED_MEMBERS);
-            }
-            if is_exposed {
-                return builder.with_strict_access();
-            }
-            builder.with_mdns(false).with_port_mapping(false).with_relay_mode(RelayMode::Off)
-        })
+        let mut builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
+        if self.autopilot {
+            builder = builder.with_autopilot();
+        }
+        if let Some(name) = &self.failure_domain {
+            builder = builder.with_failure_domain(name);
+        }
+        if let Some(bytes) = self.memory_limit {
+            builder = builder.with_memory_limit(bytes);
+        }
+        if self.audiences.limits_members() {
+            builder = builder.with_tags(LIMITED_MEMBERS);
+        }
+        if is_exposed {
+            return builder.with_strict_access();
+        }
+        builder.with_mdns(false).with_port_mapping(false).with_relay_mode(RelayMode::Off)
     }
 }
 

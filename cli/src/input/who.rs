@@ -1,6 +1,14 @@
 //! The values that name a set of peers.
 
-use mosaik::{CollectionConfig, PeerId, json::Audience, tickets::Jwt};
+use std::fmt;
+
+use mosaik::{CollectionConfig, PeerId, inspect::Inspection, json::Audience, tickets::Jwt};
+
+use super::is_blank;
+use crate::format;
+
+const ONE_CLAIM: &str = "a claim cannot be combined with other claims or ids, so give all of these \
+                         peers a common claim";
 
 #[derive(Clone)]
 pub(crate) enum Who {
@@ -23,6 +31,18 @@ impl Who {
         })
     }
 
+    /// Lets only these peers inspect a node.
+    pub(crate) fn inspection(&self, validator: Option<&Jwt>) -> Result<Inspection, &'static str> {
+        Ok(match self {
+            Self::Anybody => Inspection::anybody(),
+            Self::Nobody => Inspection::nobody(),
+            Self::Peers(peers) => Inspection::only(peers.clone()),
+            Self::Claim { name, value } => {
+                Inspection::with_ticket(with_claim(validator, name, value)?)
+            }
+        })
+    }
+
     /// Makes a collection admit only these peers.
     pub(crate) fn restrict(
         &self,
@@ -40,31 +60,114 @@ impl Who {
     }
 }
 
-pub(crate) fn who(text: &str) -> Result<Who, &'static str> {
-    const EXPECTED: &str = "expected anybody, nobody, peer ids, or claim:NAME=VALUE";
-    let text = text.trim();
-    if let Some(claim) = text.strip_prefix("claim:") {
-        let claim = claim.split_once('=').filter(|(name, value)| ![name, value].contains(&&""));
-        let (name, value) = claim.ok_or(EXPECTED)?;
-        return Ok(Who::Claim { name: name.into(), value: value.into() });
-    }
-    match text {
-        "anybody" => Ok(Who::Anybody),
-        "nobody" => Ok(Who::Nobody),
-        _ => {
-            let peers = text.split(',').map(|peer| peer.trim().parse());
-            peers.collect::<Result<_, _>>().map(Who::Peers).map_err(|_| EXPECTED)
+/// Prints the value as an option takes it.
+impl fmt::Display for Who {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Anybody => f.write_str("anybody"),
+            Self::Nobody => f.write_str("nobody"),
+            Self::Peers(peers) => {
+                f.write_str(&Vec::from_iter(peers.iter().map(PeerId::to_string)).join(","))
+            }
+            Self::Claim { name, value } => {
+                write!(f, "{}", format::printable(&format!("claim:{name}={value}")))
+            }
         }
     }
 }
 
+pub(crate) fn who(text: &str) -> Result<Who, String> {
+    parse(text).map_err(|cause| {
+        format!("{cause}; expected anybody, nobody, peer ids, or claim:NAME=VALUE")
+    })
+}
+
 /// Parses `--members`.
-pub(crate) fn members(text: &str) -> Result<Who, &'static str> {
-    let members = who(text).ok().filter(|who| !matches!(who, Who::Nobody));
-    members.ok_or("expected anybody, peer ids, or claim:NAME=VALUE")
+pub(crate) fn members(text: &str) -> Result<Who, String> {
+    let members = parse(text).and_then(|who| match who {
+        Who::Nobody => Err("a cluster needs members".into()),
+        who => Ok(who),
+    });
+    members.map_err(|cause| format!("{cause}; expected anybody, peer ids, or claim:NAME=VALUE"))
+}
+
+/// Parses `--admins`.
+pub(crate) fn administrators(text: &str) -> Result<Who, String> {
+    let named = parse(text).and_then(|who| match who {
+        Who::Anybody => Err("administrators must be named".into()),
+        who => Ok(who),
+    });
+    named.map_err(|cause| format!("{cause}; expected nobody, peer ids, or claim:NAME=VALUE"))
+}
+
+fn parse(text: &str) -> Result<Who, String> {
+    let text = text.trim_matches(is_blank);
+    match (text, text.strip_prefix("claim:")) {
+        (_, Some(text)) => claim(text),
+        ("", _) => Err("the value is empty".into()),
+        ("anybody", _) => Ok(Who::Anybody),
+        ("nobody", _) => Ok(Who::Nobody),
+        _ => peers(text),
+    }
+}
+
+fn claim(text: &str) -> Result<Who, String> {
+    let parts = text.split_once('=').filter(|(name, value)| !name.is_empty() && !value.is_empty());
+    let (name, value) = parts.ok_or("the claim lacks its name or value")?;
+    // A value may contain commas and spaces, as in `CN=ops,O=shop`, but not a further audience.
+    let is_audience = |word: &str| word.starts_with("claim:") || word.parse::<PeerId>().is_ok();
+    let repeats_name = value.contains(&format!(",{name}="));
+    if repeats_name || value.split(|c| c == ',' || is_blank(c)).skip(1).any(is_audience) {
+        return Err(ONE_CLAIM.into());
+    }
+    Ok(Who::Claim { name: name.into(), value: value.into() })
+}
+
+/// Parses ids that are separated by commas or white space, as in the output of `cat *.id`.
+fn peers(text: &str) -> Result<Who, String> {
+    let mut peers = Vec::new();
+    for item in text.split(',').map(|item| item.trim_matches(is_blank)) {
+        if item.is_empty() {
+            return Err("the list has an empty item".into());
+        }
+        for word in item.split(is_blank).filter(|word| !word.is_empty()) {
+            if word.starts_with("claim:") {
+                return Err(ONE_CLAIM.into());
+            }
+            peers.push(word.parse().map_err(|_| format!("{word:?} is not a peer id"))?);
+        }
+    }
+    Ok(Who::Peers(peers))
 }
 
 fn with_claim(validator: Option<&Jwt>, name: &str, value: &str) -> Result<Jwt, &'static str> {
     let validator = validator.ok_or("an audience with a claim needs --require-ticket")?;
     Ok(validator.clone().require_claim_text(name, value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_audience_is_one_claim_or_a_list_of_ids() {
+        let [a, b] = [(); 2].map(|()| mosaik::SecretKey::generate().public());
+        for list in [format!("{a}, {b}"), format!("\u{feff}{a}\r\n\u{feff}{b}\r\n")] {
+            assert_eq!(who(&list).unwrap().to_string(), format!("{a},{b}"));
+        }
+        for claim in ["claim:sub=CN=ops,O=shop".into(), format!("claim:sub={a}")] {
+            assert_eq!(who(&claim).unwrap().to_string(), claim);
+        }
+        for (text, cause) in [
+            ("claim:role=a,claim:role=b".into(), ONE_CLAIM),
+            ("claim:role=a\nclaim:team=b".into(), ONE_CLAIM),
+            ("claim:role=a,role=b".into(), ONE_CLAIM),
+            (format!("claim:role=a,{a}"), ONE_CLAIM),
+            (format!("{a},claim:role=a"), ONE_CLAIM),
+            (format!("{a},,{b}"), "empty item"),
+            (format!("{a},app.id"), "\"app.id\" is not a peer id"),
+        ] {
+            assert!(who(&text).is_err_and(|error| error.contains(cause)), "{text}");
+        }
+    }
 }

@@ -3,6 +3,7 @@
 use clap::Args;
 use mosaik::{
     CollectionConfig, Network, PeerId,
+    inspect::Inspection,
     json::{Administration, AdministrationError, Api, Audience},
     tickets::Jwt,
 };
@@ -34,7 +35,7 @@ pub(super) struct Audiences {
     /// Who may run groups, members, backup and remove-member with --remote: peer ids or
     /// claim:NAME=VALUE. A backup has all data
     #[arg(long, visible_alias = "administrators", value_name = "WHO", default_value = "nobody")]
-    #[arg(value_parser = administrators)]
+    #[arg(value_parser = input::administrators)]
     admins: Who,
 }
 
@@ -43,6 +44,8 @@ pub(super) struct Resolved {
     pub(super) members: Audience,
     /// Admits only the members.
     pub(super) store: CollectionConfig,
+    /// Admits the administrators, to whom a report reveals less than a backup.
+    pub(super) inspection: Inspection,
     readers: Audience,
     writers: Audience,
     creators: Audience,
@@ -52,6 +55,18 @@ pub(super) struct Resolved {
 impl Audiences {
     pub(super) const fn limits_members(&self) -> bool {
         !matches!(self.members, Who::Anybody)
+    }
+
+    /// Logs the audiences in effect, so that one that was left open can be seen.
+    pub(super) fn log(&self) {
+        tracing::info!(
+            members = %self.members,
+            readers = %self.readers,
+            writers = %self.writers,
+            creators = %self.creators.as_ref().unwrap_or(&self.writers),
+            admins = %self.admins,
+            "the audiences of this member"
+        );
     }
 
     /// Fails if the members are listed by id, and this node is not among them.
@@ -69,6 +84,7 @@ impl Audiences {
         let resolved = Resolved {
             members: self.members.resolve(validator)?,
             store: self.members.restrict(CollectionConfig::default(), validator)?,
+            inspection: self.admins.inspection(validator)?,
             readers: self.readers.resolve(validator)?,
             writers: self.writers.resolve(validator)?,
             creators: self.creators.as_ref().unwrap_or(&self.writers).resolve(validator)?,
@@ -99,9 +115,4 @@ impl Resolved {
     ) -> Result<Administration, AdministrationError> {
         Administration::serve(network, self.administrators.clone())
     }
-}
-
-fn administrators(text: &str) -> Result<Who, &'static str> {
-    let named = who(text).ok().filter(|who| !matches!(who, Who::Anybody));
-    named.ok_or("expected nobody, peer ids, or claim:NAME=VALUE; administrators must be named")
 }

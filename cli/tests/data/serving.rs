@@ -119,6 +119,19 @@ fn the_creators_are_the_writers_unless_they_are_named() {
 }
 
 #[test]
+fn administrators_get_reports_unless_inspection_is_set() {
+    let host = Host::new();
+    let admin = host.ok("key generate admin.key");
+    let top = |key: &str| host.mosaik(&format!("top -n mosaik --once {key}")).out;
+    let (member, _) = serve(&host, &format!("data --name first --admins {admin}"));
+    eventually(|| top("--key admin.key").contains("first"));
+    eventually(|| top("").contains("refuses"));
+    stop(member);
+    let (_member, _) = serve(&host, &format!("data --admins {admin} --inspection nobody"));
+    eventually(|| top("--key admin.key").contains("no-report"));
+}
+
+#[test]
 fn an_empty_variable_does_not_open_an_audience() {
     let host = Host::new();
     for option in ["readers", "writers", "creators"] {
