@@ -4,7 +4,7 @@
 //! `overview` merges the reports and diagnoses problems, and `top` and `why` display the result.
 //! `operate` has the commands that work on a data directory, and `data` those that use a service's
 //! data. `connect` joins a network as a guest. `serve` builds on `node` and `http`. The other commands
-//! are independent of each other. `process` defines the exit codes.
+//! are independent of each other. `process` defines the exit codes, and `environment` the variables.
 
 // `println!` and its relatives panic on a closed pipe. Use the macros of `output` instead.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -15,6 +15,7 @@ mod output;
 mod bench;
 mod connect;
 mod data;
+mod environment;
 mod format;
 mod http;
 mod input;
@@ -40,7 +41,7 @@ mod without_sim;
 
 use std::{io, process::ExitCode};
 
-use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand, builder};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 #[cfg(not(feature = "sim"))]
 use self::without_sim as sim;
@@ -92,13 +93,23 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let definition = with_environment(Arguments::command(), "MOSAIK");
+    let definition = Arguments::command();
+    let variables = environment::Variables::of(&definition);
+    // SAFETY: no other thread has been started.
+    unsafe { variables.clean() };
+    let definition = environment::bind(definition);
     let matches = definition.clone().try_get_matches();
     let matches = matches.and_then(|matches| match input::with_lists_split(&matches) {
         Some(words) => definition.clone().try_get_matches_from(words),
         None => Ok(matches),
     });
-    let matches = matches.unwrap_or_else(|error| suggestions::add(error, &definition).exit());
+    let matches = matches.unwrap_or_else(|error| {
+        if let Ok(partial) = definition.clone().ignore_errors(true).try_get_matches() {
+            variables.warn_of_unused(&definition, &partial);
+        }
+        suggestions::add(error, &definition).exit()
+    });
+    variables.warn_of_unused(&definition, &matches);
     let arguments = Arguments::from_arg_matches(&matches);
     let done = match arguments.unwrap_or_else(|error| error.exit()).command {
         Command::Top(arguments) => top::run(&arguments),
@@ -128,29 +139,4 @@ fn main() -> ExitCode {
     });
     process::end_if_signalled();
     code
-}
-
-/// Binds every option to an environment variable, by default `MOSAIK_<COMMAND>_<OPTION>`.
-fn with_environment(command: clap::Command, prefix: &str) -> clap::Command {
-    let variable = |name: &str| format!("{prefix}_{name}").to_uppercase().replace('-', "_");
-    let command = command.mut_args(|option| {
-        let Some(long) = option.get_long() else { return option };
-        let name = option.get_env().map_or_else(|| variable(long).into(), ToOwned::to_owned);
-        // Service and container templates often define unused variables as empty.
-        if std::env::var_os(&name).is_some_and(|value| value.is_empty())
-            && !serve::OPEN_BY_DEFAULT.contains(&long)
-        {
-            return option.env(None);
-        }
-        // Values may be secrets, which help must not show.
-        let option = option.env(name).hide_env_values(true);
-        match option.get_action() {
-            ArgAction::SetTrue => option.value_parser(builder::BoolishValueParser::new()),
-            _ => option,
-        }
-    });
-    command.mut_subcommands(|inner| {
-        let prefix = variable(inner.get_name());
-        with_environment(inner, &prefix)
-    })
 }

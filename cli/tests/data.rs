@@ -4,6 +4,7 @@
 
 mod commands;
 mod connecting;
+mod environment;
 mod following;
 mod http;
 mod importing;

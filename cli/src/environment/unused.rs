@@ -1,0 +1,138 @@
+//! Warns of the `MOSAIK_*` variables that have no effect. A misspelled restriction would otherwise
+//! leave a member open without a trace.
+
+use clap::{ArgMatches, Command, parser::ValueSource};
+use strsim::jaro_winkler;
+
+use super::{ROOT, SECRET, Variable, Variables, join, text_variables};
+use crate::input::is_blank;
+
+/// The commands that run as services, and that have many options in common.
+const SERVERS: [&str; 3] = ["MOSAIK_SERVE", "MOSAIK_NODE", "MOSAIK_HTTP"];
+/// The variables that `mosaik lock` gives to its command, and those of tests and benchmarks.
+const FOR_OTHER_PROGRAMS: [&str; 9] = [
+    "MOSAIK_LOCK_NAME",
+    "MOSAIK_LOCK_TOKEN",
+    "MOSAIK_SIM_SEED",
+    "MOSAIK_SIM_KEEP",
+    "MOSAIK_SIM_TRACE",
+    "MOSAIK_BIN",
+    "MOSAIK_MUTANT",
+    "MOSAIK_REQUIRE_ALL",
+    "MOSAIK_TDX_FIXTURES",
+];
+/// What a variable of the running command gains in similarity over those of other commands.
+const OWN_BONUS: f64 = 0.03;
+
+impl Variables {
+    /// Prints the warnings for the command that `matches` selects. They may be incomplete, because a
+    /// misspelled variable can be the cause of a usage error.
+    pub(crate) fn warn_of_unused(&self, root: &Command, matches: &ArgMatches) {
+        let mut prefix = ROOT.to_owned();
+        let mut command = root;
+        let mut matches = matches;
+        while let Some((name, inner)) = matches.subcommand()
+            && let Some(definition) = command.find_subcommand(name)
+        {
+            prefix = join(&prefix, name);
+            command = definition;
+            matches = inner;
+        }
+        // Hidden commands are started by another one, which has warned.
+        if command.is_hide_set() || !self.0.iter().any(|it| it.command == prefix && prefix != ROOT)
+        {
+            return;
+        }
+        for (name, value) in text_variables().filter(|(_, value)| !value.is_empty()) {
+            if let Some(problem) = self.problem(&name, &value, &prefix, matches) {
+                errln!("warning: {} {problem}", name.escape_debug());
+            }
+        }
+    }
+
+    fn problem(
+        &self,
+        given: &str,
+        value: &str,
+        command: &str,
+        matches: &ArgMatches,
+    ) -> Option<String> {
+        let name = given.trim_matches(is_blank);
+        if !name.to_uppercase().starts_with("MOSAIK_") || is_for_other_program(name, value) {
+            return None;
+        }
+        let Some(variable) = self.find(name) else {
+            let nearest = self.nearest(&name.to_uppercase(), command)?;
+            return Some(format!(
+                "is not a variable of mosaik, and is ignored; the nearest is {nearest}"
+            ));
+        };
+        if let Some(own) = self.unset_counterpart(variable, command, matches) {
+            return Some(format!("is for another command, and is ignored; this one reads {own}"));
+        }
+        let is_kept = name == given && name != SECRET && variable.shape.clean(value) != value;
+        is_kept.then(|| {
+            format!(
+                "has stray characters, which are kept because the path {value:?} exists; rename it"
+            )
+        })
+    }
+
+    /// Returns the variable in which a server expects what `variable` tells another server, if that
+    /// option is not set.
+    fn unset_counterpart(
+        &self,
+        variable: &Variable,
+        command: &str,
+        matches: &ArgMatches,
+    ) -> Option<&str> {
+        if !SERVERS.contains(&command) || !SERVERS.contains(&&*variable.command) {
+            return None;
+        }
+        let name = match (variable.name.as_str(), command) {
+            ("MOSAIK_HTTP_LISTEN", "MOSAIK_SERVE") => "MOSAIK_SERVE_HTTP".into(),
+            (name, _) => format!("{command}{}", name.strip_prefix(&variable.command)?),
+        };
+        let own = self.find(&name).filter(|own| own.name != variable.name)?;
+        let source = matches.value_source(own.option.as_ref()?.as_str());
+        matches!(source, None | Some(ValueSource::DefaultValue)).then_some(&own.name)
+    }
+
+    /// Returns the most similar name. Users omit or add the command, so that part may differ.
+    fn nearest(&self, name: &str, command: &str) -> Option<&str> {
+        let similarity = |variable: &Variable| {
+            let whole = jaro_winkler(after(ROOT, name), after(ROOT, &variable.name));
+            let commands = [command, &variable.command];
+            let option = after(&variable.command, &variable.name);
+            let options = commands.map(|command| jaro_winkler(after(command, name), option));
+            let is_own = variable.command == command || variable.command == ROOT;
+            options.into_iter().fold(whole, f64::max) + if is_own { OWN_BONUS } else { 0.0 }
+        };
+        let rated = self.0.iter().map(|variable| (similarity(variable), variable.name.as_str()));
+        rated.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, name)| name)
+    }
+}
+
+/// Returns the part of a name after `prefix`, or else after `MOSAIK`.
+fn after<'a>(prefix: &str, name: &'a str) -> &'a str {
+    let strip = |prefix: &str| name.strip_prefix(prefix)?.strip_prefix('_');
+    strip(prefix).or_else(|| strip(ROOT)).unwrap_or(name)
+}
+
+fn is_for_other_program(name: &str, value: &str) -> bool {
+    FOR_OTHER_PROGRAMS.contains(&name)
+        || name.starts_with("MOSAIK_TEST_")
+        || is_service_link(name, value)
+}
+
+/// Returns true for what Kubernetes sets for each Service whose name starts with `mosaik`, such as
+/// `MOSAIK_SERVICE_HOST`, `MOSAIK_PORT=udp://10.96.0.7:4400` and `MOSAIK_PORT_4400_UDP_ADDR`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let has_port_number = |(at, word): (usize, &str)| {
+        name[at + word.len()..].starts_with(|next: char| next.is_ascii_digit())
+    };
+    name.ends_with("_SERVICE_HOST")
+        || name.contains("_SERVICE_PORT")
+        || name.ends_with("_PORT") && value.contains("://")
+        || name.match_indices("_PORT_").any(has_port_number)
+}
