@@ -60,13 +60,15 @@ impl Connection {
 
     /// Reads a chunked response up to the end of the first line that contains `text`.
     pub(crate) async fn wait_for(&mut self, text: &str) -> Result<()> {
+        while !self.line().await?.contains(text) {}
+        Ok(())
+    }
+
+    /// Reads the next line of a chunked response.
+    pub(crate) async fn line(&mut self) -> Result<String> {
         loop {
             match self.received.iter().position(|byte| *byte == b'\n') {
-                Some(end) => {
-                    if String::from_utf8(self.received.drain(..=end).collect())?.contains(text) {
-                        return Ok(());
-                    }
-                }
+                Some(end) => return Ok(String::from_utf8(self.received.drain(..=end).collect())?),
                 None => ensure!(self.receive_chunk().await? > 0, "the stream ended"),
             }
         }

@@ -7,12 +7,15 @@
 //! is the median of the rounds, in which the systems take turns.
 //! Last, each member in turn is killed under a reader, a writer and a loop of `get` commands.
 //!
+//! `cargo bench --bench json_access -- watches [--keys N] [--watches N]` runs [`watches`] instead.
+//!
 //! `MOSAIK_BIN` names the `mosaik` program. Without it, the benchmark builds the program with cargo.
 
 mod connection;
 mod member;
 mod outage;
 mod system;
+mod watches;
 
 use std::{
     env, fs,
@@ -24,7 +27,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use clap::Parser;
+use clap::{Parser, Subcommand};
 use mosaik_bench_support::{
     cluster::Cluster,
     etcd_cluster::Etcd,
@@ -47,8 +50,16 @@ struct Options {
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     samples: u64,
     /// Passed by `cargo bench`
-    #[arg(long, hide = true)]
+    #[arg(long, hide = true, global = true)]
     bench: bool,
+    #[command(subcommand)]
+    scenario: Option<Scenario>,
+}
+
+#[derive(Subcommand)]
+enum Scenario {
+    /// Watches of single keys in a large map, during a rolling restart
+    Watches(watches::Options),
 }
 
 fn main() -> Result<()> {
@@ -63,7 +74,10 @@ fn main() -> Result<()> {
     let program = program()?;
     let dir = env::temp_dir().join(format!("mosaik-json-access-{}", process::id()));
     fs::create_dir(&dir)?;
-    let outcome = compare(&options, &program, &dir);
+    let outcome = match &options.scenario {
+        Some(Scenario::Watches(options)) => watches::run(options, &program, &dir),
+        None => compare(&options, &program, &dir),
+    };
     fs::remove_dir_all(&dir)?;
     outcome
 }
