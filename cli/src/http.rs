@@ -58,7 +58,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// The number of open connections above which new ones are refused
-    #[arg(long, value_name = "COUNT", default_value = "1000")]
+    #[arg(long, value_name = "COUNT", default_value = "4000")]
     max_connections: NonZeroU32,
     /// How long a client may take to send a request's head or body, or to resume reading
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = client_timeout)]

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The streams that one `Api` keeps open.
-pub(crate) const OPEN_STREAMS: usize = 1_024;
+pub(crate) const OPEN_STREAMS: usize = 4_096;
 /// The size of a frame. On a slow path, one must arrive before the client gives up on the node.
 const PART_BYTES: usize = 16 * 1024;
 /// How long a request waits for a new leader.

@@ -268,7 +268,7 @@ fn json_03_open_streams_have_a_limit_that_other_requests_do_not_share() {
         service.serve(service.api().with("counter", Counter::new(&service.network, "counter")));
         let client = tool.client().with_timeout(2 * SECOND);
         tool.client().request_one("counter", "get", "").await.unwrap();
-        let watches = (0..1_024).map(|_| client.request("counter", "watch", ""));
+        let watches = (0..4_096).map(|_| client.request("counter", "watch", ""));
         let mut watches = futures::future::try_join_all(watches).await.unwrap();
         script(&client, "counter watch => Unavailable\ncounter get => {\"value\":0}").await;
         watches.pop();
