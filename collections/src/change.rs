@@ -329,7 +329,9 @@ impl<C: Content> Watcher<C> {
                     let changed = match &mut self.subscriber {
                         Some(subscriber) => {
                             was_woken = true;
-                            Either::Left(subscriber.woken())
+                            Either::Left(
+                                subscriber.woken(|| self.collection.version().0 != self.reported),
+                            )
                         }
                         None => Either::Right(committed.map(drop)),
                     };

@@ -100,6 +100,12 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         on_change: impl FnMut(RawChange<Self>),
     ) -> Option<Self::Answer>;
 
+    /// Applies a command that removes all entries, without visiting them, and returns the former
+    /// content. Returns `None` and changes nothing for any other command.
+    fn take_if_cleared(&mut self, _: &Self::Command, _: Index) -> Option<Self> {
+        None
+    }
+
     /// Returns a copy of the content that shares its data.
     fn state(&self) -> Self::State;
 

@@ -14,19 +14,23 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     Digest,
-    collections::{Decoder, RestoreError},
+    collections::{Change, Decoder, RestoreError, journal::Journal},
     ids::UniqueId,
     inspect::Topic,
     invariants::Check,
-    limits::{JOURNAL_BYTES, SNAPSHOT_CHUNK},
+    limits::{JOURNAL_BYTES, JOURNAL_CHANGES, SNAPSHOT_CHUNK},
     wire,
 };
 
 use crate::{
     content::{Content, RawChange, SessionNumber},
-    subscriptions::Subscriptions,
+    subscriptions::{Subscriptions, Table},
     types::Types,
 };
+
+/// The number of entries above which a collection that is cleared or deleted is freed in the
+/// background. Every request would wait while that is done under the lock.
+pub(crate) const LARGE_ENTRIES: usize = JOURNAL_CHANGES;
 
 /// The state machine of one collection: its content, and a journal of recent changes for watchers.
 pub(crate) struct Replica<C: Content> {
@@ -72,7 +76,9 @@ impl<C: Content> Replica<C> {
         self.journal.start(from, budget);
     }
 
+    /// Takes the journal, and wakes the subscribers, which then look for their replica again.
     pub(crate) fn take_recent(&mut self) -> Recent {
+        self.subscriptions = Subscriptions::default();
         let journal = std::mem::replace(&mut self.journal, SharedJournal::new(JOURNAL_BYTES));
         (Box::new(journal), self.written)
     }
@@ -133,17 +139,18 @@ impl<C: Content> Replica<C> {
     ) -> Option<C::Answer> {
         let at = context.index();
         self.written = at;
-        self.subscriptions.record(|mut subscribers| {
-            self.journal.record(context.committed().index(), |journal| {
-                self.content.apply(command, at, |change: RawChange<C>| {
-                    let key = C::key_bytes(&change.at);
-                    let values = [&change.before, &change.after].into_iter().flatten();
-                    let bytes = key.len() + values.map(C::size).sum::<usize>();
-                    if let Some(subscribers) = &mut subscribers {
-                        subscribers.push(key, at, bytes, &change);
-                    }
-                    journal.push(at, bytes, change);
-                })
+        let from = context.committed().index();
+        let is_large = self.content.entry_count() > LARGE_ENTRIES;
+        let former = if is_large { self.content.take_if_cleared(&command, at) } else { None };
+        self.subscriptions.record(|subscribers| {
+            self.journal.record(from, |journal| {
+                let mut recorder = Recorder::<C> { journal, subscribers, at };
+                let Some(former) = former else {
+                    return self.content.apply(command, at, |change| recorder.push(change));
+                };
+                recorder.push_removals(&former);
+                context.discard(Box::new(former));
+                None
             })
         })
     }
@@ -277,6 +284,39 @@ impl<C: Content> SnapshotMachine for Replica<C> {
 
     fn restore_from(&self, reader: &mut dyn BufRead) -> Result<Self, BoxError> {
         decode_from(reader, |from| self.restored(from))
+    }
+}
+
+/// Tells the watchers of a replica about the changes of the command at index `at`.
+struct Recorder<'a, C: Content> {
+    journal: &'a mut Journal<RawChange<C>>,
+    subscribers: Option<&'a mut Table<RawChange<C>>>,
+    at: Index,
+}
+
+impl<C: Content> Recorder<'_, C> {
+    fn push(&mut self, change: RawChange<C>) {
+        let key = C::key_bytes(&change.at);
+        let values = [&change.before, &change.after].into_iter().flatten();
+        let bytes = key.len() + values.map(C::size).sum::<usize>();
+        if let Some(subscribers) = &mut self.subscribers {
+            subscribers.push(key, self.at, bytes, &change);
+        }
+        self.journal.push(self.at, bytes, change);
+    }
+
+    /// Records the removal of each entry, until they exceed the backlog of every watcher.
+    fn push_removals(&mut self, former: &C) {
+        let previous = Index(self.at.0 - 1);
+        for (at, value) in former.entries() {
+            if self.journal.since(previous).is_none() {
+                if let Some(subscribers) = &mut self.subscribers {
+                    subscribers.restart(self.at);
+                }
+                return;
+            }
+            self.push(Change { at, before: Some(value), after: None, ended: false });
+        }
     }
 }
 

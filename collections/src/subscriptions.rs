@@ -11,7 +11,7 @@ use std::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
+    task::Poll,
     vec::Vec,
 };
 
@@ -119,6 +119,15 @@ impl<T> Table<T> {
         }
     }
 
+    /// Forgets the changes through index `at`, because some of them were not pushed.
+    pub(crate) fn restart(&mut self, at: Index) {
+        let prefixes = self.prefixes.values_mut().flat_map(BTreeMap::values_mut);
+        for topic in prefixes.chain(self.keys.values_mut()) {
+            topic.recent.restart(at);
+        }
+        self.make_all_due();
+    }
+
     fn take_due(&mut self) -> Vec<Arc<Signal>> {
         if self.unannounced >= PROGRESS_BYTES {
             self.unannounced = 0;
@@ -223,20 +232,24 @@ impl<T> Subscriber<T> {
         Some(changes.map(|(at, change)| (at, change.clone())).collect())
     }
 
-    /// Resolves when the replica has to be read again, at the latest at the next tick.
-    pub(crate) fn woken(&mut self) -> impl Future<Output = ()> + Unpin {
-        poll_fn(|cx| self.poll_woken(cx))
-    }
-
-    fn poll_woken(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.signal.waker.register(cx.waker());
-        if self.signal.is_set.load(Ordering::Acquire) {
-            return Poll::Ready(());
-        }
-        match self.ticks.poll_next_unpin(cx) {
-            Poll::Ready(Some(())) => Poll::Ready(()),
-            Poll::Ready(None) | Poll::Pending => Poll::Pending,
-        }
+    /// Resolves when the replica has to be read again: after a selected change, or at a tick if the
+    /// subscriber `is_behind` its group.
+    pub(crate) fn woken(
+        &mut self,
+        is_behind: impl Fn() -> bool + Unpin,
+    ) -> impl Future<Output = ()> + Unpin {
+        poll_fn(move |cx| {
+            self.signal.waker.register(cx.waker());
+            if self.signal.is_set.load(Ordering::Acquire) {
+                return Poll::Ready(());
+            }
+            while self.ticks.poll_next_unpin(cx) == Poll::Ready(Some(())) {
+                if is_behind() {
+                    return Poll::Ready(());
+                }
+            }
+            Poll::Pending
+        })
     }
 
     fn unsubscribe(&mut self) {

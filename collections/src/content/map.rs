@@ -3,6 +3,7 @@
 use std::{
     any::type_name,
     marker::PhantomData,
+    mem::swap,
     ops::{Bound, RangeBounds},
     time::Duration,
 };
@@ -106,6 +107,20 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
             on_change(change);
         });
         conditional.then_some(exchanged)
+    }
+
+    fn take_if_cleared(&mut self, command: &Command, at: Index) -> Option<Self> {
+        if !matches!(command, Command::Clear) {
+            return None;
+        }
+        self.leases.note(command);
+        let mut former = Self::empty(self.session());
+        swap(&mut self.table, &mut former.table);
+        swap(&mut self.by_key, &mut former.by_key);
+        if former.table.has_versions() {
+            self.table.apply_v2(Command::EnableVersions, at, drop);
+        }
+        Some(former)
     }
 
     fn state(&self) -> Table {

@@ -151,6 +151,7 @@ impl<T: Value> Reader<T> {
             let when = self.log.group_when().clone();
             // Subscribe before reading, so that no append is missed in between.
             let committed = when.committed().changed();
+            let version = self.log.version();
             match self.log.available() {
                 // The log was loaded and is empty, and the store is retried.
                 Err(ReadError::Unavailable(Blocked::StoreFailed(_)))
@@ -169,7 +170,9 @@ impl<T: Value> Reader<T> {
                 caught_up = self.log.catch_up().await;
             } else if self.page.is_empty() {
                 let changed = match &mut self.subscriber {
-                    Some(subscriber) => Either::Left(subscriber.woken()),
+                    Some(subscriber) => {
+                        Either::Left(subscriber.woken(|| self.log.version() != version))
+                    }
                     None => Either::Right(committed.map(drop)),
                 };
                 if !wait(&when, changed).await {

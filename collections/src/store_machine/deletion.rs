@@ -18,6 +18,7 @@ use crate::{
     content::map::Entries,
     key::Raw,
     part_id::Part,
+    replica::LARGE_ENTRIES,
 };
 
 /// The record of a deleted collection. In the map [`Part::TOMBSTONES`], its key is the index in
@@ -72,8 +73,14 @@ impl StoreMachine {
         deleted.retain(|(part, _)| !part.is_reserved());
         let at = context.index();
         for (part, _) in &deleted {
-            if let Some(replica) = self.parts().remove(part).filter(|_| ids == Ids::Keep) {
+            let Some(mut replica) = self.parts().remove(part) else { continue };
+            if ids == Ids::Keep {
                 self.id_floor.on_deleted(replica.highest_id(), at);
+            }
+            if replica.entry_count() > LARGE_ENTRIES {
+                // Its watchers must not wait until it is freed.
+                replica.take_recent();
+                context.discard(Box::new(replica));
             }
         }
         // QUE-21: older versions cannot decode these tombstones, and would ignore them silently.

@@ -13,7 +13,7 @@ fn write(to: &Subscriptions<u8>, at: u64, key: &str, value: u8) {
 }
 
 fn is_woken(subscriber: &mut Subscriber<u8>) -> bool {
-    subscriber.woken().now_or_never().is_some()
+    subscriber.woken(|| true).now_or_never().is_some()
 }
 
 #[test]

@@ -391,6 +391,12 @@ pub trait ApplyContext {
     fn say(&self, answer: Option<Bytes>) {
         let _ = answer;
     }
+
+    /// Frees a large value on another thread, because readers wait while a command is applied.
+    #[doc(hidden)]
+    fn discard(&self, value: Box<dyn Send>) {
+        drop(value);
+    }
 }
 
 impl dyn ApplyContext + '_ {

@@ -30,11 +30,13 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
+    allocator,
     datum::Datum,
     groups::{
         persist::snapshot_chunks::Chunker,
         state_machine::{ApplyContext, StateMachine, StateSync},
     },
+    runtime::blocking::Background,
     storage::{Loaded, SnapshotReader},
     telemetry::trace::{Entered, Operation},
 };
@@ -152,6 +154,7 @@ impl<M: StateMachine> Runner<M> {
             group: env.out.group,
             network: env.network,
             responses: RefCell::default(),
+            background: env.background.clone(),
         };
         self.slice.begin(env.now());
         let mut commands = Commands {
@@ -407,7 +410,7 @@ fn free_for_restore<'a, M: StateMachine>(
     let old = std::mem::replace(&mut state.machine, empty);
     // The application's `drop` may panic.
     let _ = guarded(|| drop(old));
-    crate::allocator::trim_now();
+    allocator::trim_now();
     Some(state)
 }
 
@@ -485,6 +488,7 @@ struct Context {
     group: GroupId,
     network: NetworkId,
     responses: RefCell<Vec<(Index, EncodedResponse)>>,
+    background: Background,
 }
 
 impl Context {
@@ -524,5 +528,13 @@ impl ApplyContext for Context {
 
     fn say(&self, answer: Option<Bytes>) {
         self.responses.borrow_mut().push((self.index(), answer.map(Into::into)));
+    }
+
+    fn discard(&self, value: Box<dyn Send>) {
+        self.background.run(move || {
+            // The application's `drop` may panic.
+            let _ = guarded(|| drop(value));
+            allocator::trim_now();
+        });
     }
 }
