@@ -360,3 +360,27 @@ fn a_large_value_crosses_a_slow_link_in_both_directions() {
         assert_eq!(map.get(&1).await.unwrap(), Some(value));
     });
 }
+
+#[test]
+fn json_26_a_quiet_watch_moves_without_a_reset_however_many_other_keys_have_changed() {
+    let (mut cluster, tool) = deploy(1);
+    let client = tool.client();
+    let mut watch = run(&mut cluster, async move {
+        let watch = client.request("map", "watch", r#"{"key":0}"#).await.unwrap();
+        // Together they exceed the journal of each member.
+        for key in 1..=6 {
+            client.map::<u32, String>("map").put(&key, &"x".repeat(1_000_000)).await.unwrap();
+        }
+        watch
+    });
+    for member in MEMBERS {
+        cluster.world().inject(Fault::Reset(TOOL, member));
+    }
+    run(&mut cluster, async move {
+        // The watch moves only when it is read, and so after this write.
+        tool.host.sleep(SECOND).await;
+        script(&tool.client(), r#"map put {"key":0,"value":"new"} => {"version":_}"#).await;
+        let line = r#"{"version":_,"changes":[{"type":"inserted","key":0,"value":"new"}]}"#;
+        assert_eq!(next(&mut watch, 1).await, line);
+    });
+}

@@ -6,6 +6,7 @@ mod access;
 mod administration;
 mod collections;
 mod conditions;
+mod costs;
 mod deleted;
 mod failover;
 mod input;

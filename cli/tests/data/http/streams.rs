@@ -72,6 +72,28 @@ fn requests_and_watches_continue_after_the_service_restarts() {
 }
 
 #[test]
+fn json_26_a_watch_without_a_change_has_versions_to_resume_from() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let server = Server::start(&host, "");
+    let version = server.post("notes/put", r#"{"key":"other","value":""}"#).ok()["version"].take();
+    let mut watch = server.connect();
+    let head = watch.post("notes/watch", r#"{"key":"quiet"}"#).head;
+    let since = head.lines().find_map(|line| line.strip_prefix("mosaik-since: ")).expect(&head);
+    let since: u64 = since.parse().unwrap();
+    assert!(Some(since) >= version.as_u64(), "{head}");
+    server.running.signal("TERM");
+    let reached = watch.value()["version"].as_u64().expect("the error has a version");
+
+    let server = Server::start(&host, "");
+    server.post("notes/put", r#"{"key":"quiet","value":""}"#).ok();
+    for version in [since, reached] {
+        let arguments = json!({ "key": "quiet", "since": version }).to_string();
+        assert_eq!(server.follow("notes/watch", &arguments).value()["changes"][0]["key"], "quiet");
+    }
+}
+
+#[test]
 fn sigterm_ends_streams_and_answers_waiting_requests() {
     let host = Host::new();
     let _service = Service::start(&host, "a");
