@@ -67,7 +67,8 @@ async fn follow(
                 continue;
             }
             let line: Value = serde_json::from_str(&line)?;
-            *since = line["version"].as_u64().or(since.filter(|_| line["reset"] != "begin"));
+            *since =
+                line["version"].as_u64().or_else(|| since.filter(|_| line["reset"] != "begin"));
             ensure!(line["error"].is_null(), "{line}");
             observed.borrow_mut().on_line(index, &line);
         }
@@ -107,7 +108,7 @@ impl Observed {
             key.has_started = true;
         }
         let changed = line["changes"][0]["value"].as_u64();
-        let Some(value) = changed.or(line["value"].as_u64()) else { return };
+        let Some(value) = changed.or_else(|| line["value"].as_u64()) else { return };
         let value = value as usize;
         if value <= key.seen {
             self.repeated += u64::from(changed.is_some());
