@@ -491,7 +491,7 @@ fn describe(doubt: Doubt) -> String {
             "stands for this node, but connections to it fail, so it may be a \
             load balancer in front of other nodes, for which new groups wait: check it and its \
             backends, or use `with_solo_bootstrap` if this is the only node. If the cause is a \
-            firewall that admits only the node's own port, the wait ends after about 20 s"
+            firewall that admits only the node's own port, the wait ends after about 30 s"
                 .into()
         }
     }

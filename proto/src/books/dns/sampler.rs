@@ -56,8 +56,8 @@ enum Phase {
     Undecided,
     /// The first sample, for which groups wait before they bootstrap.
     First(Round),
-    /// No new flow gets a response, so the usual one is probed. If that still leads to this node, a
-    /// stateless firewall drops the packets to other ports, and no sample can succeed.
+    /// No new flow gets a response, so the usual one is probed. If that leads to this node and new
+    /// flows stay silent, a stateless firewall drops the packets to other ports.
     UsualFlow { is_answered: bool },
     /// Occasional samples, which join networks that have formed separately.
     Later { next_burst: Instant },
@@ -73,6 +73,22 @@ struct Round {
     responses: usize,
     has_failure: bool,
     is_repeated: bool,
+    /// True if the usual flow was answered just before this round.
+    follows_usual_answer: bool,
+}
+
+impl Round {
+    fn new(now: Instant, is_repeated: bool) -> Self {
+        Self {
+            began: now,
+            next_burst: now + BURST_INTERVAL,
+            probes: BURST,
+            responses: 0,
+            has_failure: false,
+            is_repeated,
+            follows_usual_answer: false,
+        }
+    }
 }
 
 /// The probes to start.
@@ -165,12 +181,12 @@ impl Sampler {
             Phase::Undecided if !self.is_shared || is_large(peers) => self.phase = later,
             Phase::Undecided => {
                 self.began = now;
-                return self.begin_round(now, false);
+                return self.begin_round(Round::new(now, false));
             }
             Phase::First(round) if self.is_complete(now, round, is_probing) => self.phase = later,
             Phase::First(round) if !is_probing && now >= round.began + ROUND => {
                 if self.silent_probes < SILENT_PROBES {
-                    return self.begin_round(now, true);
+                    return self.begin_round(Round::new(now, true));
                 }
                 self.phase = Phase::UsualFlow { is_answered: false };
                 return Probes::InUsualFlow;
@@ -187,8 +203,11 @@ impl Sampler {
                 return Probes::InNewFlows(count);
             }
             Phase::UsualFlow { .. } if is_probing => {}
-            Phase::UsualFlow { is_answered: true } if !self.has_other_peer => self.phase = later,
-            Phase::UsualFlow { .. } => return self.begin_round(now, true),
+            // An answer may come from a balancer that has just recovered, so new flows are tried again.
+            Phase::UsualFlow { is_answered } => {
+                let round = Round { follows_usual_answer: is_answered, ..Round::new(now, true) };
+                return self.begin_round(round);
+            }
             Phase::Later { next_burst } if now >= next_burst && self.is_shared => {
                 self.phase = later;
                 return Probes::InNewFlows(self.next_burst());
@@ -240,15 +259,8 @@ impl Sampler {
     }
 
     /// Returns the probes to start now.
-    fn begin_round(&mut self, now: Instant, is_repeated: bool) -> Probes {
-        self.phase = Phase::First(Round {
-            began: now,
-            next_burst: now + BURST_INTERVAL,
-            probes: BURST,
-            responses: 0,
-            has_failure: false,
-            is_repeated,
-        });
+    const fn begin_round(&mut self, round: Round) -> Probes {
+        self.phase = Phase::First(round);
         Probes::InNewFlows(BURST)
     }
 
@@ -257,8 +269,10 @@ impl Sampler {
         if self.has_other_peer {
             round.responses >= MIXED_RESPONSES || now >= round.began + ROUND
         } else if self.has_contact {
+            let is_alone = round.responses >= OWN_ANSWERS && !round.has_failure;
+            let is_firewalled = round.follows_usual_answer && self.silent_probes >= OWN_ANSWERS;
             // This node responds at once, so the probes that are still running may be the others'.
-            round.responses >= OWN_ANSWERS && !round.has_failure && !is_probing
+            (is_alone || is_firewalled) && !is_probing
         } else {
             now >= self.began + HAIRPIN_WAIT
         }

@@ -153,6 +153,29 @@ fn disc_64_a_sample_ends_if_only_the_usual_flow_is_answered() {
 }
 
 #[test]
+fn disc_64_a_balancer_that_recovers_is_not_taken_for_a_firewall() {
+    let peers = Host::new("192.0.2.2:1", Err(DialError::Timeout)).peers;
+    let mut now = Instant::ZERO;
+    let mut sampler = Sampler::new(now);
+    sampler.on_own_answer();
+    sampler.on_response();
+    while let Probes::InNewFlows(count) = sampler.poll(now, Some(true), false, &peers) {
+        for _ in 0..count {
+            sampler.on_failure(false);
+        }
+        now = sampler.deadline(now).expect("a deadline");
+        assert!(now < Instant::ZERO + FAST_PERIOD, "the usual flow is not probed");
+    }
+
+    // The balancer is back, and the usual flow leads to this node.
+    sampler.on_own_answer();
+    sampler.on_response();
+    let probes = sampler.poll(now, Some(true), false, &peers);
+    assert_eq!(sampler.doubt(), Some(Doubt::MissingBackends));
+    assert!(matches!(probes, Probes::InNewFlows(1..)), "{probes:?}");
+}
+
+#[test]
 fn a_node_does_not_probe_its_own_address() {
     let mut host = Host::new("10.0.0.2:1", Err(DialError::Timeout));
     assert_eq!(host.count(Event::Changed).1, 0);
