@@ -26,6 +26,8 @@ const RELEASE_TIME: Duration = Duration::from_secs(2);
 const STEP_LEAST_BYTES: u64 = 32 * 1024;
 const STEP_BYTES: u64 = 4 * 1024 * 1024;
 const STEP_UNLIMITED_BYTES: u64 = 64 * 1024 * 1024;
+/// The recent log entries that a group or collection may keep however little memory is left.
+const TAIL_LEAST_BYTES: u64 = 256 * 1024;
 /// The time between two measurements while there is little room, and otherwise.
 const INTERVAL_SHORT: Duration = Duration::from_millis(200);
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -194,6 +196,14 @@ impl Footprint {
     #[must_use]
     pub const fn content(&self) -> u64 {
         self.bytes + self.entries * limits::ENTRY_MEMORY_BYTES
+    }
+}
+
+impl MemoryRoom {
+    /// MEM-11: returns the bytes of recent log entries that may be kept beside a content of this size.
+    /// Each tail is part of the use, so any number of them leave some of the room to the content.
+    pub(crate) fn tail_bytes(self, content: u64) -> u64 {
+        (self.growth / 4).max(content / 8).max(TAIL_LEAST_BYTES)
     }
 }
 

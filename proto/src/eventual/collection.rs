@@ -320,7 +320,7 @@ impl Collection {
                 channel.sender.announce(state.content(), cx);
             }
         }
-        tail.trim();
+        tail.trim(self.memory.map(|own| own.room.tail_bytes(state.content().bytes())));
     }
 
     fn neighbours(&self) -> impl Iterator<Item = &Channel> {

@@ -45,9 +45,10 @@ impl Tail {
         *self = Self { start: self.end() + 1, ..Self::new(floor) };
     }
 
-    /// Evicts the oldest batches until the tail is within its limit.
-    pub(super) fn trim(&mut self) {
-        while self.bytes > limits::EVENTUAL_TAIL_BYTES
+    /// Evicts the oldest batches until the tail is within its limit, and within what the memory allows.
+    pub(super) fn trim(&mut self, allowed: Option<u64>) {
+        let limit = allowed.unwrap_or(u64::MAX).min(limits::EVENTUAL_TAIL_BYTES as u64);
+        while self.bytes as u64 > limit
             && let Some(batch) = self.batches.pop_front()
         {
             self.start += 1;

@@ -212,7 +212,10 @@ impl Group {
                 self.reclaim.on_live_size(bytes, at_snapshot)
             }
             Fact::Room { bytes, .. } => self.reclaim.on_room(bytes),
-            Fact::Memory { room, .. } => self.reclaim.on_memory(member, room),
+            Fact::Memory { room, .. } => {
+                self.reclaim.on_memory(member, room);
+                self.log_on_disk.on_memory(member, room);
+            }
             Fact::DataDeleted { .. } => self.reclaim.on_data_deleted(member),
             Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
             Fact::Salvage { request, .. } => Recovery::salvage(member, request, cx),

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use super::recovery::Recovery;
 use crate::{
     Short,
+    admission::NodeRoom,
     groups::{Report, StoreFault, context::Cx, dirty_flags::Changes, member::LocalMember},
     limits,
     raft::{self, LogIndex, Position, Run},
@@ -17,6 +18,8 @@ use crate::{
 pub(super) struct LogOnDisk {
     /// The bytes of entries to keep in memory; `None` if the driver cannot read the log.
     tail: Option<u64>,
+    /// The most that the memory limit allows, if there is one.
+    allowed_tail: Option<u64>,
     /// The weights of the unloaded runs in the log that is being loaded.
     weights: Vec<u64>,
     /// The read in progress. There is one at a time.
@@ -50,6 +53,19 @@ impl LogOnDisk {
         }
     }
 
+    /// MEM-11: keeps fewer entries while little memory is left.
+    pub(super) fn on_memory(&mut self, member: &mut LocalMember, own: Option<NodeRoom>) {
+        self.allowed_tail = own.map(|own| own.room.tail_bytes(own.content));
+        // The entries that are kept after a snapshot may be on no disk, so they cannot be unloaded.
+        if let Some(allowed) = self.allowed_tail.filter(|bytes| *bytes < member.config.log_tail)
+            && let Some(snapshot) = member.snapshots.last()
+            && let Some(raft) = member.cluster.raft()
+        {
+            let through = raft.log().before_tail(allowed).min(snapshot);
+            member.snapshots.shorten_tail(through);
+        }
+    }
+
     /// Catches up with what has happened to the log. Every method that uses this state calls it first.
     fn follow_log(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         // A read in progress could meet the entries that replace those which it asked for.
@@ -74,6 +90,7 @@ impl LogOnDisk {
     ) {
         self.follow_log(member, cx);
         let Some(tail) = self.tail else { return };
+        let tail = tail.min(self.allowed_tail.unwrap_or(u64::MAX));
         self.paused_until.take_if(|until| *until <= cx.now());
         self.release_log(member, cx);
         if !recovery.is_pending() {
