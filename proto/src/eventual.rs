@@ -58,7 +58,7 @@ pub use self::{
         Action, CatchUp, Config, Counters, Env, Event, Input, Neighbour, Report, Status,
         collection_id,
     },
-    state::{Loader, Parts, State, Write, WriteError, Written},
+    state::{Loader, MovingSnapshot, Parts, State, Write, WriteError, Written},
     vector::{Dot, ReplicaId, Vector},
 };
 use crate::{

@@ -304,8 +304,12 @@ impl Running {
             }
             self.unavailable.clone_from(&unavailable);
         }
+        // Each change may have copied a part of the tree, even if the size is the same.
+        let count = |list: &Option<Vec<_>>| list.as_ref().map_or(limits::JOURNAL_CHANGES, Vec::len);
+        let changed: usize = self.changes.iter().map(count).sum();
+        space.on_turnover(changed as u64 * limits::EVENTUAL_ENTRY_COST);
         // The previous content is freed after the lock is released.
-        let _previous = member.change(|view| {
+        let (previous, _status) = member.change(|view| {
             self.changes.drain(..).for_each(|changes| view.record(changes));
             view.unavailable = unavailable;
             view.fault.clone_from(&self.fault);
@@ -316,5 +320,8 @@ impl Running {
             }
             (replace(&mut view.content, content), replace(&mut view.status, status))
         });
+        if changed > 0 {
+            member.limit_copies(previous, changed, collection.state());
+        }
     }
 }

@@ -11,7 +11,7 @@ use std::{
 use mosaik_proto::{
     Short,
     admission::{Account, NodeRoom},
-    eventual::{Change, Config, Content, Input, Status},
+    eventual::{Change, Config, Content, Input, State, Status},
     groups::{Blocked, Index, OperatorError},
     ids::GroupId,
     tickets::{TicketValidator, Zone},
@@ -32,6 +32,10 @@ use crate::{
     sync::budget::Budget,
     sync::watch::{Watched, lock},
 };
+
+/// The changes from which a replaced content is freed at once. It may hold most of a tree, and the
+/// event loop can merge another long delta before it gets to the core's input.
+const RECYCLED_CHANGES: usize = 8_192;
 
 /// This node's member of one eventual collection.
 pub(super) struct Member {
@@ -180,6 +184,21 @@ impl Member {
             lock(&events).push(Event::Input(Input::Memory(own.map(NodeRoom::announcement))));
             writes.upgrade().inspect(|writes| writes.notify());
         });
+    }
+
+    /// MEM-09, MEM-10: limits what writes copy, if the memory is tight. `replaced` is the content that
+    /// the handles saw before the `changes` that led to `current`.
+    pub(super) fn limit_copies(&self, replaced: Content, changes: usize, current: &State) {
+        if !self.writes.space.read(Account::own_memory).is_some_and(|own| own.is_tight) {
+            return;
+        }
+        if let Some(store) = self.store.get() {
+            store.move_snapshot_to(current);
+        }
+        if changes < RECYCLED_CHANGES {
+            lock(&self.events).push(Event::Input(Input::Recycle(replaced)));
+            self.writes.notify();
+        }
     }
 
     /// Starts loading the store, if the member has one.

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_proto::{
-    eventual::{self, Input, Loader, Parts},
+    eventual::{self, Input, Loader, MovingSnapshot},
     limits,
     raft::{
         HardState, Kind, Lineage, LogIndex, Origin, Position, Run, Snapshot, Term, Ticket, Write,
@@ -86,12 +86,20 @@ enum Phase {
     /// The snapshot is being opened. These entries follow it.
     Loading(Vec<Run>),
     Appending,
-    /// A snapshot with this ticket is being written. The store's thread takes the parts to encode one.
-    Snapshot(u64, Option<Parts>),
+    /// A snapshot with this ticket is being written.
+    Snapshot(u64, Box<Encoding>),
     /// A snapshot has failed or the store is new, so records are useless until the next snapshot.
     Interrupted,
     /// A corrupt store is being replaced after the collection was loaded.
     Replacing,
+}
+
+/// The rest of the snapshot that is being written.
+struct Encoding {
+    /// The store's thread takes the parts to encode one.
+    parts: Option<MovingSnapshot>,
+    /// The state that arrived meanwhile.
+    later: Option<eventual::State>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -141,6 +149,16 @@ impl Store {
             is_snapshot
         });
         lock(&self.state).perform(job);
+    }
+
+    /// MEM-10: lets a snapshot that is being written continue with the current state.
+    pub(super) fn move_snapshot_to(&self, current: &eventual::State) {
+        if let Phase::Snapshot(_, encoding) = &mut lock(&self.state).phase {
+            match &mut encoding.parts {
+                Some(parts) => parts.move_to(current.clone()),
+                None => encoding.later = Some(current.clone()),
+            }
+        }
     }
 
     /// Repairs the files that a backup would copy or miss without noticing damage.
@@ -299,13 +317,16 @@ impl Store {
 
     fn write_part(&self) {
         let parts = match &mut lock(&self.state).phase {
-            Phase::Snapshot(_, parts) => parts.take(),
+            Phase::Snapshot(_, encoding) => encoding.parts.take(),
             _ => None,
         };
         let Some(mut parts) = parts else { return };
         let (part, mut state) = (parts.next(), lock(&self.state));
-        if let (Phase::Snapshot(_, rest), Some(_)) = (&mut state.phase, &part) {
-            *rest = Some(parts);
+        if let (Phase::Snapshot(_, encoding), Some(_)) = (&mut state.phase, &part) {
+            if let Some(later) = encoding.later.take() {
+                parts.move_to(later);
+            }
+            encoding.parts = Some(parts);
         }
         state.send(part.map_or(Task::FinishSnapshot, Task::SnapshotChunk));
     }
@@ -413,7 +434,8 @@ impl State {
             }
             (Phase::Appending | Phase::Interrupted, Job::Snapshot(ticket, state)) => {
                 self.last += 1;
-                self.phase = Phase::Snapshot(ticket, Some(state.snapshot()));
+                let encoding = Encoding { parts: Some(MovingSnapshot::new(&state)), later: None };
+                self.phase = Phase::Snapshot(ticket, Box::new(encoding));
                 self.send(Task::BeginSnapshot(self.base()));
                 // The report of each chunk encodes the next one, off the event loop.
                 self.send(Task::SnapshotChunk(Bytes::new()));

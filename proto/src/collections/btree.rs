@@ -4,6 +4,7 @@
 //! shared nodes on its path from the root.
 
 pub(super) mod drain;
+pub(crate) mod spare;
 
 use alloc::{sync::Arc, vec::Vec};
 use core::{borrow::Borrow, cmp::Ordering, fmt, iter, ops::Bound, slice};

@@ -135,17 +135,8 @@ impl Collection {
             (Input::Room(bytes), _) => {
                 self.replica.store.iter_mut().for_each(|store| store.garbage.set_room(bytes));
             }
-            (Input::Memory(room), _) => {
-                // The memory of a catch-up is in use before its writes are part of the content.
-                let staged = self.replica.staged.as_ref();
-                let staged = staged.map_or(0, |it| it.transfer.state.content().bytes());
-                let staged = staged.saturating_sub(self.content().bytes());
-                self.memory = room
-                    .map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
-                if let Some(store) = &mut self.replica.store {
-                    store.set_memory_room(room.map(|it| it.room));
-                }
-            }
+            (Input::Memory(room), _) => self.on_memory(room),
+            (Input::Recycle(old), _) => self.replica.state.recycle(old),
             (Input::Close, _) => {
                 self.close_by.get_or_insert_with(|| cx.now() + limits::EVENTUAL_LINGER);
             }
@@ -157,6 +148,18 @@ impl Collection {
                 self.review_soon(cx);
             }
             _ => {}
+        }
+    }
+
+    fn on_memory(&mut self, room: Option<MemberRoom>) {
+        // The memory of a catch-up is in use before its writes are part of the content.
+        let staged = self.replica.staged.as_ref();
+        let staged = staged.map_or(0, |it| it.transfer.state.content().bytes());
+        let staged = staged.saturating_sub(self.content().bytes());
+        self.memory =
+            room.map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
+        if let Some(store) = &mut self.replica.store {
+            store.set_memory_room(room.map(|it| it.room));
         }
     }
 

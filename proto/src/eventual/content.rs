@@ -5,7 +5,11 @@ use core::{fmt, ops, ops::Bound, slice};
 
 use super::vector::{Dot, Vector};
 use crate::{
-    collections::{Blob, btree::Tree, checksum::hash},
+    collections::{
+        Blob,
+        btree::{Tree, spare::SpareLeaves},
+        checksum::hash,
+    },
     limits,
     support::invariants::{Check, Invariants},
     time::UnixMillis,
@@ -22,6 +26,7 @@ pub struct Content {
     /// The wrapping sum of the hashes of all entries.
     checksum: u64,
     keys: Tree<Blob, Slot>,
+    spare: SpareLeaves<Blob, Slot>,
     /// For each number of values above one, the number of keys that have so many.
     conflict_sizes: Tree<usize, usize>,
 }
@@ -166,14 +171,14 @@ impl Content {
     /// Makes `entry` the only value of a key, and returns the previous values.
     pub(super) fn replace(&mut self, key: &Blob, entry: Entry) -> Option<Slot> {
         self.count(key, &entry);
-        let old = self.keys.insert(key.clone(), Slot::One(entry))?;
+        let old = self.keys_mut(key).insert(key.clone(), Slot::One(entry))?;
         self.discount_all(key, &old);
         Some(old)
     }
 
     /// Removes a key, and returns its values.
     pub(super) fn remove(&mut self, key: &Blob) -> Option<Slot> {
-        let old = self.keys.remove(key)?;
+        let old = self.keys_mut(key).remove(key)?;
         self.discount_all(key, &old);
         Some(old)
     }
@@ -183,7 +188,7 @@ impl Content {
     pub(super) fn add(&mut self, key: &Blob, entry: Entry, dead: Option<Dot>) -> Option<Shown> {
         // Most keys end up with one value, which takes a single descent of the tree.
         self.count(key, &entry);
-        let old = self.keys.insert(key.clone(), Slot::One(entry.clone()))?;
+        let old = self.keys_mut(key).insert(key.clone(), Slot::One(entry.clone()))?;
         let (shown, before) = (old.summary(), old.entries().len());
         let others = self.without(key, old, dead);
         self.put(key, before, others.map(|others| others.with(entry)));
@@ -192,7 +197,7 @@ impl Content {
 
     /// Removes one value of a key. Returns what the key showed before.
     pub(super) fn discard(&mut self, key: &Blob, dot: Dot) -> Option<Shown> {
-        let old = self.keys.remove(key)?;
+        let old = self.keys_mut(key).remove(key)?;
         let (shown, before) = (old.summary(), old.entries().len());
         let others = self.without(key, old, Some(dot));
         self.put(key, before, others);
@@ -201,6 +206,17 @@ impl Content {
 
     pub(super) fn clear(&mut self) {
         *self = Self { seen: self.seen.clone(), ..Self::default() };
+    }
+
+    /// MEM-09: drops an earlier clone, and keeps its memory for the copies that the next writes make.
+    pub(super) fn recycle(&mut self, old: Self) {
+        self.spare.collect(old.keys, &self.keys);
+    }
+
+    /// Returns the tree, for a change of `key`.
+    fn keys_mut(&mut self, key: &Blob) -> &mut Tree<Blob, Slot> {
+        self.spare.unshare(&mut self.keys, key);
+        &mut self.keys
     }
 
     /// Takes the value `dead` out of a slot. The others are neither hashed nor cloned, because a key

@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod invariants;
+mod moving_snapshot;
 mod write;
 
 use alloc::{sync::Arc, vec::Vec};
@@ -13,6 +14,7 @@ use core::{
 pub(super) use self::write::Author;
 pub use self::{
     catch_up::Parts,
+    moving_snapshot::MovingSnapshot,
     write::{Write, WriteError, Written},
 };
 use super::{
@@ -94,6 +96,11 @@ impl State {
         }
         *self = last.then_some(state).ok_or(DeltaError::Truncated)?;
         Ok(())
+    }
+
+    /// See [`Content::recycle`].
+    pub(super) fn recycle(&mut self, old: Content) {
+        self.content.recycle(old);
     }
 
     /// Returns the number of entries whose writes `vector` lacks.

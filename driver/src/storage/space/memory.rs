@@ -28,7 +28,7 @@ pub(crate) enum Reserved {
     Nothing,
     /// The next snapshot of a group without storage.
     Snapshot,
-    /// The tree of an eventual collection, which a catch-up copies. The values are shared.
+    /// The tree of an eventual collection, which a long delta copies. The values are shared.
     Tree,
 }
 

@@ -55,6 +55,12 @@ impl Parts {
         self.state.content.seen()
     }
 
+    /// Takes the remaining entries from a later state, but still ends at the dots of the first.
+    pub(super) fn read_from(&mut self, mut later: State) {
+        later.content.seen = self.seen().clone();
+        self.state = later;
+    }
+
     /// Encodes rows until the part is full. Returns true if none is left.
     fn fill(&mut self, row: &mut usize, encoder: &mut Encoder) -> bool {
         let State { content, live, .. } = &self.state;
