@@ -53,24 +53,18 @@ impl Variables {
     }
 
     /// Removes carriage returns, byte-order marks and surrounding white space, which a file of
-    /// variables can add to names and values. The library reads the same environment.
+    /// variables can add to values. The library reads the same environment.
     ///
     /// # Safety
     /// The process must have only one thread.
     pub(crate) unsafe fn clean(&self) {
-        for (given_name, given) in text_variables() {
-            let name = given_name.trim_matches(is_blank);
-            let Some(variable) = self.find(name) else { continue };
-            // Such a path may be a data directory or a key that is in use.
-            let is_kept =
-                |clean: &String| name == SECRET || *clean != given && Path::new(&given).exists();
-            let value = Some(variable.shape.clean(&given)).filter(|clean| !is_kept(clean));
-            let value = value.unwrap_or_else(|| given.clone());
-            let is_needed =
-                if name == given_name { value != given } else { env::var_os(name).is_none() };
-            if is_needed {
+        for (name, value) in text_variables() {
+            // An existing path may be a data directory or a key that is in use.
+            if let Some(cleaned) = self.find(&name).and_then(|variable| variable.cleaned(&value))
+                && !Path::new(&value).exists()
+            {
                 // SAFETY: the caller guarantees that no other thread reads the environment.
-                unsafe { env::set_var(name, value) };
+                unsafe { env::set_var(name, cleaned) };
             }
         }
     }
@@ -91,6 +85,14 @@ impl Variables {
 
     fn find(&self, name: &str) -> Option<&Variable> {
         self.0.iter().find(|variable| variable.name == name)
+    }
+}
+
+impl Variable {
+    /// Returns the value without its stray characters, or `None` if it has none.
+    fn cleaned(&self, value: &str) -> Option<String> {
+        let cleaned = self.shape.clean(value);
+        (cleaned != value && self.name != SECRET).then_some(cleaned)
     }
 }
 

@@ -4,7 +4,7 @@
 use clap::{ArgMatches, Command, parser::ValueSource};
 use strsim::jaro_winkler;
 
-use super::{ROOT, SECRET, Variable, Variables, join, text_variables};
+use super::{ROOT, Variable, Variables, join, text_variables};
 use crate::input::is_blank;
 
 /// The commands that run as services, and that have many options in common.
@@ -25,8 +25,8 @@ const FOR_OTHER_PROGRAMS: [&str; 9] = [
 const OWN_BONUS: f64 = 0.03;
 
 impl Variables {
-    /// Prints the warnings for the command that `matches` selects. They may be incomplete, because a
-    /// misspelled variable can be the cause of a usage error.
+    /// Prints the warnings for the command that `matches` selects. It accepts the partial matches of
+    /// a usage error, whose cause may be a misspelled variable.
     pub(crate) fn warn_of_unused(&self, root: &Command, matches: &ArgMatches) {
         let mut prefix = ROOT.to_owned();
         let mut command = root;
@@ -38,9 +38,9 @@ impl Variables {
             command = definition;
             matches = inner;
         }
+        let has_options = prefix != ROOT && self.0.iter().any(|it| it.command == prefix);
         // Hidden commands are started by another one, which has warned.
-        if command.is_hide_set() || !self.0.iter().any(|it| it.command == prefix && prefix != ROOT)
-        {
+        if command.is_hide_set() || !has_options {
             return;
         }
         for (name, value) in text_variables().filter(|(_, value)| !value.is_empty()) {
@@ -61,6 +61,12 @@ impl Variables {
         if !name.to_uppercase().starts_with("MOSAIK_") || is_for_other_program(name, value) {
             return None;
         }
+        // Such a name is not adopted, which could move a running member to another network.
+        if name != given && self.find(name).is_some() {
+            return Some(format!(
+                "is ignored, because its name has a byte-order mark or white space; write {name}"
+            ));
+        }
         let Some(variable) = self.find(name) else {
             let nearest = self.nearest(&name.to_uppercase(), command)?;
             return Some(format!(
@@ -70,10 +76,10 @@ impl Variables {
         if let Some(own) = self.unset_counterpart(variable, command, matches) {
             return Some(format!("is for another command, and is ignored; this one reads {own}"));
         }
-        let is_kept = name == given && name != SECRET && variable.shape.clean(value) != value;
-        is_kept.then(|| {
+        variable.cleaned(value).map(|cleaned| {
             format!(
-                "has stray characters, which are kept because the path {value:?} exists; rename it"
+                "has stray characters, which are kept because the path {value:?} exists; rename \
+                 that to {cleaned:?} while nothing uses it"
             )
         })
     }

@@ -89,7 +89,7 @@ fn stray_characters_in_variables_are_ignored() {
     host.ok("secret generate secret");
     let mut serve = host.cli("serve");
     serve.envs([
-        ("\u{feff}MOSAIK_DATA_DIR", "data\r"),
+        ("MOSAIK_DATA_DIR", "data\r"),
         ("MOSAIK_SERVE_HTTP", "0\r"),
         ("MOSAIK_SERVE_TOKEN_FILE", "\u{feff}http.token \r"),
         ("MOSAIK_SERVE_MAX_CONNECTIONS", " 10\r"),
@@ -108,6 +108,16 @@ fn stray_characters_in_variables_are_ignored() {
     let mut list = host.cli("get m --secret-file secret");
     let listed = CommandOutput::of(list.env("MOSAIK_GET_FROM", "a \r")).success();
     assert_eq!(listed, r#"{"key":"a b","value":2}"#);
+    stop(member);
+}
+
+#[test]
+fn a_name_with_a_byte_order_mark_does_not_move_a_member_to_another_network() {
+    let host = Host::new();
+    let mut serve = host.cli("serve data");
+    let member = Process::start("member", serve.env("\u{feff}MOSAIK_NETWORK", "other"));
+    member.wait_for_log("byte-order mark or white space; write MOSAIK_NETWORK");
+    member.wait_for_line("in the network mosaik.");
     stop(member);
 }
 
