@@ -50,7 +50,7 @@ pub(super) fn describe(names: &[Description]) -> Value {
     paths.insert("/v1".into(), json!({ "get": list }));
     let health = json!({
         "operationId": "health",
-        "summary": "Succeeds while a serving node is connected and, on a member, while that is ready; needs no token",
+        "summary": "Succeeds if a serving node is connected; a member must also be ready. Needs no token",
         "security": [],
         "responses": {
             "200": content(JSON, "The server can serve requests", "Health"),

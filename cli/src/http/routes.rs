@@ -58,7 +58,7 @@ impl Routes {
         }
         if !head.headers.get(AUTHORIZATION).is_some_and(|value| self.token.accepts(value)) {
             let text = "send the header `Authorization: Bearer TOKEN` with the content of the \
-                        token file of `mosaik http`; nothing changed";
+                        server's token file; nothing changed";
             let error = Error::new(ErrorKind::NotPermitted, text);
             return with_header(
                 refusal(StatusCode::UNAUTHORIZED, &error),
