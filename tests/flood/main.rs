@@ -15,6 +15,7 @@ mod producer;
 mod resident_memory;
 mod snapshots;
 mod stalled_consumer;
+mod tight_memory;
 
 use std::time::Duration;
 

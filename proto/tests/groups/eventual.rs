@@ -5,6 +5,7 @@ mod catch_up;
 mod cluster;
 mod crdt;
 mod membership;
+mod memory;
 mod node;
 mod oracle;
 pub(crate) mod random_faults;

@@ -1,0 +1,119 @@
+//! Replicas with little memory.
+
+use mosaik_proto::{
+    admission::{MemberRoom, MemoryRoom},
+    collections::Blob,
+    eventual::{Input, Loader, MovingSnapshot, ReplicaId, State, Write},
+    rng::Rng,
+    time::UnixMillis,
+};
+use mosaik_testkit::seeds;
+
+use super::{
+    cluster::{Cluster, config},
+    large,
+};
+use crate::SECOND;
+
+const MIB: u64 = 1 << 20;
+
+fn set_room(cluster: &mut Cluster, at: usize, growth: u64) {
+    let capacity = cluster.content(at).bytes() + growth;
+    let room = MemoryRoom { growth, rewrites: growth };
+    cluster.input(at, Input::Memory(Some(MemberRoom { room, capacity })));
+}
+
+/// Inserts or removes one of 200 keys. About sixty values fill a part.
+fn random_write(rng: &mut Rng) -> Write {
+    let key = rng.below(200);
+    match rng.below(3) {
+        0 => Write::Remove(key.to_string().as_str().into()),
+        _ => large(key, 1 + rng.below(2_000) as usize),
+    }
+}
+
+#[test]
+fn mem_04_removals_make_room_once_the_neighbour_has_merged_them() {
+    let mut cluster = Cluster::connected(vec![config(false); 2]);
+    cluster.write(0, large("old", MIB as usize));
+    cluster.run(SECOND);
+    set_room(&mut cluster, 1, MIB);
+    cluster.run(SECOND);
+    let capacity =
+        |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
+    cluster.write(0, Write::Clear);
+    assert_eq!(capacity(&cluster), Some(MIB));
+    cluster.run(SECOND);
+    assert!(capacity(&cluster) > Some(2 * MIB));
+}
+
+#[test]
+fn mem_09_recycling_changes_neither_the_content_nor_its_clones() {
+    let rng = &mut seeds::rng(1);
+    let mut cluster = Cluster::connected(vec![config(false); 2]);
+    let entry = |key: u32| (key.to_string().as_str().into(), Blob::new());
+    cluster.write(0, Write::Extend((0..1_000).map(entry).collect()));
+    cluster.run(SECOND);
+    for _ in 0..100 {
+        let clones = [0, 1].map(|at| cluster.content(at).clone());
+        let entries = Vec::from_iter(clones[0].iter().map(|(key, it)| (key.clone(), it.clone())));
+        cluster.write(rng.below(2) as usize, random_write(rng));
+        cluster.run(SECOND);
+        for (at, clone) in clones.into_iter().enumerate() {
+            assert!(clone.iter().eq(entries.iter().map(|(key, value)| (key, value))));
+            cluster.input(at, Input::Recycle(clone));
+        }
+    }
+    cluster.settle();
+}
+
+#[test]
+fn mem_10_a_snapshot_that_moves_loads_as_one_of_the_states() {
+    for seed in seeds::selected(20) {
+        let rng = &mut seeds::rng(seed);
+        let mut state = State::default();
+        let mut advance = |writes: u64| {
+            let mut write = |_| {
+                let writer = ReplicaId::from_bytes([rng.below(3) as u8; 16]);
+                state.write(writer, UnixMillis(1), random_write(rng)).unwrap().1
+            };
+            let deltas = Vec::from_iter((0..writes).map(&mut write));
+            (state.clone(), deltas)
+        };
+        let mut states = vec![advance(600).0];
+        let mut log = Vec::new();
+        let mut snapshot = MovingSnapshot::new(&states[0]);
+        let mut loader = Loader::default();
+        while let Some(part) = snapshot.next() {
+            loader.feed(&part).unwrap();
+            let (later, deltas) = advance(40);
+            snapshot.move_to(later.clone());
+            states.push(later);
+            log.extend(deltas);
+        }
+        let mut loaded = loader.finish().unwrap();
+        let position = states.iter().position(|state| state.content() == loaded.content());
+        assert!(position > Some(1), "seed {seed}: {position:?}");
+        for delta in &log {
+            loaded.merge(delta).unwrap();
+        }
+        assert!(loaded.snapshot().eq(state.snapshot()), "seed {seed}");
+    }
+}
+
+#[test]
+fn mem_11_the_tail_shrinks_with_the_room() {
+    for (growth, catch_ups) in [(64 * MIB, 0), (MIB, 1)] {
+        let mut cluster = Cluster::connected(vec![config(false); 2]);
+        cluster.write(0, large("key", 1));
+        cluster.run(SECOND);
+        cluster.cut(0, 1);
+        for _ in 0..20 {
+            cluster.write(0, large("key", 50_000));
+        }
+        set_room(&mut cluster, 0, growth);
+        cluster.link(0, 1);
+        cluster.settle();
+        assert_eq!(cluster.status(0).counters.catch_ups, catch_ups);
+    }
+}
