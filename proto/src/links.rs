@@ -76,6 +76,7 @@ mod keep_alive;
 mod lifecycle;
 mod link_limits;
 mod nat_traversal;
+mod own_record;
 mod pacing;
 mod policy;
 mod priority_peers;
@@ -191,6 +192,25 @@ struct Link {
     used: bool,
     /// The bytes of trial frames that have arrived, if the connection replaces a working one.
     trial_bytes: Option<u32>,
+    /// True if this node got a ticket during the handshake, which its hello may lack (TKT-09).
+    may_lack_ticket: bool,
+}
+
+impl Link {
+    /// Returns the code of the peer, if it has closed the connection.
+    const fn refusal(&self, reason: DownReason) -> Option<CloseCode> {
+        let DownReason::Closed(code) = reason else { return None };
+        // Versions without secrets take a proof for a protocol violation (LINK-22).
+        Some(match (code, &self.phase) {
+            (CloseCode::PROTOCOL_VIOLATION, Phase::AwaitProof) => CloseCode::SECRET_UNEXPECTED,
+            _ => code,
+        })
+    }
+
+    /// Returns true if the peer has refused this node without having seen all its tickets.
+    fn is_outdated_refusal(&self, reason: DownReason) -> bool {
+        self.may_lack_ticket && self.admitted_at.is_none() && own_record::is_ticket_refusal(reason)
+    }
 }
 
 /// The sans-I/O core that dials, admits and multiplexes peer connections. See the [module
@@ -334,6 +354,7 @@ impl LinksCore {
             keep_alive: KeepAlive::Default,
             used: false,
             trial_bytes: None,
+            may_lack_ticket: false,
         };
         if side == Side::Dialer {
             self.plan_upgrade(env, &mut state, instruction);
@@ -375,12 +396,8 @@ impl LinksCore {
         }
         self.steering.answered(&state.peer, link);
         let peer = state.peer;
-        if let DownReason::Closed(code) = reason {
-            // Versions without secrets take a proof for a protocol violation (LINK-22).
-            let code = match (code, &state.phase) {
-                (CloseCode::PROTOCOL_VIOLATION, Phase::AwaitProof) => CloseCode::SECRET_UNEXPECTED,
-                _ => code,
-            };
+        let is_outdated = state.is_outdated_refusal(reason);
+        if !is_outdated && let Some(code) = state.refusal(reason) {
             self.refused(peer, By::Them, code, env.now.mono);
         }
         if state.side == Side::Listener && state.admitted_at.is_none() {
@@ -411,6 +428,9 @@ impl LinksCore {
                     out.push(Output::Unreachable { peer, foreign });
                 }
             }
+        }
+        if is_outdated {
+            self.dialing.renew(&peer, env.now.mono);
         }
         self.arm_dial(peer);
     }
@@ -524,10 +544,7 @@ impl Core for LinksCore {
             Input::ChannelDown { channel, reason } => {
                 self.on_channel_down(env, channel, reason, out);
             }
-            Input::Local(entry) => {
-                self.steering.on = entry.abilities().has(discovery::Abilities::REACH);
-                self.local = Some(entry);
-            }
+            Input::Local(entry) => self.on_local_entry(entry, env.now.mono),
             Input::Policy(policy) => self.on_policy(env, policy, out),
             Input::Limits(limits) => self.limits = limits,
             Input::EntryChanged(peer) => {

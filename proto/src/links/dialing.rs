@@ -151,7 +151,7 @@ impl Dialing {
         self.targets.get(peer).is_some_and(|target| target.failures > 0)
     }
 
-    /// Skips the backoff of an urgent peer, because it has new addresses.
+    /// Skips the backoff of a peer, because it has new addresses or this node has a new ticket.
     pub(super) fn renew(&mut self, peer: &PeerId, now: Instant) {
         let Some(target) = self.targets.get_mut(peer) else { return };
         target.urgent_by = now;
