@@ -41,7 +41,9 @@ const FILE_BYTES: u64 = 4 << 20;
 /// # async fn example() -> anyhow::Result<()> {
 /// let keys = KeySet::new("login.example");
 /// let jwks = WatchedFile::keys("jwks.json", &keys, None)?;
-/// let network = Network::builder("my-app").require_ticket(Jwt::with_keys(&keys)).build().await?;
+/// let ticket = Jwt::ticket(&std::fs::read_to_string("node.jwt")?);
+/// let builder = Network::builder("my-app").require_ticket(Jwt::with_keys(&keys));
+/// let network = builder.with_ticket(ticket).build().await?;
 /// tokio::spawn(jwks.watch(&network));
 /// tokio::spawn(WatchedFile::ticket("node.jwt", &network)?.watch(&network));
 /// # Ok(())

@@ -187,7 +187,9 @@ impl Discovery {
         Ok(self.shared.edit(|entry| entry.set_location(location))?)
     }
 
-    /// Adds a ticket (a signed credential) to this node's entry.
+    /// Adds a ticket (a signed credential) to this node's entry. Peers that have refused the node for
+    /// its tickets are dialled again at once. Pass a ticket that exists at the start to
+    /// [`NetworkBuilder::with_ticket`](crate::NetworkBuilder::with_ticket) instead.
     ///
     /// # Errors
     /// [`Error::Entry`] if the entry would exceed a size limit. The entry is then unchanged.

@@ -93,6 +93,9 @@ fn first_entry(
         entry.raise(now, discovery::PeerEntryVersion { incarnation, counter: 0 });
     }
     entry.edit(now, |entry| entry.tags().extend(config.discovery.tags.iter().copied()))?;
+    for ticket in &config.tickets {
+        entry.edit(now, |entry| entry.add_ticket(ticket.clone()))?;
+    }
     let advert = config.reach.first_advert(interfaces);
     entry.edit(now, |entry| {
         entry.addrs().extend(advert.addrs);

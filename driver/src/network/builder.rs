@@ -13,7 +13,7 @@ use mosaik_proto::{
     ids::Tag,
     links::LinkLimits,
     reach::RelayMode,
-    tickets::{TicketValidator, Zone},
+    tickets::{Ticket, TicketValidator, Zone},
 };
 
 use super::{Network, config::Config, failure_domain, inspect::Inspection};
@@ -390,6 +390,28 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Adds one or more tags, which are labels that the node advertises about itself.
     pub fn with_tags<V>(mut self, tags: impl OneOrMany<Tag, V>) -> Self {
         self.config.extras.tags.extend(tags.into_items());
+        self
+    }
+
+    /// Adds a ticket that the node presents from its first connection on.
+    ///
+    /// A ticket is usually bound to the node's id, so the node needs a known key: see
+    /// [`with_secret_key`](Self::with_secret_key) and [`with_data_dir`](Self::with_data_dir).
+    /// [`Discovery::add_ticket`](crate::discovery::Discovery::add_ticket) adds one to a running node,
+    /// which peers can refuse until then. [`build`](Self::build) fails with [`Error::Entry`] if the
+    /// tickets do not fit the node's entry.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let ticket = mosaik::tickets::Jwt::ticket(&std::fs::read_to_string("node.jwt")?);
+    /// let builder = mosaik::Network::builder("my-app").with_data_dir("data");
+    /// let network = builder.with_ticket(ticket).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn with_ticket(mut self, ticket: Ticket) -> Self {
+        self.config.tickets.push(ticket);
         self
     }
 

@@ -13,6 +13,7 @@ use mosaik_proto::{
     links::{LinkLimits, Policy},
     raft::Founders,
     reach,
+    tickets::Ticket,
 };
 
 use super::{inspect::Inspection, secrets::SecretSources};
@@ -41,6 +42,8 @@ pub struct Config {
     pub(crate) discovery: ConfigBuilder,
     pub(super) extras: DiscoveryExtras,
     pub(crate) location: Option<Location>,
+    /// The tickets in the node's first entry.
+    pub(crate) tickets: Vec<Ticket>,
     pub(crate) peer_sources: BootstrapConfig,
     pub(crate) policy: Policy,
     pub(crate) secrets: SecretSources,
@@ -131,6 +134,7 @@ impl Config {
             discovery: ConfigBuilder::default(),
             extras: DiscoveryExtras::default(),
             location: None,
+            tickets: Vec::new(),
             peer_sources: BootstrapConfig { mdns: true, ..BootstrapConfig::default() },
             policy: Policy::everybody(),
             secrets: SecretSources::default(),

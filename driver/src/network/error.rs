@@ -68,7 +68,7 @@ pub enum Error {
     /// A seed (bootstrap) peer could not be parsed.
     #[error(transparent)]
     Seed(#[from] ParseSeedError),
-    /// The configured tags exceed the size limit of the node's discovery entry.
+    /// The configured tags or tickets exceed the size limit of the node's discovery entry.
     #[error("the node's discovery entry would be too large: {0}")]
     Entry(#[from] EntryError),
     /// Metrics could not be served: the port is in use, or the process already has a recorder.
