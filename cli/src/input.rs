@@ -3,6 +3,7 @@
 mod addresses;
 mod credentials;
 mod list_variables;
+mod own_tickets;
 mod secret;
 mod units;
 mod who;
@@ -21,6 +22,7 @@ pub(crate) use self::{
         SecretEncoding, algorithm, issuer, node_key, signing_key, ticket, tickets, verifying_keys,
     },
     list_variables::with_lists_split,
+    own_tickets::OwnTickets,
     secret::SecretOption,
     units::{DurationArg, Timestamp, byte_rate, bytes},
     who::{Who, administrators, members, who},

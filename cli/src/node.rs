@@ -5,7 +5,7 @@ use std::{
     error::Error,
     io::{self, Write},
     net::{Ipv6Addr, SocketAddr, UdpSocket},
-    path::{Path, PathBuf},
+    path::PathBuf,
     pin::pin,
     process::ExitCode,
 };
@@ -17,7 +17,7 @@ use mosaik::{
     inspect::Inspection,
     network::{Error as StartError, RelayMode},
     proto::address::Address,
-    tickets::{Jwt, Ticket, WatchedFile},
+    tickets::{Jwt, WatchedFile},
 };
 use serde_json::json;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
@@ -144,19 +144,16 @@ pub(crate) struct AccessOptions {
 
 /// The tickets that a node presents, and those that it requires.
 pub(crate) struct Credentials {
-    inline: Vec<Ticket>,
-    files: Vec<String>,
+    tickets: input::OwnTickets,
     pub(crate) validator: Option<Jwt>,
     key_file: Option<WatchedFile>,
 }
 
 impl Credentials {
     pub(crate) fn read(arguments: &Arguments) -> Fallible<Self> {
-        let (files, inline): (Vec<_>, Vec<_>) =
-            arguments.access.ticket.iter().cloned().partition(|given| Path::new(given).is_file());
-        let inline = input::tickets(&inline)?;
+        let tickets = input::OwnTickets::read(&arguments.access.ticket)?;
         let (validator, key_file) = validator(&arguments.access)?;
-        Ok(Self { inline, files, validator, key_file })
+        Ok(Self { tickets, validator, key_file })
     }
 }
 
@@ -205,14 +202,12 @@ pub(crate) async fn start(
     configure: impl FnOnce(NetworkBuilder) -> NetworkBuilder,
 ) -> Fallible<Network> {
     open_files::raise_limit();
-    let Credentials { inline, files, validator, key_file } = credentials;
+    let Credentials { tickets, validator, key_file } = credentials;
     let builder = validator.into_iter().fold(builder(arguments)?, NetworkBuilder::require_ticket);
-    let network = configure(builder).build().await;
+    let network = configure(tickets.apply(builder)).build().await;
     let network = network.map_err(|error| failed_start(error, arguments))?;
-    inline.into_iter().try_for_each(|ticket| network.discovery().add_ticket(ticket))?;
-    let tickets = files.iter().map(|file| WatchedFile::ticket(file, &network));
-    for file in tickets.chain(key_file.map(Ok)) {
-        tokio::spawn(file.map_err(|error| format!("--ticket: {error}"))?.watch(&network));
+    for file in tickets.files(&network)?.into_iter().chain(key_file) {
+        tokio::spawn(file.watch(&network));
     }
     if arguments.key.is_none() {
         // The lock of the data directory keeps out other nodes, but not a guest with its key.

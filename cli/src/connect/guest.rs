@@ -2,12 +2,11 @@
 
 use std::{
     collections::BTreeSet,
-    path::Path,
     thread,
     time::{Duration, Instant},
 };
 
-use mosaik::{Network, NetworkId, driver::book::HostBook, tickets::WatchedFile};
+use mosaik::{Network, NetworkId, driver::book::HostBook};
 use tokio::runtime::Handle;
 
 use super::{
@@ -40,24 +39,17 @@ impl Guest {
     /// Joins the network that the options name, or else the only one on this host. Does not wait
     /// for a connection. Blocks, so it must be called outside the runtime.
     pub(crate) fn join(runtime: &Handle, options: &Options, stay: Stay) -> Fallible<Self> {
-        let (files, inline): (Vec<_>, Vec<_>) =
-            options.ticket.iter().cloned().partition(|given| Path::new(given).is_file());
-        let inline = input::tickets(&inline)?;
+        let tickets = input::OwnTickets::read(&options.ticket)?;
         let id = match &options.network[..] {
             [] => only_local_network(options)?,
             [name] => name.into(),
             _ => return Err("this command uses one network; pass --network once".into()),
         };
         let identity = options.identity(stay)?;
-        let network = runtime.block_on(options.builder(id, &identity).build())?;
+        let network = runtime.block_on(tickets.apply(options.builder(id, &identity)).build())?;
         let guest = Self { network, runtime: runtime.clone(), _identity: identity };
-        for ticket in inline {
-            guest.network.discovery().add_ticket(ticket)?;
-        }
-        for file in files {
-            let file = WatchedFile::ticket(file, &guest.network);
-            runtime
-                .spawn(file.map_err(|error| format!("--ticket: {error}"))?.watch(&guest.network));
+        for file in tickets.files(&guest.network)? {
+            runtime.spawn(file.watch(&guest.network));
         }
         if options.network.is_empty() {
             runtime.spawn(dial_local_nodes(guest.network.clone()));

@@ -10,7 +10,7 @@ use std::{
 };
 
 use mosaik::{
-    NetworkId, PeerId,
+    NetworkBuilder, NetworkId, PeerId,
     discovery::EndpointAddr,
     driver::book::HostBook,
     futures::future::join_all,
@@ -147,10 +147,9 @@ impl Clients {
         if self.pollers.contains_key(&id) {
             return Ok(());
         }
-        let network = self.runtime.block_on(self.options.builder(id, &self.identity).build())?;
-        for ticket in &self.tickets {
-            network.discovery().add_ticket(ticket.clone())?;
-        }
+        let builder = self.options.builder(id, &self.identity);
+        let builder = self.tickets.iter().cloned().fold(builder, NetworkBuilder::with_ticket);
+        let network = self.runtime.block_on(builder.build())?;
         let begun = Instant::now();
         let clock = move || Now {
             mono: time::Instant::ZERO + begun.elapsed(),
