@@ -51,6 +51,12 @@ impl Probes {
         self.watched.get(peer).is_some_and(|watch| watch.silent)
     }
 
+    /// Returns `true` if a node is silent, and has been for long enough to give up its uploads.
+    pub(super) fn is_overdue(&self, peer: &PeerId) -> bool {
+        let watch = self.watched.get(peer);
+        watch.is_some_and(|watch| watch.silent && watch.written > limits::CALL_UPLOAD_PROBES)
+    }
+
     /// Records that an attempt waits for a node.
     pub(super) fn watch(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         let watch = self.watched.entry(peer).or_insert_with(|| {

@@ -65,6 +65,9 @@ pub(crate) const CALL_LIVENESS_INTERVAL: Duration = Duration::from_millis(150);
 pub(crate) const CALL_LIVENESS_QUEUEING: Duration = Duration::from_millis(15);
 /// The unanswered probes after which calls avoid a node.
 pub(crate) const CALL_LIVENESS_PROBES: u32 = 3;
+/// The unanswered probes after which an upload that the node has started is given up. Its outcome is
+/// then unknown, so they outlast a pause of a second.
+pub(crate) const CALL_UPLOAD_PROBES: u32 = 7;
 /// The maximum probes that are written to a node without a response.
 pub(crate) const CALL_LIVENESS_BACKLOG: u32 = 32;
 /// The time at the end of a graceful shutdown that is reserved for delivering items; at most half

@@ -92,10 +92,12 @@ impl Client {
         let there = self.attempts.values().filter(|attempt| attempt.peer == peer);
         for id in there.map(|attempt| attempt.call).collect::<Vec<_>>() {
             let Some(call) = self.calls.get(&id) else { continue };
+            let may_be_running = call.terms.form.fed && call.has_started();
             if self.needs_handler(call) {
                 self.enqueue_or_dispatch(id, cx);
             } else if call.terms.form != Form::PLAIN
                 && call.is_probed()
+                && (!may_be_running || self.probes.is_overdue(&peer))
                 && matches!(self.choose(call, false, cx), Choice::Handler(_))
             {
                 // Only the application knows whether a streaming call may run again.
