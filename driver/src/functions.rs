@@ -53,6 +53,8 @@ mod wait_conditions;
 
 pub use mosaik_proto::ids::FunctionId;
 
+#[doc(hidden)]
+pub use self::streaming_client::Offer;
 pub use self::{
     caller::Caller,
     definition::{CallContext, Function, FunctionDef},

@@ -87,6 +87,27 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         }
     }
 
+    /// Sends the only item of an upload, and resolves once a handler has started the call. The
+    /// function cannot see a complete upload before [`Offer::complete`], even if this fails.
+    #[doc(hidden)]
+    pub async fn offer(&self, request: Req) -> Result<Offer<Res, E>, CallError<E>> {
+        self.open.registry.shared.budget.proceed_if_stopping().await;
+        let call = self.start_streaming_call(Bytes::new(), Form { fed: true, ..Form::PLAIN });
+        let answer = poll_fn(|cx| call.pending.poll(cx));
+        let items = futures_util::stream::iter([Ok::<_, Infallible>(request)]);
+        match select(answer, pin!(call.end.send_all(items))).await {
+            Either::Left((answer, _)) => {
+                decode_result::<Res, E>(answer)?;
+                return Err(CallError::Transport(Box::new(EarlyResponse)));
+            }
+            Either::Right((Err(error), _)) => {
+                return Err(CallError::Transport(Box::new(UploadAborted(error))));
+            }
+            Either::Right((Ok(Ok(())), _)) => {}
+        }
+        Ok(Offer { call, types: PhantomData })
+    }
+
     /// Makes a streaming call fail if its node falls silent before it has started the call, and
     /// another handler is available (FUN-22).
     #[doc(hidden)]
@@ -121,6 +142,33 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
 #[derive(Debug, thiserror::Error)]
 #[error("the upload was aborted, and the function may have read a part of it: {0}")]
 struct UploadAborted(#[source] Unsendable);
+
+#[derive(Debug, thiserror::Error)]
+#[error("the function responded before the upload was complete")]
+struct EarlyResponse;
+
+/// An upload whose item is sent, but not its end. Dropping it aborts the upload.
+pub struct Offer<Res, E> {
+    call: StreamingCall,
+    types: PhantomData<fn() -> (Res, E)>,
+}
+
+impl<Res: Datum, E: Datum> Offer<Res, E> {
+    /// Ends the upload, and resolves to the response.
+    ///
+    /// # Errors
+    /// As for [`Caller::upload`].
+    pub async fn complete(self) -> Result<Res, CallError<E>> {
+        self.call.end.finish().await;
+        decode_result(poll_fn(|cx| self.call.pending.poll(cx)).await)
+    }
+}
+
+impl<Res, E> fmt::Debug for Offer<Res, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Offer").finish_non_exhaustive()
+    }
+}
 
 /// A streaming call in progress. Dropping it before the call completes cancels the call.
 struct StreamingCall {
