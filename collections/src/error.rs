@@ -118,20 +118,22 @@ impl Error<()> {
             _ => Self::Unheard(None),
         }
     }
+}
 
-    pub(crate) fn with_input<T>(self, input: T) -> Error<T> {
+impl<T> Error<T> {
+    pub(crate) fn with_input<U>(self, input: U) -> Error<U> {
         match self {
-            Self::Offline(()) => Error::Offline(input),
-            Self::Refused((), why) => Error::Refused(input, why),
-            Self::Encoding((), why) => Error::Encoding(input, why),
-            Self::TooLarge((), bytes) => Error::TooLarge(input, bytes),
-            Self::OutOfRange(()) => Error::OutOfRange(input),
-            Self::Unknown(()) => Error::Unknown(input),
-            Self::Unavailable((), why) => Error::Unavailable(input, why),
-            Self::Full((), why) => Error::Full(input, why),
-            Self::NotFound(()) => Error::NotFound(input),
-            Self::Deleted(()) => Error::Deleted(input),
-            Self::JobLost(()) => Error::JobLost(input),
+            Self::Offline(_) => Error::Offline(input),
+            Self::Refused(_, why) => Error::Refused(input, why),
+            Self::Encoding(_, why) => Error::Encoding(input, why),
+            Self::TooLarge(_, bytes) => Error::TooLarge(input, bytes),
+            Self::OutOfRange(_) => Error::OutOfRange(input),
+            Self::Unknown(_) => Error::Unknown(input),
+            Self::Unavailable(_, why) => Error::Unavailable(input, why),
+            Self::Full(_, why) => Error::Full(input, why),
+            Self::NotFound(_) => Error::NotFound(input),
+            Self::Deleted(_) => Error::Deleted(input),
+            Self::JobLost(_) => Error::JobLost(input),
             Self::Unheard(version) => Error::Unheard(version),
             Self::NetworkDown => Error::NetworkDown,
             Self::Undecodable(version, entry) => Error::Undecodable(version, entry),

@@ -156,6 +156,15 @@ impl<C: Content> Handle<C> {
         Ok(handle)
     }
 
+    /// Opens another collection of the same store. Returns `None` for a standalone collection.
+    pub(crate) fn sibling<S: Content>(&self, name: &str) -> Option<Handle<S>> {
+        let (group, _) = self.store()?;
+        let origin = Arc::clone(&self.origin);
+        let store = (group.clone(), origin.writes);
+        let binding = Binding::new(store, StoreId::named(name), S::KIND, S::types());
+        Some(Handle::in_store(origin, group, Arc::new(binding)))
+    }
+
     /// Returns true if this is a writer's handle.
     pub(crate) fn writes(&self) -> bool {
         self.origin.writes

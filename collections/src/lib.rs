@@ -22,6 +22,7 @@
 //! For data without a recorded schema, appended enum variants are recognized for up to 128 earlier
 //! versions of the types.
 
+mod batch;
 mod by_key;
 mod catalog;
 mod cell;
@@ -68,6 +69,16 @@ mod write;
 pub use mosaik_driver::groups::{Admin, OperatorError, RetireError, SyncError};
 pub use mosaik_proto::ids::StoreId;
 
+#[doc(hidden)]
+pub use self::{
+    batch::Batch,
+    feed::{Feed, FeedEvent},
+    key::encoded_size,
+    lock::client::{ClientClaim, ClientClaims},
+    selection::KeySelection,
+    store_transaction::Encoded,
+    subscriptions::Ticks,
+};
 pub use self::{
     cell::{Cell, CellReader, CellWriter},
     change::{Change, Changes},
@@ -100,13 +111,4 @@ pub use self::{
     versioned::{VersionError, Versioned},
     when::When,
     write::WriteFuture,
-};
-#[doc(hidden)]
-pub use self::{
-    feed::{Feed, FeedEvent},
-    key::encoded_size,
-    lock::client::{ClientClaim, ClientClaims},
-    selection::KeySelection,
-    store_transaction::Encoded,
-    subscriptions::Ticks,
 };

@@ -420,7 +420,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 }
 
-fn ranked<P: OrderedKey, K: Key, V: Value>(
+pub(crate) fn ranked<P: OrderedKey, K: Key, V: Value>(
     (priority, key, value): &(P, K, V),
 ) -> Result<Ranked, EncodeError> {
     Ok(Ranked {

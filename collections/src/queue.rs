@@ -58,7 +58,7 @@ pub use self::{
 /// # Ok(())
 /// # }
 /// ```
-pub struct Queue<T: Value, const IS_WRITER: bool = true>(Handle<Jobs<T>>, Settings);
+pub struct Queue<T: Value, const IS_WRITER: bool = true>(pub(crate) Handle<Jobs<T>>, Settings);
 
 /// A [`Queue`] whose jobs can be pushed and processed.
 pub type QueueWriter<T> = Queue<T, true>;
@@ -242,7 +242,7 @@ impl<T: Value> Queue<T, true> {
         })
     }
 
-    fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
+    pub(crate) fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
         let now = self.admin().wall_time();
         let jobs = jobs.iter().map(|job| self.encode(job, now)).collect::<Result<_, _>>()?;
         Ok(Command::Push { jobs, max_bytes: self.1.max_bytes })

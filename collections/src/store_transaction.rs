@@ -43,6 +43,14 @@ pub trait Transactional {
 #[derive(Debug)]
 pub struct Encoded<T = Bytes>(Result<(GroupId, Arc<Binding>, T), EncodeError>, WriteScope);
 
+impl Encoded {
+    /// Returns the same step for another attempt at a transaction.
+    pub(crate) fn share(&self) -> Self {
+        let step = self.0.as_ref().map_err(|error| error.to_string().into());
+        Self(step.cloned(), self.1.share())
+    }
+}
+
 const WRONG_STORE: &str = "the transaction refers to a collection of a different store";
 
 /// A collection whose keys can be conditions of a [`StoreTransaction`]: a map, or a set, whose values are `()`.
@@ -294,16 +302,20 @@ impl StoreTransaction {
     }
 
     /// Appends a step that runs if all conditions hold.
-    pub fn then<C: Transactional>(mut self, collection: &C, step: C::Step) -> Self {
-        let step = self.0.step(collection.step(step));
-        self.0.then.extend(step);
-        self
+    pub fn then<C: Transactional>(self, collection: &C, step: C::Step) -> Self {
+        self.then_encoded(collection.step(step))
     }
 
     /// Appends a step that runs if any condition does not hold.
     pub fn or_else<C: Transactional>(mut self, collection: &C, step: C::Step) -> Self {
         let step = self.0.step(collection.step(step));
         self.0.or_else.extend(step);
+        self
+    }
+
+    pub(crate) fn then_encoded(mut self, step: Encoded) -> Self {
+        let step = self.0.step(step);
+        self.0.then.extend(step);
         self
     }
 
