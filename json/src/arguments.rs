@@ -60,6 +60,10 @@ impl<'a> Arguments<'a> {
         Ok(())
     }
 
+    pub(crate) const fn is_dry_run(&self) -> bool {
+        self.is_dry_run
+    }
+
     pub(crate) fn has(&self, name: &str) -> bool {
         self.text(name).is_some()
     }

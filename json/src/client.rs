@@ -1,52 +1,39 @@
 //! [`Client`], which sends requests to whichever nodes serve a name.
 
+pub(crate) mod import;
 mod lines;
 mod listing;
 pub(crate) mod lock;
 mod names;
 mod publish;
+mod retries;
 mod router;
+mod run;
 pub(crate) mod scope;
+mod write;
 
-use std::{
-    fmt,
-    pin::pin,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt,
     future::{self, Either, select},
-    stream,
 };
-use mosaik_driver::{Network, functions::Caller};
+use mosaik_driver::Network;
 use mosaik_proto::{PeerId, tickets::Zone};
 use serde::Deserialize;
 
 pub use self::lines::Lines;
-use self::{
-    router::{Route, Router, Setback},
-    scope::Scope,
-};
+use self::{router::Router, scope::Scope, write::Write};
 use crate::{
     arguments::Arguments,
     audience::{Audience, warn_replaced_zone},
-    clock::{before, lock, yield_now},
+    clock::before,
     error::{Error, ErrorKind, Result},
     operations::{Kind, Operation},
-    wire::{self, Description, Failure, Frame, Function, KIND, NO_JOB, Request},
+    wire::{self, Description, KIND, NO_JOB, Request},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The time beyond the timeout for the response to a repeated write. Without it, a write that every
-/// node refuses would have an unknown outcome whenever its last attempt is in flight.
-const RETRY_GRACE: Duration = Duration::from_secs(2);
-/// The size up to which a write gives up on a silent node. Converting a larger one can keep a node silent.
-const QUICK_WRITE_BYTES: usize = 2 << 20;
 
 /// A client of the [`Api`](crate::Api)s of a network. It replicates nothing.
 ///
@@ -219,69 +206,8 @@ impl Client {
         Ok(line)
     }
 
-    /// Sends a write until one node may have executed it (JSON-05).
     async fn write(&self, name: &str, request: &Request) -> Result<String> {
-        // Invalid arguments are left for the service to report.
-        let call = (request.operation == "call").then(|| Arguments::parse(&request.arguments));
-        let once = call.and_then(|arguments| arguments.ok()?.optional::<String>("once").ok()?);
-        let is_sent = &AtomicBool::new(false);
-        let is_retry = &AtomicBool::new(false);
-        let is_late = &AtomicBool::new(false);
-        let new_pub = || publish::Attempts::new(self.timeout, self.router.scope.node.is_none());
-        let publishing = &(request.operation == "pub").then(new_pub).map(Mutex::new);
-        let limit = async {
-            self.router.clock.sleep(self.timeout).await;
-            is_late.store(true, Ordering::Relaxed);
-            if is_retry.load(Ordering::Relaxed) && is_sent.load(Ordering::Relaxed) {
-                self.router.clock.sleep(RETRY_GRACE).await;
-            }
-        };
-        let attempt = |route: Arc<Route>| async move {
-            // The pause sends the item, which waits until a node has accepted the call.
-            let end = stream::once(async {
-                yield_now().await;
-                is_sent.store(true, Ordering::Relaxed);
-            });
-            let end = end.filter_map(|()| future::ready(None));
-            let mut item = request.clone();
-            if let Some(attempts) = publishing {
-                item.cursor = lock(attempts).cursor(&route, self.uptime());
-            }
-            let upload = stream::iter([item]).chain(end);
-            let error = match probing(&route, request).upload(upload).await {
-                Ok(Frame::Line(line, _)) => return Ok(line),
-                Ok(_) => return Err(unknown_outcome("the response is malformed").into()),
-                Err(error) => error,
-            };
-            is_retry.store(true, Ordering::Relaxed);
-            match route.on_error(error, is_sent.swap(false, Ordering::Relaxed)) {
-                Setback::Retry(error, _) if is_late.load(Ordering::Relaxed) => Err(error.into()),
-                Setback::Retry(error, Some(node))
-                    if let Some(attempts) = publishing
-                        && lock(attempts).is_final(&error, node, self.uptime()) =>
-                {
-                    Err(error.into())
-                }
-                setback => Err(setback),
-            }
-        };
-        let mut last = None;
-        let attempts =
-            self.router.retry(name, Function::Write, once.as_deref(), &mut last, attempt);
-        let result = before(limit, attempts).await;
-        match result {
-            // The check of JSON-35 can interrupt an attempt.
-            Some(Err(error))
-                if error.kind() == ErrorKind::NotPermitted && is_sent.load(Ordering::Relaxed) =>
-            {
-                Err(unknown_outcome("the cluster has begun to limit its members"))
-            }
-            Some(result) => result,
-            None if is_sent.load(Ordering::Relaxed) => {
-                Err(unknown_outcome("the request timed out"))
-            }
-            None => Err(self.router.timed_out(name, Function::Write, last)),
-        }
+        Write::new(request).send(self, name).await
     }
 
     fn uptime(&self) -> Duration {
@@ -292,15 +218,6 @@ impl Client {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("timeout", &self.timeout).finish_non_exhaustive()
-    }
-}
-
-/// Returns the caller for a write (JSON-14). A function that has started is worth the wait for its node.
-fn probing(route: &Route, request: &Request) -> Caller<Request, Frame, Failure> {
-    if request.operation == "call" || request.arguments.len() > QUICK_WRITE_BYTES {
-        route.caller().probing_until_start()
-    } else {
-        route.caller().probing_until_response()
     }
 }
 
@@ -316,11 +233,6 @@ fn new_request(name: &str, operation: &str, arguments: &str) -> Result<Request> 
     }
     wire::check_size(arguments)?;
     Ok(Request { operation: operation.into(), arguments: arguments.into(), cursor: None })
-}
-
-fn unknown_outcome(why: impl fmt::Display) -> Error {
-    let message = format_args!("the write may have been applied: {why}; read before you repeat it");
-    Error::new(ErrorKind::UnknownOutcome, message)
 }
 
 /// Deserializes a line of a response.

@@ -56,6 +56,9 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
-    client::scope::{LIMITED_MEMBERS, members_are_limited},
+    client::{
+        import::Import,
+        scope::{LIMITED_MEMBERS, members_are_limited},
+    },
     wire::MAX_BATCH_BYTES,
 };

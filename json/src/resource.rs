@@ -43,6 +43,7 @@ use crate::{
     convert::{Object, encode},
     error::{Error, ErrorKind, Result},
     operations::Kind,
+    wire::BatchHeader,
 };
 
 /// A handle that an [`Api`](crate::Api) can serve.
@@ -80,6 +81,7 @@ pub(crate) struct Request<'a> {
     pub(crate) cursor: Option<u64>,
     /// The caller, if this is a write.
     pub(crate) writer: Option<PeerId>,
+    pub(crate) batch: Option<BatchHeader>,
     pub(crate) context: &'a Context,
 }
 

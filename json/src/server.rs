@@ -24,7 +24,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     operations::Operation,
     resource::{Context, Line, Replica, Request, Resource, Response},
-    wire::{self, Failure, Frame, Function, KIND},
+    wire::{self, BatchHeader, Failure, Frame, Function, KIND},
 };
 
 /// The streams that one `Api` keeps open.
@@ -116,6 +116,9 @@ impl Server {
         request.writer = Some(peer);
         let successor = self.resource.successor()?;
         let resource = successor.as_deref().unwrap_or(&self.resource);
+        if request.batch.is_some() && resource.participant.is_none() {
+            return Err(wire::no_batches());
+        }
         let write = resource.write.as_ref().expect("only such resources serve writes");
         let write = write(&request)?;
         if request.arguments.flag("dry_run")? {
@@ -172,10 +175,13 @@ impl Server {
     ) -> Result<(&'static Operation, Request<'a>)> {
         wire::check_size(&request.arguments)?;
         let kind = self.resource.kind;
-        let operation = kind.operation(&request.operation).filter(|it| it.writes == writes);
+        let batch = BatchHeader::from_operation(&request.operation).filter(|_| writes);
+        let asked = batch.as_ref().map_or(&request.operation, |batch| &batch.operation);
+        let operation = kind.operation(asked).filter(|it| it.writes == writes);
         let operation = operation.ok_or_else(|| {
             let names: Vec<_> = kind.operations().iter().map(|it| it.name).collect();
-            let (name, asked, names) = (&self.name, &request.operation, names.join(", "));
+            let name = &self.name;
+            let names = names.join(", ");
             let why = format!("`{name}` is a {kind}, which has no `{asked}` (it has: {names})");
             Error::new(ErrorKind::Invalid, why)
         })?;
@@ -189,7 +195,7 @@ impl Server {
         let (cursor, context) = (request.cursor, &self.context);
         Ok((
             operation,
-            Request { operation: operation.name, arguments, cursor, writer: None, context },
+            Request { operation: operation.name, arguments, cursor, writer: None, batch, context },
         ))
     }
 

@@ -34,6 +34,10 @@ pub(crate) const KIND: &str = "kind";
 pub(crate) const NO_JOB: &str = r#"{"job":null}"#;
 /// The cursor that makes a watch start with a reset, because no replica has reached this version.
 pub(crate) const RESET: u64 = u64::MAX;
+/// What precedes the JSON of a [`BatchHeader`].
+const BATCH: &str = "batch ";
+/// Occurs in the error for a [`BatchHeader`], also in that of a release which takes it for an operation.
+const NO_BATCHES: &str = "which has no `batch";
 const NAME_BYTES: usize = 128;
 
 /// A name that an [`Api`](crate::Api) serves.
@@ -76,6 +80,19 @@ pub(crate) struct Request {
     pub(crate) cursor: Option<u64>,
 }
 
+/// Identifies a batch of an import (JSON-37). It takes the place of the operation, so that a node which
+/// could apply the batch twice refuses it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct BatchHeader {
+    pub(crate) operation: String,
+    /// The random id of the import.
+    pub(crate) import: String,
+    /// Higher than that of each earlier batch.
+    pub(crate) number: u64,
+    /// How long the client repeats the batch.
+    pub(crate) timeout_s: u32,
+}
+
 /// An item of a read's response. The response to a write is one `Line`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Frame {
@@ -111,6 +128,30 @@ impl Function {
         };
         format!("mosaik.json/{function}/{name}")
     }
+}
+
+impl BatchHeader {
+    pub(crate) fn from_operation(operation: &str) -> Option<Self> {
+        let header: Self = serde_json::from_str(operation.strip_prefix(BATCH)?).ok()?;
+        (header.import.len() <= NAME_BYTES).then_some(header)
+    }
+
+    pub(crate) fn to_operation(&self) -> String {
+        format!("{BATCH}{}", serde_json::to_string(self).expect("strings always serialize"))
+    }
+}
+
+/// Returns the error for a [`BatchHeader`] at a name that cannot record it.
+pub(crate) fn no_batches() -> Error {
+    let why = format_args!("this is no collection of a store, {NO_BATCHES}`; nothing changed");
+    Error::new(ErrorKind::Invalid, why)
+}
+
+/// Returns true if this is the error of a node that cannot apply a batch at most once.
+pub(crate) fn refuses_batches(error: &Error) -> bool {
+    error.kind() == ErrorKind::Invalid
+        && error.field().is_none()
+        && error.message().contains(NO_BATCHES)
 }
 
 pub(crate) fn listing_name(slot: usize) -> String {

@@ -1,6 +1,6 @@
 //! Writes the values of standard input in batches, in order.
 //!
-//! Each batch is one request. A regular file is checked completely before the first write, so a bad
+//! Each batch is one request, which moves to another node where that is safe (JSON-37). A regular file is checked completely before the first write, so a bad
 //! line changes nothing. A pipe can be read only once and may never end, so a bad line stops the
 //! import after the earlier batches.
 
@@ -52,7 +52,8 @@ pub(super) struct Import<'a> {
 
 /// One reading of the input.
 struct Pass {
-    is_dry_run: bool,
+    /// Writes the batches. A dry run has none.
+    writer: Option<json::Import>,
     batch: Vec<Value>,
     batch_bytes: usize,
     /// The number of values in earlier batches.
@@ -87,7 +88,7 @@ impl<'a> Import<'a> {
     /// Sends all of the input, and returns the number of values.
     fn read(&self, input: impl Read + Send + 'static, is_dry_run: bool) -> Result<usize, Failure> {
         let mut pass = Pass {
-            is_dry_run,
+            writer: (!is_dry_run).then(|| self.client.import(self.target.name, self.operation)),
             batch: Vec::new(),
             batch_bytes: 0,
             count: 0,
@@ -133,10 +134,16 @@ impl<'a> Import<'a> {
     fn send(&self, pass: &mut Pass) -> Result<(), Failure> {
         let Some(last_line) = pass.batch.last().map(|value| value.line) else { return Ok(()) };
         let texts: Vec<_> = pass.batch.iter().map(|value| value.text.as_str()).collect();
-        let arguments = self.arguments.clone().flag("dry_run", pass.is_dry_run);
+        let arguments = self.arguments.clone().flag("dry_run", pass.writer.is_none());
         let array = format_args!("[{}]", texts.join(","));
         let arguments = arguments.json(self.format.argument(), Some(array)).to_string();
-        let request = self.client.request_one(self.target.name, self.operation, &arguments);
+        let Self { client, target, operation, .. } = self;
+        let request = async {
+            match &mut pass.writer {
+                Some(writer) => writer.write(&arguments).await,
+                None => client.request_one(target.name, operation, &arguments).await.map(drop),
+            }
+        };
         if let Err(error) = self.target.session.runtime.block_on(request) {
             return Err(self.locate(&error, &pass.batch));
         }
@@ -169,41 +176,33 @@ impl<'a> Import<'a> {
 impl Pass {
     /// Adds to an error which values were written.
     fn with_outcome(&self, failure: Failure) -> Failure {
-        let failure = if self.is_dry_run { of_dry_run(failure) } else { failure };
         let written = match self.count {
-            count if count == 0 || self.is_dry_run => None,
+            count if count == 0 || self.writer.is_none() => None,
             count => {
                 Some(format!("{}, through line {}", format::count(count, "value"), self.last_line))
             }
         };
         let unknown = match (self.batch.first(), self.batch.last()) {
             (Some(first), Some(last)) if failure.code == UNKNOWN_OUTCOME => {
-                Some(format!("lines {} to {}", first.line, last.line))
+                Some((first.line, last.line))
             }
             _ => None,
         };
         let outcome = match (written, unknown) {
             (None, None) => "Nothing was written".to_owned(),
             (Some(written), None) => format!("Written: {written}. The rest was not written"),
-            (written, Some(unknown)) => format!(
-                "Written: {}. Unknown: {unknown}. The rest was not written",
+            (written, Some((first, last))) => format!(
+                "Written: {}. Unknown: lines {first} to {last}. The rest was not written. If the \
+                 unknown values have arrived, continue after line {last}, and otherwise with line \
+                 {first}",
                 written.as_deref().unwrap_or("nothing")
             ),
         };
-        Failure::new(failure.code, format!("{}. {outcome}", failure.message.trim_end_matches('.')))
+        let is_unchecked = self.writer.is_none() && failure.code == NO_ANSWER;
+        let stage = if is_unchecked { "the input could not be checked: " } else { "" };
+        let message = failure.message.trim_end_matches('.');
+        Failure::new(failure.code, format!("{stage}{message}. {outcome}"))
     }
-}
-
-/// Corrects an unknown outcome, which the client reports as for a write. A dry run has no effect.
-fn of_dry_run(failure: Failure) -> Failure {
-    if failure.code != UNKNOWN_OUTCOME {
-        return failure;
-    }
-    let message = failure
-        .message
-        .replace("the write may have been applied", "the input could not be checked")
-        .replace("; read before you repeat it", "");
-    Failure::new(NO_ANSWER, message)
 }
 
 impl Format {

@@ -3,10 +3,7 @@
 use std::{
     fmt,
     pin::Pin,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, atomic::Ordering},
     task::{Context, Poll},
     time::Duration,
 };
@@ -20,11 +17,13 @@ use mosaik_proto::PeerId;
 
 use super::{
     Client,
-    router::{Route, Setback},
+    retries::{Effect, Event, Setback},
+    router::Route,
+    run::Run,
 };
 use crate::{
     clock::{Clock, before, lock},
-    error::{Error, Result},
+    error::{Error, ErrorKind, Result},
     wire::{Failure, Frame, Function, RESET, Request},
 };
 
@@ -144,22 +143,17 @@ async fn read<T, F: Future<Output = Result<T, Setback>>>(
     request: &Request,
     consume: impl Fn(Response) -> F,
 ) -> Result<T> {
-    let Client { router, timeout } = client;
-    let (is_held, consume) = (&AtomicBool::new(false), &consume);
-    let attempt = |route| async move {
-        let response = Response::open(client, route, request, is_held).await;
-        is_held.store(false, Ordering::Relaxed);
-        consume(response?).await
-    };
-    let mut last = None;
-    let attempts = router.retry(name, function, None, &mut last, attempt);
-    if let Some(result) = before(router.clock.sleep(*timeout), attempts).await {
-        return result;
+    let mut run = Run::new(client, name, function, Effect::None);
+    loop {
+        let route = run.route(None).await?;
+        let result = match Response::open(client, &route, request, &mut run).await? {
+            Ok(response) => run.step(&route, consume(response)).await?,
+            Err(setback) => Err(setback),
+        };
+        if let Some(value) = run.conclude(&route, result).await? {
+            return Ok(value);
+        }
     }
-    if is_held.load(Ordering::Relaxed) && function == Function::Read {
-        last.get_or_insert_with(|| router.unconfirmed(name));
-    }
-    Err(router.timed_out(name, function, last))
 }
 
 fn into_result(line: String) -> Result<String> {
@@ -171,8 +165,13 @@ impl Reader {
         loop {
             let error = match self.response.line().await {
                 Ok(line) => return Ok(line),
-                Err(Setback::Final(error)) => return Err(error),
-                Err(Setback::Retry(error, _)) => error,
+                Err(Setback::Refused(error, _)) => error,
+                Err(Setback::Interrupted(error)) if error.kind() == ErrorKind::Unavailable => error,
+                Err(
+                    Setback::Final(error)
+                    | Setback::Unsupported(error, _)
+                    | Setback::Interrupted(error),
+                ) => return Err(error),
                 Err(Setback::NoNode) => Error::unavailable("the serving node was lost"),
             };
             if self.response.is_bound() {
@@ -190,18 +189,18 @@ impl Reader {
 }
 
 impl Response {
-    /// Waits until a node has accepted the request. Sets `is_held` if that node responds, but waits.
+    /// Waits until a node has accepted the request.
     async fn open(
         client: &Client,
-        route: Arc<Route>,
+        route: &Arc<Route>,
         request: &Request,
-        is_held: &AtomicBool,
-    ) -> Result<Self, Setback> {
+        run: &mut Run<'_>,
+    ) -> Result<Result<Self, Setback>> {
         let frames = route.caller().probing_until_response().stream(request.clone());
         let clock = client.router.clock.clone();
         let mut this = Self {
             frames,
-            route,
+            route: Arc::clone(route),
             clock,
             node: None,
             cursor: Cursor::default(),
@@ -209,14 +208,16 @@ impl Response {
             has_lines: false,
         };
         loop {
-            match this.frame().await? {
-                Some(Frame::Open(node, cursor)) => {
+            match run.step(route, this.frame()).await? {
+                Ok(Some(Frame::Open(node, cursor))) => {
+                    run.report(Event::Opened);
                     this.node = Some(node);
                     this.cursor.advance(cursor);
-                    return Ok(this);
+                    return Ok(Ok(this));
                 }
-                Some(Frame::Heartbeat) => is_held.store(true, Ordering::Relaxed),
-                _ => return Err(Error::unavailable("the response is malformed").into()),
+                Ok(Some(Frame::Heartbeat)) => run.report(Event::Held),
+                Ok(_) => return Ok(Err(Error::unavailable("the response is malformed").into())),
+                Err(setback) => return Ok(Err(setback)),
             }
         }
     }
@@ -249,12 +250,12 @@ impl Response {
         let doublings = if self.is_bound() { SILENCE_DOUBLINGS } else { silences };
         let silence = self.clock.sleep(SILENCE * (1 << doublings));
         match before(silence, self.frames.next()).await {
-            Some(frame) => frame.transpose().map_err(|error| self.route.on_error(error, false)),
+            Some(frame) => frame.transpose().map_err(|error| self.route.on_error(error)),
             None => {
                 // Reads that fall silent together count once.
                 self.route.silences.store(silences + 1, Ordering::Relaxed);
-                let error = Error::unavailable("the serving node does not respond");
-                Err(self.route.on_lost(self.node, error))
+                self.route.avoid(self.node);
+                Err(Setback::Interrupted(Error::unavailable("the serving node does not respond")))
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Chooses the node for a request, and decides whether to try another.
+//! Chooses the node for a request, and explains why there is none.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{Digest, PeerId, functions::Ranking, tickets::Refusal, wire::CloseCode};
 
-use super::{scope::Scope, unknown_outcome};
+use super::{retries::Setback, scope::Scope};
 use crate::{
     clock::{Clock, SECOND, before, lock},
     error::{Error, ErrorKind, Result},
@@ -67,74 +67,35 @@ struct State {
     requests: u32,
 }
 
-/// Why an attempt failed.
-pub(super) enum Setback {
-    Final(Error),
-    /// Nothing was applied. The node is known if it has answered.
-    Retry(Error, Option<PeerId>),
-    NoNode,
-}
-
-impl From<Error> for Setback {
-    fn from(error: Error) -> Self {
-        Self::Final(error)
-    }
-}
-
 impl Router {
     pub(super) fn new(scope: Scope) -> Self {
         let clock = Clock::new(scope.network.local());
         Self { scope, clock, routes: Mutex::default() }
     }
 
-    /// Repeats `attempt` until its result is final. `last` has the reason of the last failure.
-    pub(super) async fn retry<T, F: Future<Output = Result<T, Setback>>>(
+    /// Returns the route for an attempt, or `None` if no node could have the key `once`.
+    pub(super) fn choose(
         &self,
         name: &str,
         function: Function,
         once: Option<&str>,
-        last: &mut Option<Error>,
-        attempt: impl Fn(Arc<Route>) -> F,
-    ) -> Result<T> {
-        let mut tried = Vec::new();
-        loop {
-            let id = function.of(name);
+    ) -> Option<Arc<Route>> {
+        let id = function.of(name);
+        let node = match (self.scope.node, once) {
             // JSON-12: only the node that has seen a key remembers it.
-            let home = once.filter(|_| self.scope.node.is_none()).map(|key| {
+            (None, Some(key)) => {
                 let weight = |node: &PeerId| Digest::from_parts(&[key, &node.to_string()]);
-                self.scope.nodes(&id).into_iter().max_by_key(weight)
-            });
-            if home == Some(None) {
-                self.clock.tick().await;
-                continue;
+                Some(self.scope.nodes(&id).into_iter().max_by_key(weight)?)
             }
-            let route = self.route((id, home.flatten().or(self.scope.node)));
-            let attempt = attempt(Arc::clone(&route));
-            let result = match route.was_served.load(Ordering::Relaxed) {
-                true => attempt.await,
-                false => self.checking_members(&route.target.0, attempt).await?,
-            };
-            if !matches!(result, Err(Setback::NoNode))
-                && !route.was_served.swap(true, Ordering::Relaxed)
-            {
-                route.is_created.store(self.has_created(&route.target.0), Ordering::Relaxed);
-            }
-            match result {
-                Ok(value) => return Ok(value),
-                Err(Setback::Final(error)) => return Err(error),
-                Err(Setback::Retry(error, node)) => {
-                    *last = Some(error);
-                    // A node that was lost is not known, and counts as one.
-                    if !tried.contains(&node) {
-                        tried.push(node);
-                        continue;
-                    }
-                }
-                Err(Setback::NoNode) => self.check_name(name, function, &route, last).await?,
-            }
-            if !self.clock.tick().await {
-                return Err(Error::unavailable("this node has shut down; nothing changed"));
-            }
+            (node, _) => node,
+        };
+        Some(self.route((id, node)))
+    }
+
+    /// Records that a node has had an attempt on this route.
+    pub(super) fn mark_served(&self, route: &Route) {
+        if !route.was_served.swap(true, Ordering::Relaxed) {
+            route.is_created.store(self.has_created(route.function()), Ordering::Relaxed);
         }
     }
 
@@ -150,28 +111,29 @@ impl Router {
         }
     }
 
-    /// Fails if waiting for a node that serves the name would not help.
-    async fn check_name(
+    /// Fails if waiting for a node that serves the name would not help. Otherwise returns why there is
+    /// none, if it has learned more than the `last` error says.
+    pub(super) async fn check_name(
         &self,
         name: &str,
         function: Function,
         route: &Route,
-        last: &mut Option<Error>,
-    ) -> Result<()> {
-        let error = self.timed_out(name, function, last.clone());
+        last: Option<Error>,
+    ) -> Result<Option<Error>> {
+        let error = last.unwrap_or_else(|| self.unanswered(name, function));
         // JSON-32: a created name can be dropped, and a member that is behind does not serve it yet.
         if (error.kind() == ErrorKind::UnknownName || route.is_created.load(Ordering::Relaxed))
             && let Some(exists) = self.exists(name).await
         {
-            *last = Some(match exists {
+            let reason = match exists {
                 Ok(false) => return Err(self.unknown_name(name)),
                 Ok(true) => self.unreachable(name),
                 Err(error) => error,
-            });
+            };
             route.is_created.store(true, Ordering::Relaxed);
-            return Ok(());
+            return Ok(Some(reason));
         }
-        if error.kind() == ErrorKind::Unavailable { Ok(()) } else { Err(error) }
+        if error.kind() == ErrorKind::Unavailable { Ok(None) } else { Err(error) }
     }
 
     /// Returns true if a node with created names serves this function.
@@ -210,7 +172,7 @@ impl Router {
     }
 
     /// Explains why no node has served a request.
-    pub(super) fn timed_out(&self, name: &str, function: Function, last: Option<Error>) -> Error {
+    pub(super) fn unanswered(&self, name: &str, function: Function) -> Error {
         let target = (function.of(name), self.scope.node);
         let (other, access) = match function {
             Function::Read => (Function::Write, "writing"),
@@ -219,11 +181,7 @@ impl Router {
         let route = lock(&self.routes).get(&target).cloned();
         let is_served = |function: String| !self.scope.nodes(&function).is_empty();
         let place = self.place();
-        if let Some(error) = last {
-            error
-        } else if route.is_some_and(|it| it.was_served.load(Ordering::Relaxed))
-            || is_served(target.0)
-        {
+        if route.is_some_and(|route| route.was_served()) || is_served(target.0) {
             self.unreachable(name)
         } else if is_served(other.of(name)) {
             let why = format_args!("`{name}` is served only for {access}{place}; nothing changed");
@@ -297,6 +255,14 @@ impl Router {
 }
 
 impl Route {
+    pub(super) fn function(&self) -> &str {
+        &self.target.0
+    }
+
+    pub(super) fn was_served(&self) -> bool {
+        self.was_served.load(Ordering::Relaxed)
+    }
+
     pub(super) fn caller(&self) -> Caller<Request, Frame, Failure> {
         let mut state = lock(&self.state);
         state.requests = state.requests.saturating_add(1);
@@ -307,34 +273,41 @@ impl Route {
         state.caller.clone()
     }
 
-    /// Classifies the error of an attempt. `is_sent` is true if a node may have a whole write.
-    pub(super) fn on_error(&self, error: CallError<Failure>, is_sent: bool) -> Setback {
-        match error {
-            CallError::Application((node, json)) => match Error::from_json(&json) {
-                error if error.kind() == ErrorKind::Unavailable => self.on_lost(Some(node), error),
-                error => error.into(),
-            },
-            CallError::Rejected(why) if is_sent => unknown_outcome(why).into(),
-            _ if is_sent => unknown_outcome("the serving node was lost before it responded").into(),
+    /// Classifies the error of an attempt.
+    pub(super) fn on_error(&self, error: CallError<Failure>) -> Setback {
+        let not_permitted = |why| Error::new(ErrorKind::NotPermitted, why);
+        let error = match error {
+            CallError::Application((node, json)) => {
+                return self.on_answer(node, Error::from_json(&json));
+            }
+            CallError::Unavailable => return Setback::NoNode,
             CallError::Rejected(why) if is_shut_out(why.error_code) => {
-                Error::new(ErrorKind::NotPermitted, format_args!("not permitted: {why}")).into()
+                not_permitted(format!("not permitted: {why}"))
             }
-            CallError::Rejected(why) if is_denial(why.error_code) => {
-                let why = format_args!(
-                    "not permitted: {why}; check the `readers` and `writers` of the service"
-                );
-                Error::new(ErrorKind::NotPermitted, why).into()
-            }
-            CallError::Rejected(why) => self.on_lost(None, Error::unavailable(why)),
-            CallError::Unavailable => Setback::NoNode,
-            _ => {
-                self.on_lost(None, Error::unavailable("the serving node was lost; nothing changed"))
-            }
-        }
+            CallError::Rejected(why) if is_denial(why.error_code) => not_permitted(format!(
+                "not permitted: {why}; check the `readers` and `writers` of the service"
+            )),
+            CallError::Rejected(why) => Error::unavailable(why),
+            _ => Error::unavailable("the serving node was lost; nothing changed"),
+        };
+        self.avoid(None);
+        Setback::Interrupted(error)
     }
 
-    /// Makes later requests prefer other nodes.
-    pub(super) fn on_lost(&self, node: Option<PeerId>, error: Error) -> Setback {
+    fn on_answer(&self, node: PeerId, error: Error) -> Setback {
+        let setback = if error.kind() == ErrorKind::Unavailable {
+            Setback::Refused(error, node)
+        } else if wire::refuses_batches(&error) {
+            Setback::Unsupported(error, node)
+        } else {
+            return Setback::Final(error);
+        };
+        self.avoid(Some(node));
+        setback
+    }
+
+    /// Records a failure, and makes later requests prefer other nodes than this one.
+    pub(super) fn avoid(&self, node: Option<PeerId>) {
         let mut state = lock(&self.state);
         state.requests = 0;
         if let Some(node) = node.filter(|node| state.failed.last() != Some(node)) {
@@ -342,7 +315,6 @@ impl Route {
             state.failed.push(node);
             self.rank(&mut state);
         }
-        Setback::Retry(error, node)
     }
 
     /// Replaces the caller, whose ranks are fixed. Its calls continue.

@@ -29,6 +29,10 @@ collection!(
 );
 collection!([K: Key + Json] Set<K, false>, Set<K>, set_reads, set_write, identity);
 
+/// The fields of an entry.
+pub(super) const MAP_FIELDS: &[&str] = &["key", "key_text", "value", "ttl_ms", "ephemeral"];
+pub(super) const SET_FIELDS: &[&str] = &["key", "key_text", "ttl_ms", "ephemeral"];
+
 /// The conditions of a write to one key.
 struct Conditions<K, V> {
     key: K,
@@ -150,8 +154,7 @@ fn map_write<K: Key + Json, V: Value + Json>(
     map: Map<K, V>,
     request: &Request<'_>,
 ) -> Result<Write> {
-    let fields = ["key", "key_text", "value", "ttl_ms", "ephemeral"];
-    let write = any_write(map.clone(), request, &fields, |entry| entry.required("value"))?;
+    let write = any_write(map.clone(), request, MAP_FIELDS, |entry| entry.required("value"))?;
     Ok(async move {
         // First, so that the version of a `put` is that of its entry.
         try_enable_versions(&map).await;
@@ -161,7 +164,7 @@ fn map_write<K: Key + Json, V: Value + Json>(
 }
 
 fn set_write<K: Key + Json>(set: Set<K>, request: &Request<'_>) -> Result<Write> {
-    any_write(set.as_map(), request, &["key", "key_text", "ttl_ms", "ephemeral"], |_| Ok(()))
+    any_write(set.as_map(), request, SET_FIELDS, |_| Ok(()))
 }
 
 fn any_write<K: Key + Json, V: Value + Json>(
@@ -203,13 +206,7 @@ fn put<K: Key + Json, V: Value + Json>(
     fields: &[&str],
     value: fn(&Arguments<'_>) -> Result<V>,
 ) -> Result<Write> {
-    let default_ttl = arguments.lifetime("ttl_ms")?;
-    let entries = arguments.entries(fields, |entry| {
-        let converted = (entry.key()?, value(entry)?, entry.lifetime("ttl_ms")?.or(default_ttl));
-        // JSON-07: no process would own the entry, so nothing would ever remove it.
-        Ok((!entry.flag("ephemeral")?).then_some(converted))
-    })?;
-    let entries: Vec<(K, V, Option<Duration>)> = entries.into_iter().flatten().collect();
+    let entries = new_entries::<K, V>(arguments, fields, value)?;
     let count = count(arguments, &entries);
     let has_ttls = entries.iter().any(|(.., ttl)| ttl.is_some());
     let first = entries.first().map(|(key, ..)| Conditions::parse(key.clone(), arguments));
@@ -221,6 +218,21 @@ fn put<K: Key + Json, V: Value + Json>(
     let steps = entries.into_iter().map(|(key, value, ttl)| insertion(key, value, ttl)).collect();
     let result = move |exchange| Ok(matched(exchange)?.with_some("count", count));
     Ok(conditions.write(map, steps, result))
+}
+
+/// Converts the entries of a `put`, each with its TTL.
+pub(super) fn new_entries<K: Json, V>(
+    arguments: &Arguments<'_>,
+    fields: &[&str],
+    value: fn(&Arguments<'_>) -> Result<V>,
+) -> Result<Vec<(K, V, Option<Duration>)>> {
+    let default_ttl = arguments.lifetime("ttl_ms")?;
+    let entries = arguments.entries(fields, |entry| {
+        let converted = (entry.key()?, value(entry)?, entry.lifetime("ttl_ms")?.or(default_ttl));
+        // JSON-07: no process would own the entry, so nothing would ever remove it.
+        Ok((!entry.flag("ephemeral")?).then_some(converted))
+    })?;
+    Ok(entries.into_iter().flatten().collect())
 }
 
 pub(super) fn insertion<K, V>(key: K, value: V, ttl: Option<Duration>) -> Step<K, V> {

@@ -20,7 +20,8 @@ use crate::{
 collection!([T: Value + Json] collections::Vec<T, false>, collections::Vec<T>, vec_reads, vec_write, identity);
 collection!(
     [P: OrderedKey + Json, K: Key + Json, V: Value + Json, const CAP: u64]
-    PriorityQueue<P, K, V, CAP, false>, PriorityQueue<P, K, V, CAP>, ranked_reads, ranked_write
+    PriorityQueue<P, K, V, CAP, false>, PriorityQueue<P, K, V, CAP>, ranked_reads, ranked_write,
+    identity
 );
 
 fn vec_reads<T: Value + Json, const W: bool>(vec: collections::Vec<T, W>) -> Resource {
@@ -150,15 +151,20 @@ fn ranked_write<P: OrderedKey + Json, K: Key + Json, V: Value + Json, const CAP:
             write(start, move |taken| popped(taken, shape))
         }
         _ => {
-            let entries = arguments
-                .entries(&["key", "key_text", "priority", "value"], |entry| {
-                    Ok((entry.required("priority")?, entry.key()?, entry.required("value")?))
-                })?;
+            let entries = ranked_entries(arguments)?;
             let count = count(arguments, &entries);
             let result = move |version| Ok(versioned(version)?.with_some("count", count));
             write(move || queue.extend(entries), result)
         }
     }
+}
+
+pub(super) fn ranked_entries<P: Json, K: Json, V: Json>(
+    arguments: &Arguments<'_>,
+) -> Result<Vec<(P, K, V)>> {
+    arguments.entries(&["key", "key_text", "priority", "value"], |entry| {
+        Ok((entry.required("priority")?, entry.key()?, entry.required("value")?))
+    })
 }
 
 fn ranked<P: Json, K: Json, V: Json>(line: Object, key: &K, (priority, value): &(P, V)) -> Object {

@@ -1,11 +1,12 @@
 //! `txn`: conditions and writes on several names of one store (JSON-24).
 
+mod batch;
 mod participants;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{FutureExt, future::BoxFuture};
-use mosaik_collections::StoreTransaction;
+use mosaik_collections::{Batch, StoreTransaction};
 use mosaik_proto::ids::GroupId;
 
 use super::{
@@ -38,6 +39,11 @@ pub(crate) trait Participant: Send + Sync + 'static {
     }
 
     fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term>;
+
+    /// Converts a batch of an import. Returns `None` if this handle or operation has none.
+    fn batch(&self, _request: &Request<'_>) -> Result<Option<Batch>> {
+        Ok(None)
+    }
 }
 
 /// A converted condition or step, which adds itself to each attempt at the transaction.
@@ -58,15 +64,16 @@ struct Participants<'a> {
 }
 
 impl Resource {
-    /// Adds `txn` to the writes, and lets the transactions of other names use this one.
+    /// Adds `txn` and batches to the writes, and lets the transactions of other names use this one.
     pub(super) fn in_transactions(mut self, participant: impl Participant) -> Self {
         let participant: Arc<dyn Participant> = Arc::new(participant);
         self.participant = Some(Arc::clone(&participant));
         let replica = self.replica.clone();
         let other_write = self.write.take().expect("a participant is a writer");
-        self.writes(move |request| match request.operation {
-            "txn" => convert(Arc::clone(&participant), replica.clone(), request),
-            _ => other_write(request),
+        self.writes(move |request| match (&request.batch, request.operation) {
+            (Some(header), _) => batch::convert(Arc::clone(&participant), header, request),
+            (None, "txn") => convert(Arc::clone(&participant), replica.clone(), request),
+            (None, _) => other_write(request),
         })
     }
 }

@@ -1,17 +1,21 @@
-//! The conditions and steps that each kind of collection has in a transaction.
+//! The conditions and steps that each kind of collection has in a transaction, and its batches.
 
 use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{
-    self as collections, Cell, ClientClaim, ClientClaims, Condition, Counter, Key, Log, Map, Queue,
-    Set, Step, StoreTransaction, Transactional, Value, Version,
+    self as collections, Batch, Cell, ClientClaim, ClientClaims, Condition, Counter, Key, Log, Map,
+    OrderedKey, PriorityQueue, Queue, Set, Step, StoreTransaction, Transactional, Value, Version,
 };
 use mosaik_proto::{groups::Index, ids::GroupId};
 
 use super::{
     super::{
+        Request,
         locks::not_held,
-        maps::{check_versions, insertion, try_enable_versions},
+        maps::{
+            MAP_FIELDS, SET_FIELDS, check_versions, insertion, new_entries, try_enable_versions,
+        },
         queue::{new_jobs, receipt},
+        sequences::{new_values, ranked_entries},
     },
     Participant, Term,
 };
@@ -74,6 +78,10 @@ impl<K: Key + Json, V: Value + Json> Participant for Map<K, V> {
         let ttl = arguments.lifetime("ttl_ms")?;
         Ok(then(self, insertion(arguments.key()?, arguments.required("value")?, ttl)))
     }
+
+    fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
+        entry_batch(self, request, MAP_FIELDS, |entry| entry.required("value"))
+    }
 }
 
 impl<K: Key + Json> Participant for Set<K> {
@@ -90,6 +98,10 @@ impl<K: Key + Json> Participant for Set<K> {
         arguments.only(&["name", "op", "key", "key_text", "ttl_ms"])?;
         Ok(then(self, insertion(arguments.key()?, (), arguments.lifetime("ttl_ms")?)))
     }
+
+    fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
+        entry_batch(&self.as_map(), request, SET_FIELDS, |_| Ok(()))
+    }
 }
 
 impl<T: Value + Json> Participant for collections::Vec<T> {
@@ -101,6 +113,13 @@ impl<T: Value + Json> Participant for collections::Vec<T> {
             _ => Err(no_such_step(arguments, "push")),
         }
     }
+
+    fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
+        if !is_batch(request, "put", "entries") && !is_batch(request, "push", "values") {
+            return Ok(None);
+        }
+        Ok(Batch::of_vec(self, &new_values(request)?))
+    }
 }
 
 impl<T: Value + Json> Participant for Log<T> {
@@ -111,6 +130,13 @@ impl<T: Value + Json> Participant for Log<T> {
             "append" => Ok(then(self, only_value(arguments)?)),
             _ => Err(no_such_step(arguments, "append")),
         }
+    }
+
+    fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
+        if !is_batch(request, "append", "values") {
+            return Ok(None);
+        }
+        Ok(Batch::of_log(self, &request.arguments.values()?))
     }
 }
 
@@ -159,6 +185,33 @@ impl<T: Value + Json> Participant for Queue<T> {
             _ => Err(no_such_step(arguments, "push or confirm")),
         }
     }
+
+    fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
+        if !is_batch(request, "push", "values") {
+            return Ok(None);
+        }
+        Ok(Batch::of_queue(self, &new_jobs(&request.arguments)?))
+    }
+}
+
+impl<P, K, V, const CAP: u64> Participant for PriorityQueue<P, K, V, CAP>
+where
+    P: OrderedKey + Json,
+    K: Key + Json,
+    V: Value + Json,
+{
+    in_store!();
+
+    fn step(&self, _: &str, arguments: &Arguments<'_>) -> Result<Term> {
+        Err(arguments.invalid("name", "a priority queue has no steps in a transaction"))
+    }
+
+    fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
+        if !is_batch(request, "put", "entries") {
+            return Ok(None);
+        }
+        Ok(Batch::of_priority_queue(self, &ranked_entries(&request.arguments)?))
+    }
 }
 
 impl Participant for ClientClaims {
@@ -183,6 +236,24 @@ impl Participant for ClientClaims {
     fn step(&self, _: &str, arguments: &Arguments<'_>) -> Result<Term> {
         Err(arguments.invalid("name", "a lock can only be a condition"))
     }
+}
+
+fn is_batch(request: &Request<'_>, operation: &str, argument: &str) -> bool {
+    request.operation == operation && request.arguments.has(argument)
+}
+
+fn entry_batch<K: Key + Json, V: Value>(
+    map: &Map<K, V>,
+    request: &Request<'_>,
+    fields: &[&str],
+    value: fn(&Arguments<'_>) -> Result<V>,
+) -> Result<Option<Batch>> {
+    if !is_batch(request, "put", "entries") {
+        return Ok(None);
+    }
+    let entries = new_entries(&request.arguments, fields, value)?.into_iter();
+    let steps: Vec<_> = entries.map(|(key, value, ttl)| insertion(key, value, ttl)).collect();
+    Ok(Batch::of_map(map, &steps))
 }
 
 /// Returns the key of a condition that compares the field `compared`, and nothing else.
