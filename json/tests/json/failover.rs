@@ -20,11 +20,17 @@ use crate::support::{Node, SECOND, next, parse, run, script, start};
 pub(crate) const TOOL: HostId = HostId(0);
 pub(crate) const MEMBERS: [HostId; 3] = [HostId(1), HostId(2), HostId(3)];
 
-async fn member(host: Host, builder: NetworkBuilder) -> Result<(), Error> {
+/// Starts the node of a member.
+pub(crate) async fn join(host: &Host, builder: NetworkBuilder) -> Result<Network, Error> {
     let seeds = [TOOL].iter().chain(&MEMBERS).map(|id| host.endpoint_of(*id)).collect::<Vec<_>>();
     let builder = builder.with_secret_key(host.key()).with_bootstrap(seeds);
     let network = builder.with_log_bytes(16_384, 4_096).build().await?;
-    let node = Node { host, network: Network::clone(&network) };
+    Ok(Network::clone(&network))
+}
+
+async fn member(host: Host, builder: NetworkBuilder) -> Result<(), Error> {
+    let network = join(&host, builder).await?;
+    let node = Node { host, network };
     let config = || CollectionConfig::default().with_founders(3);
     let store = <Store>::writer_with_config(&node.network, "shop", config());
     let streams = node.network.streams().clone();
@@ -45,6 +51,13 @@ async fn member(host: Host, builder: NetworkBuilder) -> Result<(), Error> {
 }
 
 pub(crate) fn deploy(seed: u64) -> (Cluster, Node) {
+    deploy_with(seed, member)
+}
+
+pub(crate) fn deploy_with<F: Future<Output = Result<(), Error>> + Send + 'static>(
+    seed: u64,
+    member: fn(Host, NetworkBuilder) -> F,
+) -> (Cluster, Node) {
     let mut cluster = Cluster::with_world(World::new(seed));
     let [tool] = start(&mut cluster);
     for host in MEMBERS.map(|_| cluster.add_host(Role::Server, member)) {
