@@ -101,8 +101,9 @@ impl LinksCore {
         if env.catalog.get(peer).is_some() || self.policy.validators().is_empty() {
             return self.on_entry_changed(env, peer, out);
         }
-        // Without a current record there is no evidence that the peer's tickets are still valid.
-        if let Some(link) = self.chosen.get(peer).copied() {
+        // Without a current record there is no evidence that the peer's tickets are still valid. A peer
+        // in its handshake is not in the catalog yet, and is checked again when it is admitted.
+        if let Some(link) = self.paths.get(peer).map(|path| path.link) {
             let code = tickets::Refusal::Missing.code();
             match env.catalog.tombstone(peer) {
                 // A peer that left gracefully must not be logged or reported as refused.
