@@ -39,7 +39,7 @@ struct Record {
 }
 
 /// Inode and birth time, where the system has them.
-type FileId = (Option<u64>, Option<Duration>);
+pub(crate) type FileId = (Option<u64>, Option<Duration>);
 
 /// Checks the identity of a store whose log ends with command `last`, and records a new one.
 pub(super) fn detect(dir: &Path, seat: SeatId, last: Index, now: SystemTime) -> Option<Copied> {
@@ -60,7 +60,7 @@ pub(super) fn detect(dir: &Path, seat: SeatId, last: Index, now: SystemTime) -> 
 fn read(dir: &Path, seat: SeatId) -> Option<(bool, Option<(Index, Duration)>)> {
     let file = File::open(dir.join(IDENTITY)).ok()?;
     let record: Record = hint_file::read(&file, 0, seat)?;
-    Some((record.file != file_id(&file).ok()?, record.copied))
+    Some((is_copy(record.file, file_id(&file).ok()?), record.copied))
 }
 
 fn write(dir: &Path, seat: SeatId, copied: Option<(Index, Duration)>) -> io::Result<()> {
@@ -81,11 +81,26 @@ pub(crate) fn file_id(file: &File) -> io::Result<FileId> {
     Ok((inode, born.and_then(|born| born.duration_since(UNIX_EPOCH).ok())))
 }
 
+/// Returns true if a file is not the one that was recorded. Whether birth times are known depends on
+/// the C library and on system call filters, so an unknown one is no evidence.
+pub(crate) fn is_copy(recorded: FileId, found: FileId) -> bool {
+    recorded.0 != found.0 || recorded.1.zip(found.1).is_some_and(|(then, now)| then != now)
+}
+
 #[cfg(all(test, unix))]
 mod tests {
     use mosaik_testkit::TempDir;
 
     use super::*;
+
+    #[test]
+    fn store_22_only_known_birth_times_are_compared() {
+        let file = |inode, born: Option<u64>| (Some(inode), born.map(Duration::from_secs));
+        assert!(!is_copy(file(1, Some(5)), file(1, None)));
+        assert!(!is_copy(file(1, None), file(1, Some(5))));
+        assert!(is_copy(file(1, Some(5)), file(1, Some(6))));
+        assert!(is_copy(file(1, Some(5)), file(2, None)));
+    }
 
     #[test]
     fn store_22_a_copy_is_remembered_until_it_expires() {

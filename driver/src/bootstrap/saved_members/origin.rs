@@ -8,6 +8,7 @@ use std::{
     collections::BTreeSet,
     io::{self, Read as _, Write as _},
     path::Path,
+    time::Duration,
 };
 
 use mosaik_proto::{
@@ -16,7 +17,11 @@ use mosaik_proto::{
     host::fs::{self, File},
 };
 
-use crate::{bootstrap::seed::Name, shared::data_dir::SEEDS, storage::copy_detection::file_id};
+use crate::{
+    bootstrap::seed::Name,
+    shared::data_dir::SEEDS,
+    storage::copy_detection::{self, FileId, file_id},
+};
 
 /// The maximum number of bytes read from the file.
 const FILE_BYTES: u64 = 1 << 20;
@@ -73,11 +78,12 @@ pub(super) fn forget_if_cloned(members: &Path, seeds: &SeedAddresses) -> bool {
 /// Returns whether the directory is a copy, and the recorded seeds, if there are any.
 fn read(path: &Path) -> Option<(bool, SeedAddresses)> {
     let file = File::open(path).ok()?;
-    let identity = identity(&file).ok()?;
+    let found = file_id(&file).ok()?;
     let mut text = String::new();
     file.take(FILE_BYTES).read_to_string(&mut text).ok()?;
     let mut lines = text.lines();
-    let is_copy = lines.next()? != identity;
+    let is_copy = parse_identity(lines.next()?)
+        .is_none_or(|recorded| copy_detection::is_copy(recorded, found));
     let seeds: BTreeSet<_> = lines.map(str::to_owned).collect();
     (!seeds.is_empty()).then_some((is_copy, SeedAddresses(seeds)))
 }
@@ -106,6 +112,13 @@ fn write(path: &Path, seeds: &SeedAddresses, is_copy: bool) -> io::Result<()> {
 fn identity(file: &File) -> io::Result<String> {
     let (inode, born) = file_id(file)?;
     Ok(format!("{} {}", inode.unwrap_or(0), born.unwrap_or_default().as_nanos()))
+}
+
+/// Reads what [`identity`] has written, where zero stands for an unknown value.
+fn parse_identity(line: &str) -> Option<FileId> {
+    let (inode, born) = line.split_once(' ')?;
+    let known = |number: &str| number.parse().ok().map(|number| (number != 0).then_some(number));
+    Some((known(inode)?, known(born)?.map(Duration::from_nanos)))
 }
 
 #[cfg(all(test, unix))]
