@@ -46,6 +46,7 @@
 //! 10. `quarantine.rs` and `salvage.rs`: what is left of a corrupt store.
 
 mod active_segment;
+pub(crate) mod advisory_lock;
 mod background_work;
 mod commit_file;
 mod contents;

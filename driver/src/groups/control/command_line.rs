@@ -22,7 +22,11 @@ pub(crate) fn quote(word: &str) -> String {
     if word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
         return word.to_owned();
     }
-    format!("'{}'", word.replace('\'', r"'\''"))
+    // cmd.exe has no single quotes. Within double quotes, PowerShell would expand these characters.
+    if cfg!(windows) && !word.contains(['"', '$', '`']) {
+        return format!("\"{word}\"");
+    }
+    format!("'{}'", word.replace('\'', if cfg!(windows) { "''" } else { r"'\''" }))
 }
 
 #[cfg(test)]
@@ -32,7 +36,8 @@ mod tests {
     #[test]
     fn adm_11_a_warning_names_the_exact_command() {
         let message = "`mosaik yield` or `mosaik recover --group NAME`";
-        let arguments = r"'/it'\''s' --group abababababab";
+        let dir = if cfg!(windows) { r#""/it's""# } else { r"'/it'\''s'" };
+        let arguments = format!("{dir} --group abababababab");
         assert_eq!(
             complete(message, Path::new("/it's"), GroupId::from_bytes([0xab; 32])),
             format!("`mosaik yield {arguments}` or `mosaik recover {arguments}`")

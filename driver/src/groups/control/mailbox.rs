@@ -11,7 +11,10 @@ use mosaik_proto::{
     limits,
 };
 
-use crate::storage::file_sharing::has_several_names;
+use crate::storage::{
+    advisory_lock::{AdvisoryLock as _, LockMode},
+    file_sharing::has_several_names,
+};
 
 /// The file with the latest request.
 pub(super) const REQUEST: &str = "control.in";
@@ -63,12 +66,16 @@ impl Mailbox {
 
     /// Locks the mailbox until it is dropped. Returns false if it is locked already.
     pub(super) fn try_lock(&self) -> io::Result<bool> {
-        acquired(self.0.try_lock())
+        acquired(self.0.try_lock_advisory(LockMode::Exclusive))
     }
 
     /// Whether the other end holds the lock.
     pub(super) fn is_locked(&self) -> io::Result<bool> {
-        if acquired(self.0.try_lock_shared())? { self.0.unlock().map(|()| false) } else { Ok(true) }
+        if acquired(self.0.try_lock_advisory(LockMode::Shared))? {
+            self.0.unlock_advisory().map(|()| false)
+        } else {
+            Ok(true)
+        }
     }
 
     pub(super) fn write(&self, id: &MessageId, body: &[u8]) -> io::Result<()> {
@@ -114,7 +121,7 @@ impl Mailbox {
 impl Drop for Mailbox {
     fn drop(&mut self) {
         // Closing is not enough while a forked child shares the descriptor.
-        let _ = self.0.unlock();
+        let _ = self.0.unlock_advisory();
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn spawn(
     eventual: Arc<dyn Eventual>,
     books: &Books,
 ) {
-    let applies = cfg!(unix) && registry.shared.data_dir.is_none();
+    let applies = registry.shared.data_dir.is_none();
     let Some(book) = books.host_book().filter(|_| applies).cloned() else { return };
     let responder = Responder::new(Arc::clone(registry), eventual);
     let server = Server { runtime: runtime.clone(), responder };

@@ -24,14 +24,13 @@ use crate::{
     sync::watch::lock,
 };
 
-/// Serves the control channel until the node shuts down. Does nothing without a data directory, or on
-/// systems other than Unix, where file locks block reads.
+/// Serves the control channel until the node shuts down. Does nothing without a data directory.
 pub(in crate::groups) fn spawn(
     runtime: &DynRuntime,
     registry: &Arc<Registry>,
     eventual: Arc<dyn Eventual>,
 ) {
-    let Some(data_dir) = registry.shared.data_dir.as_ref().filter(|_| cfg!(unix)) else { return };
+    let Some(data_dir) = &registry.shared.data_dir else { return };
     let responder = Responder::new(Arc::clone(registry), eventual);
     let server = Server { runtime: runtime.clone(), responder };
     runtime.spawn(server.run(data_dir.dir().into()));

@@ -197,7 +197,8 @@ mod sys {
     }
 
     pub(super) fn started(process: u32) -> Option<String> {
-        command_output("ps", &["-o", "lstart=", "-p", &process.to_string()])
+        // On Windows, a `ps` on the path belongs to a Unix emulation with process ids of its own.
+        cfg!(unix).then(|| command_output("ps", &["-o", "lstart=", "-p", &process.to_string()]))?
     }
 
     fn command_output(program: &str, arguments: &[&str]) -> Option<String> {

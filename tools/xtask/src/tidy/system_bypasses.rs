@@ -9,12 +9,13 @@ use crate::{
 
 const SIMULATED: [&str; 4] = ["driver/src/", "collections/src/", "tickets/src/", "src/"];
 /// Code that only real nodes run, or that describes the real machine.
-const REAL_ONLY: [&str; 9] = [
+const REAL_ONLY: [&str; 10] = [
     "driver/src/bootstrap/address_book/host",
     "driver/src/event_loop/exit_hook.rs",
     "driver/src/quic/interfaces.rs",
     "driver/src/quic/mtu.rs",
     "driver/src/shared/data_dir/lock_owner.rs",
+    "driver/src/storage/advisory_lock.rs",
     "driver/src/storage/disk_file.rs",
     "driver/src/storage/file_sharing.rs",
     "driver/src/telemetry/prometheus.rs",
