@@ -5,9 +5,9 @@
 //! The directory belongs to one user. If `$MOSAIK_RUNTIME_DIR` is set, only that directory is used.
 //! Otherwise records are written to the first usable one of `$XDG_RUNTIME_DIR/mosaik`,
 //! `/run/user/<uid>/mosaik` and `<temporary directory>/mosaik-<uid>`, and read from all of them
-//! ([`directories`]). The directory is created with mode 0700. A directory that another user owns or can
-//! write to is rejected. If none is usable, the book logs one warning and stays inactive until that
-//! is fixed.
+//! ([`directories`]). Windows has only `%LOCALAPPDATA%\mosaik-runtime`. The directory is created for its user
+//! alone, and is rejected if another user owns it or can write to it. If none is usable, the book
+//! logs one warning and stays inactive until that is fixed.
 //!
 //! A file is named `<peer>-<random>`, both in hexadecimal, and holds a few lines of text
 //! ([`mod@file`]). It is written with the suffix `.new`, locked, and then renamed, so it is always
@@ -75,7 +75,9 @@ const SLOW_SCAN_INTERVAL: Duration = Duration::from_secs(3);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of files that one scan reads. Further files are ignored.
 const FILES_MAX: usize = 4096;
-/// The maximum number of directory entries that one scan examines.
+/// The maximum number of times that one scan lists a directory whose files disappear meanwhile.
+const LISTINGS_MAX: usize = 5;
+/// The maximum number of directory entries that one listing examines.
 const ENTRIES_MAX: usize = 4 * FILES_MAX;
 
 /// An address book shared by one user's processes on one host. Clones share the same book.
@@ -291,26 +293,11 @@ impl Inner {
     fn read(&self, prefix: &str, except: &BTreeSet<Name>, mut each: impl FnMut(Contents, bool)) {
         let dirs: Vec<_> = self.directories.existing().collect();
         for dir in &dirs {
-            let Ok(entries) = fs::read_dir(dir) else { continue };
-            let names = entries.take(ENTRIES_MAX).flatten().filter_map(|entry| {
-                let name = entry.file_name();
-                let name =
-                    name.to_str().filter(|name| name.starts_with(prefix)).and_then(Name::parse)?;
-                (!except.contains(&name)).then_some(name)
+            read_records(dir, prefix, except, |text| {
+                self.directories.warn_if_different(dirs[0], dir);
+                let same_netns = text.netns == self.netns;
+                each(text, same_netns);
             });
-            for name in names.take(FILES_MAX) {
-                match file::read(dir, &name) {
-                    Ok(ReadOutcome::Alive(text)) => {
-                        self.directories.warn_if_different(dirs[0], dir);
-                        let same_netns = text.netns == self.netns;
-                        each(text, same_netns);
-                    }
-                    Ok(_) => (),
-                    Err(error) => {
-                        tracing::trace!(%name, %error, "skipped the address file of a local node");
-                    }
-                }
-            }
         }
     }
 
@@ -346,10 +333,13 @@ impl Inner {
         let dir = self.directories.create_first()?;
         let (record, network, netns) = (node.record.clone(), node.network, self.netns.clone());
         let text = file::compose(&Contents { record, network, netns });
-        let locked_file = file::write(dir, &node.name, &text)?;
-        let before = node.locked_file.replace((locked_file, dir.to_owned()));
-        if let Some((locked_file, other)) = before.filter(|(_, before)| before != dir) {
-            locked_file.remove(&other, &node.name);
+        let name = node.name.successor();
+        let locked_file = file::write(dir, &name, &text)?;
+        let old_name = std::mem::replace(&mut node.name, name);
+        if let Some((old_file, old_dir)) = node.locked_file.replace((locked_file, dir.to_owned()))
+            && (old_dir != dir || old_name != node.name)
+        {
+            old_file.remove(&old_dir, &old_name);
         }
         node.stale = false;
         Ok(())
@@ -385,6 +375,36 @@ impl Inner {
                 first == Some(dir.as_path()) && locked_file.is_at(dir, &node.name)
             });
             node.stale |= !there;
+        }
+    }
+}
+
+/// Calls `each` for the live records in one directory, as [`Inner::read`] selects them.
+fn read_records(dir: &Path, prefix: &str, except: &BTreeSet<Name>, mut each: impl FnMut(Contents)) {
+    let mut seen = BTreeSet::new();
+    for _ in 0..LISTINGS_MAX {
+        let Ok(entries) = fs::read_dir(dir) else { return };
+        let room = FILES_MAX - seen.len();
+        let names = entries.take(ENTRIES_MAX).flatten().filter_map(|entry| {
+            let name = entry.file_name();
+            let name =
+                name.to_str().filter(|name| name.starts_with(prefix)).and_then(Name::parse)?;
+            (!except.contains(&name) && seen.insert(name.clone())).then_some(name)
+        });
+        let mut is_outdated = false;
+        for name in names.take(room) {
+            match file::read(dir, &name) {
+                Ok(ReadOutcome::Alive(text)) => each(text),
+                Ok(_) => (),
+                Err(error) => {
+                    // The record may have moved to its successor's name since the listing.
+                    is_outdated |= error.kind() != io::ErrorKind::InvalidData;
+                    tracing::trace!(%name, %error, "skipped the address file of a local node");
+                }
+            }
+        }
+        if !is_outdated {
+            return;
         }
     }
 }

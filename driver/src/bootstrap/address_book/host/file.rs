@@ -24,7 +24,10 @@ use std::{
 use mosaik_proto::{NetworkId, PeerId};
 
 use super::directories::{create_private, same_file};
-use crate::bootstrap::address_book::Record;
+use crate::{
+    bootstrap::address_book::Record,
+    storage::advisory_lock::{AdvisoryLock as _, LockMode},
+};
 
 /// The maximum size of a record file in bytes. Larger files are skipped.
 pub(super) const SIZE_MAX: u64 = 4096;
@@ -50,6 +53,12 @@ impl Name {
     pub(super) fn unique(peer: PeerId) -> Self {
         // `RandomState` is the standard library's only source of randomness.
         Self { peer, suffix: RandomState::new().hash_one(std::process::id()), new: false }
+    }
+
+    /// Returns the name for the next version of a record. Not every file system of Windows can
+    /// replace an open file, so each version has its own name there.
+    pub(super) fn successor(&self) -> Self {
+        if cfg!(windows) { Self::unique(self.peer) } else { self.clone() }
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
@@ -127,7 +136,7 @@ pub(super) fn read(dir: &Path, name: &Name) -> io::Result<ReadOutcome> {
 /// Reads an open file if its publisher is alive, and deletes it otherwise. Returns `None` if the
 /// file was replaced after it was opened.
 fn examine(mut file: File, path: &Path, name: &Name) -> io::Result<Option<ReadOutcome>> {
-    match file.try_lock_shared() {
+    match file.try_lock_advisory(LockMode::Shared) {
         Err(TryLockError::WouldBlock) if name.new => Ok(Some(ReadOutcome::Nothing)),
         Err(TryLockError::WouldBlock) => {
             let text = parse(&mut file)?;
@@ -153,7 +162,7 @@ pub(super) fn write(dir: &Path, name: &Name, text: &str) -> io::Result<LockedFil
     let mut result = Err(io::ErrorKind::ResourceBusy.into());
     for _ in 0..TRIES {
         result = create_private(&new).and_then(|mut file| {
-            file.try_lock()?;
+            file.try_lock_advisory(LockMode::Exclusive)?;
             file.write_all(text.as_bytes())?;
             fs::rename(&new, &path)?;
             Ok(LockedFile(file))
@@ -169,7 +178,9 @@ pub(super) fn write(dir: &Path, name: &Name, text: &str) -> io::Result<LockedFil
                     io::ErrorKind::NotFound,
                     io::ErrorKind::AlreadyExists,
                 ];
-                if !between.contains(&error.kind()) {
+                // Windows denies access to a deleted file until its last handle is closed.
+                let is_deleted = cfg!(windows) && error.kind() == io::ErrorKind::PermissionDenied;
+                if !between.contains(&error.kind()) && !is_deleted {
                     break;
                 }
             }
