@@ -1,6 +1,6 @@
 //! Runs the subcommands that work on files.
 
-use std::{path::Path, process::Command};
+use std::{env, path::Path, process::Command};
 
 use mosaik_testkit::CommandOutput;
 
@@ -8,7 +8,13 @@ use mosaik_testkit::CommandOutput;
 pub(crate) fn mosaik(dir: &Path, arguments: &str, input: &str) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mosaik"));
     // Options and proxies are also read from the environment.
-    command.args(arguments.split_whitespace()).current_dir(dir).env_clear();
+    clear_env(command.args(arguments.split_whitespace()).current_dir(dir));
     let CommandOutput { code, out, err } = CommandOutput::with_input(&mut command, input);
     (code, out, err)
+}
+
+/// Removes all variables but those without which Windows has no sockets and no temporary directory.
+pub(crate) fn clear_env(command: &mut Command) -> &mut Command {
+    let kept = ["SystemRoot", "TEMP"].into_iter().filter(|_| cfg!(windows));
+    command.env_clear().envs(kept.filter_map(|name| Some((name, env::var_os(name)?))))
 }

@@ -13,6 +13,8 @@ use mosaik_testkit::{
 };
 use serde_json::Value;
 
+use crate::common::clear_env;
+
 /// The commands on a data directory whose `--timeout` only ends a failure, as their variables spell them.
 const OPERATIONS: [&str; 9] = [
     "BACKUP",
@@ -53,9 +55,8 @@ impl Host {
     /// variables.
     pub(crate) fn command(&self, words: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mosaik"));
-        command
+        clear_env(&mut command)
             .current_dir(self.0.path())
-            .env_clear()
             .env("MOSAIK_RUNTIME_DIR", self.0.join("book"));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
         command.envs(operation_timeouts());

@@ -3,13 +3,18 @@
 use std::{
     collections::BTreeMap,
     env,
-    fs::{self, File, Permissions},
-    io::{self, Write},
-    net::SocketAddr,
-    os::unix::fs::{MetadataExt, PermissionsExt},
+    fs::{self, File},
+    io,
     path::{Path, PathBuf},
     process::Command,
     sync::mpsc::channel,
+};
+#[cfg(unix)]
+use std::{
+    fs::Permissions,
+    io::Write,
+    net::SocketAddr,
+    os::unix::fs::{MetadataExt, PermissionsExt},
     thread,
 };
 
@@ -39,6 +44,7 @@ impl Dir {
     }
 
     /// Creates a locked file, as a live publisher would.
+    #[cfg(unix)]
     fn plant(&self, name: &str, text: &[u8]) -> File {
         let mut file = File::create(self.book().join(name)).unwrap();
         file.write_all(text).unwrap();
@@ -188,7 +194,8 @@ fn a_withdrawn_node_is_reported_again_when_it_is_back() {
     }
 }
 
-/// A reader never sees a missing or partial record during an update.
+/// A reader never sees a missing or partial record during an update. On Windows, it may see two versions.
+#[cfg(unix)]
 #[test]
 fn updates_are_atomic() {
     let dir = Dir::new();
@@ -244,6 +251,7 @@ fn another_network_namespace_has_another_loopback() {
     assert_eq!(there.resolve(&peer(3)).len(), 2);
 }
 
+#[cfg(unix)]
 #[test]
 fn foreign_and_malformed_files_are_skipped() {
     let dir = Dir::new();
@@ -287,6 +295,7 @@ fn foreign_and_malformed_files_are_skipped() {
     assert_eq!(book.resolve(&peer(1)), addrs([77]));
 }
 
+#[cfg(unix)]
 #[test]
 fn an_unsafe_directory_is_rejected() {
     let dir = Dir::new();

@@ -13,7 +13,6 @@ use std::{
 use mosaik_driver::book::{AddressBook, Found, ProcessBook, Record};
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
 
-#[cfg(unix)]
 mod host;
 mod process;
 
