@@ -14,7 +14,7 @@ use mosaik::{
     },
     *,
 };
-use mosaik_testkit::{eventually, scaled, soon};
+use mosaik_testkit::{eventually, scaled, second_loopback_ip, soon};
 
 use crate::hostile::peers::{
     CONTROL, HELLO, Hostile, READY, STREAM, Victim, counted,
@@ -260,6 +260,7 @@ async fn wrong_answers_are_refused_with_their_code() {
 /// sources.
 #[tokio::test(flavor = "multi_thread")]
 async fn handshakes_that_never_end_leave_room_for_others() {
+    let Some(second_ip) = second_loopback_ip() else { return };
     let handshake_timeout = scaled(limits::HANDSHAKE_TIMEOUT).min(limits::HANDSHAKE_TIMEOUT_MOST);
     let limits = LinkLimits { handshakes: 32, handshake_timeout, ..LinkLimits::default() };
     let victim = Victim::with(limits).await;
@@ -288,7 +289,7 @@ async fn handshakes_that_never_end_leave_room_for_others() {
     eventually(|| refused(&victim.node, "busy") >= 32).await;
     // Another address gets a handshake slot immediately, and this one after the first handshakes
     // time out.
-    let elsewhere = Hostile::bound(*victim.node.network_id(), [127, 0, 0, 2]);
+    let elsewhere = Hostile::bound(*victim.node.network_id(), second_ip.octets());
     elsewhere.join(&victim.node).await;
     eventually(|| refused(&victim.node, "timeout") >= 16).await;
     // Later packets of the burst may have taken the slots that became free.
@@ -307,6 +308,7 @@ async fn handshakes_that_never_end_leave_room_for_others() {
 /// until they time out.
 #[tokio::test(flavor = "multi_thread")]
 async fn links_without_a_hello_leave_room_for_others() {
+    let Some(second_ip) = second_loopback_ip() else { return };
     let wait = scaled(Duration::from_secs(10)).min(limits::HANDSHAKE_TIMEOUT_MOST);
     let limits = LinkLimits { handshakes: 32, handshake_timeout: wait, ..LinkLimits::default() };
     let victim = Victim::with(limits).await;
@@ -320,7 +322,7 @@ async fn links_without_a_hello_leave_room_for_others() {
         }
     }
     assert_eq!(mute.len(), 16);
-    Hostile::bound(network, [127, 0, 0, 2]).join(&victim.node).await;
+    Hostile::bound(network, second_ip.octets()).join(&victim.node).await;
     for raw in &mute {
         assert_eq!(raw.closed().await, CloseCode::TIMEOUT);
     }

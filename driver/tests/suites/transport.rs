@@ -462,6 +462,7 @@ async fn two_hundred_concurrent_dials_succeed<T: Subject>() {
 /// LINK-16: a link holds its handshake permit until it is admitted, even after it was accepted. One
 /// IP address gets at most half of the permits.
 async fn a_handshake_flood_from_one_address_leaves_room_for_others<T: Subject>() {
+    let Some(second_ip) = mosaik_testkit::second_loopback_ip() else { return };
     let (b, peer_b, addrs_b) = node::<T>(2);
     let refusals = Arc::new(std::sync::Mutex::new(Vec::new()));
     b.on_refused({
@@ -482,7 +483,7 @@ async fn a_handshake_flood_from_one_address_leaves_room_for_others<T: Subject>()
     assert!(counted.len() >= errors.len());
     assert!(counted.iter().all(|code| *code == CloseCode::BUSY), "{counted:?}");
 
-    let elsewhere = bound::<T>(on::quinn(), 3, Ipv4Addr::new(127, 0, 0, 2)).0;
+    let elsewhere = bound::<T>(on::quinn(), 3, second_ip).0;
     let link =
         elsewhere.dial(peer_b, addrs_b.clone()).await.expect("another address gets a permit");
     // An accepted link still counts as a handshake until it is admitted.

@@ -49,7 +49,7 @@ pub use self::{
     child_guard::ChildGuard,
     command_output::CommandOutput,
     example::example,
-    ports::reserved_addr,
+    ports::{reserved_addr, second_loopback_ip},
     process::Process,
     runtime_dir::RuntimeDir,
     temp_dir::{TempDir, unique},

@@ -36,6 +36,18 @@ pub fn reserved_addr() -> SocketAddr {
     panic!("all {PAIRS} ports from {FIRST_PORT} are reserved or in use");
 }
 
+/// Returns a loopback address other than `127.0.0.1`, or skips the test if the system has none.
+/// On macOS, `sudo ifconfig lo0 alias 127.0.0.2` adds it.
+#[track_caller]
+pub fn second_loopback_ip() -> Option<Ipv4Addr> {
+    let ip = Ipv4Addr::new(127, 0, 0, 2);
+    if let Err(error) = UdpSocket::bind((ip, 0)) {
+        crate::skip(format!("cannot bind {ip}: {error}"));
+        return None;
+    }
+    Some(ip)
+}
+
 /// False if a program that does not know the lock uses the port.
 fn is_unused(addr: SocketAddr) -> bool {
     if !cfg!(target_os = "linux") {
