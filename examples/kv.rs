@@ -11,7 +11,7 @@ use mosaik::{
     json::{Api, Audience},
 };
 use std::{env, io, net::SocketAddr};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal;
 
 // Stored as `Cbor<Item>`, with the names of its fields, so that it can gain fields later.
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
@@ -41,7 +41,10 @@ async fn serve(network: Network, stop: impl Future<Output = ()>) -> anyhow::Resu
 async fn main() -> anyhow::Result<()> {
     let filter = env::var("RUST_LOG").unwrap_or_else(|_| "info".into());
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).init();
-    let mut terminate = signal(SignalKind::terminate())?;
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_close()?;
 
     let args: Vec<String> = env::args().skip(1).collect();
     let network = match &args[..] {
@@ -50,7 +53,7 @@ async fn main() -> anyhow::Result<()> {
     };
     let stop = async {
         tokio::select! {
-            _ = tokio::signal::ctrl_c() => {}
+            _ = signal::ctrl_c() => {}
             _ = terminate.recv() => {}
         }
     };
