@@ -8,6 +8,7 @@
 
 extern crate std;
 
+mod busy;
 mod file;
 
 use alloc::{boxed::Box, string::String, vec::Vec};
@@ -124,9 +125,11 @@ pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     dispatch(|files| files.remove_file(path.as_ref()), || std::fs::remove_file(&path))
 }
 
-/// Renames a file or directory, replacing a file or an empty directory.
+/// Renames a file or directory, replacing a file or an empty directory. On Windows, it waits for about
+/// two seconds if other handles prevent that.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
-    dispatch(|files| files.rename(from.as_ref(), to.as_ref()), || std::fs::rename(&from, &to))
+    let real = || busy::retry(|| std::fs::rename(&from, &to));
+    dispatch(|files| files.rename(from.as_ref(), to.as_ref()), real)
 }
 
 /// Gives a file a second name.
