@@ -6,6 +6,8 @@ mod common;
 
 #[path = "links/dial_races.rs"]
 mod dial_races;
+#[path = "links/tickets.rs"]
+mod tickets;
 
 use core::time::Duration;
 use std::collections::VecDeque;
