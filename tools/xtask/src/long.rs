@@ -44,7 +44,7 @@ struct Run<'a> {
 }
 
 /// All parts, in the order in which they run. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 15] = [
+pub(crate) const PARTS: [Part; 17] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
@@ -92,8 +92,18 @@ pub(crate) const PARTS: [Part; 15] = [
     },
     Part {
         name: "platforms",
-        about: "type-check for macOS and Windows",
-        check: Check::Whole(platforms::platforms),
+        about: "type-check all targets for macOS and Windows",
+        check: Check::Whole(platforms::type_check),
+    },
+    Part {
+        name: "wine",
+        about: "run the Windows CLI under Wine, beside a Linux member",
+        check: Check::Whole(platforms::wine),
+    },
+    Part {
+        name: "arm64",
+        about: "run the arm64 CLI under QEMU, beside an x86-64 member",
+        check: Check::Whole(platforms::arm64),
     },
     Part {
         name: "package",

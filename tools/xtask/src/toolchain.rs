@@ -1,6 +1,6 @@
 //! Compilers for other targets: rustup's if it has the targets, and otherwise conda-forge's.
 
-use std::{env, path::Path};
+use std::{env, fs, path::Path};
 
 use crate::{command, finding::Finding};
 
@@ -25,8 +25,8 @@ pub(crate) fn from_conda(
     let host = host.trim();
     let prefix = build.join("toolchain");
     let rustc = prefix.join("bin/rustc");
-    if !rustc.exists() {
-        let packages = [&["rust".to_owned(), std_package(host)], packages].concat();
+    let packages = [&["rust".to_owned(), std_package(host)], packages].concat();
+    if !packages.iter().all(|package| is_installed(&prefix, package)) {
         let specs: Vec<_> = packages.iter().map(|name| format!("{name}={CONDA_RUST}")).collect();
         let prefix = prefix.to_string_lossy();
         let mut args = vec!["create", "-y", "--no-deps", "-c", "conda-forge", "-p", &prefix];
@@ -40,6 +40,12 @@ pub(crate) fn from_conda(
     let linker = format!("CARGO_TARGET_{}_LINKER", host.to_uppercase().replace('-', "_"));
     let cc = env::var(&linker).unwrap_or_else(|_| "cc".into());
     Ok([("RUSTC".into(), rustc.display().to_string()), (linker, cc)])
+}
+
+fn is_installed(prefix: &Path, package: &str) -> bool {
+    let start = format!("{package}-{CONDA_RUST}-");
+    let mut records = fs::read_dir(prefix.join("conda-meta")).into_iter().flatten().flatten();
+    records.any(|record| record.file_name().to_string_lossy().starts_with(&start))
 }
 
 /// Returns the name of the conda-forge package with the standard library of `target`.
