@@ -4,7 +4,6 @@ mod accessors;
 mod backup;
 mod basic_operations;
 mod clones;
-#[cfg(unix)]
 pub(crate) mod closed;
 mod cluster;
 mod config;

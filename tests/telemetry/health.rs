@@ -12,9 +12,9 @@ use std::{
 use mosaik::{collections::Map, *};
 use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_proto::limits;
-use mosaik_testkit::{
-    TempDir, alone::in_own_process, eventually, eventually_async, reserved_addr, soon,
-};
+#[cfg(target_os = "linux")]
+use mosaik_testkit::eventually_async;
+use mosaik_testkit::{TempDir, alone::in_own_process, eventually, reserved_addr, soon};
 
 use crate::{
     common::{

@@ -1,6 +1,6 @@
 //! Tests of the commands `secret` and `key`, and of joining a private network.
 
-use std::{fs, process::Stdio};
+use std::fs;
 
 use mosaik::{Network, network::Secrets};
 use mosaik_testkit::{eventually, reserved_addr, soon};
@@ -134,7 +134,7 @@ fn an_appended_secret_gets_its_own_line() {
     let append = |before: &[u8]| {
         host.0.write("secret", before);
         let file = fs::OpenOptions::new().append(true).open(host.0.join("secret")).unwrap();
-        let status = host.command("secret generate").stdout(Stdio::from(file)).status();
+        let status = host.command("secret generate").stdout(file).status();
         assert!(status.unwrap().success());
         fs::read(host.0.join("secret")).unwrap()
     };
