@@ -124,6 +124,23 @@ impl EventLoop {
                 }
             });
         }
+        if self.eventual.has_burst() {
+            self.publish_eventual();
+        }
+    }
+
+    /// Publishes the eventual collections, and recycles the replaced states before any other event
+    /// can copy their trees again (MEM-09). Returns `true` if the node has handled an event.
+    fn publish_eventual(&mut self) -> bool {
+        self.eventual.publish(&self.node, self.clock.now.mono);
+        let mut has_stepped = false;
+        while !self.stopped
+            && let Some((collection, input)) = self.eventual.next_to_recycle()
+        {
+            self.step(node::Event::Eventual { collection, input });
+            has_stepped = true;
+        }
+        has_stepped
     }
 
     fn turn(&mut self, source: Source) {
@@ -279,7 +296,7 @@ impl EventLoop {
         more |= self.on_transport();
         more |= self.links.direct().is_some_and(|polled| polled.flush(self.clock.now.mono));
         self.groups.diskless_voters.on_flushed();
-        self.eventual.publish(&self.node, self.clock.now.mono);
+        more |= self.publish_eventual();
         self.streams.sample_queues(&self.node, self.clock.now.mono);
         self.members.iter_mut().for_each(|members| members.follow(&self.node));
         self.requests.update_memory_gauge(if self.stopped {

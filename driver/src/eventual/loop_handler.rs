@@ -9,7 +9,7 @@ use std::{
 };
 
 use mosaik_proto::{
-    eventual::{Change, Collection, Input, Report, WriteError, Written},
+    eventual::{Change, Collection, Input, Report, State, WriteError, Written},
     groups::{Blocked, StoreFault},
     ids::GroupId,
     limits,
@@ -33,6 +33,8 @@ const FAILED_DISK_TIMEOUT: Duration = Duration::from_secs(5);
 const SILENT_DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which these timeouts are checked, while writes wait for a disk.
 const TIMEOUT_CHECK: Duration = Duration::from_secs(1);
+/// The changes from which a member that is short of memory publishes before the round ends.
+const BURST_CHANGES: usize = 4_096;
 
 /// The event loop's state for all eventual collections that have been started.
 pub(crate) struct LoopHandler {
@@ -42,6 +44,10 @@ pub(crate) struct LoopHandler {
     dirty: Vec<GroupId>,
     /// The collections to poll again after yielding to other tasks.
     deferred: Vec<GroupId>,
+    /// True if a member has reached [`BURST_CHANGES`].
+    has_burst: bool,
+    /// The states that the last publication has replaced, at most one per collection.
+    replaced: Vec<(GroupId, State)>,
     next_check: Option<Instant>,
     conflict_warnings: WarningLimiter,
 }
@@ -53,6 +59,10 @@ struct Running {
     dirty: bool,
     /// Lists of changes, and `None` for a reset.
     changes: Vec<Option<Vec<Change>>>,
+    /// The number of these changes. A reset counts as a full journal.
+    changed: usize,
+    /// The state that the handles see, while memory is short (MEM-09).
+    shown: Option<State>,
     /// The results of each batch, and its ticket.
     written: Vec<(Vec<Result<Written, WriteError>>, u64)>,
     /// The number of members with storage that the core was asked for.
@@ -82,6 +92,8 @@ impl LoopHandler {
             running: BTreeMap::new(),
             dirty,
             deferred,
+            has_burst: false,
+            replaced: Vec::new(),
             next_check: None,
             conflict_warnings: WarningLimiter::default(),
         }
@@ -143,8 +155,14 @@ impl LoopHandler {
         let store = running.member.store.get();
         match (report, store) {
             (Report::Written { results, ticket }, _) => running.written.push((results, ticket)),
-            (Report::Changes(changes), _) => running.changes.push(Some(changes)),
-            (Report::Reset, _) => running.changes = vec![None],
+            (Report::Changes(changes), _) => {
+                running.changed += changes.len();
+                running.changes.push(Some(changes));
+            }
+            (Report::Reset, _) => {
+                running.changed += limits::JOURNAL_CHANGES;
+                running.changes = vec![None];
+            }
             (Report::Persist { ticket, record }, Some(store)) => {
                 crate::allocator::record_turnover(record.len() as u64);
                 store.submit(Job::Record(ticket, record));
@@ -158,14 +176,32 @@ impl LoopHandler {
             (Report::Closed, _) => running.phase = Phase::Closed,
             _ => {}
         }
+        self.has_burst |= running.shown.is_some() && running.changed >= BURST_CHANGES;
+    }
+
+    /// Returns true if the next step could make a third copy of a tree, unless it is published first.
+    pub(crate) const fn has_burst(&self) -> bool {
+        self.has_burst
+    }
+
+    /// Returns the input that recycles the next of the states that were replaced.
+    pub(crate) fn next_to_recycle(&mut self) -> Option<(GroupId, Input)> {
+        let (id, state) = self.replaced.pop()?;
+        // The spare memory is part of the footprint.
+        self.touch(id);
+        Some((id, Input::Recycle(state)))
     }
 
     /// Shows the changes of this round to the handles, and then completes their writes.
     pub(crate) fn publish(&mut self, node: &NodeCore, now: Instant) {
+        self.has_burst = false;
         while let Some(id) = self.dirty.pop() {
             let Some(running) = self.running.get_mut(&id) else { continue };
             running.dirty = false;
-            running.show(node.eventual(&id), &self.registry);
+            let collection = node.eventual(&id);
+            running.show(collection, &self.registry);
+            let replaced = running.replace_shown(collection);
+            self.replaced.extend(replaced.map(|state| (id, state)));
             running.warn_of_conflicts(&mut self.conflict_warnings, now);
             let member = &running.member;
             for (results, ticket) in running.written.drain(..) {
@@ -261,6 +297,8 @@ impl Running {
             member,
             dirty: false,
             changes: Vec::new(),
+            changed: 0,
+            shown: None,
             written: Vec::new(),
             durable_wanted: 0,
             fault: None,
@@ -288,7 +326,8 @@ impl Running {
         let space = &self.member.writes.space;
         space.set_live(content.encoded_bytes());
         space.set_content(content.bytes());
-        space.set_footprint(content.encoded_bytes(), content.len() as u64);
+        let spare = collection.state().spare_bytes();
+        space.set_footprint_with_spare(content.encoded_bytes(), content.len() as u64, spare);
         space.change(|account| account.set_others_memory(collection.neighbours_memory()));
         let fault = self.fault.clone().filter(|_| !status.loaded);
         let unloadable = fault.map(|why| Blocked::StoreFailed(StoreFault::Failed(why)));
@@ -305,11 +344,9 @@ impl Running {
             self.unavailable.clone_from(&unavailable);
         }
         // Each change may have copied a part of the tree, even if the size is the same.
-        let count = |list: &Option<Vec<_>>| list.as_ref().map_or(limits::JOURNAL_CHANGES, Vec::len);
-        let changed: usize = self.changes.iter().map(count).sum();
-        space.on_turnover(changed as u64 * limits::EVENTUAL_ENTRY_COST);
+        space.on_turnover(self.changed as u64 * limits::EVENTUAL_ENTRY_COST);
         // The previous content is freed after the lock is released.
-        let (previous, _status) = member.change(|view| {
+        let _previous = member.change(|view| {
             self.changes.drain(..).for_each(|changes| view.record(changes));
             view.unavailable = unavailable;
             view.fault.clone_from(&self.fault);
@@ -320,8 +357,20 @@ impl Running {
             }
             (replace(&mut view.content, content), replace(&mut view.status, status))
         });
-        if changed > 0 {
-            member.limit_copies(previous, changed, collection.state());
+    }
+
+    /// MEM-09, MEM-10: returns the state to recycle, after the view and the snapshot have released it.
+    fn replace_shown(&mut self, collection: Option<&Collection>) -> Option<State> {
+        let has_changed = take(&mut self.changed) > 0;
+        let previous = self.shown.take();
+        let current = collection?.state();
+        if !self.member.is_short_of_memory(current.content()) {
+            return None;
         }
+        self.shown = Some(current.clone());
+        if has_changed && let Some(store) = self.member.store.get() {
+            store.move_snapshot_to(current);
+        }
+        previous.filter(|_| has_changed)
     }
 }

@@ -11,9 +11,10 @@ use std::{
 use mosaik_proto::{
     Short,
     admission::{Account, NodeRoom},
-    eventual::{Change, Config, Content, Input, State, Status},
+    eventual::{Change, Config, Content, Input, Status},
     groups::{Blocked, Index, OperatorError},
     ids::GroupId,
+    limits,
     tickets::{TicketValidator, Zone},
 };
 
@@ -32,10 +33,6 @@ use crate::{
     sync::budget::Budget,
     sync::watch::{Watched, lock},
 };
-
-/// The changes from which a replaced content is freed at once. It may hold most of a tree, and the
-/// event loop can merge another long delta before it gets to the core's input.
-const RECYCLED_CHANGES: usize = 8_192;
 
 /// This node's member of one eventual collection.
 pub(super) struct Member {
@@ -186,19 +183,11 @@ impl Member {
         });
     }
 
-    /// MEM-09, MEM-10: limits what writes copy, if the memory is tight. `replaced` is the content that
-    /// the handles saw before the `changes` that led to `current`.
-    pub(super) fn limit_copies(&self, replaced: Content, changes: usize, current: &State) {
-        if !self.writes.space.read(Account::own_memory).is_some_and(|own| own.is_tight) {
-            return;
-        }
-        if let Some(store) = self.store.get() {
-            store.move_snapshot_to(current);
-        }
-        if changes < RECYCLED_CHANGES {
-            lock(&self.events).push(Event::Input(Input::Recycle(replaced)));
-            self.writes.notify();
-        }
+    /// MEM-09: returns true if the room is less than another copy of the tree of `content`.
+    pub(super) fn is_short_of_memory(&self, content: &Content) -> bool {
+        let tree = content.len() as u64 * limits::EVENTUAL_ENTRY_COST;
+        let own = self.writes.space.read(Account::own_memory);
+        own.is_some_and(|own| own.is_tight || own.room.growth < tree)
     }
 
     /// Starts loading the store, if the member has one.

@@ -87,20 +87,15 @@ enum Phase {
     Loading(Vec<Run>),
     Appending,
     /// A snapshot with this ticket is being written.
-    Snapshot(u64, Box<Encoding>),
+    Snapshot(u64, Encoding),
     /// A snapshot has failed or the store is new, so records are useless until the next snapshot.
     Interrupted,
     /// A corrupt store is being replaced after the collection was loaded.
     Replacing,
 }
 
-/// The rest of the snapshot that is being written.
-struct Encoding {
-    /// The store's thread takes the parts to encode one.
-    parts: Option<MovingSnapshot>,
-    /// The state that arrived meanwhile.
-    later: Option<eventual::State>,
-}
+/// The rest of the snapshot that is being written. It is locked while one part is encoded.
+type Encoding = Arc<Mutex<Option<MovingSnapshot>>>;
 
 #[derive(Clone, Copy, Default)]
 struct Progress {
@@ -151,13 +146,19 @@ impl Store {
         lock(&self.state).perform(job);
     }
 
-    /// MEM-10: lets a snapshot that is being written continue with the current state.
+    /// MEM-10: lets a snapshot that is being written continue with the current state. Waits for the
+    /// part that is being encoded, so that the caller can recycle the previous state.
     pub(super) fn move_snapshot_to(&self, current: &eventual::State) {
-        if let Phase::Snapshot(_, encoding) = &mut lock(&self.state).phase {
-            match &mut encoding.parts {
-                Some(parts) => parts.move_to(current.clone()),
-                None => encoding.later = Some(current.clone()),
-            }
+        let Some(encoding) = self.encoding() else { return };
+        if let Some(parts) = &mut *lock(&encoding) {
+            parts.move_to(current.clone());
+        }
+    }
+
+    fn encoding(&self) -> Option<Encoding> {
+        match &lock(&self.state).phase {
+            Phase::Snapshot(_, encoding) => Some(Arc::clone(encoding)),
+            _ => None,
         }
     }
 
@@ -316,19 +317,15 @@ impl Store {
     }
 
     fn write_part(&self) {
-        let parts = match &mut lock(&self.state).phase {
-            Phase::Snapshot(_, encoding) => encoding.parts.take(),
-            _ => None,
-        };
-        let Some(mut parts) = parts else { return };
-        let (part, mut state) = (parts.next(), lock(&self.state));
-        if let (Phase::Snapshot(_, encoding), Some(_)) = (&mut state.phase, &part) {
-            if let Some(later) = encoding.later.take() {
-                parts.move_to(later);
-            }
-            encoding.parts = Some(parts);
+        let Some(encoding) = self.encoding() else { return };
+        let mut rest = lock(&encoding);
+        let Some(parts) = &mut *rest else { return };
+        let part = parts.next();
+        if part.is_none() {
+            *rest = None;
         }
-        state.send(part.map_or(Task::FinishSnapshot, Task::SnapshotChunk));
+        drop(rest);
+        lock(&self.state).send(part.map_or(Task::FinishSnapshot, Task::SnapshotChunk));
     }
 
     fn on_snapshot_failed(self: &Arc<Self>, error: &StoreError) {
@@ -434,8 +431,8 @@ impl State {
             }
             (Phase::Appending | Phase::Interrupted, Job::Snapshot(ticket, state)) => {
                 self.last += 1;
-                let encoding = Encoding { parts: Some(MovingSnapshot::new(&state)), later: None };
-                self.phase = Phase::Snapshot(ticket, Box::new(encoding));
+                let encoding = Mutex::new(Some(MovingSnapshot::new(&state)));
+                self.phase = Phase::Snapshot(ticket, Arc::new(encoding));
                 self.send(Task::BeginSnapshot(self.base()));
                 // The report of each chunk encodes the next one, off the event loop.
                 self.send(Task::SnapshotChunk(Bytes::new()));

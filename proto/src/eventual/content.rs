@@ -26,7 +26,7 @@ pub struct Content {
     /// The wrapping sum of the hashes of all entries.
     checksum: u64,
     keys: Tree<Blob, Slot>,
-    spare: SpareLeaves<Blob, Slot>,
+    pub(super) spare: SpareLeaves<Blob, Slot>,
     /// For each number of values above one, the number of keys that have so many.
     conflict_sizes: Tree<usize, usize>,
 }

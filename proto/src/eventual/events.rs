@@ -118,9 +118,9 @@ pub enum Input {
     /// The memory that this node has left, or `None` without a limit.
     #[doc(hidden)]
     Memory(Option<MemberRoom>),
-    /// A clone of the content that the host has replaced. The next writes reuse its memory.
+    /// A clone of the state that the host has replaced. The next writes reuse its memory.
     #[doc(hidden)]
-    Recycle(super::Content),
+    Recycle(State),
 }
 
 /// An output for one collection's handles or storage. The host processes them in order.

@@ -150,7 +150,8 @@ impl Replica {
         now: Instant,
     ) -> bool {
         if !resumed && self.staged.as_ref().is_none_or(|staged| staged.source().is_none()) {
-            self.staged.insert(Staged::new(self.new_transfer(), now)).assign(peer);
+            let transfer = self.new_transfer();
+            self.staged.insert(Staged::new(transfer, now)).assign(peer);
         }
         let Some(staged) = self.staged.as_mut().filter(|it| it.source() == Some(peer)) else {
             return false;
@@ -161,8 +162,8 @@ impl Replica {
         true
     }
 
-    fn new_transfer(&self) -> Transfer {
-        Transfer::new(self.state.clone(), Some(Effects::default()), self.epoch)
+    fn new_transfer(&mut self) -> Transfer {
+        Transfer::new(self.state.successor(), Some(Effects::default()), self.epoch)
     }
 
     fn adopt(&mut self, Transfer { state, effects, mut touched, .. }: Transfer) {

@@ -3,6 +3,7 @@
 mod catch_up;
 mod invariants;
 mod moving_snapshot;
+mod recycle;
 mod write;
 
 use alloc::{sync::Arc, vec::Vec};
@@ -23,7 +24,10 @@ use super::{
     effects::Recorder,
     vector::{Dot, Vector},
 };
-use crate::collections::{Blob, btree::Tree};
+use crate::collections::{
+    Blob,
+    btree::{Tree, spare::SpareLeaves},
+};
 
 /// A delta-state CRDT: an observed-remove map with a version vector. Clones take constant time.
 ///
@@ -56,6 +60,7 @@ pub struct State {
     content: Content,
     /// The key of each live dot.
     live: Tree<Dot, Blob>,
+    spare: SpareLeaves<Dot, Blob>,
     /// The unfinished catch-up that a [`Loader`] found, for the replica that is opened with this state.
     pub(super) unfinished: Option<Arc<Unfinished>>,
 }
@@ -96,11 +101,6 @@ impl State {
         }
         *self = last.then_some(state).ok_or(DeltaError::Truncated)?;
         Ok(())
-    }
-
-    /// See [`Content::recycle`].
-    pub(super) fn recycle(&mut self, old: Content) {
-        self.content.recycle(old);
     }
 
     /// Returns the number of entries whose writes `vector` lacks.
@@ -165,7 +165,7 @@ impl State {
                         let dead = doomed.take_if(|(_, of)| *of == key).map(|(dead, _)| dead);
                         let entry = Entry { dot, wall, value: value.into() };
                         recorder.touch(&key, self.content.add(&key, entry, dead));
-                        self.live.insert(dot, key);
+                        self.live_mut(dot).insert(dot, key);
                         recorder.fact(fact);
                     }
                 }
@@ -195,7 +195,7 @@ impl State {
             several.extend(self.live.range(Included(&first), Included(&last)).map(|(dot, _)| *dot));
         }
         for dot in several.into_iter().chain((first == last).then_some(first)) {
-            if let Some(key) = self.live.remove(&dot) {
+            if let Some(key) = self.live_mut(dot).remove(&dot) {
                 self.discard(doomed.replace((dot, key)), recorder);
                 recorder.fact(Fact::dead(dot));
             }

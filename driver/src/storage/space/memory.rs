@@ -60,12 +60,18 @@ impl Space {
 
     /// Records the live size and the number of entries, as they count in memory.
     pub(crate) fn set_footprint(&self, bytes: u64, entries: u64) {
+        self.set_footprint_with_spare(bytes, entries, 0);
+    }
+
+    /// Like [`set_footprint`](Self::set_footprint), if `spare` bytes of the reserved copy are allocated.
+    pub(crate) fn set_footprint_with_spare(&self, bytes: u64, entries: u64, spare: u64) {
         let Some((node, share)) = self.node.get().zip(self.share()) else { return };
         let snapshot = match node.reserved {
             Reserved::Nothing => 0,
             Reserved::Snapshot => bytes,
             Reserved::Tree => Footprint { entries, ..Footprint::default() }.content(),
         };
+        let snapshot = snapshot.saturating_sub(spare);
         share.set_footprint(Footprint { bytes, entries, snapshot });
     }
 

@@ -8,9 +8,6 @@ use alloc::{sync::Arc, vec::Vec};
 
 use super::{Node, Tree, WIDTH, child_index};
 
-/// The share of a tree's entries for which spare leaves are kept.
-const SPARE_SHARE: usize = 4;
-
 /// Empty leaves. They are not part of a value: a clone has none, and all are equal.
 pub(crate) struct SpareLeaves<K, V>(Vec<Arc<Node<K, V>>>);
 
@@ -30,7 +27,13 @@ impl<K: Ord + Clone, V: Clone> SpareLeaves<K, V> {
                 None => {}
             }
         }
-        self.0.truncate(current.len / WIDTH / SPARE_SHARE);
+        // Enough for a copy of a tree whose leaves are half full.
+        self.0.truncate(2 * current.len / WIDTH);
+    }
+
+    /// Estimates the memory of the leaves.
+    pub(crate) const fn bytes(&self) -> u64 {
+        (self.0.len() * WIDTH * size_of::<(K, V)>()) as u64
     }
 
     /// Prepares a change of `key`: copies its leaf into a spare one, if a clone shares it.

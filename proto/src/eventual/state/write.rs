@@ -225,7 +225,7 @@ impl State {
         let (wall, mut dead, mut written) =
             (author.wall, Vec::new(), Written { dot: first, previous: None });
         for (dot, (key, value)) in dots.clone().zip(entries) {
-            self.live.insert(dot, key.clone());
+            self.live_mut(dot).insert(dot, key.clone());
             written.dot = dot;
             let old = self.content.replace(key, Entry { dot, wall, value: value.clone() });
             recorder.touch(key, old.as_ref().map(Slot::summary));
@@ -289,7 +289,7 @@ impl State {
     fn forget(&mut self, dead: &mut [Dot]) {
         dead.sort_unstable();
         for dot in dead {
-            self.live.remove(dot);
+            self.live_mut(*dot).remove(dot);
         }
     }
 

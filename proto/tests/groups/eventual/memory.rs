@@ -23,6 +23,10 @@ fn set_room(cluster: &mut Cluster, at: usize, growth: u64) {
     cluster.input(at, Input::Memory(Some(MemberRoom { room, capacity })));
 }
 
+fn state(cluster: &Cluster, at: usize) -> &State {
+    cluster.replica(at).unwrap().state()
+}
+
 /// Inserts or removes one of 200 keys. About sixty values fill a part.
 fn random_write(rng: &mut Rng) -> Write {
     let key = rng.below(200);
@@ -55,16 +59,41 @@ fn mem_09_recycling_changes_neither_the_content_nor_its_clones() {
     cluster.write(0, Write::Extend((0..1_000).map(entry).collect()));
     cluster.run(SECOND);
     for _ in 0..100 {
-        let clones = [0, 1].map(|at| cluster.content(at).clone());
-        let entries = Vec::from_iter(clones[0].iter().map(|(key, it)| (key.clone(), it.clone())));
+        let clones = [0, 1].map(|at| state(&cluster, at).clone());
+        let entries = clones[0].content().iter().map(|(key, it)| (key.clone(), it.clone()));
+        let entries = Vec::from_iter(entries);
         cluster.write(rng.below(2) as usize, random_write(rng));
         cluster.run(SECOND);
         for (at, clone) in clones.into_iter().enumerate() {
-            assert!(clone.iter().eq(entries.iter().map(|(key, value)| (key, value))));
+            assert!(clone.content().iter().eq(entries.iter().map(|(key, value)| (key, value))));
             cluster.input(at, Input::Recycle(clone));
         }
     }
     cluster.settle();
+}
+
+#[test]
+fn mem_09_a_long_delta_reuses_a_whole_copy_of_the_tree() {
+    const ENTRIES: u32 = 4_000;
+    let mut cluster = Cluster::connected(vec![config(false); 2]);
+    let overwrite_all = |cluster: &mut Cluster| {
+        let entry = |key: u32| (key.to_string().as_str().into(), Blob::from(&[0; 50][..]));
+        cluster.write(0, Write::Extend((0..ENTRIES).map(entry).collect()));
+        cluster.run(SECOND);
+    };
+    overwrite_all(&mut cluster);
+    let first = state(&cluster, 1).clone();
+    overwrite_all(&mut cluster);
+    cluster.input(1, Input::Recycle(first));
+    let spare = state(&cluster, 1).spare_bytes();
+    assert!(spare >= 100 * u64::from(ENTRIES), "{spare} bytes");
+
+    // The delta is merged into a clone, which must get the leaves that it does not use, too.
+    let entry = |key: u32| (format!("new {key}").as_str().into(), Blob::from(&[0; 1_000][..]));
+    cluster.write(0, Write::Extend((0..200).map(entry).collect()));
+    cluster.run(SECOND);
+    let left = state(&cluster, 1).spare_bytes();
+    assert!(spare / 2 < left && left < spare, "{left} of {spare} bytes");
 }
 
 #[test]
