@@ -105,7 +105,8 @@ mod ticketed {
         let keys = KeySet::new("plant.example");
         let key_file = WatchedFile::keys("issuer.pub", &keys, None)?;
         let builder = Network::builder("my-app").with_data_dir("data"); // keeps the id that the ticket names
-        let network = builder.require_ticket(Jwt::with_keys(&keys)).build().await?;
+        let ticket = Jwt::ticket(&std::fs::read_to_string("reader.jwt")?); // for the first connections
+        let network = builder.require_ticket(Jwt::with_keys(&keys)).with_ticket(ticket).build().await?;
         tokio::spawn(key_file.watch(&network));
         tokio::spawn(WatchedFile::ticket("reader.jwt", &network)?.watch(&network));
         Ok(network)
