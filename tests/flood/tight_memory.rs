@@ -96,6 +96,8 @@ fn mem_10_a_slow_snapshot_does_not_keep_the_old_tree() {
     assert!(growth < 64 * ENTRIES as usize, "half of the tree was copied: {growth} bytes");
 
     nodes.wait(compacted).expect("compacted");
+    // Writes that follow the snapshot's last state are durable only once a later one is confirmed.
+    nodes.wait(map.insert(2, 2)).expect("stored");
     let content = Vec::from_iter(map.iter());
     assert_eq!(content.iter().filter(|(_, value)| *value == 1).count(), 8);
     assert_eq!(content.len() as u32, ENTRIES - ENTRIES / LEAF);
