@@ -91,8 +91,8 @@ async fn the_manual_lists_what_is_exported() {
     let page = scrape(busy_network().await, "/metrics");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
     let manual = fs::read_to_string(path).expect("the manual");
-    let head = manual.split_inclusive("---|\n").next().expect("a table");
-    let made = head.to_owned() + &rows(&page).into_values().collect::<String>();
+    let (head, _) = manual.rsplit_once("---|\n").expect("a table");
+    let made = format!("{head}---|\n{}", rows(&page).into_values().collect::<String>());
     if env::var_os("REWRITE").is_some() {
         return fs::write(path, made).expect("written");
     }
