@@ -160,6 +160,7 @@ fn discovery_searches_gossips_and_departs() {
     find!(pair.take(1), Output::Changed(peer) if *peer == id("n"));
     find!(pair.take(0), Output::Role(LINK, _));
     pair.send(0, Input::Silent(LINK, true)).send(0, Input::Silent(LINK, false));
+    pair.send(0, Input::Suspended(Duration::from_secs(1)));
 
     let leaving = local("a", network(), WALL + 1).depart(UnixMillis(WALL + 3_000));
     find!(pair.send(0, Input::Depart(leaving)).take(1), Output::Retire(LINK));
