@@ -291,7 +291,8 @@ async fn a_stuck_state_machine_warns() {
         return;
     }
     let recorder = install_recorder();
-    let (id, key) = (NetworkId::random(), GroupKey::random());
+    let id = NetworkId::random();
+    let key = GroupKey::random();
     let gates = [(); 3].map(|()| Arc::<Mutex<()>>::default());
     let mut nodes = Vec::new();
     let mut groups = Vec::new();
