@@ -60,6 +60,10 @@ fn add_object(place: &str, schema: &Value, lines: &mut BTreeSet<String>) {
         for key in ["type", "format", "minimum", "maximum"] {
             line.extend(field.get(key).map(|value| format!(" {key}={value}")));
         }
+        // Releases up to 0.1.4 describe the same values by their maximum, and without a format.
+        if let Some(head) = line.strip_suffix(r#" format="int64" minimum=0"#) {
+            lines.insert(format!("{head} minimum=0 maximum={}", u64::MAX));
+        }
         lines.insert(line);
         let inner = field.get("items").unwrap_or(field);
         if inner.get("properties").is_some() {
@@ -100,5 +104,18 @@ mod tests {
         assert!(breaks("[]", r#"["stale"]"#));
         assert!(!breaks("Reads", "Gets"));
         assert!(!breaks(r#""stale""#, r#""limit": {}, "stale""#));
+    }
+
+    #[test]
+    fn an_unsigned_integer_may_gain_a_format_but_no_lower_maximum() {
+        let with = |bound: &str| {
+            let integer = format!(r#""integer", "minimum": 0, {bound}"#);
+            let text = RELEASED.replace(r#""boolean""#, &integer);
+            lines(&serde_json::from_str(&text).expect("JSON"))
+        };
+        let released = with(&format!(r#""maximum": {}"#, u64::MAX));
+        assert!(released.is_subset(&with(r#""format": "int64""#)));
+        assert!(!released.is_subset(&with(r#""format": "int32""#)));
+        assert!(!released.is_subset(&with(r#""format": "int64", "maximum": 9"#)));
     }
 }
