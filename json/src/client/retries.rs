@@ -1,4 +1,4 @@
-//! Decides whether a request is sent again, and what its caller is told if not (JSON-05).
+//! Decides whether a request is retried, and which error it returns otherwise (JSON-05).
 //!
 //! The core has no clock and does no I/O. [`Run`](super::run::Run) feeds it.
 

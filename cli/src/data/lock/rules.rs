@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 use libc::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use serde::{Deserialize, Serialize};
 
-/// How long the lock waits for the processes that a command has left before the user is told.
+/// The time after which a message lists the remaining processes of an interrupted command.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The supervision of one command. Its times are uptimes of the host.
