@@ -19,6 +19,7 @@ mod write;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use mosaik::json::Verb;
 
 pub(crate) use self::session::Nodes;
 use crate::process::Outcome;
@@ -92,8 +93,8 @@ pub(crate) fn run(command: &Command) -> Outcome {
         Command::Watch(watch) => watch.run(),
         Command::Push(push) => push.run(),
         Command::Jobs(jobs) => jobs.run(),
-        Command::Pause(queue) => queue.write("pause", "{}"),
-        Command::Resume(queue) => queue.write("resume", "{}"),
+        Command::Pause(queue) => queue.write(Verb::Pause, "{}"),
+        Command::Resume(queue) => queue.write(Verb::Resume, "{}"),
         Command::Purge(purge) => purge.run(),
         Command::Pub(publish) => publish.run(),
         Command::Tail(tail) => tail.run(),

@@ -29,7 +29,7 @@ use crate::{
     audience::{Audience, warn_replaced_zone},
     clock::before,
     error::{Error, ErrorKind, Result},
-    operations::{Kind, Operation},
+    operations::{Class, Kind, Verb},
     wire::{self, Description, KIND, NO_JOB, Request},
 };
 
@@ -116,7 +116,7 @@ impl Client {
         }
         let request = new_request(name, KIND, "")?;
         let read = pin!(lines::read_one(self, name, &request));
-        let write = pin!(self.write(name, &request));
+        let write = pin!(Write::of_kind(&request).send(self, name));
         let line = match select(read, write).await {
             Either::Left((Ok(line), _)) | Either::Right((Ok(line), _)) => line,
             Either::Left((Err(error), write)) => write.await.map_err(|_| error)?,
@@ -136,10 +136,11 @@ impl Client {
     /// # Errors
     /// A write that fails was not applied, unless its [`ErrorKind`] says otherwise.
     pub async fn request(&self, name: &str, operation: &str, arguments: &str) -> Result<Lines> {
-        if find(operation)?.streams {
-            return Lines::open(self, name, new_request(name, operation, arguments)?).await;
+        let verb: Verb = operation.parse()?;
+        if verb.streams() {
+            return Lines::open(self, name, verb, arguments).await;
         }
-        self.request_one(name, operation, arguments).await.map(Lines::one)
+        self.send(name, verb, arguments).await.map(Lines::one)
     }
 
     /// Like [`request`](Self::request), but returns the first line.
@@ -152,23 +153,7 @@ impl Client {
         operation: &str,
         arguments: &str,
     ) -> Result<String> {
-        let found = find(operation)?;
-        let mut request = new_request(name, operation, arguments)?;
-        if operation == "call" {
-            request.cursor = Some(self.timeout.as_millis().try_into().unwrap_or(u64::MAX));
-        }
-        if operation == "take" {
-            self.take(name, &request, future::pending::<()>()).await
-        } else if operation == "lock" {
-            self.request_lock(name, arguments, future::pending::<()>()).await
-        } else if found.writes {
-            self.write(name, &request).await
-        } else if found.streams {
-            let first = Lines::open(self, name, request).await?.next().await;
-            first.unwrap_or_else(|| Err(Error::not_found("the response has no lines")))
-        } else {
-            lines::read_one(self, name, &request).await
-        }
+        self.send(name, operation.parse()?, arguments).await
     }
 
     /// Like [`request_one`](Self::request_one) with the operation `take`, but stops waiting for a job
@@ -181,14 +166,37 @@ impl Client {
         cancelled: impl Future,
     ) -> Result<Option<String>> {
         let mut cancelled = pin!(future::maybe_done(cancelled));
-        let line = self.take(name, &new_request(name, "take", arguments)?, &mut cancelled).await?;
+        let line = self
+            .take(name, &new_request(name, Verb::Take.name(), arguments)?, &mut cancelled)
+            .await?;
         Ok((line != NO_JOB || cancelled.take_output().is_none()).then_some(line))
+    }
+
+    /// Sends a request, and returns the first line of its response.
+    pub(crate) async fn send(&self, name: &str, verb: Verb, arguments: &str) -> Result<String> {
+        let request = || new_request(name, verb.name(), arguments);
+        match verb.class() {
+            Class::Read => lines::read_one(self, name, &request()?).await,
+            Class::Stream | Class::Follow => {
+                let first = Lines::open(self, name, verb, arguments).await?.next().await;
+                first.unwrap_or_else(|| Err(Error::not_found("the response has no lines")))
+            }
+            Class::Write | Class::IdempotentWrite | Class::Publish => {
+                self.write(name, verb, &request()?).await
+            }
+            Class::Take => self.take(name, &request()?, future::pending::<()>()).await,
+            Class::Lock => self.request_lock(name, arguments, future::pending::<()>()).await,
+            Class::Call => {
+                let timeout_ms = self.timeout.as_millis().try_into().unwrap_or(u64::MAX);
+                self.write(name, verb, &Request { cursor: Some(timeout_ms), ..request()? }).await
+            }
+        }
     }
 
     /// Asks for a job, and again whenever the queue has one, until `wait_ms` is over or `stop`
     /// resolves (JSON-11).
     async fn take(&self, name: &str, request: &Request, stop: impl Future) -> Result<String> {
-        let mut line = self.write(name, request).await?;
+        let mut line = self.write(name, Verb::Take, request).await?;
         let wait = Arguments::parse(&request.arguments)?.millis("wait_ms")?.unwrap_or_default();
         let mut over = pin!(before(stop, self.router.clock.sleep(wait)));
         while line == NO_JOB && !wait.is_zero() {
@@ -201,13 +209,13 @@ impl Client {
                 turn
             };
             let Some(_turn) = before(&mut over, turn).await else { break };
-            line = self.write(name, request).await?;
+            line = self.write(name, Verb::Take, request).await?;
         }
         Ok(line)
     }
 
-    async fn write(&self, name: &str, request: &Request) -> Result<String> {
-        Write::new(request).send(self, name).await
+    async fn write(&self, name: &str, verb: Verb, request: &Request) -> Result<String> {
+        Write::new(verb, request).send(self, name).await
     }
 
     fn uptime(&self) -> Duration {
@@ -219,12 +227,6 @@ impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("timeout", &self.timeout).finish_non_exhaustive()
     }
-}
-
-fn find(operation: &str) -> Result<&'static Operation> {
-    let unknown =
-        || Error::new(ErrorKind::Invalid, format_args!("there is no operation `{operation}`"));
-    Operation::find(operation).ok_or_else(unknown)
 }
 
 fn new_request(name: &str, operation: &str, arguments: &str) -> Result<Request> {

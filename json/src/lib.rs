@@ -60,5 +60,6 @@ pub use self::{
         import::Import,
         scope::{LIMITED_MEMBERS, members_are_limited},
     },
+    operations::{Class, Verb},
     wire::MAX_BATCH_BYTES,
 };

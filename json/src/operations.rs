@@ -1,8 +1,18 @@
-//! The table of operations. The service checks arguments against it, and tools describe it.
+//! The operations. The service checks arguments against them, and tools describe them.
+//!
+//! A name is parsed once, into a [`Verb`]. To add an operation, add its verb, and a variant to the
+//! [subset](subsets) of its kind. The compiler then asks for its row in [`table`], its handler and
+//! the schema of its result.
+
+pub(crate) mod subsets;
+mod table;
+mod verb;
 
 use std::{fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
+
+pub use self::verb::{Class, Verb};
 
 /// The time for which a client keeps a lock without renewing it, unless `lock` says otherwise.
 pub(crate) const LOCK_TTL: Duration = Duration::from_secs(10);
@@ -57,6 +67,7 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Operation {
+    pub(crate) verb: Verb,
     /// The name, such as `get`. It alone determines `writes` and `streams`.
     pub name: &'static str,
     /// What the operation does, in one sentence.
@@ -130,35 +141,7 @@ impl Kind {
 
     /// Returns the operations of a writer handle of this kind.
     pub const fn operations(self) -> &'static [Operation] {
-        match self {
-            Self::Map => &[
-                GET, LIST_FROM, KEY_WATCH, TTL, MAP_PUT, MAP_DEL, DEL_PREFIX, MAP_TOUCH, CLEAR, TXN,
-            ],
-            Self::Set => {
-                &[GET, LIST_FROM, KEY_WATCH, TTL, SET_PUT, DEL, DEL_PREFIX, TOUCH, CLEAR, TXN]
-            }
-            Self::Vec => &[GET, LIST, WATCH, VEC_PUSH, VEC_PUT, DEL, VEC_POP, CLEAR, TXN],
-            Self::Cell => &[VALUE_GET, WATCH, CELL_PUT, CELL_DEL, TXN],
-            Self::Once => &[VALUE_GET, WATCH, VALUE_PUT],
-            Self::Counter => &[VALUE_GET, WATCH, ADD, TXN],
-            Self::PriorityQueue => &[GET, LIST, WATCH, RANKED_PUT, DEL, RANKED_POP, CLEAR],
-            Self::Queue => QUEUE,
-            Self::Log => &[READ, LAG, APPEND, CLEAR, TXN],
-            Self::Lock => &[VALUE_GET, LOCK, RENEW, UNLOCK, TXN],
-            Self::EventualMap => {
-                &[GET, LIST_FROM, EVENTUAL_KEY_WATCH, EVENTUAL_MAP_PUT, DEL, DEL_PREFIX, CLEAR]
-            }
-            Self::EventualSet => {
-                &[GET, LIST_FROM, EVENTUAL_KEY_WATCH, EVENTUAL_SET_PUT, DEL, DEL_PREFIX, CLEAR]
-            }
-            Self::EventualVec => &[GET, LIST, EVENTUAL_WATCH, VEC_PUSH, VEC_PUT, DEL, CLEAR],
-            Self::EventualCell => &[VALUE_GET, EVENTUAL_WATCH, VALUE_PUT, VALUE_DEL],
-            Self::EventualCounter => &[VALUE_GET, EVENTUAL_WATCH, ADD],
-            Self::Stream => &[TAIL, PUB],
-            Self::Function => &[CALL],
-            Self::Names => &[CREATE, DROP],
-            Self::Other => &[],
-        }
+        table::of(self)
     }
 
     /// Returns the operation with this name, if this kind has it.
@@ -179,129 +162,4 @@ impl Operation {
     pub fn find(name: &str) -> Option<&'static Self> {
         Kind::ALL.iter().find_map(|kind| kind.operation(name))
     }
-}
-
-/// Defines operations as `CONSTANT = access name(arguments) summary`.
-macro_rules! operations {
-    ($($constant:ident = $access:ident $name:ident($($argument:tt: $ty:ident $(= $required:ident)?),*) $summary:literal;)*) => {$(
-        const $constant: Operation = Operation {
-            name: stringify!($name),
-            summary: $summary,
-            writes: matches!(Access::$access, Access::Write),
-            streams: matches!(Access::$access, Access::Stream),
-            arguments: &[$(Argument {
-                name: stringify!($argument),
-                ty: ArgumentType::$ty,
-                required: !concat!($(stringify!($required))?).is_empty(),
-            }),*],
-        };
-    )*};
-}
-
-enum Access {
-    Read,
-    Stream,
-    Write,
-}
-
-const QUEUE: &[Operation] = &[
-    STATS,
-    DEAD_LETTERS,
-    JOBS,
-    PUSH,
-    TAKE,
-    CONFIRM,
-    RELEASE,
-    REJECT,
-    EXTEND,
-    REVIVE,
-    REMOVE,
-    POSTPONE,
-    REPLACE,
-    PAUSE,
-    RESUME,
-    PURGE,
-    TXN,
-];
-
-operations! {
-    GET = Read get(key: Json, key_text: String, stale: Bool) "Reads the value of a key.";
-    LIST = Stream list(limit: Unsigned, stale: Bool) "Reads a snapshot of the entries.";
-    LIST_FROM = Stream list(from: Json, from_text: String, prefix: String, limit: Unsigned, stale: Bool)
-        "Reads a snapshot of the entries, in key order.";
-    WATCH = Stream watch(since: Unsigned, reset: Bool, stale: Bool) "Follows the changes, one version per line.";
-    EVENTUAL_WATCH = Stream watch(reset: Bool, stale: Bool) "Follows the changes.";
-    KEY_WATCH = Stream watch(key: Json, key_text: String, prefix: String, since: Unsigned, reset: Bool, stale: Bool)
-        "Follows the changes of all keys, of one, or of those with a prefix, one version per line.";
-    EVENTUAL_KEY_WATCH = Stream watch(key: Json, key_text: String, prefix: String, reset: Bool, stale: Bool)
-        "Follows the changes of all keys, of one, or of those with a prefix.";
-    TTL = Read ttl(key: Json, key_text: String, stale: Bool) "Reads the TTL of a key, and what is left of it.";
-    MAP_PUT = Write put(key: Json, key_text: String, value: Json, ttl_ms: Unsigned, if: Json, if_absent: Bool,
-        if_version: Unsigned, entries: Entries, dry_run: Bool) "Writes one entry, or several atomically.";
-    SET_PUT = Write put(key: Json, key_text: String, ttl_ms: Unsigned, if_absent: Bool, entries: Entries,
-        dry_run: Bool) "Adds one element, or several atomically.";
-    EVENTUAL_MAP_PUT = Write put(key: Json, key_text: String, value: Json, entries: Entries, dry_run: Bool)
-        "Writes one entry, or several atomically.";
-    EVENTUAL_SET_PUT = Write put(key: Json, key_text: String, entries: Entries, dry_run: Bool)
-        "Adds one element, or several atomically.";
-    RANKED_PUT = Write put(key: Json, key_text: String, priority: Json, value: Json, entries: Entries, dry_run: Bool)
-        "Writes one entry, or several atomically.";
-    DEL = Write del(key: Json, key_text: String) "Removes a key.";
-    MAP_DEL = Write del(key: Json, key_text: String, if: Json, if_version: Unsigned) "Removes a key.";
-    DEL_PREFIX = Write del_prefix(prefix: String = required, limit: Unsigned) "Removes the keys with a prefix.";
-    CLEAR = Write clear() "Removes all entries.";
-    MAP_TOUCH = Write touch(key: Json, key_text: String, if: Json, if_version: Unsigned) "Restarts the TTL of a key.";
-    TOUCH = Write touch(key: Json, key_text: String) "Restarts the TTL of a key.";
-    RANKED_POP = Write pop(min: Bool) "Removes and returns the entry with the highest or the lowest priority.";
-
-    VEC_PUSH = Write push(value: Json, values: Values, front: Bool, dry_run: Bool) "Appends or prepends values.";
-    VEC_PUT = Write put(entries: Entries = required, dry_run: Bool) "Appends the entries of an export.";
-    VEC_POP = Write pop(front: Bool) "Removes and returns the last or the first value.";
-
-    VALUE_GET = Read get(stale: Bool) "Reads the value.";
-    VALUE_PUT = Write put(value: Json = required, dry_run: Bool) "Writes the value.";
-    VALUE_DEL = Write del() "Removes the value.";
-    CELL_PUT = Write put(value: Json = required, if: Json, if_absent: Bool, dry_run: Bool) "Writes the value.";
-    CELL_DEL = Write del(if: Json) "Removes the value.";
-    ADD = Write add(value: Signed, dry_run: Bool) "Adds a number, by default 1.";
-
-    LOCK = Write lock(ttl_ms: Unsigned, wait_ms: Unsigned)
-        "Takes the lock, which is released unless it is renewed within the TTL, and returns its fencing token.";
-    RENEW = Write renew(token: Unsigned = required) "Restarts the TTL of a lock that is held.";
-    UNLOCK = Write unlock(token: Unsigned = required) "Releases the lock.";
-    TXN = Write txn(if: Conditions, then: Steps = required, dry_run: Bool)
-        "Writes to collections of the same store atomically, if all conditions hold.";
-
-    STATS = Read stats(stale: Bool) "Counts the jobs and workers.";
-    DEAD_LETTERS = Stream dead_letters(limit: Unsigned, stale: Bool) "Lists the jobs that have failed for good.";
-    PUSH = Write push(value: Json, values: Values, delay_ms: Unsigned, order_key: String, once: String, dry_run: Bool)
-        "Adds one job, or several atomically.";
-    TAKE = Write take(timeout_ms: Unsigned, wait_ms: Unsigned)
-        "Takes a job, which is delivered again unless it is confirmed within the timeout.";
-    CONFIRM = Write confirm(receipt: String = required) "Removes a job that was processed.";
-    RELEASE = Write release(receipt: String = required, delay_ms: Unsigned) "Returns a job for a retry.";
-    REJECT = Write reject(receipt: String = required, reason: String) "Makes a job a dead letter.";
-    EXTEND = Write extend(receipt: String = required, timeout_ms: Unsigned = required) "Restarts the timeout of a job.";
-    REVIVE = Write revive(id: Unsigned = required) "Pushes a dead letter again.";
-    REMOVE = Write remove(id: Unsigned = required) "Removes a job in any state.";
-    JOBS = Stream jobs(state: String, after: Unsigned, limit: Unsigned, stale: Bool) "Lists a page of jobs, by ascending id.";
-    POSTPONE = Write postpone(receipt: String = required, delay_ms: Unsigned = required)
-        "Returns a job without counting its delivery.";
-    REPLACE = Write replace(value: Json = required, once: String = required, delay_ms: Unsigned, order_key: String, dry_run: Bool)
-        "Adds a job in place of the one with its key.";
-    PAUSE = Write pause() "Stops the assignment of jobs.";
-    RESUME = Write resume() "Ends a pause.";
-    PURGE = Write purge(state: String = required) "Removes the jobs in one state, or all.";
-
-    READ = Stream read(after: Unsigned, follow: Bool, limit: Unsigned, stale: Bool) "Reads the entries after an offset.";
-    LAG = Read lag(after: Unsigned, stale: Bool) "Counts the entries after an offset.";
-    APPEND = Write append(value: Json, values: Values, dry_run: Bool) "Appends one value, or several atomically.";
-
-    TAIL = Stream tail() "Follows the items of the stream.";
-    PUB = Write pub(value: Json, values: Values, dry_run: Bool) "Sends items, and waits until the consumers have them.";
-    CALL = Write call(value: Json, once: String) "Calls the function.";
-
-    CREATE = Write create(name: String = required, kind: String = required, max_bytes: Unsigned)
-        "Creates a map, queue, log, lock or topic, unless it exists. A log keeps `max_bytes`.";
-    DROP = Write drop(name: String = required) "Removes a name that was created, with all its data.";
 }

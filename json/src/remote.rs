@@ -18,9 +18,10 @@ use serde_json::value::RawValue;
 pub use self::transaction::Transaction;
 pub use crate::client::lock::{Lease, Lock};
 use crate::{
-    client::{Client, parse},
+    client::{Client, Lines, parse},
     convert::{Object, encode},
     error::{Error, ErrorKind, Result},
+    operations::Verb,
 };
 
 /// Defines a handle, and the method of [`Client`] that creates it.
@@ -137,7 +138,7 @@ impl Client {
     /// Like [`request_as`](Self::request_as), for an operation that streams.
     ///
     /// # Errors
-    /// As for `request_as`. The stream's errors are those of [`Lines`](crate::Lines).
+    /// As for `request_as`. The stream's errors are those of [`Lines`].
     pub async fn stream_as<T: DeserializeOwned + 'static, A: Serialize>(
         &self,
         name: &str,
@@ -157,7 +158,7 @@ impl Client {
         name: &str,
         request: &impl Serialize,
     ) -> Result<T> {
-        let line = self.request_one(name, "call", &text(Object::of("value", request))?).await?;
+        let line = self.send(name, Verb::Call, &text(Object::of("value", request))?).await?;
         Ok(parse::<Valued<T>>(&line)?.value)
     }
 }
@@ -187,7 +188,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
             value: V,
             version: Option<u64>,
         }
-        let entry = found(self.0.send("get", Object::of("key", key)).await)?;
+        let entry = found(self.0.send(Verb::Get, Object::of("key", key)).await)?;
         Ok(entry.map(|Versioned { value, version }| (value, version)))
     }
 
@@ -196,7 +197,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
     where
         K: Borrow<Q>,
     {
-        self.0.write("put", Object::of("key", key).with("value", value)).await
+        self.0.write(Verb::Put, Object::of("key", key).with("value", value)).await
     }
 
     /// Inserts or replaces an entry that expires after `ttl`.
@@ -210,7 +211,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         K: Borrow<Q>,
     {
         let entry = Object::of("key", key).with("value", value);
-        self.0.write("put", entry.with("ttl_ms", &millis(ttl))).await
+        self.0.write(Verb::Put, entry.with("ttl_ms", &millis(ttl))).await
     }
 
     /// Writes an entry if its value is `expected`, or if it is absent for `None`. Returns false if it is not.
@@ -231,7 +232,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
     where
         K: Borrow<Q>,
     {
-        self.0.write("del", Object::of("key", key)).await
+        self.0.write(Verb::Del, Object::of("key", key)).await
     }
 
     /// Removes the keys that start with `prefix`, at most 100,000, and returns their number. A key that
@@ -241,12 +242,12 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         struct Removed {
             count: u64,
         }
-        Ok(self.0.send::<Removed>("del_prefix", Object::of("prefix", prefix)).await?.count)
+        Ok(self.0.send::<Removed>(Verb::DelPrefix, Object::of("prefix", prefix)).await?.count)
     }
 
     /// Removes all entries.
     pub async fn clear(&self) -> Result<()> {
-        self.0.write("clear", Object::default()).await
+        self.0.write(Verb::Clear, Object::default()).await
     }
 
     /// Returns what is left of an entry's TTL, or `None` if the key is absent or has no TTL.
@@ -258,7 +259,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         struct Ttl {
             remaining_ms: Option<u64>,
         }
-        let ttl = found(self.0.send::<Ttl>("ttl", Object::of("key", key)).await)?;
+        let ttl = found(self.0.send::<Ttl>(Verb::Ttl, Object::of("key", key)).await)?;
         Ok(ttl.and_then(|ttl| ttl.remaining_ms).map(Duration::from_millis))
     }
 
@@ -267,7 +268,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
     where
         K: Borrow<Q>,
     {
-        Ok(found(self.0.write("touch", Object::of("key", key)).await)?.is_some())
+        Ok(found(self.0.write(Verb::Touch, Object::of("key", key)).await)?.is_some())
     }
 
     /// Restarts the TTL of an entry if its value is `expected`. Returns false if it is not.
@@ -275,7 +276,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
     where
         K: Borrow<Q>,
     {
-        matched(self.0.write("touch", Object::of("key", key).with("if", expected)).await)
+        matched(self.0.write(Verb::Touch, Object::of("key", key).with("if", expected)).await)
     }
 
     /// Streams a snapshot of the entries, in key order.
@@ -335,7 +336,8 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         &self,
         selection: Object,
     ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
-        let lines = self.0.client.request(&self.0.name, "list", &text(selection)?).await?;
+        let lines =
+            Lines::open(&self.0.client, &self.0.name, Verb::List, &text(selection)?).await?;
         Ok(lines.map(|line| parse(&line?).map(|Entry { key, value }| (key, value))))
     }
 
@@ -349,7 +351,8 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         V: Send,
     {
         let arguments = selection.with("reset", &since.is_none()).with_some("since", since);
-        let lines = self.0.client.request(&self.0.name, "watch", &text(arguments)?).await?;
+        let lines =
+            Lines::open(&self.0.client, &self.0.name, Verb::Watch, &text(arguments)?).await?;
         Ok(lines.filter_map(|line| ready(line.and_then(|line| event(&line)).transpose())))
     }
 }
@@ -362,7 +365,7 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
 
     /// Replaces the value.
     pub async fn put(&self, value: &T) -> Result<()> {
-        self.0.write("put", Object::of("value", value)).await
+        self.0.write(Verb::Put, Object::of("value", value)).await
     }
 
     /// Replaces the value if it is `expected`, or absent for `None`. Returns false if it is not.
@@ -372,19 +375,19 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
 
     /// Removes the value.
     pub async fn del(&self) -> Result<()> {
-        self.0.write("del", Object::default()).await
+        self.0.write(Verb::Del, Object::default()).await
     }
 }
 
 impl Counter {
     /// Returns the value.
     pub async fn get(&self) -> Result<i64> {
-        Ok(self.0.send::<Valued<i64>>("get", Object::default()).await?.value)
+        Ok(self.0.send::<Valued<i64>>(Verb::Get, Object::default()).await?.value)
     }
 
     /// Adds `delta`, and returns the new value.
     pub async fn add(&self, delta: i64) -> Result<i64> {
-        Ok(self.0.send::<Valued<i64>>("add", Object::of("value", &delta)).await?.value)
+        Ok(self.0.send::<Valued<i64>>(Verb::Add, Object::of("value", &delta)).await?.value)
     }
 }
 
@@ -395,7 +398,7 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
         struct Pushed {
             id: u64,
         }
-        Ok(self.0.send::<Pushed>("push", Object::of("value", job)).await?.id)
+        Ok(self.0.send::<Pushed>(Verb::Push, Object::of("value", job)).await?.id)
     }
 
     /// Waits up to `wait` for a job, which must be confirmed within `timeout`.
@@ -405,36 +408,36 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
             job: Option<Job<T>>,
         }
         let arguments = Object::of("timeout_ms", &millis(timeout)).with("wait_ms", &millis(wait));
-        Ok(self.0.send::<Taken<T>>("take", arguments).await?.job)
+        Ok(self.0.send::<Taken<T>>(Verb::Take, arguments).await?.job)
     }
 
     /// Removes a job that was processed. Fails with [`ErrorKind::Conflict`] if it was delivered again.
     pub async fn confirm(&self, job: &Job<T>) -> Result<()> {
-        self.0.write("confirm", Object::of("receipt", &job.receipt)).await
+        self.0.write(Verb::Confirm, Object::of("receipt", &job.receipt)).await
     }
 
     /// Returns a job for a retry after its backoff. Fails as [`confirm`](Self::confirm) does.
     pub async fn release(&self, job: &Job<T>) -> Result<()> {
-        self.0.write("release", Object::of("receipt", &job.receipt)).await
+        self.0.write(Verb::Release, Object::of("receipt", &job.receipt)).await
     }
 }
 
 impl Target {
-    async fn send<T: DeserializeOwned>(&self, operation: &str, arguments: Object) -> Result<T> {
-        parse(&self.client.request_one(&self.name, operation, &text(arguments)?).await?)
+    async fn send<T: DeserializeOwned>(&self, verb: Verb, arguments: Object) -> Result<T> {
+        parse(&self.client.send(&self.name, verb, &text(arguments)?).await?)
     }
 
-    async fn write(&self, operation: &str, arguments: Object) -> Result<()> {
-        self.send::<IgnoredAny>(operation, arguments).await.map(drop)
+    async fn write(&self, verb: Verb, arguments: Object) -> Result<()> {
+        self.send::<IgnoredAny>(verb, arguments).await.map(drop)
     }
 
     async fn get<T: DeserializeOwned>(&self, arguments: Object) -> Result<Option<T>> {
-        Ok(found(self.send("get", arguments).await)?.map(|Valued { value }| value))
+        Ok(found(self.send(Verb::Get, arguments).await)?.map(|Valued { value }| value))
     }
 
     async fn put_if<T: Serialize>(&self, entry: Object, expected: Option<&T>) -> Result<bool> {
         let arguments = entry.with("if_absent", &expected.is_none()).with_some("if", expected);
-        matched(self.write("put", arguments).await)
+        matched(self.write(Verb::Put, arguments).await)
     }
 }
 

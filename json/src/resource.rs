@@ -42,7 +42,7 @@ use crate::{
     clock::{Clock, before},
     convert::{Object, encode},
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{Kind, Verb, subsets::Subset},
     wire::BatchHeader,
 };
 
@@ -75,7 +75,7 @@ type Wait = Box<dyn Fn(Clock, Option<u64>) -> Response + Send + Sync>;
 pub(crate) type Write = BoxFuture<'static, Result<String>>;
 
 pub(crate) struct Request<'a> {
-    pub(crate) operation: &'a str,
+    pub(crate) verb: Verb,
     pub(crate) arguments: Arguments<'a>,
     /// Where to continue a stream that another node has begun.
     pub(crate) cursor: Option<u64>,
@@ -134,20 +134,30 @@ impl Resource {
         }
     }
 
-    fn reads(
+    fn reads<S: Subset>(
         mut self,
-        read: impl Fn(&Request<'_>) -> Result<Response> + Send + Sync + 'static,
+        read: impl Fn(S, &Request<'_>) -> Result<Response> + Send + Sync + 'static,
     ) -> Self {
-        self.read = Some(Box::new(read));
+        self.read = Some(Box::new(move |request| read(request.verb_in()?, request)));
         self
     }
 
-    fn writes(
+    fn writes<S: Subset>(
         mut self,
-        write: impl Fn(&Request<'_>) -> Result<Write> + Send + Sync + 'static,
+        write: impl Fn(S, &Request<'_>) -> Result<Write> + Send + Sync + 'static,
     ) -> Self {
-        self.write = Some(Box::new(write));
+        self.write = Some(Box::new(move |request| write(request.verb_in()?, request)));
         self
+    }
+}
+
+impl Request<'_> {
+    /// Fails if the table of a kind has an operation that its handler does not take.
+    fn verb_in<S: Subset>(&self) -> Result<S> {
+        S::of(self.verb).ok_or_else(|| {
+            let why = format_args!("this handle has no `{}`; nothing changed", self.verb);
+            Error::new(ErrorKind::Invalid, why)
+        })
     }
 }
 
@@ -293,7 +303,7 @@ macro_rules! collection {
             fn from(handle: $writer) -> Self {
                 let written = handle.clone();
                 $reads(handle.clone())
-                    .writes(move |request| $write(written.clone(), request))
+                    .writes(move |verb, request| $write(written.clone(), verb, request))
                     $($(.in_transactions($participant(handle.clone())))?.reopens(handle, <$writer>::$reopen))?
             }
         }

@@ -22,7 +22,7 @@ use crate::{
     clock::before,
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::Operation,
+    operations::Verb,
     resource::{Context, Line, Replica, Request, Resource, Response},
     wire::{self, BatchHeader, Failure, Frame, Function, KIND},
 };
@@ -112,7 +112,7 @@ impl Server {
         if request.operation == KIND {
             return Object::of(KIND, &self.resource.kind).finish();
         }
-        let (operation, mut request) = self.parse(request, true)?;
+        let mut request = self.parse(request, true)?;
         request.writer = Some(peer);
         let successor = self.resource.successor()?;
         let resource = successor.as_deref().unwrap_or(&self.resource);
@@ -125,7 +125,7 @@ impl Server {
             return Object::default().finish();
         }
         resource.replica.check()?;
-        tracing::debug!(%peer, name = self.name, operation = operation.name, "JSON write");
+        tracing::debug!(%peer, name = self.name, operation = request.verb.name(), "JSON write");
         let line = write.await?;
         // The frame needs a few bytes too.
         if line.len() + 16 > limits::CALL_BYTES {
@@ -159,25 +159,22 @@ impl Server {
                 None,
             ));
         }
-        let (operation, request) = self.parse(request, false)?;
+        let request = self.parse(request, false)?;
         let stale = request.arguments.flag("stale")?;
-        let open = operation.streams.then(|| OpenStream::new(&self.streams)).transpose()?;
+        let open = request.verb.streams().then(|| OpenStream::new(&self.streams)).transpose()?;
         replica.prepare_read(stale).await?;
         let read = read.as_ref().expect("only such resources serve reads");
         Ok(self.frames(replica, read(&request)?, stale, open))
     }
 
     /// Checks the request against the table, so that no argument is ever ignored (JSON-02).
-    fn parse<'a>(
-        &'a self,
-        request: &'a wire::Request,
-        writes: bool,
-    ) -> Result<(&'static Operation, Request<'a>)> {
+    fn parse<'a>(&'a self, request: &'a wire::Request, writes: bool) -> Result<Request<'a>> {
         wire::check_size(&request.arguments)?;
         let kind = self.resource.kind;
         let batch = BatchHeader::from_operation(&request.operation).filter(|_| writes);
         let asked = batch.as_ref().map_or(&request.operation, |batch| &batch.operation);
-        let operation = kind.operation(asked).filter(|it| it.writes == writes);
+        let verb = asked.parse::<Verb>().ok().filter(|verb| verb.writes() == writes);
+        let operation = verb.and_then(|verb| verb.of(kind));
         let operation = operation.ok_or_else(|| {
             let names: Vec<_> = kind.operations().iter().map(|it| it.name).collect();
             let name = &self.name;
@@ -192,11 +189,14 @@ impl Server {
         {
             return Err(arguments.invalid(missing.name, "missing"));
         }
-        let (cursor, context) = (request.cursor, &self.context);
-        Ok((
-            operation,
-            Request { operation: operation.name, arguments, cursor, writer: None, batch, context },
-        ))
+        Ok(Request {
+            verb: operation.verb,
+            arguments,
+            cursor: request.cursor,
+            writer: None,
+            batch,
+            context: &self.context,
+        })
     }
 
     fn frames(

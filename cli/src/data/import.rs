@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik::json::{self, Client};
+use mosaik::json::{self, Client, Verb};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
@@ -45,7 +45,7 @@ pub(super) enum Format {
 pub(super) struct Import<'a> {
     target: &'a Target<'a>,
     client: Client,
-    operation: &'a str,
+    verb: Verb,
     format: Format,
     arguments: Arguments,
 }
@@ -66,11 +66,11 @@ struct Pass {
 impl<'a> Import<'a> {
     pub(super) fn new(
         target: &'a Target<'a>,
-        operation: &'a str,
+        verb: Verb,
         format: Format,
         arguments: Arguments,
     ) -> Self {
-        Self { target, client: target.session.patient_client(), operation, format, arguments }
+        Self { target, client: target.session.patient_client(), verb, format, arguments }
     }
 
     pub(super) fn run(&self) -> Fallible<()> {
@@ -88,7 +88,7 @@ impl<'a> Import<'a> {
     /// Sends all of the input, and returns the number of values.
     fn read(&self, input: impl Read + Send + 'static, is_dry_run: bool) -> Result<usize, Failure> {
         let mut pass = Pass {
-            writer: (!is_dry_run).then(|| self.client.import(self.target.name, self.operation)),
+            writer: (!is_dry_run).then(|| self.client.import(self.target.name, self.verb.name())),
             batch: Vec::new(),
             batch_bytes: 0,
             count: 0,
@@ -137,11 +137,11 @@ impl<'a> Import<'a> {
         let arguments = self.arguments.clone().flag("dry_run", pass.writer.is_none());
         let array = format_args!("[{}]", texts.join(","));
         let arguments = arguments.json(self.format.argument(), Some(array)).to_string();
-        let Self { client, target, operation, .. } = self;
+        let Self { client, target, verb, .. } = self;
         let request = async {
             match &mut pass.writer {
                 Some(writer) => writer.write(&arguments).await,
-                None => client.request_one(target.name, operation, &arguments).await.map(drop),
+                None => client.request_one(target.name, verb.name(), &arguments).await.map(drop),
             }
         };
         if let Err(error) = self.target.session.runtime.block_on(request) {

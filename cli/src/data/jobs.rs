@@ -1,6 +1,7 @@
 //! `mosaik jobs`, `pause`, `resume` and `purge`.
 
 use clap::Args;
+use mosaik::json::Verb;
 
 use super::{arguments::Arguments, print, read, session::Nodes};
 use crate::{connect::Stay, process::Fallible};
@@ -45,11 +46,11 @@ pub(crate) struct Purge {
 
 impl Queue {
     /// Runs an operation that changes the queue, and prints its result.
-    pub(super) fn write(&self, operation: &str, arguments: &str) -> Fallible<()> {
+    pub(super) fn write(&self, verb: Verb, arguments: &str) -> Fallible<()> {
         let mut target = self.nodes.find(&self.name, Stay::Brief)?;
         // A purge takes several writes.
         target.session.client = target.session.patient_client();
-        print::result(&target.request(target.choose(&[operation])?, arguments)?);
+        print::result(&target.request(target.choose(&[verb])?, arguments)?);
         Ok(())
     }
 }
@@ -62,13 +63,13 @@ impl Jobs {
             .json("after", self.after)
             .json("limit", Some(self.limit))
             .flag("stale", self.stale);
-        read::print_response(&target, target.choose(&["jobs"])?, &arguments.to_string())
+        read::print_response(&target, target.choose(&[Verb::Jobs])?, &arguments.to_string())
     }
 }
 
 impl Purge {
     pub(super) fn run(&self) -> Fallible<()> {
         let arguments = Arguments::default().string("state", Some(&self.state));
-        self.queue.write("purge", &arguments.to_string())
+        self.queue.write(Verb::Purge, &arguments.to_string())
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use clap::Args;
 use mosaik::{
     futures::{FutureExt as _, StreamExt as _},
-    json::{ErrorKind, Kind, Lines},
+    json::{ErrorKind, Kind, Lines, Verb},
 };
 
 use super::{
@@ -133,18 +133,19 @@ impl Get {
             .json("limit", self.limit)
             .flag("stale", self.stale)
             .to_string();
-        let operations: &[_] = match self.key {
-            Some(_) if self.prefix => &["list"],
-            Some(_) => &["get"],
-            None if target.has("list") => &["list"],
-            None => &["get", "read", "stats"],
+        let verbs: &[_] = match self.key {
+            Some(_) if self.prefix => &[Verb::List],
+            Some(_) => &[Verb::Get],
+            None if target.has(Verb::List) => &[Verb::List],
+            None => &[Verb::Get, Verb::Read, Verb::Stats],
         };
-        match target.choose(operations)? {
-            "get" if self.with_version => Ok(print::line(&target.request("get", &arguments)?)?),
-            "get" => Ok(print::line(print::value_of(&target.request("get", &arguments)?)?)?),
-            "stats" => Ok(print::line(&target.request("stats", &arguments)?)?),
-            operation => print_response(&target, operation, &arguments),
+        let verb = target.choose(verbs)?;
+        if verb.streams() {
+            return print_response(&target, verb, &arguments);
         }
+        let response = target.request(verb, &arguments)?;
+        let prints_value = verb == Verb::Get && !self.with_version;
+        Ok(print::line(if prints_value { print::value_of(&response)? } else { &response })?)
     }
 }
 
@@ -153,21 +154,21 @@ impl Ttl {
         let target = self.nodes.find(&self.name, Stay::Brief)?;
         let arguments =
             Arguments::default().string("key_text", Some(&self.key)).flag("stale", self.stale);
-        Ok(print::line(&target.request(target.choose(&["ttl"])?, &arguments.to_string())?)?)
+        Ok(print::line(&target.request(target.choose(&[Verb::Ttl])?, &arguments.to_string())?)?)
     }
 }
 
 impl Watch {
     pub(super) fn run(&self) -> Fallible<()> {
         let target = self.nodes.find(&self.name, Stay::Long)?;
-        let operation = target.choose(&["watch", "read"])?;
+        let verb = target.choose(&[Verb::Watch, Verb::Read])?;
         let arguments =
             Arguments::default().keys(self.key.as_deref(), self.prefix).flag("stale", self.stale);
         let arguments = match target.kind {
             Kind::Log => arguments.json("after", self.since).flag("follow", true),
             _ => arguments.json("since", self.since).flag("reset", self.reset),
         };
-        follow(&target, operation, &arguments.to_string())
+        follow(&target, verb, &arguments.to_string())
     }
 }
 
@@ -175,26 +176,23 @@ impl Tail {
     pub(super) fn run(&self) -> Fallible<()> {
         let target = self.nodes.find(&self.name, Stay::Long)?;
         let arguments = Arguments::default().flag("follow", target.kind == Kind::Log);
-        follow(&target, target.choose(&["tail", "read"])?, &arguments.to_string())
+        follow(&target, target.choose(&[Verb::Tail, Verb::Read])?, &arguments.to_string())
     }
 }
 
 /// Prints all lines of a response. Fails unless they are complete.
-pub(super) fn print_response(
-    target: &Target<'_>,
-    operation: &str,
-    arguments: &str,
-) -> Fallible<()> {
+pub(super) fn print_response(target: &Target<'_>, verb: Verb, arguments: &str) -> Fallible<()> {
     let session = &target.session;
-    let lines = session.runtime.block_on(session.client.request(target.name, operation, arguments));
-    let lines = lines.map_err(|error| target.explain(operation, &error))?;
+    let lines =
+        session.runtime.block_on(session.client.request(target.name, verb.name(), arguments));
+    let lines = lines.map_err(|error| target.explain(verb, &error))?;
     // Progress would be mixed with the lines on a terminal, also behind a pipe.
     let is_saved = print::regular_file(io::stdout()).is_some();
     print_lines(session, lines, is_saved.then(|| Progress::new("Exported")))
 }
 
 /// Prints the lines of an endless response until a signal arrives or the output is closed.
-pub(super) fn follow(target: &Target<'_>, operation: &str, arguments: &str) -> Fallible<()> {
+pub(super) fn follow(target: &Target<'_>, verb: Verb, arguments: &str) -> Fallible<()> {
     let session = &target.session;
     let signal = session.runtime.block_on(async { process::interruption() })?;
     let network = session.guest.network.clone();
@@ -212,14 +210,14 @@ pub(super) fn follow(target: &Target<'_>, operation: &str, arguments: &str) -> F
         std::process::exit(0);
     });
     let client = session.patient_client();
-    let printed = match session.runtime.block_on(client.request(target.name, operation, arguments))
-    {
-        Ok(lines) => {
-            errln!("Following {}", target.name);
-            print_lines(session, lines, None)
-        }
-        Err(error) => Err(target.explain(operation, &error).into()),
-    };
+    let printed =
+        match session.runtime.block_on(client.request(target.name, verb.name(), arguments)) {
+            Ok(lines) => {
+                errln!("Following {}", target.name);
+                print_lines(session, lines, None)
+            }
+            Err(error) => Err(target.explain(verb, &error).into()),
+        };
     if is_stopping.load(Ordering::SeqCst) { Ok(()) } else { printed }
 }
 

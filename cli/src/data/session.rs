@@ -5,7 +5,7 @@ use std::{error::Error, time::Duration};
 use clap::Args;
 use mosaik::{
     Network, PeerId,
-    json::{self, Client, Description, ErrorKind, Kind},
+    json::{self, Client, Description, ErrorKind, Kind, Verb},
 };
 use tokio::runtime::Runtime;
 
@@ -160,38 +160,42 @@ impl Session {
 }
 
 impl Target<'_> {
-    pub(super) fn has(&self, operation: &str) -> bool {
-        self.kind.operation(operation).is_some()
+    pub(super) fn has(&self, verb: Verb) -> bool {
+        verb.of(self.kind).is_some()
     }
 
-    /// Returns the first of `operations` that this kind has.
-    pub(super) fn choose<'o>(&self, operations: &[&'o str]) -> Result<&'o str, Box<dyn Error>> {
-        let found = operations.iter().copied().find(|operation| self.has(operation));
-        found.ok_or_else(|| {
-            let Self { name, kind, .. } = self;
-            let known = format::long_list(kind.operations().iter().map(|it| it.name));
-            let wanted = operations[0];
-            format!("`{name}` is of the kind {kind}, which has no `{wanted}`; its operations are {known}")
-                .into()
-        })
+    /// Returns the first of `verbs` that this kind has.
+    pub(super) fn choose(&self, verbs: &[Verb]) -> Result<Verb, Box<dyn Error>> {
+        let found = verbs.iter().copied().find(|verb| self.has(*verb));
+        found.ok_or_else(|| self.lacks(verbs[0].name()))
+    }
+
+    /// Returns the error for an operation that this kind does not have.
+    pub(super) fn lacks(&self, wanted: &str) -> Box<dyn Error> {
+        let Self { name, kind, .. } = self;
+        let known = format::long_list(kind.operations().iter().map(|it| it.name));
+        format!(
+            "`{name}` is of the kind {kind}, which has no `{wanted}`; its operations are {known}"
+        )
+        .into()
     }
 
     /// Runs an operation whose response is one line.
-    pub(super) fn request(&self, operation: &str, arguments: &str) -> Result<String, Failure> {
+    pub(super) fn request(&self, verb: Verb, arguments: &str) -> Result<String, Failure> {
         let Session { client, runtime, .. } = &self.session;
-        let line = runtime.block_on(client.request_one(self.name, operation, arguments));
-        line.map_err(|error| self.explain(operation, &error))
+        let line = runtime.block_on(client.request_one(self.name, verb.name(), arguments));
+        line.map_err(|error| self.explain(verb, &error))
     }
 
     /// Like [`Session::explain`], and notices if the node lacks what this version has for the kind.
-    pub(super) fn explain(&self, operation: &str, error: &json::Error) -> Failure {
+    pub(super) fn explain(&self, verb: Verb, error: &json::Error) -> Failure {
         let mut failure = self.session.explain(error);
-        let Some(known) = self.kind.operation(operation) else { return failure };
+        let Some(known) = verb.of(self.kind) else { return failure };
         let is_refused = |name| error.message().starts_with(&format!("{name}: unexpected here"));
         // A batch takes fewer arguments than its operation.
         let lacks_argument =
-            operation != "put" && known.arguments.iter().any(|argument| is_refused(argument.name));
-        if lacks_argument || error.message().contains(&format!("which has no `{operation}`")) {
+            verb != Verb::Put && known.arguments.iter().any(|argument| is_refused(argument.name));
+        if lacks_argument || error.message().contains(&format!("which has no `{verb}`")) {
             failure.message += ". The serving node runs an older version of mosaik";
         }
         failure

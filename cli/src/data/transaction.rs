@@ -1,6 +1,7 @@
 //! `mosaik txn`.
 
 use clap::Args;
+use mosaik::json::Verb;
 use serde::Deserialize;
 
 use super::{
@@ -51,7 +52,7 @@ impl Txn {
         let first = then.iter().chain(&conditions).next();
         let first = first.ok_or("the transaction is empty; nothing changed")?;
         let target = self.nodes.find(&first.name, Stay::Brief)?;
-        print::result(&target.request(target.choose(&["txn"])?, &transaction)?);
+        print::result(&target.request(target.choose(&[Verb::Txn])?, &transaction)?);
         Ok(())
     }
 }

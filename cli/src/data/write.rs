@@ -3,7 +3,7 @@
 use std::io::{self, BufRead as _, IsTerminal as _};
 
 use clap::Args;
-use mosaik::json::{Kind, Operation};
+use mosaik::json::{Class, Kind, Verb};
 
 use super::{
     arguments::{self, Arguments, STDIN, has_signed_exponent},
@@ -163,7 +163,7 @@ impl Put {
     pub(super) fn run(&self) -> Fallible<()> {
         let key = self.key.as_deref().filter(|key| *key != STDIN || self.value.is_some());
         let target = self.target(key)?;
-        let operation = target.choose(&["put", "append", "add"])?;
+        let verb = target.choose(&[Verb::Put, Verb::Append, Verb::Add])?;
         let arguments = self
             .condition
             .arguments()
@@ -173,20 +173,20 @@ impl Put {
         if target.kind == Kind::Log {
             return match key {
                 Some(_) => Err("a log has no keys; add a value with `mosaik push`".into()),
-                None => Import::new(&target, operation, Format::LogEntries, arguments).run(),
+                None => Import::new(&target, verb, Format::LogEntries, arguments).run(),
             };
         }
-        if !target.has("list") {
-            return self.put_single_value(&target, operation, arguments);
+        if !target.has(Verb::List) {
+            return self.put_single_value(&target, verb, arguments);
         }
         if key.is_none() {
-            return Import::new(&target, operation, Format::Entries, arguments).run();
+            return Import::new(&target, verb, Format::Entries, arguments).run();
         }
         let value = match target.kind {
             Kind::Set | Kind::EventualSet => self.value.clone(),
             _ => Some(arguments::value(self.value.as_deref().unwrap_or(STDIN))?),
         };
-        write(&target, operation, &arguments.string("key_text", key).json("value", value))
+        write(&target, verb, &arguments.string("key_text", key).json("value", value))
     }
 
     fn target(&self, key: Option<&str>) -> Fallible<Target<'_>> {
@@ -194,7 +194,7 @@ impl Put {
             // Only the kind tells whether a value follows on standard input.
             let target = self.nodes.find(&self.name, Stay::Brief)?;
             let is_set = matches!(target.kind, Kind::Set | Kind::EventualSet);
-            let is_map = target.has("list") && target.has("put") && !is_set;
+            let is_map = target.has(Verb::List) && target.has(Verb::Put) && !is_set;
             if !is_map || !may_share_key_with_input(&self.nodes) {
                 return Ok(target);
             }
@@ -206,7 +206,7 @@ impl Put {
     fn put_single_value(
         &self,
         target: &Target<'_>,
-        operation: &str,
+        verb: Verb,
         arguments: Arguments,
     ) -> Fallible<()> {
         let Target { name, kind, .. } = target;
@@ -218,14 +218,14 @@ impl Put {
         let value = arguments::json_or_stdin(self.key.as_deref().unwrap_or(STDIN))?;
         let value = arguments::value(&value)?;
         // A counter cannot be set, but adding to an unused one imports it.
-        if operation == "add" && print::value_of(&target.request("get", "{}")?)? != "0" {
+        if verb == Verb::Add && print::value_of(&target.request(Verb::Get, "{}")?)? != "0" {
             let text = format!(
                 "the counter is not 0, so it cannot be set; nothing changed. Add to it with \
                  `mosaik request {name} add '{{\"value\":1}}'`"
             );
             return Err(Failure::new(PROBLEM, text).into());
         }
-        write(target, operation, &arguments.json("value", Some(value)))
+        write(target, verb, &arguments.json("value", Some(value)))
     }
 }
 
@@ -233,8 +233,8 @@ impl Del {
     pub(super) fn run(&self) -> Fallible<()> {
         let target = self.nodes.find(&self.name, Stay::Brief)?;
         let arguments = self.condition.arguments().keys(self.key.as_deref(), self.prefix);
-        let operation = target.choose(&[if self.prefix { "del_prefix" } else { "del" }])?;
-        write(&target, operation, &arguments.json("limit", self.limit))
+        let verb = target.choose(&[if self.prefix { Verb::DelPrefix } else { Verb::Del }])?;
+        write(&target, verb, &arguments.json("limit", self.limit))
     }
 }
 
@@ -242,12 +242,12 @@ impl Clear {
     pub(super) fn run(&self) -> Fallible<()> {
         let mut target = self.nodes.find(&self.name, Stay::Brief)?;
         target.session.client = target.session.patient_client();
-        let (operation, arguments) = match target.kind {
-            Kind::Cell | Kind::EventualCell => ("del", Arguments::default()),
-            Kind::Queue => ("purge", Arguments::default().string("state", Some("all"))),
-            _ => (target.choose(&["clear"])?, Arguments::default()),
+        let (verb, arguments) = match target.kind {
+            Kind::Cell | Kind::EventualCell => (Verb::Del, Arguments::default()),
+            Kind::Queue => (Verb::Purge, Arguments::default().string("state", Some("all"))),
+            _ => (target.choose(&[Verb::Clear])?, Arguments::default()),
         };
-        write(&target, operation, &arguments)
+        write(&target, verb, &arguments)
     }
 }
 
@@ -255,7 +255,7 @@ impl Touch {
     pub(super) fn run(&self) -> Fallible<()> {
         let target = self.nodes.find(&self.name, Stay::Brief)?;
         let arguments = self.condition.arguments().string("key_text", Some(&self.key));
-        write(&target, target.choose(&["touch"])?, &arguments)
+        write(&target, target.choose(&[Verb::Touch])?, &arguments)
     }
 }
 
@@ -273,8 +273,8 @@ impl Push {
             .millis("delay_ms", self.delay)
             .string("order_key", self.order_key.as_deref())
             .string("once", self.once.as_deref());
-        let operations: &[_] = if self.replace { &["replace"] } else { &["push", "append"] };
-        write_values(&target, target.choose(operations)?, arguments, self.value.as_deref())
+        let verbs: &[_] = if self.replace { &[Verb::Replace] } else { &[Verb::Push, Verb::Append] };
+        write_values(&target, target.choose(verbs)?, arguments, self.value.as_deref())
     }
 }
 
@@ -282,7 +282,12 @@ impl Pub {
     pub(super) fn run(&self) -> Fallible<()> {
         let target =
             find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))?;
-        write_values(&target, target.choose(&["pub"])?, Arguments::default(), self.value.as_deref())
+        write_values(
+            &target,
+            target.choose(&[Verb::Pub])?,
+            Arguments::default(),
+            self.value.as_deref(),
+        )
     }
 }
 
@@ -291,11 +296,11 @@ impl Call {
         let mut target =
             find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or_default())?;
         target.session.client = target.session.patient_client();
-        let operation = target.choose(&["call"])?;
+        let verb = target.choose(&[Verb::Call])?;
         let arguments = Arguments::default()
             .json("value", self.value.as_deref().map(arguments::value).transpose()?)
             .string("once", self.once.as_deref());
-        let response = target.request(operation, &arguments.to_string())?;
+        let response = target.request(verb, &arguments.to_string())?;
         Ok(print::line(print::value_of(&response)?)?)
     }
 }
@@ -305,16 +310,20 @@ impl Request {
         let arguments = arguments::value(&self.arguments)?;
         let follows = serde_json::from_str::<serde_json::Value>(&arguments)
             .is_ok_and(|arguments| arguments["follow"] == true);
-        let streams = Operation::find(&self.operation).is_some_and(|operation| operation.streams);
-        let is_endless = streams && (follows || matches!(&*self.operation, "watch" | "tail"));
+        let verb = self.operation.parse::<Verb>().ok();
+        let is_endless =
+            verb.is_some_and(|verb| verb.class() == Class::Follow || verb.streams() && follows);
         let mut target =
             self.nodes.find(&self.name, if is_endless { Stay::Long } else { Stay::Brief })?;
-        match target.choose(&[&self.operation])? {
-            operation if is_endless => return read::follow(&target, operation, &arguments),
-            "call" => target.session.client = target.session.patient_client(),
-            _ => (),
+        let verb = verb.filter(|verb| target.has(*verb));
+        let verb = verb.ok_or_else(|| target.lacks(&self.operation))?;
+        if is_endless {
+            return read::follow(&target, verb, &arguments);
         }
-        read::print_response(&target, &self.operation, &arguments)
+        if verb.class() == Class::Call {
+            target.session.client = target.session.patient_client();
+        }
+        read::print_response(&target, verb, &arguments)
     }
 }
 
@@ -336,17 +345,17 @@ fn may_share_key_with_input(nodes: &Nodes) -> bool {
 /// Writes the value of the command line, or else all values of standard input.
 fn write_values(
     target: &Target<'_>,
-    operation: &str,
+    verb: Verb,
     arguments: Arguments,
     value: Option<&str>,
 ) -> Fallible<()> {
     match value.filter(|value| *value != STDIN) {
-        Some(value) => write(target, operation, &arguments.json("value", Some(value))),
-        None => Import::new(target, operation, Format::Values, arguments).run(),
+        Some(value) => write(target, verb, &arguments.json("value", Some(value))),
+        None => Import::new(target, verb, Format::Values, arguments).run(),
     }
 }
 
-fn write(target: &Target<'_>, operation: &str, arguments: &Arguments) -> Fallible<()> {
-    print::result(&target.request(operation, &arguments.to_string())?);
+fn write(target: &Target<'_>, verb: Verb, arguments: &Arguments) -> Fallible<()> {
+    print::result(&target.request(verb, &arguments.to_string())?);
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 mod results;
 
-use mosaik::json::{ArgumentType, Description, Operation};
+use mosaik::json::{ArgumentType, Class, Description, Operation, Verb};
 use serde_json::{Map, Value, json};
 
 use super::response::{JSON, JSON_LINES, TEXT};
@@ -59,9 +59,11 @@ pub(super) fn describe(names: &[Description]) -> Value {
     });
     paths.insert("/health".into(), json!({ "get": health }));
     for name in names {
-        for operation in name.operations.iter().filter_map(|op| name.kind.operation(op)) {
-            let path = format!("/v1/{}/{}", name.name, operation.name);
-            paths.insert(path, json!({ "post": post(name, operation) }));
+        // A node of a later version may list operations that this one does not know.
+        for verb in name.operations.iter().filter_map(|op| op.parse::<Verb>().ok()) {
+            let Some(operation) = verb.of(name.kind) else { continue };
+            let path = format!("/v1/{}/{verb}", name.name);
+            paths.insert(path, json!({ "post": post(name, verb, operation) }));
         }
     }
     let errors =
@@ -81,7 +83,7 @@ pub(super) fn describe(names: &[Description]) -> Value {
     })
 }
 
-fn post(name: &Description, operation: &Operation) -> Value {
+fn post(name: &Description, verb: Verb, operation: &Operation) -> Value {
     let arguments = operation.arguments.iter();
     let required = Vec::from_iter(arguments.clone().filter(|it| it.required).map(|it| it.name));
     let properties = Map::from_iter(arguments.map(|it| (it.name.to_owned(), schema(it.ty))));
@@ -101,7 +103,7 @@ fn post(name: &Description, operation: &Operation) -> Value {
             needs_body = true;
         }
     }
-    let result = results::name(name.kind, operation.name);
+    let result = results::name(name.kind, verb);
     let result = match operation.streams {
         true => {
             let mut lines = content(JSON_LINES, LINES, result);
@@ -116,7 +118,7 @@ fn post(name: &Description, operation: &Operation) -> Value {
         "tags": [name.name],
         "summary": operation.summary,
         "requestBody": { "required": needs_body, "content": { JSON: { "schema": schema } } },
-        "responses": responses(result, Some(operation)),
+        "responses": responses(result, Some(verb)),
     })
 }
 
@@ -135,14 +137,14 @@ fn schema(ty: ArgumentType) -> Value {
     }
 }
 
-fn responses(success: Value, operation: Option<&Operation>) -> Map<String, Value> {
+fn responses(success: Value, verb: Option<Verb>) -> Map<String, Value> {
     let mut responses = Map::from_iter([("200".to_owned(), success)]);
     for (code, scope, _) in ERRORS {
-        let applies = match (scope, operation) {
+        let applies = match (scope, verb) {
             (_, None) => matches!(code, 401 | 503),
             (Scope::All, Some(_)) => true,
-            (Scope::Writes, Some(operation)) => operation.writes,
-            (Scope::Calls, Some(operation)) => operation.name == "call",
+            (Scope::Writes, Some(verb)) => verb.writes(),
+            (Scope::Calls, Some(verb)) => verb.class() == Class::Call,
         };
         if applies {
             let reference = format!("#/components/responses/{code}");
@@ -175,9 +177,10 @@ fn schemas() -> Map<String, Value> {
         "name": text, "key": {}, "key_text": text, "value": {}, "version": unsigned,
         "exists": { "type": "boolean" }, "token": unsigned,
     });
+    let steps = Vec::from_iter(Verb::STEPS.iter().map(|verb| verb.name()));
     let step = json!({
         "name": text,
-        "op": { "type": "string", "enum": ["put", "del", "touch", "push", "append", "add", "confirm"] },
+        "op": { "type": "string", "enum": steps },
         "key": {}, "key_text": text, "value": {}, "ttl_ms": unsigned, "delay_ms": unsigned,
         "order_key": text, "once": text, "receipt": text,
     });

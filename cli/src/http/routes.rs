@@ -11,7 +11,10 @@ use hyper::{
 };
 use mosaik::{
     Network,
-    json::{Argument, Client, Error, ErrorKind, MAX_BATCH_BYTES, MAX_REQUEST_BYTES, Operation},
+    json::{
+        Argument, Class, Client, Error, ErrorKind, MAX_BATCH_BYTES, MAX_REQUEST_BYTES, Operation,
+        Verb,
+    },
 };
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
@@ -46,7 +49,11 @@ pub(super) struct Routes {
 enum Route {
     Names,
     Description,
-    Operation { name: String, op: String },
+    /// An unknown operation is reported only once the method and the body are checked.
+    Operation {
+        name: String,
+        verb: Result<Verb, Error>,
+    },
 }
 
 impl Routes {
@@ -173,29 +180,42 @@ impl Routes {
             Route::Description => {
                 response::json(openapi::describe(&self.client.list().await?).to_string())
             }
-            Route::Operation { name, op } => {
+            Route::Operation { name, verb } => {
                 let arguments =
                     input::text(body).ok_or_else(|| invalid("the body is not UTF-8"))?;
-                signals.end_with_input(waits(op, &arguments));
-                if Operation::find(op).is_some_and(|operation| operation.streams) {
-                    response::lines(
-                        self.client.request(name, op, &arguments).await?,
-                        signals.clone(),
-                    )
-                } else if op == "call" {
-                    // A missing service is reported after the shorter timeout.
-                    self.client.kind(name).await?;
-                    response::json(self.caller.request_one(name, op, &arguments).await?)
-                } else if op == "take" {
-                    let taken = self.client.request_take(name, &arguments, signals.stopping());
-                    response::json(taken.await?.ok_or_else(stopped)?)
-                } else if op == "lock" {
-                    response::json(self.lock(name.clone(), arguments, signals).await?)
-                } else {
-                    response::json(self.client.request_one(name, op, &arguments).await?)
-                }
+                self.operate(name, verb.clone()?, arguments, signals).await?
             }
         })
+    }
+
+    async fn operate(
+        &self,
+        name: &str,
+        verb: Verb,
+        arguments: String,
+        signals: &Signals,
+    ) -> Result<Response, Error> {
+        signals.end_with_input(waits(verb, &arguments));
+        let line = match verb.class() {
+            Class::Stream | Class::Follow => {
+                let lines = self.client.request(name, verb.name(), &arguments).await?;
+                return Ok(response::lines(lines, signals.clone()));
+            }
+            Class::Read | Class::Write | Class::IdempotentWrite | Class::Publish => {
+                self.client.request_one(name, verb.name(), &arguments).await?
+            }
+            Class::Call => {
+                // A missing service is reported after the shorter timeout.
+                self.client.kind(name).await?;
+                self.caller.request_one(name, verb.name(), &arguments).await?
+            }
+            Class::Take => {
+                let taken = self.client.request_take(name, &arguments, signals.stopping());
+                taken.await?.ok_or_else(stopped)?
+            }
+            Class::Lock => self.lock(name.into(), arguments, signals).await?,
+        };
+        Ok(response::json(line))
     }
 
     /// Requests a lock in a task of its own, which withdraws the claim if this future is dropped or the
@@ -230,7 +250,9 @@ impl Route {
         match path.split('/').collect::<Vec<_>>()[..] {
             ["", "v1"] => Some(Self::Names),
             ["", "openapi.json"] | ["", "v1", "openapi.json"] => Some(Self::Description),
-            ["", "v1", name, op] => Some(Self::Operation { name: decode(name), op: decode(op) }),
+            ["", "v1", name, op] => {
+                Some(Self::Operation { name: decode(name), verb: decode(op).parse() })
+            }
             _ => None,
         }
     }
@@ -238,7 +260,7 @@ impl Route {
     /// Returns the error of a request that was still running when the server stopped.
     fn interrupted(&self) -> Error {
         match self {
-            Self::Operation { op, .. } if Operation::find(op).is_some_and(|it| it.writes) => {
+            Self::Operation { verb: Ok(verb), .. } if verb.writes() => {
                 let text =
                     "the HTTP server has stopped; the write may or may not have been applied";
                 Error::new(ErrorKind::UnknownOutcome, text)
@@ -250,17 +272,16 @@ impl Route {
 
 /// Returns true if a request waits for events. It must not outlive its client, which for a `take`
 /// would cost a job its delivery, and a closed connection looks like a half-closed one.
-fn waits(op: &str, arguments: &str) -> bool {
+fn waits(verb: Verb, arguments: &str) -> bool {
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Waiting {
         follow: bool,
         wait_ms: u64,
     }
-    let Some(operation) = Operation::find(op) else { return false };
     let may_wait = |argument: &Argument| matches!(argument.name, "follow" | "wait_ms");
-    matches!(op, "watch" | "tail")
-        || operation.arguments.iter().any(may_wait)
+    verb.class() == Class::Follow
+        || Operation::find(verb.name()).is_some_and(|it| it.arguments.iter().any(may_wait))
             && serde_json::from_str(arguments)
                 .is_ok_and(|Waiting { follow, wait_ms }| follow || wait_ms > 0)
 }

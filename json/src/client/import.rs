@@ -1,6 +1,6 @@
 //! [`Import`], a series of writes that continues on another node (JSON-37).
 
-use super::{Client, new_request, retries::Effect, write::Write};
+use super::{Client, new_request, write::Write};
 use crate::{
     error::Result,
     wire::{self, BatchHeader, Request},
@@ -38,16 +38,17 @@ impl Import {
     /// As for [`Client::request`].
     pub async fn write(&mut self, arguments: &str) -> Result<()> {
         let Self { client, name, .. } = self;
+        let verb = self.operation.parse()?;
         let mut request = new_request(name, &self.operation, arguments)?;
         if let Some(header) = &mut self.header {
             header.number += 1;
             let numbered = Request { operation: header.to_operation(), ..request };
-            match Write::of_import(&numbered, Effect::Once).send(client, name).await {
+            match Write::of_numbered_batch(&numbered).send(client, name).await {
                 Err(error) if wire::refuses_batches(&error) => self.header = None,
                 result => return result.map(drop),
             }
             request = Request { operation: self.operation.clone(), ..numbered };
         }
-        Write::of_import(&request, Effect::EachTime).send(client, name).await.map(drop)
+        Write::of_plain_batch(verb, &request).send(client, name).await.map(drop)
     }
 }

@@ -16,7 +16,7 @@ use mosaik_driver::functions::Answers;
 use mosaik_proto::PeerId;
 
 use super::{
-    Client,
+    Client, new_request,
     retries::{Effect, Event, Setback},
     router::Route,
     run::Run,
@@ -24,6 +24,7 @@ use super::{
 use crate::{
     clock::{Clock, before, lock},
     error::{Error, ErrorKind, Result},
+    operations::Verb,
     wire::{Failure, Frame, Function, RESET, Request},
 };
 
@@ -76,9 +77,15 @@ impl Lines {
         Self { lines: stream::iter([Ok(line)]).boxed().fuse(), version: None }
     }
 
-    pub(super) async fn open(client: &Client, name: &str, request: Request) -> Result<Self> {
+    pub(crate) async fn open(
+        client: &Client,
+        name: &str,
+        verb: Verb,
+        arguments: &str,
+    ) -> Result<Self> {
+        let request = new_request(name, verb.name(), arguments)?;
         let response = read(client, name, Function::Read, &request, future::ok).await?;
-        let version = (request.operation == "watch").then(|| response.cursor.clone());
+        let version = (verb == Verb::Watch).then(|| response.cursor.clone());
         let reader = Reader { client: client.clone(), name: name.into(), request, response };
         let lines = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;

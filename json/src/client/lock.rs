@@ -11,7 +11,7 @@ use crate::{
     clock::{SECOND, before, lock},
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::LOCK_TTL,
+    operations::{LOCK_TTL, Verb},
     wire::Request,
 };
 
@@ -86,7 +86,7 @@ impl Client {
         arguments: &str,
         cancelled: impl Future,
     ) -> Result<String> {
-        let request = &new_request(name, "lock", arguments)?;
+        let request = &new_request(name, Verb::Lock.name(), arguments)?;
         let mut cancelled = pin!(maybe_done(cancelled.map(drop)));
         // Invalid arguments are left for the service to report.
         let millis = |field| Arguments::parse(&request.arguments).ok()?.millis(field).ok()?;
@@ -155,7 +155,7 @@ impl Lock {
     fn request(&self, wait_ms: u64) -> Result<Request> {
         let ttl_ms = self.ttl.as_nanos().div_ceil(1_000_000);
         let arguments = Object::of("ttl_ms", &ttl_ms).with("wait_ms", &wait_ms).finish()?;
-        new_request(&self.name, "lock", &arguments)
+        new_request(&self.name, Verb::Lock.name(), &arguments)
     }
 
     async fn take_if_free(&self, request: &Request) -> Result<Option<Lease>> {
@@ -193,7 +193,8 @@ impl Lock {
 
     async fn submit(&self, request: &Request) -> Result<(Lease, Place)> {
         let sent = self.client.uptime();
-        let line = self.client.write(&self.name, request).await.map_err(explain_refusal)?;
+        let line =
+            self.client.write(&self.name, Verb::Lock, request).await.map_err(explain_refusal)?;
         let claimed: Claimed = parse(&line)?;
         let until = Mutex::new(sent.saturating_add(self.ttl));
         Ok((Lease { lock: self.clone(), token: claimed.token, until }, claimed.place()))
@@ -241,7 +242,7 @@ impl Lease {
     pub async fn release(&self) -> Result<()> {
         *lock(&self.until) = Duration::ZERO;
         let timeout = self.lock.client.router.clock.sleep(self.lock.client.timeout);
-        self.send("unlock", timeout).await.map(drop)
+        self.send(Verb::Unlock, timeout).await.map(drop)
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -275,7 +276,7 @@ impl Lease {
     }
 
     async fn renew(&self, limit: impl Future) -> Result<Place> {
-        let (place, sent) = self.send("renew", limit).await?;
+        let (place, sent) = self.send(Verb::Renew, limit).await?;
         let mut until = lock(&self.until);
         // A release in between is final.
         if !until.is_zero() && place != Place::Gone {
@@ -286,13 +287,13 @@ impl Lease {
 
     /// Sends `renew` or `unlock` until one attempt is answered, and returns when that one began. Both can
     /// be repeated, so no attempt waits for an earlier one, whose node may be lost.
-    async fn send(&self, operation: &str, limit: impl Future) -> Result<(Place, Duration)> {
+    async fn send(&self, verb: Verb, limit: impl Future) -> Result<(Place, Duration)> {
         let Lock { client, name, ttl } = &self.lock;
         let client = &client.clone().with_timeout(RENEWAL_TIMEOUT);
-        let request = &new_request(name, operation, &Object::of("token", &self.token).finish()?)?;
+        let request = &new_request(name, verb.name(), &Object::of("token", &self.token).finish()?)?;
         let attempt = || async move {
             let sent = client.uptime();
-            match client.write(name, request).await {
+            match client.write(name, verb, request).await {
                 Ok(line) => Ok((parse::<Claimed>(&line)?.place(), sent)),
                 Err(error) if is_gone(&error) => Ok((Place::Gone, sent)),
                 Err(error) => Err(error),
@@ -322,7 +323,7 @@ impl Lease {
             match before(&mut limit, before(pause, answer)).await {
                 Some(Some(answer)) => return Ok(answer),
                 Some(None) => {}
-                None => return Err(unanswered(operation, failure.as_ref())),
+                None => return Err(unanswered(verb, failure.as_ref())),
             }
         }
     }
@@ -360,9 +361,9 @@ fn is_gone(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound | ErrorKind::UnknownName)
 }
 
-fn unanswered(operation: &str, failure: Option<&Error>) -> Error {
+fn unanswered(verb: Verb, failure: Option<&Error>) -> Error {
     let cause = failure.map_or_else(String::new, |error| format!("; the last error was: {error}"));
-    Error::unavailable(format_args!("no quorum has confirmed `{operation}` in time{cause}"))
+    Error::unavailable(format_args!("no quorum has confirmed `{verb}` in time{cause}"))
 }
 
 /// A node of release 0.1.3 serves no writes for a lock, as if it had a reader handle.

@@ -6,7 +6,7 @@ use super::{Client, parse, scope::NAME_THE_MEMBERS};
 use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{Kind, Verb},
     wire::NAMES,
 };
 
@@ -45,7 +45,7 @@ impl Client {
     /// # Errors
     /// [`ErrorKind::NotFound`] if no such name was created, and those of [`request`](Self::request).
     pub async fn drop_name(&self, name: &str) -> Result<()> {
-        self.change_names("drop", Object::of("name", name)).await.map(drop)
+        self.change_names(Verb::Drop, Object::of("name", name)).await.map(drop)
     }
 
     async fn create_with(&self, arguments: Object) -> Result<bool> {
@@ -53,12 +53,12 @@ impl Client {
         struct Response {
             created: bool,
         }
-        let line = self.change_names("create", arguments).await?;
+        let line = self.change_names(Verb::Create, arguments).await?;
         Ok(parse::<Response>(&line)?.created)
     }
 
-    async fn change_names(&self, operation: &str, arguments: Object) -> Result<String> {
-        let result = self.request_one(NAMES, operation, &arguments.finish()?).await;
+    async fn change_names(&self, verb: Verb, arguments: Object) -> Result<String> {
+        let result = self.send(NAMES, verb, &arguments.finish()?).await;
         result.map_err(|error| match error.kind() {
             ErrorKind::UnknownName => Error::new(
                 ErrorKind::UnknownName,

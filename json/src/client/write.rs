@@ -12,7 +12,8 @@ use super::{
 use crate::{
     arguments::Arguments,
     error::{Error, Result},
-    wire::{Failure, Frame, Function, KIND, Request},
+    operations::{Class, Verb},
+    wire::{Failure, Frame, Function, Request},
 };
 
 /// The size up to which a write gives up on a silent node. Converting a larger one can keep a node silent.
@@ -26,42 +27,48 @@ pub(super) struct Write<'a> {
     effect: Effect,
     /// True if it waits for a silent node that has started it, until the connection is lost.
     is_patient: bool,
+    /// True if it has to look for a node with consumers.
+    publishes: bool,
     /// The idempotency key of a `call`.
     once: Option<String>,
 }
 
 impl<'a> Write<'a> {
-    pub(super) fn new(request: &'a Request) -> Self {
+    pub(super) fn new(verb: Verb, request: &'a Request) -> Self {
         // Invalid arguments are left for the service to report.
         let arguments = Arguments::parse(&request.arguments).ok();
         let has = |name| arguments.as_ref().is_some_and(|arguments| arguments.has(name));
-        let effect = match &*request.operation {
-            KIND => Effect::None,
-            _ if arguments.as_ref().is_some_and(Arguments::is_dry_run) => Effect::None,
-            // These name one delivery of a job or one claim on a lock.
-            "confirm" | "release" | "reject" | "postpone" | "extend" | "renew" | "unlock" => {
-                Effect::Once
-            }
-            _ => Effect::EachTime,
-        };
-        let is_call = request.operation == "call";
+        let is_dry_run = arguments.as_ref().is_some_and(Arguments::is_dry_run);
+        let effect = if is_dry_run { Effect::None } else { effect_of(verb) };
+        let is_call = verb.class() == Class::Call;
         let is_batch = effect == Effect::EachTime && (has("entries") || has("values"));
         let quick_bytes = if is_batch { QUICK_BATCH_BYTES } else { QUICK_WRITE_BYTES };
         let is_patient = is_call || request.arguments.len() > quick_bytes;
         let once = arguments.filter(|_| is_call).and_then(|it| it.optional("once").ok()?);
-        Self { request, effect, is_patient, once }
+        Self { request, effect, is_patient, publishes: verb.class() == Class::Publish, once }
     }
 
-    /// A batch of an import. With `Effect::Once` it has a number (JSON-37).
-    pub(super) fn of_import(request: &'a Request, effect: Effect) -> Self {
-        let is_patient = effect != Effect::Once || request.arguments.len() > QUICK_WRITE_BYTES;
-        Self { request, effect, is_patient, once: None }
+    /// A request for the kind of a name, from a client that may only be a writer.
+    pub(super) const fn of_kind(request: &'a Request) -> Self {
+        Self { request, effect: Effect::None, is_patient: false, publishes: false, once: None }
+    }
+
+    /// A batch of an import that has a number (JSON-37).
+    pub(super) const fn of_numbered_batch(request: &'a Request) -> Self {
+        let is_patient = request.arguments.len() > QUICK_WRITE_BYTES;
+        Self { request, effect: Effect::Once, is_patient, publishes: false, once: None }
+    }
+
+    /// A batch of an import that cannot be repeated.
+    pub(super) fn of_plain_batch(verb: Verb, request: &'a Request) -> Self {
+        let publishes = verb.class() == Class::Publish;
+        Self { request, effect: Effect::EachTime, is_patient: true, publishes, once: None }
     }
 
     pub(super) async fn send(self, client: &Client, name: &str) -> Result<String> {
         let may_choose_node = client.router.scope.node.is_none();
-        let mut publishing = (self.request.operation == "pub")
-            .then(|| publish::Attempts::new(client.timeout, may_choose_node));
+        let mut publishing =
+            self.publishes.then(|| publish::Attempts::new(client.timeout, may_choose_node));
         let mut run = Run::new(client, name, Function::Write, self.effect);
         loop {
             let route = run.route(self.once.as_deref()).await?;
@@ -115,5 +122,13 @@ impl<'a> Write<'a> {
         } else {
             route.caller().probing_until_response()
         }
+    }
+}
+
+const fn effect_of(verb: Verb) -> Effect {
+    match verb.class() {
+        Class::Read | Class::Stream | Class::Follow => Effect::None,
+        Class::IdempotentWrite => Effect::Once,
+        Class::Write | Class::Take | Class::Lock | Class::Call | Class::Publish => Effect::EachTime,
     }
 }

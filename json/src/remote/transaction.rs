@@ -9,6 +9,7 @@ use crate::{
     client::Client,
     convert::Object,
     error::{Error, Result},
+    operations::Verb,
 };
 
 /// Conditions and writes on the exposed collections of one `Store`, which it applies atomically.
@@ -79,7 +80,7 @@ impl Transaction {
         key: &Q,
         value: &V,
     ) -> Self {
-        self.step(&map.0.name, "put", Object::of("key", key).with("value", value))
+        self.step(&map.0.name, Verb::Put, Object::of("key", key).with("value", value))
     }
 
     /// Inserts or replaces an entry that expires after `ttl`.
@@ -91,39 +92,39 @@ impl Transaction {
         ttl: Duration,
     ) -> Self {
         let entry = Object::of("key", key).with("value", value);
-        self.step(&map.0.name, "put", entry.with("ttl_ms", &millis(ttl)))
+        self.step(&map.0.name, Verb::Put, entry.with("ttl_ms", &millis(ttl)))
     }
 
     /// Removes a key, if it exists.
     pub fn del<K: Borrow<Q>, V, Q: Serialize + ?Sized>(self, map: &Map<K, V>, key: &Q) -> Self {
-        self.step(&map.0.name, "del", Object::of("key", key))
+        self.step(&map.0.name, Verb::Del, Object::of("key", key))
     }
 
     /// Replaces the value of a cell, or removes it for `None`.
     pub fn set<T: Serialize>(self, cell: &Cell<T>, value: Option<&T>) -> Self {
-        let operation = if value.is_some() { "put" } else { "del" };
-        self.step(&cell.0.name, operation, Object::default().with_some("value", value))
+        let verb = if value.is_some() { Verb::Put } else { Verb::Del };
+        self.step(&cell.0.name, verb, Object::default().with_some("value", value))
     }
 
     /// Adds `delta` to a counter.
     pub fn add(self, counter: &Counter, delta: i64) -> Self {
-        self.step(&counter.0.name, "add", Object::of("value", &delta))
+        self.step(&counter.0.name, Verb::Add, Object::of("value", &delta))
     }
 
     /// Appends a value to the log with this name.
     pub fn append(self, log: &str, value: &impl Serialize) -> Self {
-        self.step(log, "append", Object::of("value", value))
+        self.step(log, Verb::Append, Object::of("value", value))
     }
 
     /// Adds a job.
     pub fn push<T: Serialize>(self, queue: &Queue<T>, job: &T) -> Self {
-        self.step(&queue.0.name, "push", Object::of("value", job))
+        self.step(&queue.0.name, Verb::Push, Object::of("value", job))
     }
 
     /// Confirms a job. The transaction changes nothing if the job was delivered again, so the effects of
     /// a job happen once.
     pub fn confirm<T>(self, queue: &Queue<T>, job: &Job<T>) -> Self {
-        self.step(&queue.0.name, "confirm", Object::of("receipt", &job.receipt))
+        self.step(&queue.0.name, Verb::Confirm, Object::of("receipt", &job.receipt))
     }
 
     /// Sends the transaction. Returns false if a condition does not hold or a job is lost, and nothing
@@ -139,7 +140,7 @@ impl Transaction {
         let arguments = Object::default()
             .with_json("if", &array(self.conditions)?)
             .with_json("then", &array(self.steps)?);
-        matched(self.client.request_one(&name, "txn", &text(arguments)?).await.map(drop))
+        matched(self.client.send(&name, Verb::Txn, &text(arguments)?).await.map(drop))
     }
 
     fn condition(mut self, name: &str, fields: Object) -> Self {
@@ -148,9 +149,9 @@ impl Transaction {
         self
     }
 
-    fn step(mut self, name: &str, operation: &str, fields: Object) -> Self {
+    fn step(mut self, name: &str, verb: Verb, fields: Object) -> Self {
         self.addressed.get_or_insert_with(|| name.into());
-        self.steps.push(text(fields.with("name", name).with("op", operation)));
+        self.steps.push(text(fields.with("name", name).with("op", verb.name())));
         self
     }
 }

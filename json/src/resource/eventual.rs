@@ -10,14 +10,19 @@ use mosaik_collections::{
 use super::{
     NO_KEY, NO_VALUE, Replica, Request, Resource, Response, Write, collection, count, rust_type,
     selection::{self, has_entry, remove_prefix},
-    sequences::{list_values, new_values},
+    sequences::{list_values, pushed_values, put_values},
     watch, write,
 };
 use crate::{
     arguments::{Arguments, Json},
     convert::Object,
     error::Result,
-    operations::Kind,
+    operations::{
+        Kind,
+        subsets::{
+            CellWrite, CounterWrite, EntryRead, EventualMapWrite, EventualVecWrite, ValueRead,
+        },
+    },
 };
 
 collection!(eventual [K: Key + Json, V: Value + Json] Map<K, V, false>, Map<K, V>, map_reads, map_write);
@@ -32,9 +37,9 @@ fn resource(kind: Kind, rust_type: &str, when: &eventual::When) -> Resource {
 
 fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -> Resource {
     let resource = resource(Kind::EventualMap, &rust_type::<(K, V)>("Map"), map.when());
-    resource.reads(move |request| match request.operation {
-        "get" => Response::value(map.try_get::<K>(&request.arguments.key()?), NO_KEY),
-        "list" => {
+    resource.reads(move |verb, request| match verb {
+        EntryRead::Get => Response::value(map.try_get::<K>(&request.arguments.key()?), NO_KEY),
+        EntryRead::List => {
             let (from, selection) = selection::of_list::<K>(&request.arguments)?;
             let entries = map.try_range(range(from));
             let entries = entries
@@ -42,96 +47,114 @@ fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -
             let lines = entries.map(|entry| watch::entry(entry, watch::keyed));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
         }
-        _ => watch::eventual(request, |keys, resets| map.feed(keys, resets), watch::keyed),
+        EntryRead::Watch => {
+            watch::eventual(request, |keys, resets| map.feed(keys, resets), watch::keyed)
+        }
     })
 }
 
 fn map_write<K: Key + Json, V: Value + Json>(
     map: Map<K, V>,
+    verb: EventualMapWrite,
     request: &Request<'_>,
 ) -> Result<Write> {
     let arguments = &request.arguments;
-    if request.operation == "clear" {
-        return write(move || map.clear(), done(None));
+    match verb {
+        EventualMapWrite::Put => {
+            let entries = arguments.entries(&["key", "key_text", "value"], |entry| {
+                Ok((entry.key()?, entry.required("value")?))
+            })?;
+            let count = count(arguments, &entries);
+            write(move || map.extend(entries), done(count))
+        }
+        EventualMapWrite::Del => {
+            let key = arguments.key()?;
+            write(move || map.remove(&key), done(None))
+        }
+        EventualMapWrite::DelPrefix => {
+            let replica = Replica::Eventual(map.when().clone());
+            let read = map.clone();
+            let keys = move |first: K| read.try_range(first..).map(key_of);
+            let remove = move |keys| map.remove_many(keys);
+            remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()))
+        }
+        EventualMapWrite::Clear => write(move || map.clear(), done(None)),
     }
-    if request.operation == "del_prefix" {
-        let replica = Replica::Eventual(map.when().clone());
-        let read = map.clone();
-        let keys = move |first: K| read.try_range(first..).map(key_of);
-        let remove = move |keys| map.remove_many(keys);
-        return remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()));
-    }
-    if request.operation == "del" {
-        let key = arguments.key()?;
-        return write(move || map.remove(&key), done(None));
-    }
-    let entries = arguments.entries(&["key", "key_text", "value"], |entry| {
-        Ok((entry.key()?, entry.required("value")?))
-    })?;
-    let count = count(arguments, &entries);
-    write(move || map.extend(entries), done(count))
 }
 
 fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
     let resource = resource(Kind::EventualSet, &rust_type::<(K,)>("Set"), set.when());
     let entry = |key: Result<K, ReadError>| key.map(|key| (key, ()));
-    resource.reads(move |request| match request.operation {
-        "get" => {
+    resource.reads(move |verb, request| match verb {
+        EntryRead::Get => {
             let is_present = set.contains::<K>(&request.arguments.key()?);
             Response::value(Ok(is_present.then_some(true)), NO_KEY)
         }
-        "list" => {
+        EntryRead::List => {
             let (from, selection) = selection::of_list::<K>(&request.arguments)?;
             let keys = set.try_range(range(from));
             let keys = keys.take_while(move |key| has_entry(&selection, key.as_ref()));
             let lines = keys.map(move |key| watch::entry(entry(key), watch::key_only));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
         }
-        _ => watch::eventual(request, |keys, resets| set.feed(keys, resets), watch::key_only),
+        EntryRead::Watch => {
+            watch::eventual(request, |keys, resets| set.feed(keys, resets), watch::key_only)
+        }
     })
 }
 
-fn set_write<K: Key + Json>(set: Set<K>, request: &Request<'_>) -> Result<Write> {
+fn set_write<K: Key + Json>(
+    set: Set<K>,
+    verb: EventualMapWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
     let arguments = &request.arguments;
-    if request.operation == "clear" {
-        return write(move || set.clear(), done(None));
+    match verb {
+        EventualMapWrite::Put => {
+            let keys = arguments.entries(&["key", "key_text"], Arguments::key)?;
+            let count = count(arguments, &keys);
+            write(move || set.extend(keys), done(count))
+        }
+        EventualMapWrite::Del => {
+            let key: K = arguments.key()?;
+            write(move || set.remove::<K>(&key), done(None))
+        }
+        EventualMapWrite::DelPrefix => {
+            let replica = Replica::Eventual(set.when().clone());
+            let read = set.clone();
+            let keys = move |first: K| read.try_range(first..);
+            let remove = move |keys| set.remove_many(keys);
+            remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()))
+        }
+        EventualMapWrite::Clear => write(move || set.clear(), done(None)),
     }
-    if request.operation == "del_prefix" {
-        let replica = Replica::Eventual(set.when().clone());
-        let read = set.clone();
-        let keys = move |first: K| read.try_range(first..);
-        let remove = move |keys| set.remove_many(keys);
-        return remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()));
-    }
-    if request.operation == "del" {
-        let key: K = arguments.key()?;
-        return write(move || set.remove::<K>(&key), done(None));
-    }
-    let keys = arguments.entries(&["key", "key_text"], Arguments::key)?;
-    let count = count(arguments, &keys);
-    write(move || set.extend(keys), done(count))
 }
 
 fn vec_reads<T: Value + Json, const W: bool>(vec: eventual::Vec<T, W>) -> Resource {
     let resource = resource(Kind::EventualVec, &rust_type::<(T,)>("Vec"), vec.when());
-    resource.reads(move |request| match request.operation {
-        "get" => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
-        "list" => list_values(vec.try_iter(), &request.arguments),
-        _ => watch::eventual(request, |_, resets| vec.feed(resets), watch::keyed),
+    resource.reads(move |verb, request| match verb {
+        EntryRead::Get => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
+        EntryRead::List => list_values(vec.try_iter(), &request.arguments),
+        EntryRead::Watch => watch::eventual(request, |_, resets| vec.feed(resets), watch::keyed),
     })
 }
 
-fn vec_write<T: Value + Json>(vec: eventual::Vec<T>, request: &Request<'_>) -> Result<Write> {
+fn vec_write<T: Value + Json>(
+    vec: eventual::Vec<T>,
+    verb: EventualVecWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
     let arguments = &request.arguments;
-    if request.operation == "clear" {
-        return write(move || vec.clear(), done(None));
-    }
-    if request.operation == "del" {
-        let index = arguments.key()?;
-        return write(move || vec.remove(index), done(None));
-    }
+    let mut values = match verb {
+        EventualVecWrite::Push => pushed_values(arguments)?,
+        EventualVecWrite::Put => put_values(arguments)?,
+        EventualVecWrite::Del => {
+            let index = arguments.key()?;
+            return write(move || vec.remove(index), done(None));
+        }
+        EventualVecWrite::Clear => return write(move || vec.clear(), done(None)),
+    };
     let front = arguments.flag("front")?;
-    let mut values = new_values(request)?;
     let count = count(arguments, &values);
     match values.pop_if(|_| front) {
         Some(value) => write(move || vec.push_front(value), done(None)),
@@ -140,32 +163,44 @@ fn vec_write<T: Value + Json>(vec: eventual::Vec<T>, request: &Request<'_>) -> R
 }
 
 fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
-    resource(Kind::EventualCell, &rust_type::<(T,)>("Cell"), cell.when()).reads(move |request| {
-        if request.operation == "get" {
-            return Response::value(cell.try_get(), NO_VALUE);
+    let resource = resource(Kind::EventualCell, &rust_type::<(T,)>("Cell"), cell.when());
+    resource.reads(move |verb, request| match verb {
+        ValueRead::Get => Response::value(cell.try_get(), NO_VALUE),
+        ValueRead::Watch => {
+            watch::eventual(request, |_, resets| cell.feed(resets), watch::value_only)
         }
-        watch::eventual(request, |_, resets| cell.feed(resets), watch::value_only)
     })
 }
 
-fn cell_write<T: Value + Json>(cell: Cell<T>, request: &Request<'_>) -> Result<Write> {
-    if request.operation == "del" {
-        return write(move || cell.clear(), done(None));
+fn cell_write<T: Value + Json>(
+    cell: Cell<T>,
+    verb: CellWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
+    match verb {
+        CellWrite::Put => {
+            let value = request.arguments.required("value")?;
+            write(move || cell.write(value), done(None))
+        }
+        CellWrite::Del => write(move || cell.clear(), done(None)),
     }
-    let value = request.arguments.required("value")?;
-    write(move || cell.write(value), done(None))
 }
 
 fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
-    resource(Kind::EventualCounter, "Counter", counter.when()).reads(move |request| {
-        if request.operation == "get" {
-            return Response::one(Object::of("value", &counter.get()));
+    let resource = resource(Kind::EventualCounter, "Counter", counter.when());
+    resource.reads(move |verb, request| match verb {
+        ValueRead::Get => Response::one(Object::of("value", &counter.get())),
+        ValueRead::Watch => {
+            watch::eventual(request, |_, resets| counter.feed(resets), watch::value_only)
         }
-        watch::eventual(request, |_, resets| counter.feed(resets), watch::value_only)
     })
 }
 
-fn counter_write(counter: Counter, request: &Request<'_>) -> Result<Write> {
+fn counter_write(
+    counter: Counter,
+    CounterWrite::Add: CounterWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
     let delta = request.arguments.optional("value")?.unwrap_or(1);
     write(move || counter.add(delta), done(None))
 }

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
-use mosaik_collections::{ClientClaim, ClientClaims, Lock};
+use mosaik_collections::{ClientClaim, ClientClaims, Exchange, Lock};
 use mosaik_proto::PeerId;
 
 use super::{Line, Replica, Request, Resource, Response, Write, versioned, write_error};
 use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::{Kind, LOCK_TTL},
+    operations::{
+        Kind, LOCK_TTL,
+        subsets::{LockRead, LockWrite},
+    },
 };
 
 /// A shorter TTL would not outlast the change of a leader.
@@ -25,7 +28,7 @@ impl<const W: bool> From<Lock<W>> for Resource {
         let claims = lock.client_claims();
         let resource = Self::new(Kind::Lock, "Lock".into(), replica(&lock))
             .reopens(lock.clone(), Lock::reopen)
-            .reads(move |_| {
+            .reads(move |LockRead::Get, _| {
                 let state = Object::of("holder", &lock.holder())
                     .with("waiters", &lock.waiters())
                     .with_some("token", lock.client_token());
@@ -34,7 +37,7 @@ impl<const W: bool> From<Lock<W>> for Resource {
         let Some(claims) = claims else { return resource };
         let written = claims.clone();
         let mut resource = resource
-            .writes(move |request| any_write(written.clone(), request))
+            .writes(move |verb, request| any_write(written.clone(), verb, request))
             .in_transactions(claims.clone());
         resource.wait = Some(Box::new(move |_, token| wait(claims.clone(), token.unwrap_or(0))));
         resource
@@ -45,31 +48,22 @@ fn replica<const W: bool>(lock: &Lock<W>) -> Replica {
     Replica::Raft(lock.admin(), lock.when().clone())
 }
 
-fn any_write(claims: ClientClaims, request: &Request<'_>) -> Result<Write> {
+fn any_write(claims: ClientClaims, verb: LockWrite, request: &Request<'_>) -> Result<Write> {
     let arguments = &request.arguments;
-    if request.operation == "lock" {
-        let ttl = arguments.millis("ttl_ms")?.unwrap_or(LOCK_TTL);
-        if !(TTL_MS_MIN..=TTL_MS_MAX).contains(&ttl.as_millis()) {
-            let why = format_args!("must be from {TTL_MS_MIN} to {TTL_MS_MAX}");
-            return Err(arguments.invalid("ttl_ms", why));
+    Ok(match verb {
+        LockWrite::Lock => {
+            let ttl = arguments.millis("ttl_ms")?.unwrap_or(LOCK_TTL);
+            if !(TTL_MS_MIN..=TTL_MS_MAX).contains(&ttl.as_millis()) {
+                let why = format_args!("must be from {TTL_MS_MIN} to {TTL_MS_MAX}");
+                return Err(arguments.invalid("ttl_ms", why));
+            }
+            let waits = !arguments.wait()?.is_zero();
+            let client = request.writer.expect("a write has a caller");
+            submit(claims, client, ttl, waits).boxed()
         }
-        let waits = !arguments.wait()?.is_zero();
-        let client = request.writer.expect("a write has a caller");
-        return Ok(submit(claims, client, ttl, waits).boxed());
-    }
-    let token = arguments.required("token")?;
-    let is_renewal = request.operation == "renew";
-    Ok(async move {
-        let claim = find(&claims, token).await?;
-        let write = if is_renewal { claim.renew() } else { claim.release() };
-        let exchange = write.await.map_err(write_error)?;
-        if !exchange.matched() {
-            return Err(not_held());
-        }
-        let is_waiting = is_renewal && !claim.is_first();
-        versioned(exchange.version())?.with_some("waiting", is_waiting.then_some(true)).finish()
-    }
-    .boxed())
+        LockWrite::Renew => renew(claims, arguments.required("token")?).boxed(),
+        LockWrite::Unlock => unlock(claims, arguments.required("token")?).boxed(),
+    })
 }
 
 /// Adds a claim. It stays behind the holder only if its client waits.
@@ -95,6 +89,21 @@ async fn submit(
         return Err(Error::new(ErrorKind::Conflict, "the lock is taken; nothing changed"));
     }
     Object::of("token", &token).with_some("waiting", is_waiting.then_some(true)).finish()
+}
+
+async fn renew(claims: ClientClaims, token: u64) -> Result<String> {
+    let claim = find(&claims, token).await?;
+    let line = held(claim.renew().await.map_err(write_error)?)?;
+    line.with_some("waiting", (!claim.is_first()).then_some(true)).finish()
+}
+
+async fn unlock(claims: ClientClaims, token: u64) -> Result<String> {
+    let claim = find(&claims, token).await?;
+    held(claim.release().await.map_err(write_error)?)?.finish()
+}
+
+fn held(exchange: Exchange) -> Result<Object> {
+    if exchange.matched() { versioned(exchange.version()) } else { Err(not_held()) }
 }
 
 async fn find(claims: &ClientClaims, token: u64) -> Result<ClientClaim> {

@@ -13,32 +13,41 @@ use crate::{
     arguments::Json,
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{
+        Kind,
+        subsets::{LogRead, LogWrite},
+    },
 };
 
 collection!([T: Value + Json] Log<T, false>, Log<T>, reads, any_write, identity);
 
 fn reads<T: Value + Json, const W: bool>(log: Log<T, W>) -> Resource {
     let replica = Replica::Raft(log.admin(), log.when().clone());
-    Resource::new(Kind::Log, rust_type::<(T,)>("Log"), replica).reads(move |request| {
-        let arguments = &request.arguments;
-        if request.operation == "lag" {
-            return Response::one(Object::of(
-                "entries",
-                &log.count_after(arguments.optional("after")?),
-            ));
+    let resource = Resource::new(Kind::Log, rust_type::<(T,)>("Log"), replica);
+    resource.reads(move |verb, request| match verb {
+        LogRead::Read => read(&log, request),
+        LogRead::Lag => {
+            let entries = log.count_after(request.arguments.optional("after")?);
+            Response::one(Object::of("entries", &entries))
         }
-        let after = request.cursor.or(arguments.optional("after")?);
-        if !arguments.flag("follow")? {
-            let lines = read_present(&log, after).take(arguments.limit()?).boxed();
-            return Ok(Response { lines, cursor: None, follows: false });
-        }
-        if arguments.has("limit") {
-            return Err(arguments.invalid("limit", "cannot be combined with `follow`"));
-        }
-        let entries = log.follow_after(after, request.context.ticks());
-        Ok(Response::following(after, entries.map(line)))
     })
+}
+
+fn read<T: Value + Json, const W: bool>(
+    log: &Log<T, W>,
+    request: &Request<'_>,
+) -> Result<Response> {
+    let arguments = &request.arguments;
+    let after = request.cursor.or(arguments.optional("after")?);
+    if !arguments.flag("follow")? {
+        let lines = read_present(log, after).take(arguments.limit()?).boxed();
+        return Ok(Response { lines, cursor: None, follows: false });
+    }
+    if arguments.has("limit") {
+        return Err(arguments.invalid("limit", "cannot be combined with `follow`"));
+    }
+    let entries = log.follow_after(after, request.context.ticks());
+    Ok(Response::following(after, entries.map(line)))
 }
 
 /// Reads up to the entry that is the last one now.
@@ -85,15 +94,17 @@ fn line<T: Json>(entry: Result<(u64, T), LogError>) -> Line {
     }
 }
 
-fn any_write<T: Value + Json>(log: Log<T>, request: &Request<'_>) -> Result<Write> {
-    if request.operation == "clear" {
-        return Ok(clear(log).boxed());
+fn any_write<T: Value + Json>(log: Log<T>, verb: LogWrite, request: &Request<'_>) -> Result<Write> {
+    match verb {
+        LogWrite::Append => {
+            let values: Vec<T> = request.arguments.values()?;
+            write(
+                move || log.extend(values),
+                |mut offsets| Ok(Object::default().with_some("offset", offsets.next_back())),
+            )
+        }
+        LogWrite::Clear => Ok(clear(log).boxed()),
     }
-    let values: Vec<T> = request.arguments.values()?;
-    write(
-        move || log.extend(values),
-        |mut offsets| Ok(Object::default().with_some("offset", offsets.next_back())),
-    )
 }
 
 async fn clear<T: Value>(log: Log<T>) -> Result<String> {

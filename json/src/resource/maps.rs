@@ -21,7 +21,10 @@ use crate::{
     arguments::{Arguments, Json},
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{
+        Kind,
+        subsets::{MapRead, MapWrite},
+    },
 };
 
 collection!(
@@ -47,9 +50,11 @@ fn replica<K: Key, V: Value, const W: bool>(map: &Map<K, V, W>) -> Replica {
 
 fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -> Resource {
     let resource = Resource::new(Kind::Map, rust_type::<(K, V)>("Map"), replica(&map));
-    resource.reads(move |request| match request.operation {
-        "get" => get(&map, &request.arguments),
-        _ => other_read(&map, request, watch::keyed),
+    resource.reads(move |verb, request| match verb {
+        MapRead::Get => get(&map, &request.arguments),
+        MapRead::List => list(&map, &request.arguments, watch::keyed),
+        MapRead::Watch => follow(&map, request, watch::keyed),
+        MapRead::Ttl => ttl(&map, &request.arguments),
     })
 }
 
@@ -104,38 +109,45 @@ pub(super) fn check_versions<K: Key, V: Value>(map: &Map<K, V>, field: &str) -> 
 
 fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
     let map = set.as_map();
-    Resource::new(Kind::Set, rust_type::<(K,)>("Set"), replica(&map)).reads(move |request| {
-        if request.operation != "get" {
-            return other_read(&map, request, watch::key_only);
+    let resource = Resource::new(Kind::Set, rust_type::<(K,)>("Set"), replica(&map));
+    resource.reads(move |verb, request| match verb {
+        MapRead::Get => {
+            let is_present = map.contains_key(&request.arguments.key::<K>()?);
+            Response::value(Ok(is_present.then_some(true)), NO_KEY)
         }
-        let is_present = map.contains_key(&request.arguments.key::<K>()?);
-        Response::value(Ok(is_present.then_some(true)), NO_KEY)
+        MapRead::List => list(&map, &request.arguments, watch::key_only),
+        MapRead::Watch => follow(&map, request, watch::key_only),
+        MapRead::Ttl => ttl(&map, &request.arguments),
     })
 }
 
-fn other_read<K: Key + Json, V: Value, const W: bool>(
+fn follow<K: Key + Json, V: Value, const W: bool>(
     map: &Map<K, V, W>,
     request: &Request<'_>,
     shape: Shape<K, V>,
 ) -> Result<Response> {
-    if request.operation == "watch" {
-        return watch::raft(
-            request,
-            map.version(),
-            |keys, since, ticks| map.feed(keys, since, ticks),
-            shape,
-        );
-    }
-    if request.operation == "ttl" {
-        let (lease, remaining) = map.lifetime(&request.arguments.key()?).ok_or_else(no_key)?;
-        let line = Object::of("remaining_ms", &remaining.as_ref().map(Duration::as_millis));
-        return Response::one(with_lease(line, lease));
-    }
-    let (from, selection) = selection::of_list(&request.arguments)?;
+    watch::raft(request, map.version(), |keys, since, ticks| map.feed(keys, since, ticks), shape)
+}
+
+fn ttl<K: Key + Json, V: Value, const W: bool>(
+    map: &Map<K, V, W>,
+    arguments: &Arguments<'_>,
+) -> Result<Response> {
+    let (lease, remaining) = map.lifetime(&arguments.key()?).ok_or_else(no_key)?;
+    let line = Object::of("remaining_ms", &remaining.as_ref().map(Duration::as_millis));
+    Response::one(with_lease(line, lease))
+}
+
+fn list<K: Key + Json, V: Value, const W: bool>(
+    map: &Map<K, V, W>,
+    arguments: &Arguments<'_>,
+    shape: Shape<K, V>,
+) -> Result<Response> {
+    let (from, selection) = selection::of_list(arguments)?;
     let entries = map
         .export(from.as_ref())
         .take_while(move |entry| has_entry(&selection, entry.as_ref().map(|(key, ..)| key)))
-        .take(request.arguments.limit()?);
+        .take(arguments.limit()?);
     Ok(Response::all(entries.map(move |entry| {
         let (key, value, lease) = entry.map_err(read_error::<K>)?;
         with_lease(shape(Object::default(), &key, &value), lease).finish()
@@ -152,9 +164,10 @@ fn with_lease(line: Object, lease: Option<Lease>) -> Object {
 
 fn map_write<K: Key + Json, V: Value + Json>(
     map: Map<K, V>,
+    verb: MapWrite,
     request: &Request<'_>,
 ) -> Result<Write> {
-    let write = any_write(map.clone(), request, MAP_FIELDS, |entry| entry.required("value"))?;
+    let write = any_write(map.clone(), verb, request, MAP_FIELDS, |entry| entry.required("value"))?;
     Ok(async move {
         // First, so that the version of a `put` is that of its entry.
         try_enable_versions(&map).await;
@@ -163,20 +176,22 @@ fn map_write<K: Key + Json, V: Value + Json>(
     .boxed())
 }
 
-fn set_write<K: Key + Json>(set: Set<K>, request: &Request<'_>) -> Result<Write> {
-    any_write(set.as_map(), request, SET_FIELDS, |_| Ok(()))
+fn set_write<K: Key + Json>(set: Set<K>, verb: MapWrite, request: &Request<'_>) -> Result<Write> {
+    any_write(set.as_map(), verb, request, SET_FIELDS, |_| Ok(()))
 }
 
 fn any_write<K: Key + Json, V: Value + Json>(
     map: Map<K, V>,
+    verb: MapWrite,
     request: &Request<'_>,
     fields: &[&str],
     value: fn(&Arguments<'_>) -> Result<V>,
 ) -> Result<Write> {
     let arguments = &request.arguments;
-    match request.operation {
-        "clear" => write(move || map.clear(), versioned),
-        "touch" => {
+    match verb {
+        MapWrite::Put => put(map, arguments, fields, value),
+        MapWrite::Clear => write(move || map.clear(), versioned),
+        MapWrite::Touch => {
             let conditions = Conditions::parse(arguments.key::<K>()?, arguments)?;
             let key = conditions.key.clone();
             if conditions.is_empty() {
@@ -185,18 +200,17 @@ fn any_write<K: Key + Json, V: Value + Json>(
             }
             Ok(conditions.write(map, vec![Step::Touch(key)], matched))
         }
-        "del_prefix" => {
+        MapWrite::DelPrefix => {
             let replica = replica(&map);
             let read = map.clone();
             let keys = move |first| read.keys_from(first);
             remove_prefix(arguments, replica, keys, move |keys| map.remove_many(keys), versioned)
         }
-        "del" => {
+        MapWrite::Del => {
             let key: K = arguments.key()?;
             let conditions = Conditions::parse(key.clone(), arguments)?;
             Ok(conditions.write(map, vec![Step::Remove(key)], matched))
         }
-        _ => put(map, arguments, fields, value),
     }
 }
 

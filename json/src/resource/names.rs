@@ -25,10 +25,11 @@ pub(crate) use self::kinds::Opened;
 use self::members::Members;
 use super::{Replica, Request, Resource, Write, read_error, write_error};
 use crate::{
+    arguments::Arguments,
     clock::Clock,
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{Kind, subsets::NamesWrite},
     wire::{self, MAX_NAMES, NAMES},
 };
 
@@ -64,13 +65,13 @@ pub(crate) struct Names {
 impl Resource {
     pub(crate) fn names(names: Arc<Names>) -> Self {
         Self::new(Kind::Names, "Names".into(), names.replica())
-            .writes(move |request| create_or_drop(Arc::clone(&names), request))
+            .writes(move |verb, request| create_or_drop(Arc::clone(&names), verb, request))
     }
 
     /// Makes writes `Unavailable` until the flag is set.
     pub(crate) fn writable_after(mut self, flag: Arc<AtomicBool>) -> Self {
         let Some(convert) = self.write.take() else { return self };
-        self.writes(move |request| {
+        self.write = Some(Box::new(move |request| {
             let write = convert(request)?;
             let flag = Arc::clone(&flag);
             Ok(Box::pin(async move {
@@ -81,11 +82,12 @@ impl Resource {
                 }
                 write.await
             }))
-        })
+        }));
+        self
     }
 }
 
-fn create_or_drop(names: Arc<Names>, request: &Request<'_>) -> Result<Write> {
+fn create_or_drop(names: Arc<Names>, verb: NamesWrite, request: &Request<'_>) -> Result<Write> {
     let arguments = &request.arguments;
     let name: String = arguments.required("name")?;
     if !wire::is_valid_name(&name) {
@@ -94,9 +96,13 @@ fn create_or_drop(names: Arc<Names>, request: &Request<'_>) -> Result<Write> {
     if name == NAMES {
         return Err(arguments.invalid("name", "this name is reserved"));
     }
-    if request.operation == "drop" {
-        return Ok(async move { names.drop_name(&name).await }.boxed());
+    match verb {
+        NamesWrite::Create => create(names, name, arguments),
+        NamesWrite::Drop => Ok(async move { names.drop_name(&name).await }.boxed()),
     }
+}
+
+fn create(names: Arc<Names>, name: String, arguments: &Arguments<'_>) -> Result<Write> {
     let kind = kinds::parse(&arguments.required::<String>("kind")?)
         .ok_or_else(|| arguments.invalid("kind", "expected map, queue, log, lock or topic"))?;
     let max_bytes = arguments.optional("max_bytes")?;

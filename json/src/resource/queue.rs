@@ -19,7 +19,10 @@ use crate::{
     clock::{Clock, SECOND},
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{
+        Kind,
+        subsets::{QueueRead, QueueWrite},
+    },
     wire::{MAX_REQUEST_BYTES, NO_JOB},
 };
 
@@ -37,7 +40,7 @@ impl<T: Value + Json> From<Queue<T>> for Resource {
         let waiters = Arc::new(Waiters { queue: queue.clone(), turn: Mutex::new(Arc::default()) });
         let written = queue.clone();
         let mut resource = reads(queue.clone())
-            .writes(move |request| any_write(written.clone(), request))
+            .writes(move |verb, request| any_write(written.clone(), verb, request))
             .in_transactions(queue.clone())
             .reopens(queue, Queue::reopen);
         resource.wait = Some(Box::new(move |clock, _| Arc::clone(&waiters).wait(clock)));
@@ -83,73 +86,86 @@ impl<T: Value> Waiters<T> {
 
 fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
     let replica = Replica::Raft(queue.admin(), queue.when().clone());
-    Resource::new(Kind::Queue, rust_type::<(T,)>("Queue"), replica).reads(move |request| {
-        if request.operation == "stats" {
-            let stats = queue.stats();
-            let line = Object::of("ready", &stats.ready)
-                .with("delayed", &stats.delayed)
-                .with("blocked", &stats.blocked)
-                .with("running", &stats.running)
-                .with("dead", &stats.dead)
-                .with("bytes", &stats.bytes)
-                .with("workers", &stats.workers)
-                .with("oldest_ms", &stats.oldest.map(millis))
-                .with_some("paused", queue.is_paused().then_some(true));
-            return Response::one(line);
-        }
-        if request.operation == "jobs" {
-            return steering::list(&queue, &request.arguments);
-        }
-        let letters = queue.scan_jobs(Some(JobState::Dead), None).take(request.arguments.limit()?);
-        Ok(Response::streamed(letters.map(|letter| {
-            let job = letter.job.map_err(|why| {
-                Error::new(ErrorKind::Unconvertible, why).with_key(Some(letter.id.to_string()))
-            })?;
-            let line = Object::of("id", &letter.id).with("deliveries", &letter.deliveries);
-            let cause = letter.cause.map(|cause| cause.to_string());
-            line.with("cause", &cause).with("value", &job).finish()
-        })))
+    let resource = Resource::new(Kind::Queue, rust_type::<(T,)>("Queue"), replica);
+    resource.reads(move |verb, request| match verb {
+        QueueRead::Stats => Response::one(stats(&queue)),
+        QueueRead::DeadLetters => dead_letters(&queue, &request.arguments),
+        QueueRead::Jobs => steering::list(&queue, &request.arguments),
     })
 }
 
-fn any_write<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<Write> {
+fn stats<T: Value, const W: bool>(queue: &Queue<T, W>) -> Object {
+    let stats = queue.stats();
+    Object::of("ready", &stats.ready)
+        .with("delayed", &stats.delayed)
+        .with("blocked", &stats.blocked)
+        .with("running", &stats.running)
+        .with("dead", &stats.dead)
+        .with("bytes", &stats.bytes)
+        .with("workers", &stats.workers)
+        .with("oldest_ms", &stats.oldest.map(millis))
+        .with_some("paused", queue.is_paused().then_some(true))
+}
+
+fn dead_letters<T: Value + Json, const W: bool>(
+    queue: &Queue<T, W>,
+    arguments: &Arguments<'_>,
+) -> Result<Response> {
+    let letters = queue.scan_jobs(Some(JobState::Dead), None).take(arguments.limit()?);
+    Ok(Response::streamed(letters.map(|letter| {
+        let job = letter.job.map_err(|why| {
+            Error::new(ErrorKind::Unconvertible, why).with_key(Some(letter.id.to_string()))
+        })?;
+        let line = Object::of("id", &letter.id).with("deliveries", &letter.deliveries);
+        let cause = letter.cause.map(|cause| cause.to_string());
+        line.with("cause", &cause).with("value", &job).finish()
+    })))
+}
+
+fn any_write<T: Value + Json>(
+    queue: Queue<T>,
+    verb: QueueWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
     let arguments = &request.arguments;
-    let command = match request.operation {
-        "push" => return push(queue, arguments),
-        "postpone" | "replace" | "pause" | "resume" | "purge" => {
-            return steering::steer(queue, request);
-        }
-        "take" => {
+    let command = match verb {
+        QueueWrite::Push => return push(queue, arguments),
+        QueueWrite::Postpone => return steering::postpone(queue, arguments),
+        QueueWrite::Replace => return steering::replace(queue, arguments),
+        QueueWrite::Pause => return steering::pause(queue),
+        QueueWrite::Resume => return steering::resume(queue),
+        QueueWrite::Purge => return steering::purge(queue, arguments),
+        QueueWrite::Take => {
             let timeout = arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT);
             arguments.wait()?;
             return Ok(take(queue, timeout).boxed());
         }
-        "revive" => {
+        QueueWrite::Revive => {
             let id = arguments.required("id")?;
             let result = |id: Option<JobId>| {
                 Ok(Object::of("id", &id.ok_or_else(|| Error::not_found("no such dead letter"))?))
             };
             return write(move || queue.revive(id), result);
         }
-        "remove" => {
+        QueueWrite::Remove => {
             let id = arguments.required("id")?;
             let result = |existed: bool| {
                 existed.then(Object::default).ok_or_else(|| Error::not_found("no such job"))
             };
             return write(move || queue.remove(id), result);
         }
-        "confirm" => Command::Confirm(receipt(arguments)?),
-        "extend" => {
+        QueueWrite::Confirm => Command::Confirm(receipt(arguments)?),
+        QueueWrite::Extend => {
             let time_ms = millis(arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT));
             Command::Extend { receipt: receipt(arguments)?, time_ms }
         }
-        "reject" => {
+        QueueWrite::Reject => {
             let reason: String = arguments.optional("reason")?.unwrap_or_default();
             let reason = &reason[..reason.floor_char_boundary(limits::QUEUE_REASON_BYTES)];
             let cause = Failure::Rejected(reason.as_bytes().into());
             Command::Release { receipt: receipt(arguments)?, cause, delay_ms: None }
         }
-        _ => {
+        QueueWrite::Release => {
             let delay_ms = arguments.millis("delay_ms")?.map(millis);
             Command::Release { receipt: receipt(arguments)?, cause: Failure::Retried, delay_ms }
         }

@@ -14,7 +14,10 @@ use crate::{
     arguments::{Arguments, Json},
     convert::Object,
     error::{Error, Result},
-    operations::Kind,
+    operations::{
+        Kind,
+        subsets::{EntryRead, RankedWrite, VecWrite},
+    },
 };
 
 collection!([T: Value + Json] collections::Vec<T, false>, collections::Vec<T>, vec_reads, vec_write, identity);
@@ -27,10 +30,10 @@ collection!(
 fn vec_reads<T: Value + Json, const W: bool>(vec: collections::Vec<T, W>) -> Resource {
     let replica = Replica::Raft(vec.admin(), vec.when().clone());
     let resource = Resource::new(Kind::Vec, rust_type::<(T,)>("Vec"), replica);
-    resource.reads(move |request| match request.operation {
-        "get" => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
-        "list" => list_values(vec.try_iter(), &request.arguments),
-        _ => watch::raft(
+    resource.reads(move |verb, request| match verb {
+        EntryRead::Get => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
+        EntryRead::List => list_values(vec.try_iter(), &request.arguments),
+        EntryRead::Watch => watch::raft(
             request,
             vec.version(),
             |keys, since, ticks| vec.feed(keys, since, ticks),
@@ -50,42 +53,48 @@ pub(super) fn list_values<T: Json>(
     })))
 }
 
-/// Converts the values of a `put` or a `push` to a vector.
-pub(super) fn new_values<T: Json>(request: &Request<'_>) -> Result<Vec<T>> {
-    let arguments = &request.arguments;
-    if request.operation == "put" {
-        return arguments.entries(&["value"], |entry| entry.required("value"));
-    }
+/// Converts the values of a `put` to a vector.
+pub(super) fn put_values<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<T>> {
+    arguments.entries(&["value"], |entry| entry.required("value"))
+}
+
+/// Converts the values of a `push` to a vector.
+pub(super) fn pushed_values<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<T>> {
     if arguments.flag("front")? && arguments.has("values") {
         return Err(arguments.invalid("front", "cannot be combined with `values`"));
     }
     arguments.values()
 }
 
-fn vec_write<T: Value + Json>(vec: collections::Vec<T>, request: &Request<'_>) -> Result<Write> {
+fn vec_write<T: Value + Json>(
+    vec: collections::Vec<T>,
+    verb: VecWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
     let arguments = &request.arguments;
     let front = arguments.flag("front")?;
-    match request.operation {
-        "clear" => write(move || vec.clear(), versioned),
-        "del" => {
+    let mut values = match verb {
+        VecWrite::Push => pushed_values(arguments)?,
+        VecWrite::Put => put_values(arguments)?,
+        VecWrite::Del => {
             let index = arguments.key()?;
-            write(move || vec.remove(index), |taken| versioned(taken.version))
+            return write(move || vec.remove(index), |taken| versioned(taken.version));
         }
-        "pop" => write(
-            move || if front { vec.pop_front() } else { vec.pop_back() },
-            |taken| popped(taken, |line, value| line.with("value", &value)),
+        VecWrite::Pop => {
+            return write(
+                move || if front { vec.pop_front() } else { vec.pop_back() },
+                |taken| popped(taken, |line, value| line.with("value", &value)),
+            );
+        }
+        VecWrite::Clear => return write(move || vec.clear(), versioned),
+    };
+    let count = count(arguments, &values);
+    match values.pop_if(|_| front) {
+        Some(value) => write(move || vec.push_front(value), versioned),
+        None => write(
+            move || vec.extend(values),
+            move |at| Ok(versioned(at)?.with_some("count", count)),
         ),
-        _ => {
-            let mut values = new_values(request)?;
-            let count = count(arguments, &values);
-            if let Some(value) = values.pop_if(|_| front) {
-                return write(move || vec.push_front(value), versioned);
-            }
-            write(
-                move || vec.extend(values),
-                move |at| Ok(versioned(at)?.with_some("count", count)),
-            )
-        }
     }
 }
 
@@ -99,9 +108,9 @@ where
 {
     let replica = Replica::Raft(queue.admin(), queue.when().clone());
     let rust_type = rust_type::<(P, K, V)>("PriorityQueue");
-    Resource::new(Kind::PriorityQueue, rust_type, replica).reads(move |request| {
-        match request.operation {
-            "get" => {
+    Resource::new(Kind::PriorityQueue, rust_type, replica).reads(move |verb, request| {
+        match verb {
+            EntryRead::Get => {
                 let key: K = request.arguments.key()?;
                 // The two reads belong together only if no write falls between them.
                 let (priority, value) = loop {
@@ -115,7 +124,7 @@ where
                 let (priority, value) = entry.ok_or_else(|| Error::not_found(NO_KEY))?;
                 Response::one(Object::of("priority", &priority).with("value", &value))
             }
-            "list" => {
+            EntryRead::List => {
                 Ok(Response::all(queue.try_iter().take(request.arguments.limit()?).map(|entry| {
                     watch::entry(
                         entry.map(|(priority, key, value)| (key, (priority, value))),
@@ -123,7 +132,7 @@ where
                     )
                 })))
             }
-            _ => watch::raft(
+            EntryRead::Watch => watch::raft(
                 request,
                 queue.version(),
                 |keys, since, ticks| queue.feed(keys, since, ticks),
@@ -135,22 +144,23 @@ where
 
 fn ranked_write<P: OrderedKey + Json, K: Key + Json, V: Value + Json, const CAP: u64>(
     queue: PriorityQueue<P, K, V, CAP>,
+    verb: RankedWrite,
     request: &Request<'_>,
 ) -> Result<Write> {
     let arguments = &request.arguments;
-    match request.operation {
-        "clear" => write(move || queue.clear(), versioned),
-        "del" => {
+    match verb {
+        RankedWrite::Clear => write(move || queue.clear(), versioned),
+        RankedWrite::Del => {
             let key = arguments.key()?;
             write(move || queue.remove(&key), versioned)
         }
-        "pop" => {
+        RankedWrite::Pop => {
             let min = arguments.flag("min")?;
             let shape = |line, (priority, key, value)| ranked(line, &key, &(priority, value));
             let start = move || if min { queue.pop_min() } else { queue.pop_max() };
             write(start, move |taken| popped(taken, shape))
         }
-        _ => {
+        RankedWrite::Put => {
             let entries = ranked_entries(arguments)?;
             let count = count(arguments, &entries);
             let result = move |version| Ok(versioned(version)?.with_some("count", count));

@@ -31,7 +31,10 @@ use crate::{
     clock::{Clock, SECOND, before, lock, yield_now},
     convert::{Object, decode, encode},
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{
+        Kind,
+        subsets::{FunctionWrite, StreamRead, StreamWrite},
+    },
     wire::CUT_OFF,
 };
 
@@ -53,7 +56,8 @@ impl<D: Datum + Json> From<Producer<D>> for Resource {
 impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Caller<Req, Res, E>> for Resource {
     fn from(caller: Caller<Req, Res, E>) -> Self {
         let rust_type = rust_type::<(Req, Res, E)>("Function");
-        Self::new(Kind::Function, rust_type, Replica::None).writes(move |request| {
+        let resource = Self::new(Kind::Function, rust_type, Replica::None);
+        resource.writes(move |FunctionWrite::Call, request| {
             let arguments = &request.arguments;
             let value = match arguments.optional("value")? {
                 Some(value) => value,
@@ -77,7 +81,7 @@ impl Resource {
         let mut resource = Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None);
         resource.unnamed_stream =
             Some(*producer.stream_id()).filter(|id| *id == D::derived_stream_id());
-        resource.writes(move |request| {
+        resource.writes(move |StreamWrite::Pub, request| {
             // JSON-16: the tails have left this node, and would miss the items without a gap.
             if request.cursor.is_some() && request.context.groups.is_cut_off() {
                 return Err(Error::unavailable(CUT_OFF));
@@ -90,7 +94,8 @@ impl Resource {
     pub(crate) fn tail<D: Datum + Json>(
         consumer: impl Fn() -> Consumer<D> + Send + Sync + 'static,
     ) -> Self {
-        Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None).reads(move |request| {
+        let resource = Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None);
+        resource.reads(move |StreamRead::Tail, request| {
             let is_resumed = request.cursor.is_some();
             let buffer =
                 Arc::new(Mutex::new(Buffer { unknown_gap: is_resumed, ..Buffer::default() }));

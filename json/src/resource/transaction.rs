@@ -17,6 +17,10 @@ use super::{
 use crate::{
     arguments::Arguments,
     error::{Error, ErrorKind, Result},
+    operations::{
+        Verb,
+        subsets::{StoreWrite, Subset},
+    },
 };
 
 /// The conditions and steps of one transaction, together.
@@ -38,7 +42,8 @@ pub(crate) trait Participant: Send + Sync + 'static {
         Err(arguments.invalid("name", "only a map, a set or a lock can have a condition"))
     }
 
-    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term>;
+    /// `verb` is `None` if the step has an `op` that does not exist.
+    fn step(&self, verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term>;
 
     /// Converts a batch of an import. Returns `None` if this handle or operation has none.
     fn batch(&self, _request: &Request<'_>) -> Result<Option<Batch>> {
@@ -70,11 +75,18 @@ impl Resource {
         self.participant = Some(Arc::clone(&participant));
         let replica = self.replica.clone();
         let other_write = self.write.take().expect("a participant is a writer");
-        self.writes(move |request| match (&request.batch, request.operation) {
-            (Some(header), _) => batch::convert(Arc::clone(&participant), header, request),
-            (None, "txn") => convert(Arc::clone(&participant), replica.clone(), request),
-            (None, _) => other_write(request),
-        })
+        self.write = Some(Box::new(move |request| {
+            if let Some(header) = &request.batch {
+                return batch::convert(Arc::clone(&participant), header, request);
+            }
+            match StoreWrite::of(request.verb) {
+                Some(StoreWrite::Txn) => {
+                    convert(Arc::clone(&participant), replica.clone(), request)
+                }
+                None => other_write(request),
+            }
+        }));
+        self
     }
 }
 
@@ -101,7 +113,7 @@ fn convert(
     // A lock is looked up in the local replica. So is a job with follow-ups, which the client may have
     // taken through another node.
     let reads_replica =
-        conditions.len() > 0 || has_step(request, "confirm") && has_step(request, "push");
+        conditions.len() > 0 || has_step(request, Verb::Confirm) && has_step(request, Verb::Push);
     let terms = match (participants.terms(conditions, steps), participants.missing.take()) {
         (Err(error), Some(name)) if !request.arguments.flag("dry_run")? => {
             return Ok(confirm_missing(name, error, replica, Arc::clone(directory)).boxed());
@@ -126,9 +138,13 @@ fn convert(
     .boxed())
 }
 
-fn has_step(request: &Request<'_>, operation: &str) -> bool {
+fn has_step(request: &Request<'_>, verb: Verb) -> bool {
     let mut steps = request.arguments.objects("then").into_iter().flatten().flatten();
-    steps.any(|step| step.required::<String>("op").is_ok_and(|op| op == operation))
+    steps.any(|step| verb_of(&step).is_ok_and(|found| found == Some(verb)))
+}
+
+fn verb_of(step: &Arguments<'_>) -> Result<Option<Verb>> {
+    Ok(step.required::<String>("op")?.parse().ok())
 }
 
 /// Fails with `error` only if a current replica lacks the name too. One that is behind or cut off does
@@ -168,7 +184,7 @@ impl Participants<'_> {
         }
         for step in steps {
             let step = step?;
-            terms.push(self.find(&step)?.step(&step.required::<String>("op")?, &step)?);
+            terms.push(self.find(&step)?.step(verb_of(&step)?, &step)?);
         }
         Ok(terms)
     }

@@ -13,7 +13,10 @@ use crate::{
     arguments::Json,
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{
+        Kind,
+        subsets::{CellWrite, CounterWrite, OnceWrite, ValueRead},
+    },
 };
 
 collection!([T: Value + Json] Cell<T, false>, Cell<T>, cell_reads, cell_write, identity);
@@ -22,22 +25,28 @@ collection!([] Counter<false>, Counter, counter_reads, counter_write, identity);
 
 fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
     let replica = Replica::Raft(cell.admin(), cell.when().clone());
-    Resource::new(Kind::Cell, rust_type::<(T,)>("Cell"), replica).reads(move |request| {
-        if request.operation == "get" {
-            return Response::value(cell.try_get(), NO_VALUE);
-        }
-        watch::raft(
+    let resource = Resource::new(Kind::Cell, rust_type::<(T,)>("Cell"), replica);
+    resource.reads(move |verb, request| match verb {
+        ValueRead::Get => Response::value(cell.try_get(), NO_VALUE),
+        ValueRead::Watch => watch::raft(
             request,
             cell.version(),
             |keys, since, ticks| cell.feed(keys, since, ticks),
             watch::value_only,
-        )
+        ),
     })
 }
 
-fn cell_write<T: Value + Json>(cell: Cell<T>, request: &Request<'_>) -> Result<Write> {
+fn cell_write<T: Value + Json>(
+    cell: Cell<T>,
+    verb: CellWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
     let arguments = &request.arguments;
-    let new = (request.operation == "put").then(|| arguments.required("value")).transpose()?;
+    let new = match verb {
+        CellWrite::Put => Some(arguments.required("value")?),
+        CellWrite::Del => None,
+    };
     match (arguments.optional("if")?, arguments.flag("if_absent")?, new) {
         (Some(_), true, _) => Err(arguments.invalid("if_absent", "cannot be combined with `if`")),
         (None, false, Some(value)) => write(move || cell.write(value), versioned),
@@ -56,20 +65,23 @@ fn cell_write<T: Value + Json>(cell: Cell<T>, request: &Request<'_>) -> Result<W
 
 fn once_reads<T: Value + Json, const W: bool>(once: Once<T, W>) -> Resource {
     let replica = Replica::Raft(once.admin(), once.when().clone());
-    Resource::new(Kind::Once, rust_type::<(T,)>("Once"), replica).reads(move |request| {
-        if request.operation == "get" {
-            return Response::value(once.try_get(), NO_VALUE);
-        }
-        watch::raft(
+    let resource = Resource::new(Kind::Once, rust_type::<(T,)>("Once"), replica);
+    resource.reads(move |verb, request| match verb {
+        ValueRead::Get => Response::value(once.try_get(), NO_VALUE),
+        ValueRead::Watch => watch::raft(
             request,
             once.version(),
             |keys, since, ticks| once.feed(keys, since, ticks),
             watch::value_only,
-        )
+        ),
     })
 }
 
-fn once_write<T: Value + Json>(once: Once<T>, request: &Request<'_>) -> Result<Write> {
+fn once_write<T: Value + Json>(
+    once: Once<T>,
+    OnceWrite::Put: OnceWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
     let value = request.arguments.required("value")?;
     let taken = |_| Error::new(ErrorKind::Conflict, "the value is already set; nothing changed");
     write(move || once.write(value), move |exchange| matched(exchange).map_err(taken))
@@ -77,16 +89,21 @@ fn once_write<T: Value + Json>(once: Once<T>, request: &Request<'_>) -> Result<W
 
 fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
     let replica = Replica::Raft(counter.admin(), counter.when().clone());
-    Resource::new(Kind::Counter, "Counter".into(), replica).reads(move |request| {
-        if request.operation == "get" {
-            return Response::one(Object::of("value", &counter.get()));
+    let resource = Resource::new(Kind::Counter, "Counter".into(), replica);
+    resource.reads(move |verb, request| match verb {
+        ValueRead::Get => Response::one(Object::of("value", &counter.get())),
+        ValueRead::Watch => {
+            let feed = |keys, since, ticks| counter.feed(keys, since, ticks);
+            watch::raft(request, counter.version(), feed, watch::value_only)
         }
-        let feed = |keys, since, ticks| counter.feed(keys, since, ticks);
-        watch::raft(request, counter.version(), feed, watch::value_only)
     })
 }
 
-fn counter_write(counter: Counter, request: &Request<'_>) -> Result<Write> {
+fn counter_write(
+    counter: Counter,
+    CounterWrite::Add: CounterWrite,
+    request: &Request<'_>,
+) -> Result<Write> {
     let delta = request.arguments.optional("value")?.unwrap_or(1);
     write(move || counter.add(delta), |(version, sum)| Ok(versioned(version)?.with("value", &sum)))
 }

@@ -1,10 +1,7 @@
 //! The schemas of results, and of the lines of streams, as `docs/spec/json.md` states them.
 
-use mosaik::json::Kind;
+use mosaik::json::{Kind, Verb};
 use serde_json::{Map, Value, json};
-
-/// The result of an operation of a later version of mosaik.
-const UNKNOWN: &str = "Result";
 
 /// Each schema with its fields, as `name:type`, or `name?:type` if it is optional. A type is one of
 /// JSON Schema, `any`, another schema, `TYPE[]` or `TYPE|null`.
@@ -57,7 +54,7 @@ const SCHEMAS: &[(&str, &str)] = &[
 
 /// Returns the name of the schema of a result. With `dry_run` it is `{}`, so such operations have no
 /// required field.
-pub(super) fn name(kind: Kind, operation: &str) -> &'static str {
+pub(super) fn name(kind: Kind, verb: Verb) -> &'static str {
     let is_eventual = matches!(
         kind,
         Kind::EventualMap
@@ -66,44 +63,62 @@ pub(super) fn name(kind: Kind, operation: &str) -> &'static str {
             | Kind::EventualCell
             | Kind::EventualCounter
     );
-    match (kind, operation) {
-        (Kind::Map, "get") => "MapValue",
-        (Kind::Set | Kind::EventualSet, "get") => "Membership",
-        (Kind::PriorityQueue, "get") => "RankedValue",
-        (Kind::Counter | Kind::EventualCounter, "get") => "CounterValue",
-        (Kind::Lock, "get") => "LockValue",
-        (_, "get" | "call") => "Value",
-        (_, "list") => "Entry",
-        (_, "watch") => "WatchLine",
-        (_, "del_prefix") => "Removed",
-        (_, "ttl") => "Ttl",
-        (_, "put" | "del" | "push" | "add" | "clear") if is_eventual => "EventualWritten",
-        (Kind::Queue, "push" | "replace") => "Pushed",
-        (_, "put" | "del" | "push" | "txn") => "Written",
-        (_, "touch" | "clear" | "renew" | "unlock" | "pause" | "resume")
-        | (_, "confirm" | "release" | "reject" | "extend" | "postpone") => "Version",
-        (_, "add") => "Added",
-        (_, "pop") => "Popped",
-        (_, "lock") => "Lease",
-        (_, "stats") => "QueueStats",
-        (_, "dead_letters") => "DeadLetter",
-        (_, "jobs") => "JobInfo",
-        (_, "take") => "Taken",
-        (_, "revive") => "JobId",
-        (_, "purge") => "Count",
-        (_, "read") => "LogLine",
-        (_, "lag") => "Lag",
-        (_, "append") => "Appended",
-        (_, "tail") => "StreamLine",
-        (_, "create") => "Created",
-        (_, "remove" | "pub" | "drop") => "Done",
-        _ => UNKNOWN,
+    match verb {
+        Verb::Get => value_name(kind),
+        Verb::Call => "Value",
+        Verb::List => "Entry",
+        Verb::Watch => "WatchLine",
+        Verb::DelPrefix => "Removed",
+        Verb::Ttl => "Ttl",
+        Verb::Put | Verb::Del | Verb::Push | Verb::Add | Verb::Clear if is_eventual => {
+            "EventualWritten"
+        }
+        Verb::Push if kind == Kind::Queue => "Pushed",
+        Verb::Replace => "Pushed",
+        Verb::Put | Verb::Del | Verb::Push | Verb::Txn => "Written",
+        Verb::Touch
+        | Verb::Clear
+        | Verb::Renew
+        | Verb::Unlock
+        | Verb::Pause
+        | Verb::Resume
+        | Verb::Confirm
+        | Verb::Release
+        | Verb::Reject
+        | Verb::Extend
+        | Verb::Postpone => "Version",
+        Verb::Add => "Added",
+        Verb::Pop => "Popped",
+        Verb::Lock => "Lease",
+        Verb::Stats => "QueueStats",
+        Verb::DeadLetters => "DeadLetter",
+        Verb::Jobs => "JobInfo",
+        Verb::Take => "Taken",
+        Verb::Revive => "JobId",
+        Verb::Purge => "Count",
+        Verb::Read => "LogLine",
+        Verb::Lag => "Lag",
+        Verb::Append => "Appended",
+        Verb::Tail => "StreamLine",
+        Verb::Create => "Created",
+        Verb::Remove | Verb::Pub | Verb::Drop => "Done",
+    }
+}
+
+/// Returns the name of the schema of a `get`.
+const fn value_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Map => "MapValue",
+        Kind::Set | Kind::EventualSet => "Membership",
+        Kind::PriorityQueue => "RankedValue",
+        Kind::Counter | Kind::EventualCounter => "CounterValue",
+        Kind::Lock => "LockValue",
+        _ => "Value",
     }
 }
 
 pub(super) fn schemas() -> Map<String, Value> {
-    let known = SCHEMAS.iter().map(|(name, fields)| ((*name).into(), object(fields)));
-    known.chain([(UNKNOWN.into(), json!({ "type": "object" }))]).collect()
+    SCHEMAS.iter().map(|(name, fields)| ((*name).into(), object(fields))).collect()
 }
 
 fn object(fields: &str) -> Value {
@@ -142,8 +157,8 @@ mod tests {
         let schemas = schemas();
         for kind in Kind::ALL {
             for operation in kind.operations() {
-                let name = name(*kind, operation.name);
-                assert!(name != UNKNOWN && schemas.contains_key(name), "{kind} {}", operation.name);
+                let name = name(*kind, operation.name.parse().unwrap());
+                assert!(schemas.contains_key(name), "{kind} {}", operation.name);
                 let has_dry_run = operation.arguments.iter().any(|known| known.name == "dry_run");
                 assert!(!has_dry_run || schemas[name]["required"] == json!([]), "{name}");
             }

@@ -7,7 +7,7 @@ use mosaik_collections::{JobInfo, JobState, Queue, Value};
 use mosaik_proto::{collections::queue::Command, limits};
 
 use super::{
-    super::{Replica, Request, Response, Write, versioned, write},
+    super::{Replica, Response, Write, versioned, write},
     millis, new_jobs, receipt,
 };
 use crate::{
@@ -57,32 +57,44 @@ fn line<T: Json>(job: JobInfo<T>) -> Result<String> {
     }
 }
 
-pub(super) fn steer<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<Write> {
-    let arguments = &request.arguments;
-    let gate = require_sessions(queue.clone());
-    let gated = match request.operation {
-        "purge" => {
-            let state = state(arguments)?;
-            return write(move || queue.purge(state), |count| Ok(Object::of("count", &count)));
-        }
-        "pause" => write(move || queue.pause(), versioned)?,
-        "resume" => write(move || queue.resume(), versioned)?,
-        "replace" => {
-            let job =
-                new_jobs(arguments)?.pop().ok_or_else(|| arguments.invalid("value", "missing"))?;
-            arguments.required::<String>("once")?;
-            write(move || queue.replace(job), |id| Ok(Object::of("id", &id)))?
-        }
-        _ => {
-            let delay = arguments.millis("delay_ms")?;
-            let delay_ms = millis(delay.ok_or_else(|| arguments.invalid("delay_ms", "missing"))?);
-            let command = Command::Postpone { receipt: receipt(arguments)?, delay_ms };
-            write(move || queue.execute(command), |(version, _)| versioned(version))?
-        }
-    };
+pub(super) fn postpone<T: Value>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<Write> {
+    let delay = arguments.millis("delay_ms")?;
+    let delay_ms = millis(delay.ok_or_else(|| arguments.invalid("delay_ms", "missing"))?);
+    let command = Command::Postpone { receipt: receipt(arguments)?, delay_ms };
+    gated(queue, |queue| write(move || queue.execute(command), |(version, _)| versioned(version)))
+}
+
+pub(super) fn replace<T: Value + Json>(
+    queue: Queue<T>,
+    arguments: &Arguments<'_>,
+) -> Result<Write> {
+    let job = new_jobs(arguments)?.pop().ok_or_else(|| arguments.invalid("value", "missing"))?;
+    arguments.required::<String>("once")?;
+    gated(queue, |queue| write(move || queue.replace(job), |id| Ok(Object::of("id", &id))))
+}
+
+pub(super) fn pause<T: Value>(queue: Queue<T>) -> Result<Write> {
+    gated(queue, |queue| write(move || queue.pause(), versioned))
+}
+
+pub(super) fn resume<T: Value>(queue: Queue<T>) -> Result<Write> {
+    gated(queue, |queue| write(move || queue.resume(), versioned))
+}
+
+pub(super) fn purge<T: Value>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<Write> {
+    let state = state(arguments)?;
+    write(move || queue.purge(state), |count| Ok(Object::of("count", &count)))
+}
+
+/// Makes the write that `convert` returns fail unless the queue has sessions.
+fn gated<T: Value>(
+    queue: Queue<T>,
+    convert: impl FnOnce(Queue<T>) -> Result<Write>,
+) -> Result<Write> {
+    let write = convert(queue.clone())?;
     Ok(async move {
-        gate.await?;
-        gated.await
+        require_sessions(queue).await?;
+        write.await
     }
     .boxed())
 }

@@ -15,13 +15,17 @@ use super::{
             MAP_FIELDS, SET_FIELDS, check_versions, insertion, new_entries, try_enable_versions,
         },
         queue::{new_jobs, receipt},
-        sequences::{new_values, ranked_entries},
+        sequences::{pushed_values, put_values, ranked_entries},
     },
     Participant, Term,
 };
 use crate::{
     arguments::{Arguments, Json},
-    error::{Error, Result},
+    error::Result,
+    operations::{
+        Verb,
+        subsets::{CellStep, CounterStep, KeyStep, LogStep, QueueStep, Subset, VecStep},
+    },
 };
 
 /// Implements the methods that are the same for all collections.
@@ -70,13 +74,13 @@ impl<K: Key + Json, V: Value + Json> Participant for Map<K, V> {
         existence(map, arguments)
     }
 
-    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
-        if operation != "put" {
-            return key_step(self, operation, arguments);
-        }
-        arguments.only(&["name", "op", "key", "key_text", "value", "ttl_ms"])?;
-        let ttl = arguments.lifetime("ttl_ms")?;
-        Ok(then(self, insertion(arguments.key()?, arguments.required("value")?, ttl)))
+    fn step(&self, verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
+        let step = key_step(verb, arguments, || {
+            arguments.only(&["name", "op", "key", "key_text", "value", "ttl_ms"])?;
+            let ttl = arguments.lifetime("ttl_ms")?;
+            Ok(insertion(arguments.key()?, arguments.required("value")?, ttl))
+        })?;
+        Ok(then(self, step))
     }
 
     fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
@@ -91,12 +95,12 @@ impl<K: Key + Json> Participant for Set<K> {
         existence(self.as_map(), arguments)
     }
 
-    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
-        if operation != "put" {
-            return key_step(&self.as_map(), operation, arguments);
-        }
-        arguments.only(&["name", "op", "key", "key_text", "ttl_ms"])?;
-        Ok(then(self, insertion(arguments.key()?, (), arguments.lifetime("ttl_ms")?)))
+    fn step(&self, verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
+        let step = key_step(verb, arguments, || {
+            arguments.only(&["name", "op", "key", "key_text", "ttl_ms"])?;
+            Ok(insertion(arguments.key()?, (), arguments.lifetime("ttl_ms")?))
+        })?;
+        Ok(then(self, step))
     }
 
     fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
@@ -107,33 +111,33 @@ impl<K: Key + Json> Participant for Set<K> {
 impl<T: Value + Json> Participant for collections::Vec<T> {
     in_store!();
 
-    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
-        match operation {
-            "push" => Ok(then(self, only_value(arguments)?)),
-            _ => Err(no_such_step(arguments, "push")),
-        }
+    fn step(&self, verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
+        let VecStep::Push = step_in(verb, arguments)?;
+        Ok(then(self, only_value(arguments)?))
     }
 
     fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
-        if !is_batch(request, "put", "entries") && !is_batch(request, "push", "values") {
+        let values = if is_batch(request, Verb::Put, "entries") {
+            put_values(&request.arguments)?
+        } else if is_batch(request, Verb::Push, "values") {
+            pushed_values(&request.arguments)?
+        } else {
             return Ok(None);
-        }
-        Ok(Batch::of_vec(self, &new_values(request)?))
+        };
+        Ok(Batch::of_vec(self, &values))
     }
 }
 
 impl<T: Value + Json> Participant for Log<T> {
     in_store!();
 
-    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
-        match operation {
-            "append" => Ok(then(self, only_value(arguments)?)),
-            _ => Err(no_such_step(arguments, "append")),
-        }
+    fn step(&self, verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
+        let LogStep::Append = step_in(verb, arguments)?;
+        Ok(then(self, only_value(arguments)?))
     }
 
     fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
-        if !is_batch(request, "append", "values") {
+        if !is_batch(request, Verb::Append, "values") {
             return Ok(None);
         }
         Ok(Batch::of_log(self, &request.arguments.values()?))
@@ -143,11 +147,10 @@ impl<T: Value + Json> Participant for Log<T> {
 impl<T: Value + Json> Participant for Cell<T> {
     in_store!();
 
-    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
-        match operation {
-            "put" => Ok(then(self, Some(only_value(arguments)?))),
-            "del" => arguments.only(&["name", "op"]).map(|()| then(self, None)),
-            _ => Err(no_such_step(arguments, "put or del")),
+    fn step(&self, verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
+        match step_in(verb, arguments)? {
+            CellStep::Put => Ok(then(self, Some(only_value(arguments)?))),
+            CellStep::Del => arguments.only(&["name", "op"]).map(|()| then(self, None)),
         }
     }
 }
@@ -155,10 +158,8 @@ impl<T: Value + Json> Participant for Cell<T> {
 impl Participant for Counter {
     in_store!();
 
-    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
-        if operation != "add" {
-            return Err(no_such_step(arguments, "add"));
-        }
+    fn step(&self, verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
+        let CounterStep::Add = step_in(verb, arguments)?;
         arguments.only(&["name", "op", "value"])?;
         Ok(then(self, arguments.optional("value")?.unwrap_or(1)))
     }
@@ -167,14 +168,14 @@ impl Participant for Counter {
 impl<T: Value + Json> Participant for Queue<T> {
     in_store!();
 
-    fn step(&self, operation: &str, arguments: &Arguments<'_>) -> Result<Term> {
-        match operation {
-            "push" => {
+    fn step(&self, verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
+        match step_in(verb, arguments)? {
+            QueueStep::Push => {
                 arguments.only(&["name", "op", "value", "delay_ms", "order_key", "once"])?;
                 let job = new_jobs::<T>(arguments)?.pop();
                 Ok(then(self, job.ok_or_else(|| arguments.invalid("value", "missing"))?))
             }
-            "confirm" => {
+            QueueStep::Confirm => {
                 arguments.only(&["name", "op", "receipt"])?;
                 let receipt = receipt(arguments)?;
                 let queue = self.clone();
@@ -182,12 +183,11 @@ impl<T: Value + Json> Participant for Queue<T> {
                     Ok(transaction.confirming_receipt(&queue, receipt))
                 }))
             }
-            _ => Err(no_such_step(arguments, "push or confirm")),
         }
     }
 
     fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
-        if !is_batch(request, "push", "values") {
+        if !is_batch(request, Verb::Push, "values") {
             return Ok(None);
         }
         Ok(Batch::of_queue(self, &new_jobs(&request.arguments)?))
@@ -202,12 +202,12 @@ where
 {
     in_store!();
 
-    fn step(&self, _: &str, arguments: &Arguments<'_>) -> Result<Term> {
+    fn step(&self, _: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
         Err(arguments.invalid("name", "a priority queue has no steps in a transaction"))
     }
 
     fn batch(&self, request: &Request<'_>) -> Result<Option<Batch>> {
-        if !is_batch(request, "put", "entries") {
+        if !is_batch(request, Verb::Put, "entries") {
             return Ok(None);
         }
         Ok(Batch::of_priority_queue(self, &ranked_entries(&request.arguments)?))
@@ -233,13 +233,13 @@ impl Participant for ClientClaims {
         }))
     }
 
-    fn step(&self, _: &str, arguments: &Arguments<'_>) -> Result<Term> {
+    fn step(&self, _: Option<Verb>, arguments: &Arguments<'_>) -> Result<Term> {
         Err(arguments.invalid("name", "a lock can only be a condition"))
     }
 }
 
-fn is_batch(request: &Request<'_>, operation: &str, argument: &str) -> bool {
-    request.operation == operation && request.arguments.has(argument)
+fn is_batch(request: &Request<'_>, verb: Verb, argument: &str) -> bool {
+    request.verb == verb && request.arguments.has(argument)
 }
 
 fn entry_batch<K: Key + Json, V: Value>(
@@ -248,7 +248,7 @@ fn entry_batch<K: Key + Json, V: Value>(
     fields: &[&str],
     value: fn(&Arguments<'_>) -> Result<V>,
 ) -> Result<Option<Batch>> {
-    if !is_batch(request, "put", "entries") {
+    if !is_batch(request, Verb::Put, "entries") {
         return Ok(None);
     }
     let entries = new_entries(&request.arguments, fields, value)?.into_iter();
@@ -269,18 +269,19 @@ fn existence<K: Key + Json, V: Value>(map: Map<K, V>, arguments: &Arguments<'_>)
     Ok(Box::new(move |transaction, _| Ok(transaction.when(&map, condition.clone()))))
 }
 
-fn key_step<K: Key + Json, V: Value>(
-    map: &Map<K, V>,
-    operation: &str,
+/// Converts a step of a map or a set. `put` converts the one in which they differ.
+fn key_step<K: Json, V>(
+    verb: Option<Verb>,
     arguments: &Arguments<'_>,
-) -> Result<Term> {
-    let step: fn(K) -> Step<K, V> = match operation {
-        "del" => Step::Remove,
-        "touch" => Step::Touch,
-        _ => return Err(no_such_step(arguments, "put, del or touch")),
+    put: impl FnOnce() -> Result<Step<K, V>>,
+) -> Result<Step<K, V>> {
+    let step: fn(K) -> Step<K, V> = match step_in(verb, arguments)? {
+        KeyStep::Put => return put(),
+        KeyStep::Del => Step::Remove,
+        KeyStep::Touch => Step::Touch,
     };
     arguments.only(&["name", "op", "key", "key_text"])?;
-    Ok(then(map, step(arguments.key()?)))
+    Ok(step(arguments.key()?))
 }
 
 fn only_value<T: Json>(arguments: &Arguments<'_>) -> Result<T> {
@@ -297,6 +298,14 @@ where
     Box::new(move |transaction, _| Ok(transaction.then(&collection, step.clone())))
 }
 
-fn no_such_step(arguments: &Arguments<'_>, known: &str) -> Error {
-    arguments.invalid("op", format_args!("expected {known} for this kind of collection"))
+/// Returns the verb as one of the steps that a kind has.
+fn step_in<S: Subset>(verb: Option<Verb>, arguments: &Arguments<'_>) -> Result<S> {
+    verb.and_then(S::of).ok_or_else(|| {
+        let names: Vec<_> = S::VERBS.iter().map(|verb| verb.name()).collect();
+        let known = match &names[..] {
+            [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
+            _ => names.concat(),
+        };
+        arguments.invalid("op", format_args!("expected {known} for this kind of collection"))
+    })
 }
