@@ -197,12 +197,12 @@ impl Api {
             node: network.local().id(),
             functions: network.functions().clone(),
             readers,
-            writers,
             creators,
             zone,
             context: Context {
                 clock,
                 directory,
+                writers,
                 groups: network.groups().clone(),
                 stopping: stopping.shared(),
                 tasks,

@@ -74,7 +74,8 @@ impl Audience {
         }
     }
 
-    /// Checks a peer's record once, as for a listing. Access is checked by the handlers and callers.
+    /// Checks a peer's record once, as for a listing. Access to a function is checked
+    /// by the handlers and callers.
     #[doc(hidden)]
     pub fn includes(&self, peer: &PeerEntry) -> bool {
         match &self.0 {

@@ -175,7 +175,8 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
     }
 
     /// Returns the value of a key with its version, for [`Transaction::when_version`]. The version is
-    /// `None` if the map has none, as an eventual map does.
+    /// `None` if the map has none, as an eventual map does. A Raft map gets versions at the first
+    /// request of a client that may write.
     pub async fn get_versioned<Q: Serialize + ?Sized>(
         &self,
         key: &Q,

@@ -30,7 +30,7 @@ use futures::{
 };
 use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Ticks, Version};
 use mosaik_driver::{Datum, groups::Groups};
-use mosaik_proto::{PeerId, ids::StreamId};
+use mosaik_proto::{discovery::PeerEntry, ids::StreamId};
 
 pub(crate) use self::transaction::{Directory, not_open};
 use self::{
@@ -39,6 +39,7 @@ use self::{
 };
 use crate::{
     arguments::{Arguments, Json},
+    audience::Audience,
     clock::{Clock, before},
     convert::{Object, encode},
     error::{Error, ErrorKind, Result},
@@ -79,8 +80,7 @@ pub(crate) struct Request<'a> {
     pub(crate) arguments: Arguments<'a>,
     /// Where to continue a stream that another node has begun.
     pub(crate) cursor: Option<u64>,
-    /// The caller, if this is a write.
-    pub(crate) writer: Option<PeerId>,
+    pub(crate) caller: &'a PeerEntry,
     pub(crate) batch: Option<BatchHeader>,
     pub(crate) context: &'a Context,
 }
@@ -91,6 +91,7 @@ pub(crate) struct Context {
     pub(crate) clock: Clock,
     pub(crate) groups: Groups,
     pub(crate) directory: Directory,
+    pub(crate) writers: Audience,
     /// Resolves when the node begins to shut down, so that no open request delays that.
     pub(crate) stopping: Shared<oneshot::Receiver<()>>,
     /// Tasks for the `serve` future to run. It is not cloned, because each clone has a slot of its own.

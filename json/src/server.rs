@@ -15,7 +15,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use mosaik_driver::{functions::Requests, groups::Blocked};
-use mosaik_proto::{PeerId, limits};
+use mosaik_proto::{PeerId, discovery::PeerEntry, limits};
 
 use crate::{
     arguments::Arguments,
@@ -51,13 +51,14 @@ impl Server {
         self: Arc<Self>,
         function: Function,
         request: wire::Request,
+        caller: PeerEntry,
     ) -> impl Stream<Item = Result<Frame, Failure>> + Send + use<> {
         let node = self.node;
         let clock = self.context.clock.clone();
         let open = async move {
-            match self.open(function, &request).await {
+            match self.open(function, &request, &caller).await {
                 Err(error) if self.outlasts_election(&error).await => {
-                    self.open(function, &request).await
+                    self.open(function, &request, &caller).await
                 }
                 result => result,
             }
@@ -78,13 +79,13 @@ impl Server {
     pub(crate) async fn write(
         self: Arc<Self>,
         mut upload: Requests<wire::Request>,
-        peer: PeerId,
+        caller: PeerEntry,
     ) -> Result<Frame, Failure> {
         // JSON-05: a client that has not ended its upload is free to send it elsewhere.
         let result = match (upload.recv().await, upload.recv().await) {
-            (Ok(Some(request)), Ok(None)) => match self.execute(&request, peer).await {
+            (Ok(Some(request)), Ok(None)) => match self.execute(&request, &caller).await {
                 Err(error) if self.outlasts_election(&error).await => {
-                    self.execute(&request, peer).await
+                    self.execute(&request, &caller).await
                 }
                 result => result,
             },
@@ -108,12 +109,11 @@ impl Server {
         is_electing && before(self.context.clock.sleep(ELECTION), when.online()).await.is_some()
     }
 
-    async fn execute(&self, request: &wire::Request, peer: PeerId) -> Result<String> {
+    async fn execute(&self, request: &wire::Request, caller: &PeerEntry) -> Result<String> {
         if request.operation == KIND {
             return Object::of(KIND, &self.resource.kind).finish();
         }
-        let mut request = self.parse(request, true)?;
-        request.writer = Some(peer);
+        let request = self.parse(request, caller, true)?;
         let successor = self.resource.successor()?;
         let resource = successor.as_deref().unwrap_or(&self.resource);
         if request.batch.is_some() && resource.participant.is_none() {
@@ -125,6 +125,7 @@ impl Server {
             return Object::default().finish();
         }
         resource.replica.check()?;
+        let peer = caller.id();
         tracing::debug!(%peer, name = self.name, operation = request.verb.name(), "JSON write");
         let line = write.await?;
         // The frame needs a few bytes too.
@@ -142,6 +143,7 @@ impl Server {
         &self,
         function: Function,
         request: &wire::Request,
+        caller: &PeerEntry,
     ) -> Result<BoxStream<'static, Result<Frame>>> {
         if function == Function::Read && request.operation == KIND {
             let response = Response::one(Object::of(KIND, &self.resource.kind))?;
@@ -159,7 +161,7 @@ impl Server {
                 None,
             ));
         }
-        let request = self.parse(request, false)?;
+        let request = self.parse(request, caller, false)?;
         let stale = request.arguments.flag("stale")?;
         let open = request.verb.streams().then(|| OpenStream::new(&self.streams)).transpose()?;
         replica.prepare_read(stale).await?;
@@ -168,7 +170,12 @@ impl Server {
     }
 
     /// Checks the request against the table, so that no argument is ever ignored (JSON-02).
-    fn parse<'a>(&'a self, request: &'a wire::Request, writes: bool) -> Result<Request<'a>> {
+    fn parse<'a>(
+        &'a self,
+        request: &'a wire::Request,
+        caller: &'a PeerEntry,
+        writes: bool,
+    ) -> Result<Request<'a>> {
         wire::check_size(&request.arguments)?;
         let kind = self.resource.kind;
         let batch = BatchHeader::from_operation(&request.operation).filter(|_| writes);
@@ -193,7 +200,7 @@ impl Server {
             verb: operation.verb,
             arguments,
             cursor: request.cursor,
-            writer: None,
+            caller,
             batch,
             context: &self.context,
         })

@@ -37,7 +37,6 @@ pub(super) struct Publisher {
     pub(super) node: PeerId,
     pub(super) functions: Functions,
     pub(super) readers: Audience,
-    pub(super) writers: Audience,
     pub(super) creators: Audience,
     pub(super) zone: Option<Zone>,
     pub(super) context: Context,
@@ -77,21 +76,23 @@ impl Publisher {
         let mut served = Vec::<Served>::new();
         let streams = [
             (Function::Read, &self.readers, server.resource.read.is_some()),
-            (Function::Wait, &self.writers, server.resource.wait.is_some()),
+            (Function::Wait, &self.context.writers, server.resource.wait.is_some()),
         ];
         for (function, audience, _) in streams.into_iter().filter(|(.., is_served)| *is_served) {
             let handler = audience.restrict(self.handler(function.of(&server.name)));
             let server = Arc::clone(server);
-            let read = move |request, _| Arc::clone(&server).read(function, request);
+            let read = move |request, call: CallContext| {
+                Arc::clone(&server).read(function, request, call.into_caller())
+            };
             served.push(Box::new(handler.serve_stream(read)?));
         }
         if server.resource.write.is_some() {
             let is_names = server.resource.kind == Kind::Names;
-            let audience = if is_names { &self.creators } else { &self.writers };
+            let audience = if is_names { &self.creators } else { &self.context.writers };
             let handler = audience.restrict(self.handler(Function::Write.of(&server.name)));
             let server = Arc::clone(server);
             let write = move |upload, call: CallContext| {
-                Arc::clone(&server).write(upload, call.caller().id())
+                Arc::clone(&server).write(upload, call.into_caller())
             };
             served.push(Box::new(handler.serve_upload(write)?));
         }
@@ -103,7 +104,8 @@ impl Publisher {
         for slot in 0..LISTINGS {
             let table = Arc::clone(&self.table);
             let is_complete = Arc::clone(&self.is_complete);
-            let audiences = [&self.readers, &self.writers, &self.creators].map(Audience::clone);
+            let audiences =
+                [&self.readers, &self.context.writers, &self.creators].map(Audience::clone);
             let list = move |(): (), call: CallContext| {
                 if !is_complete.load(Ordering::Acquire) {
                     return ready(Err(()));

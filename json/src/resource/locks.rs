@@ -58,8 +58,7 @@ fn any_write(claims: ClientClaims, verb: LockWrite, request: &Request<'_>) -> Re
                 return Err(arguments.invalid("ttl_ms", why));
             }
             let waits = !arguments.wait()?.is_zero();
-            let client = request.writer.expect("a write has a caller");
-            submit(claims, client, ttl, waits).boxed()
+            submit(claims, request.caller.id(), ttl, waits).boxed()
         }
         LockWrite::Renew => renew(claims, arguments.required("token")?).boxed(),
         LockWrite::Unlock => unlock(claims, arguments.required("token")?).boxed(),

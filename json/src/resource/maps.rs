@@ -51,7 +51,7 @@ fn replica<K: Key, V: Value, const W: bool>(map: &Map<K, V, W>) -> Replica {
 fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -> Resource {
     let resource = Resource::new(Kind::Map, rust_type::<(K, V)>("Map"), replica(&map));
     resource.reads(move |verb, request| match verb {
-        MapRead::Get => get(&map, &request.arguments),
+        MapRead::Get => get(&map, request),
         MapRead::List => list(&map, &request.arguments, watch::keyed),
         MapRead::Watch => follow(&map, request, watch::keyed),
         MapRead::Ttl => ttl(&map, &request.arguments),
@@ -60,8 +60,9 @@ fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -
 
 fn get<K: Key + Json, V: Value + Json, const W: bool>(
     map: &Map<K, V, W>,
-    arguments: &Arguments<'_>,
+    request: &Request<'_>,
 ) -> Result<Response> {
+    let arguments = &request.arguments;
     let key = arguments.key()?;
     let value = match map.get_versioned(&key) {
         Ok(entry) => return Response::one(with_version(&entry.ok_or_else(no_key)?)),
@@ -69,8 +70,11 @@ fn get<K: Key + Json, V: Value + Json, const W: bool>(
         Err(VersionError::Key(why)) => return Err(arguments.invalid("key", why)),
         Err(error) => return Err(Error::new(ErrorKind::Unconvertible, error)),
     };
+    // JSON-22: a writer needs the version for a compare-and-swap. Enabling versions is a write that
+    // cannot be undone, so a caller that may only read must not cause it.
     let is_stale = arguments.flag("stale")?;
-    let Some(map) = map.as_writer().filter(|_| !is_stale) else {
+    let may_enable = || !is_stale && request.context.writers.includes(request.caller);
+    let Some(map) = map.as_writer().filter(|_| may_enable()) else {
         return Response::value(value, NO_KEY);
     };
     let plain =
@@ -88,7 +92,7 @@ fn with_version<V: Json>(entry: &Versioned<V>) -> Object {
     Object::of("value", &entry.value).with("version", &entry.version.0.0)
 }
 
-/// JSON-22: only a condition on a version needs them, so other requests go on without.
+/// JSON-22: only a condition on a version needs them, so other requests continue without.
 pub(super) async fn try_enable_versions<K: Key, V: Value>(map: &Map<K, V>) {
     if let Err(error) = map.enable_versions().await {
         tracing::debug!(%error, "an exposed map has no entry versions yet");

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use mosaik::{
     CollectionConfig,
     collections::{Map, Store},
-    json::Document,
+    json::{Audience, Document},
 };
 use serde::{Deserialize, Serialize};
 
@@ -87,5 +87,26 @@ fn json_22_an_exposed_map_gets_versions_and_keeps_its_entries() {
             let put = format!(r#"{name} put {{"key":1,"value":1,"if_version":{version}}}"#);
             script(&client, &format!("{put} => {{\"version\":_}}\n{put} => Conflict")).await;
         }
+    });
+}
+
+#[test]
+fn json_22_only_a_client_that_may_write_enables_versions() {
+    simulate(|[service, reader, writer]| async move {
+        let map = Map::<u8, u8>::new(&service.network, "map");
+        map.when().online().await;
+        let before = map.insert(1, 1).await.unwrap();
+        let api = service.api().writers(Audience::only(writer.host.peer_id()));
+        service.serve(api.with("map", map.clone()));
+        let get = r#"map get {"key":1} => {"value":1}"#;
+        script(&reader.client(), get).await;
+        assert_eq!(map.sync().await.unwrap(), before);
+        assert!(map.get_versioned(&1).is_err());
+
+        let [read, written] = [&reader, &writer].map(|node| node.client().map::<u8, u8>("map"));
+        let (_, version) = written.get_versioned(&1).await.unwrap().unwrap();
+        assert_eq!(read.get_versioned(&1).await.unwrap(), Some((1, version)));
+        let put = format!(r#"map put {{"key":1,"value":2,"if_version":{}}}"#, version.unwrap());
+        script(&writer.client(), &format!("{put} => {{\"version\":_}}\n{put} => Conflict")).await;
     });
 }
