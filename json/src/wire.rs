@@ -36,8 +36,6 @@ pub(crate) const NO_JOB: &str = r#"{"job":null}"#;
 pub(crate) const RESET: u64 = u64::MAX;
 /// What precedes the JSON of a [`BatchHeader`].
 const BATCH: &str = "batch ";
-/// Occurs in the error for a [`BatchHeader`], also in that of a release which takes it for an operation.
-const NO_BATCHES: &str = "which has no `batch";
 const NAME_BYTES: usize = 128;
 
 /// A name that an [`Api`](crate::Api) serves.
@@ -143,15 +141,14 @@ impl BatchHeader {
 
 /// Returns the error for a [`BatchHeader`] at a name that cannot record it.
 pub(crate) fn no_batches() -> Error {
-    let why = format_args!("this is no collection of a store, {NO_BATCHES}`; nothing changed");
+    let why = "this is no collection of a store, so it takes no numbered batch; nothing changed";
     Error::new(ErrorKind::Invalid, why)
 }
 
-/// Returns true if this is the error of a node that cannot apply a batch at most once.
+/// Returns true if the answer to a numbered batch refuses the request as a whole, as [`no_batches`] does,
+/// and as a release does that takes the header for an unknown operation. Invalid input names its field.
 pub(crate) fn refuses_batches(error: &Error) -> bool {
-    error.kind() == ErrorKind::Invalid
-        && error.field().is_none()
-        && error.message().contains(NO_BATCHES)
+    error.kind() == ErrorKind::Invalid && error.field().is_none()
 }
 
 pub(crate) fn listing_name(slot: usize) -> String {

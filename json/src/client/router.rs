@@ -295,15 +295,11 @@ impl Route {
     }
 
     fn on_answer(&self, node: PeerId, error: Error) -> Setback {
-        let setback = if error.kind() == ErrorKind::Unavailable {
-            Setback::Refused(error, node)
-        } else if wire::refuses_batches(&error) {
-            Setback::Unsupported(error, node)
-        } else {
+        if error.kind() != ErrorKind::Unavailable {
             return Setback::Final(error);
-        };
+        }
         self.avoid(Some(node));
-        setback
+        Setback::Refused(error, node)
     }
 
     /// Records a failure, and makes later requests prefer other nodes than this one.

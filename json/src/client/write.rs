@@ -13,7 +13,7 @@ use crate::{
     arguments::Arguments,
     error::{Error, Result},
     operations::{Class, Verb},
-    wire::{Failure, Frame, Function, Request},
+    wire::{self, Failure, Frame, Function, Request},
 };
 
 /// The size up to which a write gives up on a silent node. Converting a larger one can keep a node silent.
@@ -27,10 +27,19 @@ pub(super) struct Write<'a> {
     effect: Effect,
     /// True if it waits for a silent node that has started it, until the connection is lost.
     is_patient: bool,
-    /// True if it has to look for a node with consumers.
-    publishes: bool,
+    role: Role,
     /// The idempotency key of a `call`.
     once: Option<String>,
+}
+
+/// The writes whose refusal needs more than a retry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Plain,
+    /// It has to look for a node with consumers.
+    Publication,
+    /// Some nodes do not know this form of request.
+    NumberedBatch,
 }
 
 impl<'a> Write<'a> {
@@ -45,30 +54,35 @@ impl<'a> Write<'a> {
         let quick_bytes = if is_batch { QUICK_BATCH_BYTES } else { QUICK_WRITE_BYTES };
         let is_patient = is_call || request.arguments.len() > quick_bytes;
         let once = arguments.filter(|_| is_call).and_then(|it| it.optional("once").ok()?);
-        Self { request, effect, is_patient, publishes: verb.class() == Class::Publish, once }
+        Self { request, effect, is_patient, role: role_of(verb), once }
     }
 
     /// A request for the kind of a name, from a client that may only be a writer.
     pub(super) const fn of_kind(request: &'a Request) -> Self {
-        Self { request, effect: Effect::None, is_patient: false, publishes: false, once: None }
+        Self { request, effect: Effect::None, is_patient: false, role: Role::Plain, once: None }
     }
 
     /// A batch of an import that has a number (JSON-37).
     pub(super) const fn of_numbered_batch(request: &'a Request) -> Self {
         let is_patient = request.arguments.len() > QUICK_WRITE_BYTES;
-        Self { request, effect: Effect::Once, is_patient, publishes: false, once: None }
+        Self { request, effect: Effect::Once, is_patient, role: Role::NumberedBatch, once: None }
     }
 
     /// A batch of an import that cannot be repeated.
     pub(super) fn of_plain_batch(verb: Verb, request: &'a Request) -> Self {
-        let publishes = verb.class() == Class::Publish;
-        Self { request, effect: Effect::EachTime, is_patient: true, publishes, once: None }
+        Self {
+            request,
+            effect: Effect::EachTime,
+            is_patient: true,
+            role: role_of(verb),
+            once: None,
+        }
     }
 
     pub(super) async fn send(self, client: &Client, name: &str) -> Result<String> {
         let may_choose_node = client.router.scope.node.is_none();
-        let mut publishing =
-            self.publishes.then(|| publish::Attempts::new(client.timeout, may_choose_node));
+        let mut publishing = (self.role == Role::Publication)
+            .then(|| publish::Attempts::new(client.timeout, may_choose_node));
         let mut run = Run::new(client, name, Function::Write, self.effect);
         loop {
             let route = run.route(self.once.as_deref()).await?;
@@ -112,6 +126,14 @@ impl<'a> Write<'a> {
             Err(CallError::Rejected(why)) if why.error_code == CloseCode::FUNCTION_FAILED => {
                 return Err(run.abort(Error::unavailable(why)));
             }
+            Err(CallError::Application((node, json)))
+                if self.role == Role::NumberedBatch
+                    && let error = Error::from_json(&json)
+                    && wire::refuses_batches(&error) =>
+            {
+                route.avoid(Some(node));
+                Err(Setback::Unsupported(error, node))
+            }
             Err(error) => Err(route.on_error(error)),
         })
     }
@@ -131,4 +153,8 @@ const fn effect_of(verb: Verb) -> Effect {
         Class::IdempotentWrite => Effect::Once,
         Class::Write | Class::Take | Class::Lock | Class::Call | Class::Publish => Effect::EachTime,
     }
+}
+
+fn role_of(verb: Verb) -> Role {
+    if verb.class() == Class::Publish { Role::Publication } else { Role::Plain }
 }
