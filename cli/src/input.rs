@@ -1,12 +1,12 @@
 //! Parsers for command-line values, and readers for the files that they name.
 
 mod addresses;
+mod audience;
 mod credentials;
 mod list_variables;
 mod own_tickets;
 mod secret;
 mod units;
-mod who;
 
 use std::{
     fs,
@@ -18,6 +18,7 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 
 pub(crate) use self::{
     addresses::{dht, listen_addr, listen_addr_or, seed, seeds, with_port},
+    audience::{AudienceArg, administrators, audience, members},
     credentials::{
         SecretEncoding, algorithm, issuer, node_key, signing_key, ticket, tickets, verifying_keys,
     },
@@ -25,7 +26,6 @@ pub(crate) use self::{
     own_tickets::OwnTickets,
     secret::SecretOption,
     units::{DurationArg, Timestamp, byte_rate, bytes},
-    who::{Who, administrators, members, who},
 };
 use crate::process::Fallible;
 

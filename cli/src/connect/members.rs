@@ -7,7 +7,7 @@ use mosaik::json::{Audience, Client};
 
 use super::Guest;
 use crate::{
-    input::{self, Who},
+    input::{self, AudienceArg},
     process::Fallible,
 };
 
@@ -17,7 +17,7 @@ use crate::{
 pub(crate) struct Members {
     /// Use only these nodes, as in `mosaik serve --members`: peer ids, claim:NAME=VALUE or anybody
     #[arg(long, env = "MOSAIK_MEMBERS", value_name = "WHO", value_parser = input::members)]
-    members: Option<Who>,
+    members: Option<AudienceArg>,
     /// The key or JWKS that verifies the tickets of --members claim:NAME=VALUE
     #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
     require_ticket: Option<PathBuf>,
@@ -27,7 +27,7 @@ impl Members {
     /// Returns the members, if they are named. The guest reloads the keys of their tickets.
     pub(crate) fn resolve(&self, guest: &Guest) -> Fallible<Option<Audience>> {
         let Some(members) = &self.members else { return Ok(None) };
-        let (Who::Claim { .. }, Some(file)) = (members, &self.require_ticket) else {
+        let (AudienceArg::Claim { .. }, Some(file)) = (members, &self.require_ticket) else {
             return Ok(Some(members.resolve(None)?));
         };
         let (validator, key_file) = input::issuer(file, None)?;

@@ -1,4 +1,4 @@
-//! The options that say who may be a member, read, write, create and administer.
+//! The options for the audiences: members, readers, writers, creators and administrators.
 
 use clap::Args;
 use mosaik::{
@@ -8,7 +8,7 @@ use mosaik::{
     tickets::Jwt,
 };
 
-use crate::input::{self, Who, who};
+use crate::input::{self, AudienceArg, audience};
 
 /// The options whose variables must not be empty: after a failed `$(cat writer.id)`, the default would
 /// admit anybody.
@@ -21,22 +21,22 @@ pub(super) struct Audiences {
     /// if --readers, --writers or --creators is narrowed. Clients pass the same value
     #[arg(long, env = "MOSAIK_MEMBERS", value_name = "WHO", default_value = "anybody")]
     #[arg(value_parser = input::members)]
-    members: Who,
+    members: AudienceArg,
     /// Who may read: anybody (that the member admits), nobody, a comma-separated list of peer ids, or
     /// claim:NAME=VALUE for the holders of a ticket with that claim
-    #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = who)]
-    readers: Who,
+    #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = audience)]
+    readers: AudienceArg,
     /// Who may write
-    #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = who)]
-    writers: Who,
+    #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = audience)]
+    writers: AudienceArg,
     /// Who may create and drop names [default: the writers]
-    #[arg(long, value_name = "WHO", value_parser = who)]
-    creators: Option<Who>,
+    #[arg(long, value_name = "WHO", value_parser = audience)]
+    creators: Option<AudienceArg>,
     /// Who may run groups, members, backup and remove-member with --remote: peer ids or
     /// claim:NAME=VALUE. A backup has all data
     #[arg(long, visible_alias = "administrators", value_name = "WHO", default_value = "nobody")]
     #[arg(value_parser = input::administrators)]
-    admins: Who,
+    admins: AudienceArg,
 }
 
 /// The audiences, with their validators.
@@ -54,7 +54,7 @@ pub(super) struct Resolved {
 
 impl Audiences {
     pub(super) const fn limits_members(&self) -> bool {
-        !matches!(self.members, Who::Anybody)
+        !matches!(self.members, AudienceArg::Anybody)
     }
 
     /// Logs the audiences in effect, so that one that was left open can be seen.
@@ -72,7 +72,7 @@ impl Audiences {
     /// Fails if the members are listed by id, and this node is not among them.
     pub(super) fn check_member(&self, node: PeerId) -> Result<(), String> {
         match &self.members {
-            Who::Peers(peers) if !peers.contains(&node) => Err(format!(
+            AudienceArg::Peers(peers) if !peers.contains(&node) => Err(format!(
                 "--members does not list this member, whose id is {node}. Add it on all members and clients"
             )),
             _ => Ok(()),
@@ -91,7 +91,9 @@ impl Audiences {
             administrators: self.admins.resolve(validator)?,
         };
         let mut audiences = [&self.readers, &self.writers].into_iter().chain(&self.creators);
-        if self.limits_members() || audiences.all(|who| matches!(who, Who::Anybody)) {
+        if self.limits_members()
+            || audiences.all(|audience| matches!(audience, AudienceArg::Anybody))
+        {
             return Ok(resolved);
         }
         Err(

@@ -10,15 +10,16 @@ use crate::format;
 const ONE_CLAIM: &str = "a claim cannot be combined with other claims or ids, so give all of these \
                          peers a common claim";
 
+/// An [`Audience`] as the command line gives it, without the validator that a claim needs.
 #[derive(Clone)]
-pub(crate) enum Who {
+pub(crate) enum AudienceArg {
     Anybody,
     Nobody,
     Peers(Vec<PeerId>),
     Claim { name: String, value: String },
 }
 
-impl Who {
+impl AudienceArg {
     /// `validator` is that of `--require-ticket`.
     pub(crate) fn resolve(&self, validator: Option<&Jwt>) -> Result<Audience, &'static str> {
         Ok(match self {
@@ -61,7 +62,7 @@ impl Who {
 }
 
 /// Prints the value as an option takes it.
-impl fmt::Display for Who {
+impl fmt::Display for AudienceArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Anybody => f.write_str("anybody"),
@@ -76,42 +77,42 @@ impl fmt::Display for Who {
     }
 }
 
-pub(crate) fn who(text: &str) -> Result<Who, String> {
+pub(crate) fn audience(text: &str) -> Result<AudienceArg, String> {
     parse(text).map_err(|cause| {
         format!("{cause}; expected anybody, nobody, peer ids, or claim:NAME=VALUE")
     })
 }
 
 /// Parses `--members`.
-pub(crate) fn members(text: &str) -> Result<Who, String> {
-    let members = parse(text).and_then(|who| match who {
-        Who::Nobody => Err("a cluster needs members".into()),
-        who => Ok(who),
+pub(crate) fn members(text: &str) -> Result<AudienceArg, String> {
+    let members = parse(text).and_then(|audience| match audience {
+        AudienceArg::Nobody => Err("a cluster needs members".into()),
+        audience => Ok(audience),
     });
     members.map_err(|cause| format!("{cause}; expected anybody, peer ids, or claim:NAME=VALUE"))
 }
 
 /// Parses `--admins`.
-pub(crate) fn administrators(text: &str) -> Result<Who, String> {
-    let named = parse(text).and_then(|who| match who {
-        Who::Anybody => Err("administrators must be named".into()),
-        who => Ok(who),
+pub(crate) fn administrators(text: &str) -> Result<AudienceArg, String> {
+    let named = parse(text).and_then(|audience| match audience {
+        AudienceArg::Anybody => Err("administrators must be named".into()),
+        audience => Ok(audience),
     });
     named.map_err(|cause| format!("{cause}; expected nobody, peer ids, or claim:NAME=VALUE"))
 }
 
-fn parse(text: &str) -> Result<Who, String> {
+fn parse(text: &str) -> Result<AudienceArg, String> {
     let text = text.trim_matches(is_blank);
     match (text, text.strip_prefix("claim:")) {
         (_, Some(text)) => claim(text),
         ("", _) => Err("the value is empty".into()),
-        ("anybody", _) => Ok(Who::Anybody),
-        ("nobody", _) => Ok(Who::Nobody),
+        ("anybody", _) => Ok(AudienceArg::Anybody),
+        ("nobody", _) => Ok(AudienceArg::Nobody),
         _ => peers(text),
     }
 }
 
-fn claim(text: &str) -> Result<Who, String> {
+fn claim(text: &str) -> Result<AudienceArg, String> {
     let parts = text.split_once('=').filter(|(name, value)| !name.is_empty() && !value.is_empty());
     let (name, value) = parts.ok_or("the claim lacks its name or value")?;
     // A value may contain commas and spaces, as in `CN=ops,O=shop`, but not a further audience.
@@ -120,11 +121,11 @@ fn claim(text: &str) -> Result<Who, String> {
     if repeats_name || value.split(|c| c == ',' || is_blank(c)).skip(1).any(is_audience) {
         return Err(ONE_CLAIM.into());
     }
-    Ok(Who::Claim { name: name.into(), value: value.into() })
+    Ok(AudienceArg::Claim { name: name.into(), value: value.into() })
 }
 
 /// Parses ids that are separated by commas or white space, as in the output of `cat *.id`.
-fn peers(text: &str) -> Result<Who, String> {
+fn peers(text: &str) -> Result<AudienceArg, String> {
     let mut peers = Vec::new();
     for item in text.split(',').map(|item| item.trim_matches(is_blank)) {
         if item.is_empty() {
@@ -137,7 +138,7 @@ fn peers(text: &str) -> Result<Who, String> {
             peers.push(word.parse().map_err(|_| format!("{word:?} is not a peer id"))?);
         }
     }
-    Ok(Who::Peers(peers))
+    Ok(AudienceArg::Peers(peers))
 }
 
 fn with_claim(validator: Option<&Jwt>, name: &str, value: &str) -> Result<Jwt, &'static str> {
@@ -153,10 +154,10 @@ mod tests {
     fn an_audience_is_one_claim_or_a_list_of_ids() {
         let [a, b] = [(); 2].map(|()| mosaik::SecretKey::generate().public());
         for list in [format!("{a}, {b}"), format!("\u{feff}{a}\r\n\u{feff}{b}\r\n")] {
-            assert_eq!(who(&list).unwrap().to_string(), format!("{a},{b}"));
+            assert_eq!(audience(&list).unwrap().to_string(), format!("{a},{b}"));
         }
         for claim in ["claim:sub=CN=ops,O=shop".into(), format!("claim:sub={a}")] {
-            assert_eq!(who(&claim).unwrap().to_string(), claim);
+            assert_eq!(audience(&claim).unwrap().to_string(), claim);
         }
         for (text, cause) in [
             ("claim:role=a,claim:role=b".into(), ONE_CLAIM),
@@ -167,7 +168,7 @@ mod tests {
             (format!("{a},,{b}"), "empty item"),
             (format!("{a},app.id"), "\"app.id\" is not a peer id"),
         ] {
-            assert!(who(&text).is_err_and(|error| error.contains(cause)), "{text}");
+            assert!(audience(&text).is_err_and(|error| error.contains(cause)), "{text}");
         }
     }
 }
