@@ -3,6 +3,7 @@
 #[cfg(unix)]
 mod cluster;
 mod commands;
+mod corrupt;
 #[cfg(unix)]
 mod deleting;
 mod diagnosis;

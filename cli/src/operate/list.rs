@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     format,
-    process::Outcome,
+    process::{Fallible, Outcome},
     table::{self, Column},
 };
 
@@ -69,12 +69,13 @@ impl Groups {
         let Source { group, access, .. } = &self.source;
         let Answer { node, result } = match self.source.local("groups")? {
             Some(target) => {
-                let result = block_on(operator::groups(&terminal, &target, goal));
+                let ask = async |goal| operator::groups(&terminal, &target, goal).await;
+                let result = block_on(self.list(goal, ask));
                 Answer { node: target.peer(), result }
             }
-            None => {
-                access.run(&terminal, group.clone(), async |remote| remote.groups(goal).await)?
-            }
+            None => access.run(&terminal, group.clone(), async |remote| {
+                self.list(goal, async |goal| remote.groups(goal).await).await
+            })?,
         };
         if let Ok(groups) | Err(Failure::TimedOut { groups, .. }) = &result {
             if self.json {
@@ -86,7 +87,24 @@ impl Groups {
                 print_index_note(groups);
             }
         }
+        if let Ok(groups) = &result {
+            require_readable(groups)?;
+        }
         exit_code(result)
+    }
+
+    /// Returns the groups to print. A wait for `online` looks only at the open ones, so this adds the
+    /// others that cannot be read.
+    async fn list<E>(
+        &self,
+        goal: Option<operator::Goal>,
+        mut ask: impl AsyncFnMut(Option<operator::Goal>) -> Result<Vec<GroupState>, E>,
+    ) -> Result<Vec<GroupState>, E> {
+        let mut groups = ask(goal).await?;
+        if goal == Some(operator::Goal::Online) && self.source.group.is_none() {
+            groups.extend(ask(None).await?.into_iter().filter(is_unreadable));
+        }
+        Ok(groups)
     }
 }
 
@@ -104,14 +122,20 @@ impl Members {
         let Listing { groups, addresses } = result?;
         if self.json {
             print_json(node, &groups, Some(&addresses));
-            return Ok(ExitCode::SUCCESS);
+        } else {
+            self.print(node, &groups, &addresses);
         }
+        require_readable(&groups)?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn print(&self, node: Option<PeerId>, groups: &[GroupState], addresses: &Addresses) {
         // Scripts may take the last column for the state.
         let has_addresses = self.addresses || io::stdout().is_terminal();
         let mut head = vec!["GROUP", "PEER", "ROLE", "STATE"];
         head.extend(has_addresses.then_some("ADDRESSES"));
         let mut rows = Vec::new();
-        for group in &groups {
+        for group in groups {
             for member in &group.members {
                 let mut row = member_row(group, member, node);
                 if has_addresses {
@@ -123,8 +147,27 @@ impl Members {
         }
         print_table(&head, rows.into_iter());
         groups.iter().for_each(print_first_write_note);
-        Ok(ExitCode::SUCCESS)
+        groups.iter().filter(|group| is_unreadable(group)).for_each(print_problems);
     }
+}
+
+/// ADM-16: fails after a listing that has a corrupt store.
+fn require_readable(groups: &[GroupState]) -> Fallible<()> {
+    let titles: Vec<_> = groups.iter().filter(|group| is_unreadable(group)).map(title).collect();
+    if titles.is_empty() {
+        return Ok(());
+    }
+    let text = format!(
+        "the storage of {} is corrupt or cannot be read; nothing was changed. See \"Corrupt files\" \
+         in the runbook",
+        format::list(titles)
+    );
+    Err(text.into())
+}
+
+/// The state of these groups comes from their files, so nothing else can block them.
+const fn is_unreadable(group: &GroupState) -> bool {
+    matches!(group.condition, Condition::Closed | Condition::Eventual) && group.blocked.is_some()
 }
 
 fn member_row(group: &GroupState, member: &MemberState, me: Option<PeerId>) -> Vec<String> {
