@@ -26,6 +26,7 @@
 //! 12. Optional parts: [`books`] (peer lookup in a DHT), [`gateway`] (port mapping), [`trace`]
 //!     (distributed tracing), and [`inspect`] and [`why`] (diagnostics).
 //!
+//! The folder `safety` decides when a lock is lost, a deletion may proceed, and a node is redundant or ready.
 //! The folder `support` has the small building blocks that several cores use.
 //!
 //! To run or benchmark one core, read `docs/internals/cores.md` in the repository.
@@ -58,6 +59,8 @@ pub mod groups;
 pub mod host;
 pub mod ids;
 pub mod inspect;
+#[doc(hidden)]
+pub mod internal;
 pub mod limits;
 pub mod links;
 #[doc(hidden)]
@@ -67,6 +70,7 @@ mod preference;
 pub mod raft;
 pub mod reach;
 pub mod rng;
+mod safety;
 pub mod streams;
 mod support;
 #[doc(hidden)]

@@ -20,7 +20,12 @@ macro_rules! find {
 }
 
 mod connections;
+mod deletion;
+mod dispatch;
 mod harness;
+mod lease;
 mod raft;
+mod readiness;
+mod redundancy;
 mod released;
 mod services;
