@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use mosaik_proto::groups::Fact;
 
-use super::renewal::{SessionHold, is_recent};
+use super::renewal::SessionHold;
 use crate::groups::{Admin, GroupFuture};
 
 #[doc(hidden)]
@@ -24,7 +24,7 @@ impl Admin {
     /// local replica then has all commands that were committed before it.
     #[must_use]
     pub fn is_session_confirmed(&self) -> bool {
-        is_recent(self.member.renewal.age())
+        self.member.renewal.is_recent()
     }
 
     /// Returns the time for [`confirm_session`](Self::confirm_session).

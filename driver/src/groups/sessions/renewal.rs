@@ -1,11 +1,17 @@
-//! The linearizable reads by which a member knows that the leader hears from it (LOCK-04).
-//!
-//! One series of reads serves all locks and jobs of the member, and runs only while it holds any.
+//! Runs the reads and the timer of a member's [`LeaseCore`] and [`ExpiryCheck`].
 
 use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, select};
-use mosaik_proto::{limits, time::Instant};
+use mosaik_proto::{
+    Core as _, Outbox,
+    internal::{
+        expiry_check::{self, ExpiryCheck},
+        lease::{Env, Input, LeaseCore, Output},
+        step_once,
+    },
+    time::Instant,
+};
 
 use crate::{
     groups::{
@@ -18,60 +24,50 @@ use crate::{
     sync::watch::Watched,
 };
 
-/// The last confirmation of a member by a quorum.
+/// The confirmations of a member by a quorum.
 #[derive(Debug)]
 pub(crate) struct Renewal {
-    /// Changes with each confirmation, and every [`limits::MEMBER_PROBE`] while there are holds.
-    state: Watched<State>,
+    /// Notifies its listeners at each [`Output::Wake`].
+    lease: Watched<LeaseCore>,
+    expiry: Watched<ExpiryCheck>,
     client: Arc<Client>,
     clock: Clock,
     background: Background,
     monitor: Arc<LoopMonitor>,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    holds: usize,
-    is_running: bool,
-    /// When the last successful read began, by [`Clock::uptime`].
-    confirmed: Option<Duration>,
-    /// The same for the leader's own reads, by the clock of its timers.
-    leader_confirmed: Option<Instant>,
-    leader_is_reading: bool,
+/// What a step leaves to the task that follows the deadline.
+struct Next {
+    deadline: Option<Instant>,
+    starts_read: bool,
 }
 
 impl Renewal {
     pub(crate) fn new(client: Arc<Client>, shared: &Shared) -> Self {
-        let (clock, background) = (shared.clock.clone(), shared.background.clone());
         Self {
-            state: Watched::default(),
+            lease: Watched::default(),
+            expiry: Watched::default(),
             client,
-            clock,
-            background,
+            clock: shared.clock.clone(),
+            background: shared.background.clone(),
             monitor: Arc::clone(&shared.monitor),
         }
     }
 
     /// Starts the renewals, if they are not running.
     pub(crate) fn hold(self: &Arc<Self>) -> SessionHold {
-        let was_running = self.state.change_quietly(|state| {
-            state.holds += 1;
-            std::mem::replace(&mut state.is_running, true)
-        });
-        if !was_running {
-            self.background.spawn(Arc::clone(self).run());
-        }
+        self.step(Input::Hold);
         SessionHold(Arc::clone(self))
     }
 
-    /// Returns the time since the last confirmation.
-    pub(crate) fn age(&self) -> Duration {
-        self.age_of(self.state.read(|state| state.confirmed))
+    /// Returns true if the last confirmation leaves time to start work.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.lease.read(|lease| lease.is_recent(self.clock.uptime()))
     }
 
     /// Records that a read or a write which began at this uptime has been applied.
-    pub(crate) fn confirm(&self, began: Duration) {
-        self.state.change(|state| state.confirmed = state.confirmed.max(Some(began)));
+    pub(crate) fn confirm(self: &Arc<Self>, began: Duration) {
+        self.step(Input::Confirmed(began));
     }
 
     /// COL-01: returns true if a read that began at or after `at` has succeeded. Otherwise starts
@@ -81,39 +77,44 @@ impl Renewal {
         at: Instant,
         on_success: impl FnOnce() + Send + 'static,
     ) -> bool {
-        if self.state.read(|state| state.leader_confirmed >= Some(at)) {
-            return true;
+        let is_confirmed = self.expiry.read(|check| check.covers(at));
+        if !is_confirmed {
+            self.step_expiry(expiry_check::Input::Expired, on_success);
         }
-        if !self.state.change_quietly(|state| std::mem::replace(&mut state.leader_is_reading, true))
-        {
-            let this = Arc::clone(self);
-            self.background.spawn(async move {
-                let began = this.clock.mono();
-                let is_confirmed = read_barrier::sync(&this.client).await.is_ok();
-                this.state.change_quietly(|state| {
-                    state.leader_is_reading = false;
-                    state.leader_confirmed =
-                        state.leader_confirmed.max(is_confirmed.then_some(began));
-                });
-                if is_confirmed {
-                    on_success();
-                }
-            });
+        is_confirmed
+    }
+
+    fn step(self: &Arc<Self>, input: Input) -> Next {
+        let mut out = Outbox::new();
+        // The deadline is read under the step's lock. Otherwise a task that has to end could take
+        // that of its successor.
+        let deadline = self.lease.change_quietly(|lease| {
+            // In this order, so that the deadline does not precede the uptime that it stands for.
+            let uptime = self.clock.uptime();
+            lease.handle(Env { now: self.clock.mono(), uptime }, input, &mut out);
+            lease.deadline()
+        });
+        let mut next = Next { deadline, starts_read: false };
+        for output in out.drain() {
+            match output {
+                Output::StartTimer => self.background.spawn(Arc::clone(self).run()),
+                Output::Read => next.starts_read = true,
+                Output::Wake => self.lease.change(|_| ()),
+            }
         }
-        false
+        next
     }
 
     async fn run(self: Arc<Self>) {
         let mut read = None;
-        while self.keeps_running() {
-            let age = self.age();
-            if read.is_none() && age >= limits::MEMBER_PROBE {
+        loop {
+            let input = if self.client.is_closed() { Input::Closed } else { Input::Timeout };
+            let next = self.step(input);
+            let Some(deadline) = next.deadline else { return };
+            if next.starts_read {
                 read = Some(Box::pin(self.read()));
             }
-            // Each deadline is a multiple of the interval after a confirmation, so it falls on a tick.
-            let late = age.as_nanos() % limits::MEMBER_PROBE.as_nanos();
-            let wait = limits::MEMBER_PROBE - Duration::from_nanos(late as u64);
-            let mut tick = pin!(self.background.sleep(wait));
+            let mut tick = pin!(self.background.sleep(deadline.since(self.clock.mono())));
             match &mut read {
                 Some(pending) => {
                     if let Either::Left(_) = select(pending, &mut tick).await {
@@ -126,26 +127,31 @@ impl Renewal {
         }
     }
 
-    async fn read(&self) {
-        let began = self.clock.uptime();
-        if read_barrier::sync(&self.client).await.is_ok() {
-            self.confirm(began);
+    async fn read(self: &Arc<Self>) {
+        let is_confirmed = read_barrier::sync(&self.client).await.is_ok();
+        self.step(if is_confirmed { Input::ReadSucceeded } else { Input::ReadFailed });
+    }
+
+    fn step_expiry(
+        self: &Arc<Self>,
+        input: expiry_check::Input,
+        retry: impl FnOnce() + Send + 'static,
+    ) {
+        let output = self.expiry.change_quietly(|check| step_once(check, self.clock.mono(), input));
+        match output {
+            Some(expiry_check::Output::Read) => {
+                let this = Arc::clone(self);
+                self.background.spawn(async move {
+                    let input = match read_barrier::sync(&this.client).await {
+                        Ok(_) => expiry_check::Input::ReadSucceeded,
+                        Err(_) => expiry_check::Input::ReadFailed,
+                    };
+                    this.step_expiry(input, retry);
+                });
+            }
+            Some(expiry_check::Output::Retry) => retry(),
+            None => {}
         }
-    }
-
-    /// Wakes the tasks that wait for a deadline. Returns false if the renewals have ended.
-    fn keeps_running(&self) -> bool {
-        let is_closed = self.client.is_closed();
-        self.state.change(|state| {
-            state.is_running = state.holds > 0 && !is_closed;
-            state.is_running
-        })
-    }
-
-    fn age_of(&self, confirmed: Option<Duration>) -> Duration {
-        // Long enough for every timeout, and a multiple of the interval.
-        confirmed
-            .map_or(2 * limits::SESSION_TIMEOUT_MAX, |at| self.clock.uptime().saturating_sub(at))
     }
 }
 
@@ -156,7 +162,7 @@ impl SessionHold {
     /// Returns true if the leader may end a session with this timeout.
     #[must_use]
     pub fn is_overdue(&self, timeout: Duration) -> bool {
-        self.0.age() >= timeout.saturating_sub(limits::MEMBER_PROBE)
+        self.0.lease.read(|lease| lease.is_overdue(self.0.clock.uptime(), timeout))
     }
 
     /// Resolves once the last confirmation is recent enough to start work.
@@ -164,15 +170,15 @@ impl SessionHold {
     pub fn confirmed(self) -> GroupFuture<()> {
         Box::pin(async move {
             let renewal = &self.0;
-            let is_recent = |state: &mut State| is_recent(renewal.age_of(state.confirmed));
-            renewal.state.until(|state| is_recent(state).then_some(())).await;
+            let is_recent = |lease: &mut LeaseCore| lease.is_recent(renewal.clock.uptime());
+            renewal.lease.until(|lease| is_recent(lease).then_some(())).await;
         })
     }
 
     /// Resolves at the next confirmation or tick. There are none once the member has closed.
     #[must_use]
     pub fn tick(&self) -> GroupFuture<()> {
-        let tick = self.0.state.listen();
+        let tick = self.0.lease.listen();
         // The holder may run on another thread than the node, and must stop although that is stalled.
         match self.0.monitor.backup_tick() {
             Some(backup) => Box::pin(async move { _ = select(tick, backup).await }),
@@ -181,14 +187,9 @@ impl SessionHold {
     }
 }
 
-/// Returns true if a confirmation of this age leaves time to start work.
-pub(crate) fn is_recent(age: Duration) -> bool {
-    age < limits::LOCK_UNCONFIRMED / 2
-}
-
 impl Drop for SessionHold {
     fn drop(&mut self) {
-        self.0.state.change_quietly(|state| state.holds -= 1);
+        self.0.step(Input::Release);
     }
 }
 
