@@ -1,15 +1,16 @@
-//! Delays a deletion for the holders of locks and ephemeral entries (GRP-136).
-//!
-//! A holder that is cut off would not hear of the deletion, and would keep its guard beside that of
-//! the next collection of the name.
+//! Runs the requests of a [`DeletionCore`] and a [`HolderWait`] (GRP-136).
 
 use std::iter;
 
 use futures_util::future::join_all;
 use mosaik_proto::{
-    PeerId,
+    Core as _, PeerId,
     groups::{DeletionInput, Notice, OperatorError},
-    limits,
+    internal::{
+        deletion::{DeletionCore, Input, Output},
+        holder_wait::{self, HolderWait},
+        step_once,
+    },
     raft::Lineage,
 };
 
@@ -19,66 +20,83 @@ use crate::{
 };
 
 impl Admin {
-    /// Waits until all `holders` have just responded, for up to [`limits::HOLDER_WAIT`]. The leader
-    /// meanwhile ends the sessions of those that do not.
+    /// Waits until all `holders` have just responded, for up to
+    /// [`HOLDER_WAIT`](mosaik_proto::limits::HOLDER_WAIT). The leader meanwhile ends the sessions of
+    /// those that do not.
     #[doc(hidden)]
     pub async fn wait_for_holders(&self, holders: impl Fn() -> Vec<PeerId>) {
-        let deadline = self.member.clock.mono() + limits::HOLDER_WAIT;
-        while self.member.clock.mono() < deadline {
-            let mut peers = holders();
-            peers.sort_unstable();
-            peers.dedup();
-            peers.retain(|peer| *peer != self.member.me);
-            let ping = |peer| self.deletion(move |request| DeletionInput::Ping(request, peer));
-            // The deletion itself reports any other error.
-            if !join_all(peers.into_iter().map(ping)).await.contains(&Err(OperatorError::TimedOut))
-            {
-                return;
-            }
-            // A request beyond the limit times out at once.
-            self.member.background.sleep(limits::COMMAND_RETRY).await;
+        let clock = &self.member.clock;
+        let mut wait = HolderWait::new(self.member.me, clock.mono());
+        let mut input = holder_wait::Input::Timeout;
+        loop {
+            input = match step_once(&mut wait, clock.mono(), input) {
+                Some(holder_wait::Output::ListHolders) => holder_wait::Input::Holders(holders()),
+                Some(holder_wait::Output::Ping(peers)) => {
+                    let ping = |peer| self.deletion(move |id| DeletionInput::Ping(id, peer));
+                    holder_wait::Input::Pinged(join_all(peers.into_iter().map(ping)).await)
+                }
+                Some(holder_wait::Output::Done) => return,
+                None => {
+                    let deadline = wait.deadline().expect("a step without an output pauses");
+                    self.member.background.sleep(deadline.since(clock.mono())).await;
+                    holder_wait::Input::Timeout
+                }
+            };
         }
     }
 
     /// Requests the deletion of the group, after the wait for its holders if it has any.
     pub(in crate::groups) fn request_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
-        if self.holders().iter().all(|peer| *peer == self.member.me) {
+        let holders = self.holders();
+        // Before the lineage is read, so that its deletion is not missed.
+        let notices = self.notices();
+        let mut core = DeletionCore::new(self.member.me, self.status().lineage);
+        let first = step_once(&mut core, (), Input::Start(holders));
+        if first == Some(Output::Delete) {
             return self.deletion(DeletionInput::Delete);
         }
-        let (admin, (sender, result)) = (self.clone(), oneshot::channel());
-        let notices = self.notices();
-        let lineage = self.status().lineage;
+        // In a task, because dropping the future must not cancel the request.
+        let admin = self.clone();
+        let (sender, result) = oneshot::channel();
         self.member.change_handles(|handles| handles.deletions += 1);
         self.member.background.spawn(async move {
-            sender.send(admin.delete_after_holders(lineage, notices).await);
+            sender.send(admin.run_deletion(core, first, notices).await);
             admin.member.change_handles(|handles| handles.deletions -= 1);
         });
         Box::pin(async move { result.await.unwrap_or(Err(OperatorError::TimedOut)) })
     }
 
-    async fn delete_after_holders(
+    async fn run_deletion(
         &self,
-        lineage: Option<Lineage>,
+        mut core: DeletionCore,
+        mut output: Option<Output>,
         mut notices: Events<Notice>,
     ) -> Result<(), OperatorError> {
-        if let Err(error @ OperatorError::ReadOnly) = self.check_deletion().await {
-            return Err(error);
+        loop {
+            let input = match output.expect("each input has an output") {
+                Output::CheckAccess => Input::Checked(self.check_deletion().await),
+                Output::CheckOpen => Input::Checked(self.check_open().await),
+                Output::WaitForHolders => {
+                    self.wait_for_holders(|| self.holders()).await;
+                    // First, so that the notices explain any change of it.
+                    let lineage = self.status().lineage;
+                    Input::Waited { lineage, deleted: deleted_lineages(&mut notices) }
+                }
+                Output::Delete => return self.deletion(DeletionInput::Delete).await,
+                Output::Finish(result) => return result,
+            };
+            output = step_once(&mut core, (), input);
         }
-        // Sessions do not end without a quorum, and the two waits together would outlast the CLI's.
-        if let Err(error @ OperatorError::NotOpen { .. }) = self.check_open().await {
-            return Err(error);
-        }
-        self.wait_for_holders(|| self.holders()).await;
-        // Another lineage is the next generation, or the result of a recovery.
-        if self.status().lineage != lineage {
-            let is_ours = |notice| matches!(notice, Notice::Deleted(it) if Some(it) == lineage);
-            let was_deleted = iter::from_fn(|| notices.try_recv().ok().flatten()).any(is_ours);
-            return was_deleted.then_some(()).ok_or(OperatorError::NoQuorum);
-        }
-        self.deletion(DeletionInput::Delete).await
     }
 
     fn holders(&self) -> Vec<PeerId> {
         self.member.find_holders.get().map(|find| find()).unwrap_or_default()
     }
+}
+
+/// Takes the notices that have arrived, and returns the lineages whose deletion they report.
+fn deleted_lineages(notices: &mut Events<Notice>) -> Vec<Lineage> {
+    let arrived = iter::from_fn(|| notices.try_recv().ok().flatten());
+    let deleted = |notice| if let Notice::Deleted(lineage) = notice { Some(lineage) } else { None };
+    arrived.filter_map(deleted).collect()
 }
