@@ -1,18 +1,24 @@
 //! Checks of the data that operations on open Raft groups do not cover (GRP-120).
 //!
-//! Only a program can open a group, so a closed store never moves to a new host. A node therefore
-//! refuses to retire, and is not redundant, while that could lose one.
+//! [`RedundancyCore`] and [`ClosedStore`] decide what is at risk. This file reads the stores and probes
+//! the peers for them, and words their results.
 
 mod elsewhere;
 
 use std::{collections::BTreeSet, fmt, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, Either, join_all, select};
+pub(crate) use mosaik_proto::internal::closed_stores::OpenGroup;
 use mosaik_proto::{
     PeerId, Short,
-    discovery::{Abilities, PeerEntry, StoredGroup},
+    discovery::PeerEntry,
     groups::OperatorError,
     ids::GroupId,
+    internal::{
+        closed_stores::{ClosedStore, Content},
+        redundancy::{Copies, Input, Output, RedundancyCore, Risk},
+        step_once,
+    },
     limits,
 };
 use serde::{Deserialize, Serialize};
@@ -22,21 +28,12 @@ pub(crate) use self::elsewhere::Peers;
 use super::{
     member::problem::list,
     noop::NoOp,
-    persist::{
-        closed_store::{self, ClosedStore, Content},
-        store_label::Label,
-        stored_groups,
-    },
+    persist::{closed_store, store_label::Label, stored_groups},
     registry::Registry,
     state_machine::StateMachine as _,
     wait_conditions::GroupFuture,
 };
 use crate::{discovery::Discovery, eventual::copies};
-
-/// The time in which a node that is said to hold a store has to respond.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The number of holders of an eventual collection that are asked. One response is enough.
-const EVENTUAL_PROBES: usize = 3;
 
 /// A group or collection whose stored data could be lost or overlooked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,17 +61,6 @@ pub(crate) trait Eventual: Send + Sync {
 
     /// Starts the compaction of a collection, if it is open.
     fn compact(&self, id: &GroupId) -> Option<GroupFuture<Result<(), OperatorError>>>;
-}
-
-/// An open group or eventual collection.
-pub(crate) struct OpenGroup {
-    pub(crate) id: GroupId,
-    pub(crate) name: Option<String>,
-    /// The id that all groups of its key share.
-    pub(crate) key: GroupId,
-    pub(crate) is_durable: bool,
-    /// True if it is online and was never written.
-    pub(crate) is_blank: bool,
 }
 
 /// The open and the closed groups of a node at one moment.
@@ -113,7 +99,7 @@ impl<'a> Audit<'a> {
     /// Returns the closed stores that need this node.
     pub(super) fn of_closed_stores(&self) -> Vec<DataAtRisk> {
         let mut risks = Vec::from_iter(self.failure.clone());
-        for store in self.closed.iter().filter(|store| self.is_needed(store)) {
+        for store in self.closed.iter().filter(|store| store.needs(&self.registry.shared.me)) {
             let why = match &store.content {
                 Content::Raft => IS_VOTER.into(),
                 Content::Eventual => "other members may lack some of its writes".into(),
@@ -128,7 +114,7 @@ impl<'a> Audit<'a> {
     pub(crate) async fn of_retirement(&self) -> Vec<DataAtRisk> {
         let mut risks = self.of_closed_stores();
         let mut eventual = self.eventual.list();
-        eventual.retain(|group| group.is_durable && !group.is_blank);
+        eventual.retain(OpenGroup::needs_copy);
         let waits = eventual
             .iter()
             .map(|group| self.within(limits::RETIRE_WAIT, self.eventual.replicated(&group.id)));
@@ -139,7 +125,7 @@ impl<'a> Audit<'a> {
                  that has a data directory and stays, and retry. If it is no longer needed, close it and run {}",
                 forget(&group.id)
             );
-            risks.push(group.at_risk(reason));
+            risks.push(DataAtRisk::of_open(group, reason));
         }
         risks
     }
@@ -148,29 +134,9 @@ impl<'a> Audit<'a> {
     /// corrupt stores, and the empty collections that hide data.
     pub(crate) async fn of_redundancy(&self) -> Vec<DataAtRisk> {
         let mut risks = Vec::from_iter(self.failure.clone());
-        let needed: Vec<_> = self.closed.iter().filter(|store| self.is_needed(store)).collect();
-        let raft = needed.iter().filter(|store| store.content == Content::Raft);
-        let peers = self.probe(raft.flat_map(|store| self.other_voters(store)).collect()).await;
-        let mut eventual = Vec::new();
-        for store in needed {
-            if let Some(error) = self.verify(store).await {
-                risks.push(at_risk(store, &unreadable(&error)));
-                continue;
-            }
-            let why = match &store.content {
-                Content::Raft => self.missing_voters(store, &peers),
-                Content::Eventual => {
-                    eventual.push((store, self.complete_copies(store).await));
-                    None
-                }
-                Content::Unreadable(error) => Some(unreadable(error)),
-            };
-            risks.extend(why.map(|why| at_risk(store, &why)));
+        for (store, risk) in self.check_closed_stores().await {
+            risks.push(at_risk(&store, &describe(risk)));
         }
-        let checks = eventual.into_iter().map(|(store, copies)| async move {
-            Some(at_risk(store, &self.missing_copy(store, copies).await?))
-        });
-        risks.extend(join_all(checks).await.into_iter().flatten());
         risks.extend(self.unrepaired());
         risks.extend(self.hidden_data());
         risks
@@ -182,7 +148,7 @@ impl<'a> Audit<'a> {
         let flushed = self.eventual.flush().await;
         for group in self.open.iter().filter(|it| flushed.contains(&(it.id, Some(false)))) {
             let reason = "its latest writes are not saved, because the disk is full or has failed";
-            risks.push(group.at_risk(reason.into()));
+            risks.push(DataAtRisk::of_open(group, reason.into()));
         }
         for store in self.closed.iter().filter(|store| !store.summary.is_in_data_dir) {
             let name = store.summary.name.clone();
@@ -208,7 +174,7 @@ impl<'a> Audit<'a> {
                 if known.contains(&id) || is_stateless {
                     unread.extend(ids);
                 } else {
-                    closed.extend(ClosedStore::read(id, &path));
+                    closed.extend(closed_store::read(id, &path));
                 }
             }
             std::io::Result::Ok((on_disk, unread, closed))
@@ -230,79 +196,59 @@ impl<'a> Audit<'a> {
         }
     }
 
-    fn is_needed(&self, store: &ClosedStore) -> bool {
-        store.content != Content::Raft || store.summary.voters.contains(&self.registry.shared.me)
+    async fn check_closed_stores(&self) -> Vec<(ClosedStore, Risk)> {
+        let shared = &self.registry.shared;
+        let on_disk = self.failure.is_none().then(|| self.on_disk.clone());
+        let mut core = RedundancyCore::new(shared.me, &self.closed, on_disk);
+        let mut input = Input::Start;
+        loop {
+            input = match step_once(&mut core, (), input).expect("each input has an output") {
+                Output::Probe { peers, timeout } => Input::Probed(self.probe(peers, timeout).await),
+                Output::Verify(id) => Input::Verified(self.verify(id).await),
+                Output::ReadCopies(id) => Input::Copies(self.read_copies(id).await),
+                Output::ListPeers => Input::Peers(shared.catalog().peers().cloned().collect()),
+                Output::Done(risks) => return risks,
+            };
+        }
     }
 
     /// Reads all files of a closed store, of which its summary says nothing, and returns any damage.
-    async fn verify(&self, store: &ClosedStore) -> Option<String> {
-        if !store.summary.is_in_data_dir || self.failure.is_some() {
-            return None;
-        }
-        if ![store.id, store.summary.key].iter().any(|id| self.on_disk.contains(id)) {
-            return Some("its directory is missing".into());
-        }
+    async fn verify(&self, id: GroupId) -> Option<String> {
         let repairs = &self.registry.shared.repairs;
-        repairs.repair(store.id).await.err()?;
-        repairs.unrepaired(&store.id).map(|damage| damage.to_string())
+        repairs.repair(id).await.err()?;
+        repairs.unrepaired(&id).map(|damage| damage.to_string())
     }
 
     /// Returns the open groups that would not survive a restart.
     fn unrepaired(&self) -> Vec<DataAtRisk> {
         let risk = |group: &OpenGroup| {
             let damage = self.registry.shared.repairs.unrepaired(&group.id)?;
-            Some(group.at_risk(format!(
-                "its files are not repaired yet ({damage}). The node's log has the reason; free disk \
+            Some(DataAtRisk::of_open(
+                group,
+                format!(
+                    "its files are not repaired yet ({damage}). The node's log has the reason; free disk \
                  space if that is it"
-            )))
+                ),
+            ))
         };
         self.open.iter().filter_map(risk).collect()
     }
 
-    fn other_voters(&self, store: &ClosedStore) -> Vec<PeerId> {
-        let voters = store.summary.voters.iter().copied();
-        voters.filter(|peer| *peer != self.registry.shared.me).collect()
-    }
-
-    /// Returns the members that had all writes of an eventual store, if that was recorded.
-    async fn complete_copies(&self, store: &ClosedStore) -> Option<Vec<PeerId>> {
+    async fn read_copies(&self, id: GroupId) -> Copies {
         let shared = &self.registry.shared;
-        let path = shared.data_dir.as_ref()?.dir().join(store.id.to_string());
-        let copies = shared.background.run_and_wait(move || copies::complete(&path)).await;
-        copies.unwrap_or(Some(Vec::new()))
-    }
-
-    /// Says why the writes of an eventual store may be on this node alone.
-    async fn missing_copy(
-        &self,
-        store: &ClosedStore,
-        complete: Option<Vec<PeerId>>,
-    ) -> Option<String> {
-        // A store in a zone is not advertised, so only its own record names other members.
-        let is_zoned = store.summary.is_zoned;
-        if is_zoned && complete.is_none() {
-            return None;
+        let Some(dir) = &shared.data_dir else { return Copies::Unrecorded };
+        let path = dir.dir().join(id.to_string());
+        match shared.background.run_and_wait(move || copies::complete(&path)).await {
+            Ok(Some(peers)) => Copies::Complete(peers),
+            Ok(None) => Copies::Unrecorded,
+            Err(_) => Copies::Unreadable,
         }
-        let holds = |peer: &PeerEntry| {
-            peer.id() != self.registry.shared.me
-                && complete.as_ref().is_none_or(|complete| complete.contains(&peer.id()))
-                && (is_zoned || may_hold(peer, store))
-        };
-        let holders = {
-            let catalog = self.registry.shared.catalog();
-            let holders = catalog.peers().filter(|peer| holds(peer));
-            holders.map(PeerEntry::id).take(EVENTUAL_PROBES).collect()
-        };
-        let is_held = self.probe(holders).await.iter().any(holds);
-        (!is_held).then(|| "no other reachable node is known to store all of its writes".into())
     }
 
-    /// Returns the current records of the peers that respond. The catalog alone is not enough,
-    /// because it keeps a crashed node for a while.
-    async fn probe(&self, peers: BTreeSet<PeerId>) -> Vec<PeerEntry> {
+    /// Returns the current records of the peers that respond.
+    async fn probe(&self, peers: BTreeSet<PeerId>, timeout: Duration) -> Vec<PeerEntry> {
         let discovery = Discovery { shared: Arc::clone(&self.registry.shared) };
-        let probes =
-            peers.iter().map(|peer| self.within(PROBE_TIMEOUT, discovery.sync_with(*peer)));
+        let probes = peers.iter().map(|peer| self.within(timeout, discovery.sync_with(*peer)));
         let results = join_all(probes).await;
         let catalog = discovery.catalog();
         let responded =
@@ -310,36 +256,13 @@ impl<'a> Audit<'a> {
         responded.filter_map(|(peer, _)| catalog.get(peer).cloned()).collect()
     }
 
-    /// Says why the voters of a closed store cannot lose one of them.
-    fn missing_voters(&self, store: &ClosedStore, peers: &[PeerEntry]) -> Option<String> {
-        let voters = store.summary.voters.len();
-        let mut missing = self.other_voters(store);
-        missing.retain(|id| !peers.iter().any(|peer| peer.id() == *id && may_hold(peer, store)));
-        if missing.is_empty() && voters < 3 {
-            return Some(format!("it is on {voters} of the 3 voters that it needs"));
-        }
-        if missing.is_empty() {
-            let why = "its storage does not show the end of the last change of its voters";
-            return store.summary.is_changing.then(|| why.into());
-        }
-        let quorum = if 2 * missing.len() >= voters {
-            " (if they are permanently lost, it needs `mosaik recover` once it is open)"
-        } else {
-            ""
-        };
-        Some(format!(
-            "these voters are unreachable or no longer store it: {}{quorum}",
-            list(&missing)
-        ))
-    }
-
     /// Returns the open collections that are empty, while other types have data under their name.
     fn hidden_data(&self) -> Vec<DataAtRisk> {
         const GUIDE: &str = "Migrate it as docs/guides/changing-types.md describes";
         let mut risks = Vec::new();
-        for group in self.open.iter().filter(|group| group.is_blank) {
-            for store in self.closed.iter().filter(|store| store.summary.key == group.key) {
-                risks.push(group.at_risk(format!(
+        for group in &self.open {
+            for store in self.closed.iter().filter(|store| group.hides(store)) {
+                risks.push(DataAtRisk::of_open(group, format!(
                     "it is empty, and hides data that other types have stored under the same name. \
                      {GUIDE}, or discard it with {} on each host",
                     forget(&store.id)
@@ -372,6 +295,10 @@ impl DataAtRisk {
     pub(crate) fn of_voter(id: GroupId, name: Option<String>) -> Self {
         Self { id, name, reason: closed_reason(&id, IS_VOTER) }
     }
+
+    fn of_open(group: &OpenGroup, reason: String) -> Self {
+        Self { id: group.id, name: group.name.clone(), reason }
+    }
 }
 
 impl fmt::Display for DataAtRisk {
@@ -380,12 +307,6 @@ impl fmt::Display for DataAtRisk {
             write!(f, "{name:?}#")?;
         }
         write!(f, "{}: {}", Short(&self.id), self.reason)
-    }
-}
-
-impl OpenGroup {
-    fn at_risk(&self, reason: String) -> DataAtRisk {
-        DataAtRisk { id: self.id, name: self.name.clone(), reason }
     }
 }
 
@@ -410,6 +331,27 @@ pub(crate) fn unreadable(error: &str) -> String {
     format!("its storage cannot be read ({error})")
 }
 
+/// Says why a closed store is not redundant.
+fn describe(risk: Risk) -> String {
+    match risk {
+        Risk::Missing => unreadable("its directory is missing"),
+        Risk::Unreadable(error) => unreadable(&error),
+        Risk::TooFewVoters(voters) => format!("it is on {voters} of the 3 voters that it needs"),
+        Risk::ChangingVoters => {
+            "its storage does not show the end of the last change of its voters".into()
+        }
+        Risk::MissingVoters { peers, lacks_quorum } => {
+            let quorum = if lacks_quorum {
+                " (if they are permanently lost, it needs `mosaik recover` once it is open)"
+            } else {
+                ""
+            };
+            format!("these voters are unreachable or no longer store it: {}{quorum}", list(&peers))
+        }
+        Risk::NoCopy => "no other reachable node is known to store all of its writes".into(),
+    }
+}
+
 fn at_risk(store: &ClosedStore, why: &str) -> DataAtRisk {
     let name = store.summary.name.clone();
     DataAtRisk { id: store.id, name, reason: closed_reason(&store.id, why) }
@@ -425,19 +367,4 @@ fn open_groups(registry: &Registry) -> Vec<OpenGroup> {
             && member.published.log.read(|log| log.index().is_zero()),
     });
     groups.collect()
-}
-
-/// Returns false if a peer's record shows that it does not have this store.
-fn may_hold(peer: &PeerEntry, store: &ClosedStore) -> bool {
-    let is_unnamed = match store.content {
-        // Eventual collections are left out of a full list without a mark.
-        Content::Eventual => peer.stores_besides([]) >= limits::STORED_GROUPS,
-        _ if store.summary.is_zoned && peer.lists_store(StoredGroup::InZone) => true,
-        _ => peer.lists_store(StoredGroup::Unlisted),
-    };
-    is_unnamed
-        || !peer.abilities().has(Abilities::STORE_LIST)
-        || peer.is_in(&store.id)
-        || peer.lists_store(StoredGroup::Id(store.id))
-        || peer.lists_store(StoredGroup::Id(store.summary.key))
 }

@@ -6,29 +6,17 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_proto::{host::fs, ids::GroupId};
+use mosaik_proto::{
+    host::fs,
+    ids::GroupId,
+    internal::closed_stores::{ClosedStore, Content, Summary},
+};
 
 use super::{
     schema::has_commands,
     store_label::{About, Label, StoreKind, store_id},
-    stored_groups::Summary,
 };
 use crate::backup;
-
-/// A store with writes whose group is not open.
-pub(crate) struct ClosedStore {
-    pub(crate) id: GroupId,
-    pub(crate) summary: Arc<Summary>,
-    pub(crate) content: Content,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Content {
-    Raft,
-    Eventual,
-    /// The log cannot be read for this reason, so its voters are unknown.
-    Unreadable(String),
-}
 
 /// Returns the names and paths of the stores in a data directory.
 pub(crate) fn all(dir: &Path) -> io::Result<Vec<(GroupId, PathBuf)>> {
@@ -41,31 +29,29 @@ pub(crate) fn all(dir: &Path) -> io::Result<Vec<(GroupId, PathBuf)>> {
     Ok(stores)
 }
 
-impl ClosedStore {
-    /// Reads a store. Returns `None` if it has no writes, or is gone.
-    pub(crate) fn read(id: GroupId, path: &Path) -> Option<Self> {
-        let about = About::read(path);
-        let mut summary = Summary {
-            name: about.name().map(str::to_owned),
-            key: Label::read(path).map_or(id, |label| label.key()),
-            is_zoned: matches!(about.kind(), Some(StoreKind::Zoned | StoreKind::Eventual)),
-            is_in_data_dir: true,
-            voters: Vec::new(),
-            is_changing: false,
-        };
-        let content = if about.is_eventual() {
-            has_commands(path).then_some(Content::Eventual)?
-        } else {
-            match backup::describe(id, path) {
-                Ok(group) => {
-                    let group = group.filter(|group| !group.last.is_zero())?;
-                    summary.voters = group.voters;
-                    summary.is_changing = group.is_changing_voters;
-                    Content::Raft
-                }
-                Err(error) => Content::Unreadable(error.to_string()),
+/// Reads a store. Returns `None` if it has no writes, or is gone.
+pub(crate) fn read(id: GroupId, path: &Path) -> Option<ClosedStore> {
+    let about = About::read(path);
+    let mut summary = Summary {
+        name: about.name().map(str::to_owned),
+        key: Label::read(path).map_or(id, |label| label.key()),
+        is_zoned: matches!(about.kind(), Some(StoreKind::Zoned | StoreKind::Eventual)),
+        is_in_data_dir: true,
+        voters: Vec::new(),
+        is_changing: false,
+    };
+    let content = if about.is_eventual() {
+        has_commands(path).then_some(Content::Eventual)?
+    } else {
+        match backup::describe(id, path) {
+            Ok(group) => {
+                let group = group.filter(|group| !group.last.is_zero())?;
+                summary.voters = group.voters;
+                summary.is_changing = group.is_changing_voters;
+                Content::Raft
             }
-        };
-        fs::is_present(path).then(|| Self { id, summary: Arc::new(summary), content })
-    }
+            Err(error) => Content::Unreadable(error.to_string()),
+        }
+    };
+    fs::is_present(path).then(|| ClosedStore { id, summary: Arc::new(summary), content })
 }

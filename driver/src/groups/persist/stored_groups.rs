@@ -12,6 +12,7 @@ use mosaik_proto::{
     discovery::StoredGroup,
     host::fs,
     ids::{GroupId, UniqueId},
+    internal::closed_stores::Summary,
     limits,
 };
 
@@ -63,20 +64,6 @@ enum State {
     Closed,
     /// The group was deleted, or no longer needs this node. Its files may not show that yet.
     Released,
-}
-
-/// What the checks of a closed store need to know of it.
-#[derive(Clone, Debug)]
-pub(crate) struct Summary {
-    pub(crate) name: Option<String>,
-    /// The id that all groups of its key share.
-    pub(crate) key: GroupId,
-    pub(crate) is_zoned: bool,
-    /// False if the program has chosen another place for the store.
-    pub(crate) is_in_data_dir: bool,
-    pub(crate) voters: Vec<PeerId>,
-    /// True if a change of the voters may not have ended, so that an earlier set needs a quorum too.
-    pub(crate) is_changing: bool,
 }
 
 /// What a durable member leaves on the disk when it closes.
