@@ -12,6 +12,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use mosaik_proto::{
@@ -205,7 +206,7 @@ impl Registry {
 
     /// Returns true while the program is expected to open more groups after its start.
     pub(super) fn is_starting(&self) -> bool {
-        self.shared.clock.mono().since(self.started) < limits::OPEN_GRACE
+        self.age() < limits::OPEN_GRACE
             && self.stored(|stored| !stored.has_opened || !stored.unopened().is_empty())
     }
 
@@ -239,10 +240,14 @@ impl Registry {
         problem.map(|problem| problem.to_string())
     }
 
-    /// Returns the stored groups that the program is still expected to open.
+    /// Returns the groups that were stored at the start, and that the program has not opened.
     pub(crate) fn unopened(&self) -> Vec<GroupId> {
-        let is_starting = self.shared.clock.mono().since(self.started) < limits::OPEN_GRACE;
-        if is_starting { lock(&self.stored).unopened() } else { Vec::new() }
+        lock(&self.stored).unopened()
+    }
+
+    /// Returns the time since the node started.
+    pub(crate) fn age(&self) -> Duration {
+        self.shared.clock.mono().since(self.started)
     }
 
     /// Returns this node's members of all groups.

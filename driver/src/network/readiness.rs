@@ -2,13 +2,22 @@
 
 use std::net::SocketAddr;
 
-use mosaik_proto::{Short, groups::Blocked};
+use mosaik_proto::{
+    Short,
+    internal::readiness::{
+        FoundersWait, Group, GroupReason, GroupState, Groups, Node, NodeReason, Phase,
+    },
+    time::UnixMillis,
+};
 
 use super::Network;
 #[cfg(feature = "prometheus")]
 use crate::telemetry::prometheus::probes;
 use crate::{
-    groups::{member::view::View, registry::Registry},
+    groups::{
+        member::view::{Published, View},
+        registry::Registry,
+    },
     shared::{Lifecycle, Shared},
     sync::loop_monitor::STALL,
 };
@@ -74,7 +83,8 @@ impl probes::Probed for Registry {
     }
 
     fn health(&self) -> Result<(), String> {
-        check_loop(&self.shared)
+        let is_stalled = self.shared.monitor.is_stalled();
+        if is_stalled { Err(describe(NodeReason::Stalled)) } else { Ok(()) }
     }
 
     fn readiness(&self) -> Result<(), String> {
@@ -90,58 +100,80 @@ impl probes::Probed for Registry {
     }
 }
 
-fn check_loop(shared: &Shared) -> Result<(), String> {
-    if shared.monitor.is_stalled() {
-        return Err(format!("the node is stalled: its event loop has not run for {STALL:?}"));
-    }
-    Ok(())
-}
-
 fn check(registry: &Registry) -> Result<(), NotReady> {
-    let shared = &registry.shared;
-    let of_node = match shared.lifecycle.read(|lifecycle| *lifecycle) {
-        Lifecycle::Running if !shared.is_draining.read(|is_draining| *is_draining) => {
-            shared.lock_conflict().or_else(|| check_loop(shared).err())
-        }
-        Lifecycle::Running | Lifecycle::Stopping => Some("the node is shutting down".into()),
-        Lifecycle::Stopped => Some("the node has shut down".into()),
+    let reasons = match read_node(&registry.shared).reason() {
+        Some(reason) => vec![describe(reason)],
+        None => check_groups(registry),
     };
-    let reasons = of_node.map_or_else(|| offline_groups(registry), |reason| vec![reason]);
     if reasons.is_empty() { Ok(()) } else { Err(NotReady { reasons }) }
 }
 
-fn offline_groups(registry: &Registry) -> Vec<String> {
-    // Read first, so that a group that is opened meanwhile is in one of the two lists.
-    let unopened = registry.unopened().into_iter().map(|id| {
-        format!("group {}: it is stored here, and the program has not opened it yet", Short(&id))
-    });
-    let members = registry.members();
-    let is_serving = members.iter().any(|member| member.published.view.read(is_in_service));
-    let offline = members.iter().filter_map(|member| {
-        let view = member.published.current(View::clone);
-        let why = view.blocked().unwrap_or(Blocked::CatchingUp);
-        // Closing one collection must not take the node out of service.
-        if view.is_online() || view.closed || why == Blocked::Leaving {
-            return None;
+fn read_node(shared: &Shared) -> Node {
+    let is_draining = shared.is_draining.read(|is_draining| *is_draining);
+    let phase = match shared.lifecycle.read(|lifecycle| *lifecycle) {
+        Lifecycle::Running if !is_draining => Phase::Running,
+        Lifecycle::Running | Lifecycle::Stopping => Phase::Stopping,
+        Lifecycle::Stopped => Phase::Stopped,
+    };
+    Node { phase, lock_conflict: shared.lock_conflict(), is_stalled: shared.monitor.is_stalled() }
+}
+
+fn describe(reason: NodeReason) -> String {
+    match reason {
+        NodeReason::LockConflict(why) => why,
+        NodeReason::Stalled => {
+            format!("the node is stalled: its event loop has not run for {STALL:?}")
         }
-        // GRP-126: at the first start of a service, the founders are starting too.
-        let is_added = view.founders_wait.is_some_and(|wait| {
-            is_serving || wait.follows_deletion || is_new_since_restart(&view, &registry.shared)
-        });
-        (!is_added).then(|| format!("group {}: {why}", member.settings.title()))
+        NodeReason::Stopping => "the node is shutting down".into(),
+        NodeReason::Stopped => "the node has shut down".into(),
+    }
+}
+
+fn check_groups(registry: &Registry) -> Vec<String> {
+    let shared = &registry.shared;
+    // Read first, so that a group that is opened meanwhile is in one of the two lists.
+    let unopened = registry.unopened();
+    let members = registry.members();
+    let used_dir = shared.data_dir.as_ref().filter(|dir| dir.was_used);
+    let groups = Groups {
+        open: members.iter().map(|member| read_group(&member.published)).collect(),
+        unopened,
+        age: registry.age(),
+        restarted: used_dir.and_then(|dir| dir.incarnation).map(UnixMillis),
+        has_peers: shared.catalog.snapshot().signed_peers().next().is_some(),
+    };
+    let describe = |reason| match reason {
+        GroupReason::Unopened(id) => {
+            format!(
+                "group {}: it is stored here, and the program has not opened it yet",
+                Short(&id)
+            )
+        }
+        GroupReason::Offline(at, why) => format!("group {}: {why}", members[at].settings.title()),
+    };
+    groups.reasons().into_iter().map(describe).collect()
+}
+
+fn read_group(published: &Published) -> Group {
+    let state = published.current(read_state);
+    published.view.read(|view| Group {
+        state,
+        was_online: view.is_online(),
+        has_commands: !view.status.committed.is_zero(),
+        has_bonds: !view.status.bonds.is_empty(),
+    })
+}
+
+fn read_state(view: &View) -> GroupState {
+    if view.is_online() {
+        return GroupState::Online;
+    }
+    if view.closed {
+        return GroupState::Closed;
+    }
+    let founders_wait = view.founders_wait.map(|wait| FoundersWait {
+        follows_deletion: wait.follows_deletion,
+        created: view.status.lineage.map(|lineage| lineage.created()),
     });
-    unopened.chain(offline).collect()
-}
-
-/// Returns true if a group shows that the service is past its first start.
-fn is_in_service(view: &View) -> bool {
-    view.is_online() && !(view.status.committed.is_zero() && view.status.bonds.is_empty())
-}
-
-/// Returns true if this node has run before without the group, and is not alone.
-fn is_new_since_restart(view: &View, shared: &Shared) -> bool {
-    let Some(dir) = shared.data_dir.as_ref().filter(|dir| dir.was_used) else { return false };
-    let times = view.status.lineage.zip(dir.incarnation);
-    let is_new = times.is_some_and(|(lineage, started_ms)| lineage.created().0 >= started_ms);
-    is_new && shared.catalog().signed_peers_count() > 0
+    GroupState::Offline { blocked: view.blocked(), founders_wait }
 }
