@@ -1,4 +1,7 @@
 //! Dispatches the node's actions to the event loop's handlers. No other module matches on them.
+//!
+//! The enums of outputs and reports are `non_exhaustive`, so a match on one needs a last arm. Each
+//! handler denies `wildcard_enum_match_arm`, which rejects that arm if it covers a known variant.
 
 use std::net::SocketAddr;
 
@@ -54,6 +57,7 @@ impl EventLoop {
         self.streams.run_corridors(self.clock.now.mono);
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn execute_one(&mut self, output: Output) {
         match output {
             Output::Action(action) => self.execute_action(action),
@@ -79,8 +83,7 @@ impl EventLoop {
                     polled.set_keep_alive(link, mode);
                 }
             }
-            // Ignore reports from cores that this driver sends no requests to.
-            _ => {}
+            other => debug_assert!(false, "unhandled output: {other:?}"),
         }
     }
 

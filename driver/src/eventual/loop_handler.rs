@@ -150,31 +150,38 @@ impl LoopHandler {
     }
 
     /// Executes a report of the core.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn report(&mut self, id: GroupId, report: Report) {
         let Some(running) = self.touch(id) else { return };
         let store = running.member.store.get();
-        match (report, store) {
-            (Report::Written { results, ticket }, _) => running.written.push((results, ticket)),
-            (Report::Changes(changes), _) => {
+        match report {
+            Report::Written { results, ticket } => running.written.push((results, ticket)),
+            Report::Changes(changes) => {
                 running.changed += changes.len();
                 running.changes.push(Some(changes));
             }
-            (Report::Reset, _) => {
+            Report::Reset => {
                 running.changed += limits::JOURNAL_CHANGES;
                 running.changes = vec![None];
             }
-            (Report::Persist { ticket, record }, Some(store)) => {
-                crate::allocator::record_turnover(record.len() as u64);
-                store.submit(Job::Record(ticket, record));
+            Report::Persist { ticket, record } => {
+                if let Some(store) = store {
+                    crate::allocator::record_turnover(record.len() as u64);
+                    store.submit(Job::Record(ticket, record));
+                }
             }
-            (Report::Snapshot { ticket, state }, Some(store)) => {
-                store.submit(Job::Snapshot(ticket, state));
+            Report::Snapshot { ticket, state } => {
+                if let Some(store) = store {
+                    store.submit(Job::Snapshot(ticket, state));
+                }
             }
-            (Report::NotHandedOver { writes }, _) => {
+            Report::NotHandedOver { writes } => {
                 running.member.change(|view| view.not_handed_over = writes);
             }
-            (Report::Closed, _) => running.phase = Phase::Closed,
-            _ => {}
+            Report::Closed => running.phase = Phase::Closed,
+            // The collection is published after every report.
+            Report::Updated => {}
+            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         self.has_burst |= running.shown.is_some() && running.changed >= BURST_CHANGES;
     }

@@ -89,6 +89,7 @@ impl LoopHandler {
     }
 
     /// Handles a report of the functions core, such as an incoming call or a response.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn report(&mut self, report: Report) {
         match report {
             Report::Invoke { invocation, function, peer, argument, left, span } => {
@@ -132,7 +133,9 @@ impl LoopHandler {
                 }
             }
             Report::Drained => self.drained = true,
-            _ => {}
+            // The event loop passes this one to the transport.
+            Report::Probing(_) => {}
+            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
     }
 

@@ -246,92 +246,74 @@ impl LoopHandler {
     // --- actions ---------------------------------------------------------------------------
 
     pub(crate) fn report(&self, report: Report) {
-        self.update_view(&report);
-        if let Report::SchemaMismatch { group, why, withdrawn } = &report
-            && let Some(member) = self.groups.get(group)
-        {
-            member.status_log.on_mismatch(why);
-            if *withdrawn {
-                self.registry.withdraw(member);
-            }
-        } else if let Report::Committed { group, point } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.store.save_commit(point);
-        } else if let Report::ReadLog { group, read, from, to, bytes } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.read_log(read, from, to, bytes);
-        } else if let Report::LogReleased { group, through } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.store.release_log(through);
-        } else if let Report::RewriteLog { group, lineage, runs } = report {
-            if let Some(member) = self.groups.get(&group) {
-                member.store.rewrite_log(lineage, runs);
-            }
-        } else if let Report::Salvage { group } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.on_salvage();
-        } else if let Report::Barrier { group, barrier } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.out.barrier(barrier);
-        } else if let Report::OutsideZone { group, has_data } = report {
-            self.registry.set_outside_zone(group, has_data);
-        } else if let Report::QuorumRoom { group, bytes } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.store.space.change(|account| account.set_quorum_room(bytes));
-        } else if let Report::MembersMemory { group, room } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.store.space.change(|account| account.set_others_memory(room));
-        } else if let Report::Postponing { group, is_postponing } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.on_postponing(is_postponing);
-        } else if let Report::Sessions { group, peer, state } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.published.probes.on_sessions(&peer, state);
-        } else if let Report::Silence { group, peer, silence } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.published.probes.on_report(&peer, silence);
-        } else if let Report::Deleted { group, tombstone, closes } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            self.registry.on_deleted(member, tombstone, closes);
-        } else if let Report::IndexFloors(floors) = report {
-            self.registry.on_floors(floors);
-        } else if let Report::DeletionClaims { peer, claims } = report {
-            let task = self.registry.on_claims(peer, claims);
-            task.into_iter().for_each(|task| self.runtime.spawn(task));
-        } else if let Report::Spans { group, spans } = report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.callers.tracer.arrived(0, spans);
-        }
+        self.try_report(report);
     }
 
-    /// Handles the reports that only change a member's published view.
-    fn update_view(&self, report: &Report) {
-        if let Report::Health { group, usable_voters, lag } = *report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.published.view.change(|view| view.health = Health { usable_voters, lag });
-        } else if let Report::Founders { group, are_awaited, follows_deletion } = *report
-            && let Some(member) = self.groups.get(&group)
-        {
-            let wait = are_awaited.then_some(FoundersWait { follows_deletion });
-            member.published.view.change(|view| view.founders_wait = wait);
-        } else if let Report::MembershipChange { group, is_pending } = *report
-            && let Some(member) = self.groups.get(&group)
-        {
-            member.published.view.change(|view| view.is_changing_voters = is_pending);
+    /// Returns `None` if the report concerns a group that the node has left.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn try_report(&self, report: Report) -> Option<()> {
+        let member = |group: GroupId| self.groups.get(&group);
+        match report {
+            Report::Health { group, usable_voters, lag } => {
+                let health = Health { usable_voters, lag };
+                member(group)?.published.view.change(|view| view.health = health);
+            }
+            Report::Founders { group, are_awaited, follows_deletion } => {
+                let wait = are_awaited.then_some(FoundersWait { follows_deletion });
+                member(group)?.published.view.change(|view| view.founders_wait = wait);
+            }
+            Report::MembershipChange { group, is_pending } => {
+                member(group)?.published.view.change(|view| view.is_changing_voters = is_pending);
+            }
+            Report::SchemaMismatch { group, why, withdrawn } => {
+                let member = member(group)?;
+                member.status_log.on_mismatch(&why);
+                if withdrawn {
+                    self.registry.withdraw(member);
+                }
+            }
+            Report::Committed { group, point } => member(group)?.store.save_commit(point),
+            Report::ReadLog { group, read, from, to, bytes } => {
+                member(group)?.read_log(read, from, to, bytes);
+            }
+            Report::LogReleased { group, through } => member(group)?.store.release_log(through),
+            Report::RewriteLog { group, lineage, runs } => {
+                member(group)?.store.rewrite_log(lineage, runs);
+            }
+            Report::Salvage { group } => member(group)?.on_salvage(),
+            Report::Barrier { group, barrier } => member(group)?.out.barrier(barrier),
+            Report::OutsideZone { group, has_data } => {
+                self.registry.set_outside_zone(group, has_data);
+            }
+            Report::QuorumRoom { group, bytes } => {
+                member(group)?.store.space.change(|account| account.set_quorum_room(bytes));
+            }
+            Report::MembersMemory { group, room } => {
+                member(group)?.store.space.change(|account| account.set_others_memory(room));
+            }
+            Report::Postponing { group, is_postponing } => {
+                member(group)?.on_postponing(is_postponing);
+            }
+            Report::Sessions { group, peer, state } => {
+                member(group)?.published.probes.on_sessions(&peer, state);
+            }
+            Report::Silence { group, peer, silence } => {
+                member(group)?.published.probes.on_report(&peer, silence);
+            }
+            Report::Deleted { group, tombstone, closes } => {
+                self.registry.on_deleted(member(group)?, tombstone, closes);
+            }
+            Report::IndexFloors(floors) => self.registry.on_floors(floors),
+            Report::DeletionClaims { peer, claims } => {
+                let task = self.registry.on_claims(peer, claims);
+                task.into_iter().for_each(|task| self.runtime.spawn(task));
+            }
+            Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
+            // The event loop passes this one to the process locks.
+            Report::CheckProcess { .. } => {}
+            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
+        Some(())
     }
 
     pub(crate) fn output(&mut self, group: GroupId, output: Output) {

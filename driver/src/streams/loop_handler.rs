@@ -376,6 +376,7 @@ impl LoopHandler {
     }
 
     /// Passes a report of the streams core to the producer or consumer that it concerns.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn report(&mut self, report: Report) {
         match report {
             Report::Jobs(jobs) => self.with_consumer(jobs.consumer, |it| it.deliver_jobs(&jobs)),
@@ -437,7 +438,7 @@ impl LoopHandler {
                     it.subscriptions.report_disconnected(peer, first, last);
                 });
             }
-            _ => {}
+            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
     }
 

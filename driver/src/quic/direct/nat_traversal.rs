@@ -41,6 +41,7 @@ pub(super) fn route(conn: &Connection) -> Route {
 
 impl PolledDriver {
     /// Executes an action of the NAT traversal core.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn reach(&mut self, report: Report) {
         match report {
             Report::Packet { tunnel, packet } => self.tunnels().1.deliver(tunnel, packet),
@@ -71,7 +72,9 @@ impl PolledDriver {
             }
             Report::Abandon(peer) => self.dials.abandon(peer, &mut self.engine, self.now),
             Report::Moved => self.probe_paths(),
-            _ => {}
+            // The event loop's handler keeps these.
+            Report::Advertise(_) | Report::Status(_) | Report::Count(_) => {}
+            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
     }
 
