@@ -3,8 +3,8 @@
 use crate::{
     comparison::{Comparison, Side},
     layout::{DURABLE, MESSAGING, TAIL},
-    records::Records,
-    statistics::number,
+    records::{Records, Run},
+    statistics::{Summary, number},
 };
 
 const WIDTH: usize = 800;
@@ -12,9 +12,12 @@ const MARGIN: usize = 20;
 const COLUMNS: usize = 2;
 const PANEL_WIDTH: usize = 390;
 const PANEL_HEIGHT: usize = 100;
-/// The offset of the bars in a panel, and the length of the longest range.
+/// The offset of the bars in a panel, and the length of their scale.
 const BARS_LEFT: f64 = 160.0;
-const BARS_WIDTH: f64 = 205.0;
+const BARS_WIDTH: f64 = 150.0;
+/// The scale ends at this multiple of the larger median at most, so that one slow round does not
+/// flatten both bars.
+const SCALE_PER_MEDIAN: f64 = 1.5;
 const LINE_HEIGHT: usize = 18;
 
 /// The opaque background keeps the text legible if the page ignores the colour scheme.
@@ -83,41 +86,58 @@ fn panel(comparison: &Comparison<'_>) -> String {
     let Comparison { line, ours, theirs } = comparison;
     let better = if line.more_is_better { "more" } else { "less" };
     let verdict = if comparison.lead() < 1.0 { "; mosaik is behind" } else { "" };
-    let scale = BARS_WIDTH / ours.summary.max.max(theirs.summary.max);
+    let Run { commit, rounds, .. } = &ours.record.run;
+    let plural = if *rounds == 1 { "" } else { "s" };
+    let note = format!("{better} is better{verdict}; {rounds} round{plural} of commit {commit}");
+    let highest_round = ours.summary.max.max(theirs.summary.max);
+    let larger_median = ours.summary.median.max(theirs.summary.median);
+    let scale_end = highest_round.min(larger_median * SCALE_PER_MEDIAN);
     let mut svg = format!("    <text y=\"12\" class=\"name\">{}</text>\n", escape(line.label));
-    svg += &format!("    <text y=\"28\" class=\"note\">{better} is better{verdict}</text>\n");
-    svg + &bar(ours, "ours", 36, scale) + &bar(theirs, "theirs", 60, scale)
+    svg += &format!("    <text y=\"28\" class=\"note\">{}</text>\n", escape(&note));
+    svg + &bar(ours, "ours", 36, scale_end) + &bar(theirs, "theirs", 60, scale_end)
 }
 
-/// Draws a system's name, its median as a number and a bar, and its range as a line.
-fn bar(side: &Side<'_>, class: &str, top: usize, scale: f64) -> String {
+/// Draws a system's name, its median as a number and a bar, and its range.
+fn bar(side: &Side<'_>, class: &str, top: usize, scale_end: f64) -> String {
     let name = escape(format!("{} {}", side.name, side.record.version).trim_end());
     let median = number(side.summary.median);
-    let width = side.summary.median * scale;
-    let from = BARS_LEFT + side.summary.min * scale;
-    let to = BARS_LEFT + side.summary.max * scale;
+    let width = side.summary.median / scale_end * BARS_WIDTH;
     let baseline = top + 15;
     format!(
         "    <text y=\"{baseline}\">{name}</text>\n    \
          <text x=\"{}\" y=\"{baseline}\" class=\"right\">{median}</text>\n    \
-         <rect x=\"{BARS_LEFT}\" y=\"{top}\" width=\"{width:.1}\" height=\"20\" class=\"{class}\"/>\n    \
-         <path d=\"M{from:.1} {} v10 m0 -5 H{to:.1} m0 -5 v10\"/>\n",
+         <rect x=\"{BARS_LEFT}\" y=\"{top}\" width=\"{width:.1}\" height=\"20\" class=\"{class}\"/>\n{}",
         BARS_LEFT - 8.0,
-        top + 5,
+        range(side.summary, top, scale_end),
     )
 }
 
-/// Returns the legend, and the runs and machines from which the figures are.
+/// Draws a line from the lowest round to the highest, and the value of the highest. The line ends
+/// in an arrow if that value is beyond the scale.
+fn range(summary: Summary, top: usize, scale_end: f64) -> String {
+    if summary.min >= summary.max {
+        return String::new();
+    }
+    let from = BARS_LEFT + summary.min / scale_end * BARS_WIDTH;
+    let to = BARS_LEFT + summary.max.min(scale_end) / scale_end * BARS_WIDTH;
+    let end = if summary.max > scale_end { "m-6 -5 l6 5 l-6 5" } else { "m0 -5 v10" };
+    format!(
+        "    <path d=\"M{from:.1} {} v10 m0 -5 H{to:.1} {end}\"/>\n    \
+         <text x=\"{:.1}\" y=\"{}\" class=\"note\">to {}</text>\n",
+        top + 5,
+        to + 5.0,
+        top + 14,
+        number(summary.max),
+    )
+}
+
+/// Returns the legend, and the machines from which the figures are.
 fn notes(shown: &[Comparison<'_>]) -> Vec<String> {
-    let legend = "Bars are medians, and lines are ranges. Each pair has its own scale, from zero.";
+    let legend = "Bars are medians, and lines span all rounds; an arrow leaves the scale. \
+                  Each pair has its own scale, from zero.";
     let mut notes = vec![legend.to_owned()];
     let sides = shown.iter().flat_map(|comparison| [&comparison.ours, &comparison.theirs]);
-    let runs = sides.map(|side| &side.record.run);
-    let commits = runs.clone().map(|run| {
-        let plural = if run.rounds == 1 { "" } else { "s" };
-        format!("Commit {}, {}, {} round{plural}.", run.commit, run.date, run.rounds)
-    });
-    for note in commits.chain(runs.map(|run| format!("{}.", run.machine))) {
+    for note in sides.map(|side| format!("{}.", side.record.run.machine)) {
         if !notes.contains(&note) {
             notes.push(note);
         }
@@ -151,11 +171,23 @@ mod tests {
     #[test]
     fn bars_and_ranges_share_a_scale_that_ends_at_the_highest_round() {
         let records = Records::sample(&[
-            "lan/pubsub/1KiB/1:1 mosaik c =50,100,205",
+            "lan/pubsub/1KiB/1:1 mosaik c =50,100,150",
             "lan/pubsub/1KiB/1:1 zenoh c =10,20,30",
         ]);
         let svg = draw(&records).expect("has a comparison");
-        for part in ["width=\"100.0\"", "M210.0 41 v10 m0 -5 H365.0", "width=\"20.0\""] {
+        for part in ["width=\"100.0\"", "M210.0 41 v10 m0 -5 H310.0 m0", "width=\"20.0\""] {
+            assert!(svg.contains(part), "{part} is not in {svg}");
+        }
+    }
+
+    #[test]
+    fn an_outlier_is_labelled_and_does_not_shorten_the_bars() {
+        let records = Records::sample(&[
+            "lan/tail/8KiB/steady mosaik abc p99=10,20,900",
+            "lan/tail/8KiB/steady etcd abc p99=90,100,110",
+        ]);
+        let svg = draw(&records).expect("has a comparison");
+        for part in ["width=\"100.0\"", "H310.0 m-6", ">to 900<", "3 rounds of commit abc<"] {
             assert!(svg.contains(part), "{part} is not in {svg}");
         }
     }
