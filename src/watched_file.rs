@@ -12,7 +12,7 @@ use std::{
 };
 
 use mosaik_driver::Network;
-use mosaik_proto::host::fs::File;
+use mosaik_host::internal::fs::File;
 use mosaik_tickets::KeySet;
 
 use self::{

@@ -188,7 +188,8 @@ pub(crate) fn create_private(file: &Path, text: &str) -> Result<(), String> {
         }
         _ => failed(error),
     })?;
-    let written =
-        created.write_all(text.as_bytes()).and_then(|()| mosaik_proto::Fsync::file(&created));
+    let written = created
+        .write_all(text.as_bytes())
+        .and_then(|()| mosaik_host::internal::Fsync::file(&created));
     written.inspect_err(|_| _ = fs::remove_file(file)).map_err(failed)
 }

@@ -4,17 +4,16 @@
 //! `SecretKey::load_or_create(path)`. They are meant for applications. Cores cannot call them,
 //! because `mosaik-proto` on its own is built without this module, and `cargo xtask nostd` builds it
 //! for a target without an operating system.
+//!
+//! They are methods of this crate's types, so they must be defined here. The files and the clock are
+//! those of `mosaik-host`.
 
-mod file_types;
-pub mod fs;
-mod fsync;
 mod key_file;
 pub(crate) mod names;
-pub mod process;
 mod secret_file;
-pub mod simulation;
 
 use chrono::{DateTime, Duration, Utc};
+pub use mosaik_host::internal::{fs, process, simulation};
 
 use crate::{crypto::SecretKey, groups::GroupKey, ids::Digest, tickets::Expiration};
 

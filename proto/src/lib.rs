@@ -95,9 +95,3 @@ pub use self::{
         resources::Resources,
     },
 };
-
-/// Syncs files for the other mosaik crates. The feature `host` adds its functions.
-#[doc(hidden)]
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Fsync;

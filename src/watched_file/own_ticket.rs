@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use mosaik_driver::discovery::Discovery;
+use mosaik_host::internal::process;
 use mosaik_proto::{
     PeerId,
-    host::process,
     tickets::{Expiration, Ticket},
 };
 use mosaik_tickets::{Claims, Jwt, now};

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use mosaik_proto::{host::fs, time::UnixMillis};
+use mosaik_host::internal::fs;
+use mosaik_proto::time::UnixMillis;
 
 /// Returns the current wall-clock time.
 #[must_use]

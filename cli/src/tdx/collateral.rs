@@ -136,7 +136,7 @@ fn replace(file: &Path, text: &str) -> io::Result<()> {
     let mut output = File::create_new(&temporary)?;
     let written = writeln!(output, "{text}")
         .and_then(|()| old.map_or(Ok(()), |old| output.set_permissions(old.permissions())))
-        .and_then(|()| mosaik_proto::Fsync::file(&output))
+        .and_then(|()| mosaik_host::internal::Fsync::file(&output))
         .and_then(|()| fs::rename(&temporary, &file));
     written.inspect_err(|_| _ = fs::remove_file(&temporary))
 }

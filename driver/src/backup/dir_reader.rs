@@ -6,7 +6,8 @@ use std::{
     vec,
 };
 
-use mosaik_proto::{host::fs, ids::GroupId};
+use mosaik_host::internal::fs;
+use mosaik_proto::ids::GroupId;
 
 use super::{
     error::Error,

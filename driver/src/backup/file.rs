@@ -6,14 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{
-    Digest, Fsync, PeerId, Short,
-    host::fs::{self, File},
-    ids::GroupId,
-    limits,
-    time::UnixMillis,
-    wire,
+use mosaik_host::internal::{
+    Fsync,
+    fs::{self, File},
 };
+use mosaik_proto::{Digest, PeerId, Short, ids::GroupId, limits, time::UnixMillis, wire};
 use serde::de::DeserializeOwned;
 
 use super::{

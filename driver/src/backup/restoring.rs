@@ -6,7 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{NetworkId, PeerId, host::fs, ids::GroupId, raft::Lineage, time::UnixMillis};
+use mosaik_host::internal::fs;
+use mosaik_proto::{NetworkId, PeerId, ids::GroupId, raft::Lineage, time::UnixMillis};
 
 use super::{
     dir_reader::{self, Source},

@@ -6,7 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{host::fs, limits};
+use mosaik_host::internal::fs;
+use mosaik_proto::limits;
 
 use super::dir_reader::Source;
 use crate::storage::{directory::Directory, disk::Disk as _, reserve};

@@ -6,7 +6,8 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use mosaik_proto::{PeerId, host::fs, ids::GroupId, time::UnixMillis};
+use mosaik_host::internal::fs;
+use mosaik_proto::{PeerId, ids::GroupId, time::UnixMillis};
 
 use super::{
     dir_reader::{Items, Source},

@@ -6,10 +6,8 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use mosaik_proto::{
-    host::fs,
-    time::{Instant, Now, UnixMillis},
-};
+use mosaik_host::internal::fs;
+use mosaik_proto::time::{Instant, Now, UnixMillis};
 
 use super::{
     executor::{Executor, Job},

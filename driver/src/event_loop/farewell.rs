@@ -12,11 +12,8 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{
-    groups::Fact,
-    host::{process, simulation},
-    node::Event,
-};
+use mosaik_host::internal::{process, simulation};
+use mosaik_proto::{groups::Fact, node::Event};
 
 use super::{EVENTS, EventLoop, exit_hook::ExitHook};
 use crate::{

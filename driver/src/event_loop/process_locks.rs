@@ -11,10 +11,10 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
 };
 
+use mosaik_host::internal::fs::File;
 use mosaik_proto::{
     PeerId,
     groups::{Fact, ProcessId},
-    host::fs::File,
 };
 
 use self::{directory::Run, host::Host};

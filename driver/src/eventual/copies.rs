@@ -5,10 +5,10 @@
 
 use std::{io, path::Path};
 
+use mosaik_host::internal::fs;
 use mosaik_proto::{
     Digest, PeerId,
     eventual::{Dot, Neighbour, Vector},
-    host::fs,
     wire,
 };
 

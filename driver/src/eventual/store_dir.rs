@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_proto::host::fs;
+use mosaik_host::internal::fs;
 
 use super::copies::Copies;
 use crate::{

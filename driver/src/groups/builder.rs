@@ -208,7 +208,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         // Resolve the path now, because the working directory may change before the store is
         // opened.
         self.store =
-            StorageChoice::Directory(mosaik_proto::host::fs::absolute(&path).unwrap_or(path));
+            StorageChoice::Directory(mosaik_host::internal::fs::absolute(&path).unwrap_or(path));
         self
     }
 

@@ -9,10 +9,8 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{
-    host::fs,
-    links::{SecretError, Secrets},
-};
+use mosaik_host::internal::fs;
+use mosaik_proto::links::{SecretError, Secrets};
 
 use super::{LocalNode, error::Error};
 use crate::shared::Shared;

@@ -3,7 +3,8 @@
 use std::{io, pin::pin, time::Duration};
 
 use futures_util::future::{BoxFuture, Either, select};
-use mosaik_proto::{host::fs, ids::GroupId, limits};
+use mosaik_host::internal::fs;
+use mosaik_proto::{ids::GroupId, limits};
 
 use super::{console::Console, failure::Fallible, target::Target};
 use crate::groups::control::{

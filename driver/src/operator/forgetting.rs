@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use mosaik_proto::host::fs;
+use mosaik_host::internal::fs;
 
 use super::{
     console::{Console, ask},

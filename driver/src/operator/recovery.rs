@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use mosaik_proto::{host::fs, raft::Lineage};
+use mosaik_host::internal::fs;
+use mosaik_proto::raft::Lineage;
 
 use super::{
     connection::Connection,

@@ -7,7 +7,8 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use mosaik_proto::{host::fs, ids::GroupId};
+use mosaik_host::internal::fs;
+use mosaik_proto::ids::GroupId;
 
 use super::{
     backups::save_repairing,

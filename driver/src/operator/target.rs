@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use mosaik_proto::{PeerId, host::fs, ids::GroupId};
+use mosaik_host::internal::fs;
+use mosaik_proto::{PeerId, ids::GroupId};
 
 use super::{
     failure::{Failure, Fallible},

@@ -9,7 +9,8 @@ use std::{
 };
 
 use futures_util::future::join3;
-use mosaik_proto::{host::fs, ids::GroupId};
+use mosaik_host::internal::fs;
+use mosaik_proto::ids::GroupId;
 
 use super::{Pace, Repairs};
 use crate::sync::watch::lock;

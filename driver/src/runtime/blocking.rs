@@ -8,7 +8,8 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{host::process, time::Instant};
+use mosaik_host::internal::process;
+use mosaik_proto::time::Instant;
 
 use super::{DynRuntime, Runtime, Timer};
 use crate::sync::watch::Watched;

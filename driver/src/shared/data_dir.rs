@@ -32,14 +32,11 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{
-    PeerId,
-    crypto::SecretKey,
-    host::{
-        fs,
-        process::{self, ProcessLocal},
-    },
+use mosaik_host::internal::{
+    fs,
+    process::{self, ProcessLocal},
 };
+use mosaik_proto::{PeerId, crypto::SecretKey};
 
 pub(crate) use self::lock::check_in_place;
 use self::{

@@ -7,7 +7,7 @@ use std::{
     io,
 };
 
-use mosaik_proto::host::fs;
+use mosaik_host::internal::fs;
 
 /// The locks of [`File`], for a file that other processes use while it is locked.
 pub(crate) trait AdvisoryLock {

@@ -9,12 +9,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use mosaik_proto::{
-    groups::Index,
-    host::fs::{self, File},
-    limits,
-    raft::SeatId,
-};
+use mosaik_host::internal::fs::{self, File};
+use mosaik_proto::{groups::Index, limits, raft::SeatId};
 use serde::{Deserialize, Serialize};
 
 use super::hint_file;

@@ -7,9 +7,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{
+use mosaik_host::internal::{
     Fsync,
-    host::fs::{self, File},
+    fs::{self, File},
 };
 
 /// The contents of files, by their paths.

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mosaik_proto::host::fs;
+use mosaik_host::internal::fs;
 
 use super::StoreError;
 

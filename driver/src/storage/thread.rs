@@ -12,7 +12,8 @@
 use std::{io, sync::Arc};
 
 use metrics::Counter;
-use mosaik_proto::{groups::CommitPoint, host::simulation, limits, time::Instant};
+use mosaik_host::internal::simulation;
+use mosaik_proto::{groups::CommitPoint, limits, time::Instant};
 
 use super::{
     LogStore,

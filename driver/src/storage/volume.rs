@@ -8,7 +8,8 @@ use std::{
     },
 };
 
-use mosaik_proto::{admission::Volume, host::process::ProcessLocal};
+use mosaik_host::internal::process::ProcessLocal;
+use mosaik_proto::admission::Volume;
 
 use crate::sync::watch::lock;
 

@@ -12,10 +12,10 @@ use std::{
     sync::Arc,
 };
 
+use mosaik_host::internal::fs;
 use mosaik_proto::{
     admission::Account,
     groups::{CommitPoint, is_snapshot_marker},
-    host::fs,
     invariants::{Check, Invariants},
     limits,
     raft::{Lineage, Position, Run, Seat, Snapshot, Write},

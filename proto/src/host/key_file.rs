@@ -12,8 +12,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::fs::{self, File};
-use crate::{Fsync, crypto::SecretKey, ids::Digest};
+use mosaik_host::internal::{
+    Fsync,
+    fs::{self, File},
+};
+
+use crate::{crypto::SecretKey, ids::Digest};
 
 /// The maximum size of a key file in bytes.
 const MAX_FILE_BYTES: u64 = 4_096;

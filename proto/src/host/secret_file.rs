@@ -8,10 +8,9 @@ use std::{
     path::Path,
 };
 
-use super::{
-    fs::{self, File},
-    key_file::text,
-};
+use mosaik_host::internal::fs::{self, File};
+
+use super::key_file::text;
 use crate::{
     limits,
     links::{SecretError, Secrets},

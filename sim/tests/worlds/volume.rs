@@ -14,8 +14,9 @@ use std::{
     time::UNIX_EPOCH,
 };
 
+use mosaik_host::internal::Fsync;
 use mosaik_proto::{
-    Digest, Fsync,
+    Digest,
     host::fs::{self, File},
 };
 use mosaik_sim::{DiskFault, Failure, Fault, HostId, disk::DiskError, level2::World};

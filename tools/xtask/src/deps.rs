@@ -13,15 +13,16 @@ use crate::{
 ///
 /// Tests, benches and examples may use anything but `xtask`.
 const ALLOWED: &[(&str, &[&str])] = &[
-    ("mosaik-proto", &[]),
+    ("mosaik-host", &[]),
+    ("mosaik-proto", &["mosaik-host"]),
     ("mosaik-macros", &[]),
-    ("mosaik-driver", &["mosaik-proto"]),
+    ("mosaik-driver", &["mosaik-host", "mosaik-proto"]),
     ("mosaik-smol-pool", &["mosaik-driver"]),
     ("mosaik-driver-smol", &["mosaik-proto", "mosaik-driver", "mosaik-smol-pool"]),
     ("mosaik-driver-*", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-collections", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-json", &["mosaik-proto", "mosaik-driver", "mosaik-collections"]),
-    ("mosaik-tickets", &["mosaik-proto"]),
+    ("mosaik-tickets", &["mosaik-host", "mosaik-proto"]),
     ("mosaik-tee", &["mosaik-proto"]),
     (
         "mosaik-sim",
@@ -30,6 +31,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "mosaik",
         &[
+            "mosaik-host",
             "mosaik-proto",
             "mosaik-driver",
             "mosaik-driver-*",
@@ -40,7 +42,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "mosaik-tee",
         ],
     ),
-    ("mosaik-cli", &["mosaik", "mosaik-proto", "mosaik-sim", "mosaik-tickets", "mosaik-tee"]),
+    (
+        "mosaik-cli",
+        &["mosaik", "mosaik-host", "mosaik-proto", "mosaik-sim", "mosaik-tickets", "mosaik-tee"],
+    ),
     ("mosaik-testkit", &["mosaik-proto"]),
     ("mosaik-fixtures", &["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio"]),
     ("mosaik-fuzz-harness", &["mosaik-proto", "mosaik-tee", "mosaik-tickets"]),
@@ -54,23 +59,23 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
-/// All dependencies of proto: every one works without an operating system.
+/// All dependencies of proto. Those that are not optional work without an operating system.
 const PROTO_USES: [&str; 12] = [
     "blake3",
     "bytes",
     "chrono",
     "ed25519-dalek",
     "getrandom",
+    "mosaik-host",
     "postcard",
     "rand_chacha",
-    "rustix",
     "serde",
     "spin",
     "thiserror",
     "tracing",
 ];
 /// Dependencies of proto that only hosts use (feature `host`).
-const PROTO_OPTIONAL: [&str; 2] = ["getrandom", "rustix"];
+const PROTO_OPTIONAL: [&str; 2] = ["getrandom", "mosaik-host"];
 /// Packages that proto may not be built with, not even indirectly.
 const NOT_UNDER_PROTO: [&str; 14] = [
     "tokio",

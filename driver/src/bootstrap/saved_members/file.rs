@@ -9,7 +9,8 @@ use std::{
     path::Path,
 };
 
-use mosaik_proto::{PeerId, address::Address, host::fs::File, limits};
+use mosaik_host::internal::fs::File;
+use mosaik_proto::{PeerId, address::Address, limits};
 
 use crate::storage::kept_files;
 

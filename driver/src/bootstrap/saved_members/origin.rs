@@ -11,11 +11,11 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{
+use mosaik_host::internal::{
     Fsync,
-    discovery::EndpointAddr,
-    host::fs::{self, File},
+    fs::{self, File},
 };
+use mosaik_proto::discovery::EndpointAddr;
 
 use crate::{
     bootstrap::seed::Name,

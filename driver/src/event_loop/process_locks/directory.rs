@@ -9,11 +9,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mosaik_proto::{
-    PeerId,
-    groups::ProcessId,
-    host::fs::{self, File},
-};
+use mosaik_host::internal::fs::{self, File};
+use mosaik_proto::{PeerId, groups::ProcessId};
 
 /// The number of files of ended runs that are kept.
 const ENDED_MAX: usize = 256;

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use mosaik_proto::host::{fs, simulation};
+use mosaik_host::internal::{fs, simulation};
 
 use super::directory::Directory;
 use crate::{

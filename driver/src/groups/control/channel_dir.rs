@@ -8,7 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_proto::{Digest, PeerId, host::fs};
+use mosaik_host::internal::fs;
+use mosaik_proto::{Digest, PeerId};
 
 use super::{
     client::Client,

@@ -5,11 +5,8 @@ use std::{
     path::Path,
 };
 
-use mosaik_proto::{
-    Digest,
-    host::fs::{self, File, TryLockError},
-    limits,
-};
+use mosaik_host::internal::fs::{self, File, TryLockError};
+use mosaik_proto::{Digest, limits};
 
 use crate::storage::{
     advisory_lock::{AdvisoryLock as _, LockMode},

@@ -6,8 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use mosaik_host::internal::fs;
 use mosaik_proto::{
-    host::fs,
     ids::GroupId,
     internal::closed_stores::{ClosedStore, Content, Summary},
 };

@@ -8,14 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_proto::{
-    Digest,
-    collections::Housekeeping,
-    groups::Schema,
-    host::fs::{self, File},
-    ids::UniqueId,
-    wire,
-};
+use mosaik_host::internal::fs::{self, File};
+use mosaik_proto::{Digest, collections::Housekeeping, groups::Schema, ids::UniqueId, wire};
 use serde::{Deserialize, Serialize};
 
 use super::store_label::misplaced;

@@ -22,11 +22,11 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_proto::{
-    Fsync, Short,
-    host::fs::{self, File, TryLockError},
-    ids::GroupId,
+use mosaik_host::internal::{
+    Fsync,
+    fs::{self, File, TryLockError},
 };
+use mosaik_proto::{Short, ids::GroupId};
 
 use super::{
     legacy_id::LegacyId,

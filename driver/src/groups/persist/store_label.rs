@@ -8,10 +8,10 @@ use std::{
     sync::Mutex,
 };
 
+use mosaik_host::internal::fs::{self, File};
 use mosaik_proto::{
     NetworkId,
     groups::GroupKey,
-    host::fs::{self, File},
     ids::{GroupId, UniqueId},
 };
 use serde::{Deserialize, Serialize};

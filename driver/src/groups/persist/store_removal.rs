@@ -9,7 +9,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{Fsync, host::fs, ids::GroupId};
+use mosaik_host::internal::{Fsync, fs};
+use mosaik_proto::ids::GroupId;
 
 use super::{store_dir, store_label::store_id};
 use crate::storage::file_lock::FileLock;

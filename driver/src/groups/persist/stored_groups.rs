@@ -7,10 +7,10 @@ use std::{
     sync::Arc,
 };
 
+use mosaik_host::internal::fs;
 use mosaik_proto::{
     PeerId,
     discovery::StoredGroup,
-    host::fs,
     ids::{GroupId, UniqueId},
     internal::closed_stores::Summary,
     limits,

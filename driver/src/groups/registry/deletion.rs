@@ -8,12 +8,12 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use mosaik_host::internal::fs;
 use mosaik_proto::{
     PeerId,
     groups::{
         DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone, WriteHistory,
     },
-    host::fs,
     ids::{GroupId, UniqueId},
     limits,
 };

@@ -2,8 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
+use mosaik_host::internal::fs;
 use mosaik_proto::{
-    host::fs,
     inspect::{FUNCTION, Report, Request, Topic},
     limits,
     reach::Way,

@@ -17,7 +17,8 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{host::simulation, limits};
+use mosaik_host::internal::simulation;
+use mosaik_proto::limits;
 
 use super::Work;
 

@@ -8,9 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{PeerId, crypto::SecretKey, host::fs};
-
-use mosaik_proto::Fsync;
+use mosaik_host::internal::{Fsync, fs};
+use mosaik_proto::{PeerId, crypto::SecretKey};
 
 use super::{
     KEY, PEER, RESTORED, create_private_dir,

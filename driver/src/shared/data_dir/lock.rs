@@ -13,13 +13,11 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{
-    Digest,
-    host::{
-        fs::{self, File, OpenOptions, TryLockError},
-        process::{self, Process, ProcessLocal},
-    },
+use mosaik_host::internal::{
+    fs::{self, File, OpenOptions, TryLockError},
+    process::{self, Process, ProcessLocal},
 };
+use mosaik_proto::Digest;
 
 use super::lock_owner::{Holder, Liveness};
 use crate::{

@@ -6,12 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::{
+use mosaik_host::internal::{
     Fsync,
-    host::{
-        fs::{self, File},
-        process::Process,
-    },
+    fs::{self, File},
+    process::Process,
 };
 
 use super::{

@@ -5,10 +5,8 @@ use std::{
     path::Path,
 };
 
-use mosaik_proto::{
-    Fsync,
-    host::fs::{self, File, TryLockError},
-};
+use mosaik_host::internal::Fsync;
+use mosaik_proto::host::fs::{self, File, TryLockError};
 use mosaik_testkit::TempDir;
 
 use super::idle_host;

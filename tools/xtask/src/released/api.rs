@@ -21,7 +21,8 @@ const WIDENED: &str = "tests/released/widened.txt";
 /// The crates that the manual tells programs to depend on.
 const ROOTS: [&str; 2] = ["mosaik", "mosaik_sim"];
 /// The crates that define their items.
-const CRATES: [&str; 10] = [
+const CRATES: [&str; 11] = [
+    "mosaik_host",
     "mosaik_proto",
     "mosaik_driver",
     "mosaik_driver_tokio",

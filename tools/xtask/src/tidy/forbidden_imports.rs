@@ -11,7 +11,8 @@ use crate::{
 const NOT_IN_PROTO: [&str; 5] = ["HashMap", "HashSet", "thread_rng", "tokio", "std::net"];
 /// Names of this machine's clocks, threads and entropy; only `host.rs` and the files below it may
 /// use them.
-const HOST_ONLY: [&str; 9] = [
+const HOST_ONLY: [&str; 10] = [
+    "mosaik_host",
     "std::time",
     "SystemTime",
     "Instant::now",

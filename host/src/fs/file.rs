@@ -1,8 +1,5 @@
 //! Open files, real or simulated.
 
-extern crate std;
-
-use alloc::boxed::Box;
 use std::{
     fs::TryLockError,
     io::{self, Read, Seek, SeekFrom, Write},
@@ -10,11 +7,9 @@ use std::{
 };
 
 use crate::{
-    Fsync,
-    host::{
-        file_types::{Metadata, OpenOptions},
-        simulation::{OpenFile, current},
-    },
+    file_types::{Metadata, OpenOptions},
+    fsync::Fsync,
+    simulation::{OpenFile, current},
 };
 
 /// An open file. It stays on the system on which it was opened, whichever thread uses it.

@@ -1,7 +1,5 @@
 //! The attributes of files, the entries of directories, and the options for opening a file.
 
-extern crate std;
-
 use std::{ffi::OsString, path::PathBuf, time::SystemTime};
 
 /// The attributes of a file or directory. Those that the system lacks are `None`.

@@ -1,11 +1,13 @@
 //! Makes files and directory entries durable.
 
-extern crate std;
-
 use std::{fs::File, io, path::Path};
 
 use super::{fs, simulation};
-use crate::Fsync;
+
+/// Syncs files and directories, in the way that each system needs.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Fsync;
 
 impl Fsync {
     /// Writes a file's contents and metadata to stable storage.

@@ -3,8 +3,6 @@
 //! Windows cannot rename a directory that is being listed or has an open file. Other threads, a
 //! backup and virus scanners all hold such handles briefly.
 
-extern crate std;
-
 use std::{io, thread, time::Duration};
 
 /// The number of further attempts, and the pause before each.
@@ -28,7 +26,9 @@ pub(super) fn retry(mut operation: impl FnMut() -> io::Result<()>) -> io::Result
 
 #[cfg(test)]
 mod tests {
-    use super::{retry, std::fs};
+    use std::fs;
+
+    use super::retry;
 
     #[test]
     fn a_directory_is_renamed_once_its_listing_ends() {

@@ -1,15 +1,14 @@
 //! The interface through which a simulator replaces the operating system on one thread.
 
-extern crate std;
-
-use alloc::{boxed::Box, collections::BTreeMap, string::String, sync::Arc, vec::Vec};
-use core::{any::Any, fmt, time::Duration};
 use std::{
+    any::Any,
+    collections::BTreeMap,
+    fmt,
     fs::TryLockError,
     io::{self, SeekFrom},
     path::{Path, PathBuf},
-    sync::Mutex,
-    time::SystemTime,
+    sync::{Arc, Mutex},
+    time::{Duration, SystemTime},
 };
 
 use super::file_types::{DirEntry, Metadata, OpenOptions};
@@ -78,8 +77,8 @@ pub trait OpenFile: Send + Sync + fmt::Debug {
 
 #[cfg(feature = "simulation")]
 std::thread_local! {
-    static INSTALLED: core::cell::RefCell<Option<Arc<dyn System>>> =
-        const { core::cell::RefCell::new(None) };
+    static INSTALLED: std::cell::RefCell<Option<Arc<dyn System>>> =
+        const { std::cell::RefCell::new(None) };
 }
 
 /// Returns the simulated system of this thread, or `None` in a real process.

@@ -6,12 +6,9 @@
 //!
 //! Unlike with `std`, only its owner can use a new file, unless [`OpenOptions::mode`] says otherwise.
 
-extern crate std;
-
 mod busy;
 mod file;
 
-use alloc::{boxed::Box, string::String, vec::Vec};
 pub use std::fs::TryLockError;
 use std::{
     io::{self, Read as _, Write as _},

@@ -1,12 +1,8 @@
 //! The identity, monotonic clock and global variables of this process, which may be simulated.
 
-extern crate std;
-
-use alloc::sync::Arc;
-use core::time::Duration;
 use std::{
-    sync::{LazyLock, OnceLock, PoisonError},
-    time::Instant,
+    sync::{Arc, LazyLock, OnceLock, PoisonError},
+    time::{Duration, Instant},
 };
 
 use super::simulation::{self, System};
@@ -74,7 +70,7 @@ impl<T: Default + Send + Sync + 'static> ProcessLocal<T> {
             return Arc::clone(self.0.get_or_init(Arc::default));
         };
         let mut locals = system.locals().lock().unwrap_or_else(PoisonError::into_inner);
-        let address = core::ptr::from_ref(self).addr();
+        let address = std::ptr::from_ref(self).addr();
         let value = locals.entry(address).or_insert_with(|| Arc::<T>::default());
         Arc::clone(value).downcast().expect("a static has one type")
     }
