@@ -11,7 +11,6 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `allocator` | returning freed memory to the system |
 //! | `sync` | queues and notifications between handles and the event loop |
 //! | [`runtime`] | the interface to an async runtime, clocks, and the pool for blocking work |
 //! | `journal` | the recent changes of a collection, for its watchers |
@@ -35,7 +34,6 @@
 //! transport, and `quic` re-exports the function that starts a node on it.
 #![deny(unsafe_code)]
 
-mod allocator;
 pub mod backup;
 mod bootstrap;
 #[cfg(feature = "conformance")]

@@ -14,10 +14,11 @@ use std::{
 };
 
 use metrics::Gauge;
+use mosaik_host::internal::allocator;
 use mosaik_proto::admission::{self, Footprint, NodeRoom, Usage};
 
 pub(crate) use self::probe::Probe;
-use crate::{allocator, runtime::clock::Clock, sync::watch::lock, telemetry::metrics::NodeMetrics};
+use crate::{runtime::clock::Clock, sync::watch::lock, telemetry::metrics::NodeMetrics};
 
 /// The room with which large writes are already refused.
 pub(crate) const NEARLY_FULL_BYTES: u64 = 1024 * 1024;

@@ -21,4 +21,5 @@ pub(crate) mod reply;
 pub(crate) mod scheduler;
 pub(crate) mod send_queue;
 pub(crate) mod spin_guard;
-pub(crate) mod watch;
+
+pub(crate) use mosaik_host::internal::watch;

@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use mosaik_host::internal::allocator;
 use mosaik_proto::NetworkId;
 
 use super::{
@@ -16,7 +17,6 @@ use super::{
     sockets::Sockets,
 };
 use crate::{
-    allocator,
     bootstrap::address_book::Books,
     event_loop::start_quic::start_on,
     network::{

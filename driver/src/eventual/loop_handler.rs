@@ -166,7 +166,7 @@ impl LoopHandler {
             }
             Report::Persist { ticket, record } => {
                 if let Some(store) = store {
-                    crate::allocator::record_turnover(record.len() as u64);
+                    mosaik_host::internal::allocator::record_turnover(record.len() as u64);
                     store.submit(Job::Record(ticket, record));
                 }
             }

@@ -12,6 +12,7 @@ use std::{
 };
 
 use metrics::Gauge;
+use mosaik_host::internal::allocator::record_turnover;
 use mosaik_proto::admission::{Account, Volume};
 
 use self::memory::OnNode;
@@ -20,7 +21,7 @@ use super::{
     disk::{Disk, FreeSpace},
     volume::{Device, Wake},
 };
-use crate::{allocator::record_turnover, sync::watch::lock};
+use crate::sync::watch::lock;
 
 /// Measures for an [`Account`], and passes on what it decides. Not a stable API.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 //! code (docs/internals/loom.md).
 
 pub(crate) use std::sync::{
-    Mutex, MutexGuard, PoisonError,
+    Mutex, MutexGuard,
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 

@@ -1,4 +1,4 @@
-//! Includes the production files of `driver/src/sync`, compiled against loom's primitives.
+//! Includes the production files of `driver/src/sync` and `host/src/watch.rs`, compiled against loom's primitives.
 
 #[path = "../../../driver/src/sync/broadcast.rs"]
 pub(crate) mod broadcast;
@@ -16,5 +16,5 @@ pub(crate) mod receive_queue;
 pub(crate) mod reply;
 #[path = "../../../driver/src/sync/send_queue.rs"]
 pub(crate) mod send_queue;
-#[path = "../../../driver/src/sync/watch.rs"]
+#[path = "../../../host/src/watch.rs"]
 pub(crate) mod watch;

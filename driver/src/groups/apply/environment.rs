@@ -57,7 +57,7 @@ impl Environment {
         self.published.applied(at);
         self.committed.set(at.index().0 as f64);
         self.out.applied(through, bytes);
-        crate::allocator::record_turnover(bytes as u64);
+        mosaik_host::internal::allocator::record_turnover(bytes as u64);
         self.snapshots.store.space.on_turnover(bytes as u64);
     }
 

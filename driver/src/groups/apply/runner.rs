@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use mosaik_host::internal::allocator;
 use mosaik_proto::{
     Digest, NetworkId,
     groups::{Applying, Cursor, FrozenHead, Index, Input, InstallFault},
@@ -30,7 +31,6 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
-    allocator,
     datum::Datum,
     groups::{
         persist::snapshot_chunks::Chunker,

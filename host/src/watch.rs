@@ -10,16 +10,16 @@ use event_listener::{Event, EventListener};
 
 use super::primitives::{Mutex, MutexGuard, PoisonError};
 
-/// Locks a mutex and ignores poisoning. The state behind this crate's mutexes is consistent between
+/// Locks a mutex and ignores poisoning. The state behind mosaik's mutexes is consistent between
 /// statements.
 #[inline]
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Stores the task's waker and releases the lock. The previous waker is dropped after that, because it
 /// may own a task whose futures take the lock when they are dropped.
-pub(crate) fn set_waker<T>(
+pub fn set_waker<T>(
     mut state: MutexGuard<'_, T>,
     slot: impl FnOnce(&mut T) -> &mut Option<Waker>,
     cx: &Context<'_>,
@@ -34,35 +34,36 @@ pub(crate) fn set_waker<T>(
 
 /// A value behind a briefly held mutex, with an event that fires after each change.
 #[derive(Debug, Default)]
-pub(crate) struct Watched<T> {
+pub struct Watched<T> {
     value: Mutex<T>,
     changed: Event,
 }
 
 impl<T> Watched<T> {
-    pub(crate) fn new(value: T) -> Self {
+    /// Creates a watched value.
+    pub fn new(value: T) -> Self {
         Self { value: Mutex::new(value), changed: Event::new() }
     }
 
     /// Reads the value.
-    pub(crate) fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
+    pub fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
         read(&lock(&self.value))
     }
 
     /// Changes the value and wakes all waiting tasks.
-    pub(crate) fn change<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
+    pub fn change<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
         let result = change(&mut lock(&self.value));
         self.changed.notify(usize::MAX);
         result
     }
 
     /// Changes a part of the value that no task waits for.
-    pub(crate) fn change_quietly<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
+    pub fn change_quietly<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
         change(&mut lock(&self.value))
     }
 
     /// Changes the value, and wakes waiting tasks only if `change` returns true.
-    pub(crate) fn change_if(&self, change: impl FnOnce(&mut T) -> bool) {
+    pub fn change_if(&self, change: impl FnOnce(&mut T) -> bool) {
         let changed = change(&mut lock(&self.value));
         if changed {
             self.changed.notify(usize::MAX);
@@ -70,12 +71,12 @@ impl<T> Watched<T> {
     }
 
     /// Returns a listener that is notified of the next change.
-    pub(crate) fn listen(&self) -> EventListener {
+    pub fn listen(&self) -> EventListener {
         self.changed.listen()
     }
 
     /// Polls until `ready` returns a value. `listener` keeps the registration between polls.
-    pub(crate) fn poll_until<R>(
+    pub fn poll_until<R>(
         &self,
         listener: &mut Option<EventListener>,
         cx: &mut Context<'_>,
@@ -98,7 +99,7 @@ impl<T> Watched<T> {
     }
 
     /// Waits until `ready` returns a value. Cancel safe.
-    pub(crate) async fn until<R>(&self, mut ready: impl FnMut(&mut T) -> Option<R>) -> R {
+    pub async fn until<R>(&self, mut ready: impl FnMut(&mut T) -> Option<R>) -> R {
         let mut listener = None;
         poll_fn(|cx| self.poll_until(&mut listener, cx, &mut ready)).await
     }

@@ -33,26 +33,26 @@ static IS_ENABLED: LazyLock<AtomicBool> = LazyLock::new(|| {
 });
 
 /// Turns trimming off for this process, which must not start a thread.
-pub(crate) fn disable() {
+pub fn disable() {
     IS_ENABLED.store(false, Relaxed);
 }
 
 /// Trims more often while little memory is left, so that freed memory is not taken for data.
-pub(crate) fn set_room(bytes: u64) {
+pub fn set_room(bytes: u64) {
     TRIM_AFTER.store((bytes / 4).clamp(TRIM_AFTER_LEAST_BYTES, TRIM_AFTER_BYTES), Relaxed);
     // Logs shrink when the room ends (MEM-11), and refused writes cause no turnover.
     record_turnover(if bytes < TRIM_AFTER_LEAST_BYTES { TRIM_AFTER_LEAST_BYTES } else { 0 });
 }
 
 /// Returns freed memory now, so that it does not add to what this thread allocates next. Blocks.
-pub(crate) fn trim_now() {
+pub fn trim_now() {
     if IS_ENABLED.load(Relaxed) {
         trim();
     }
 }
 
 /// Counts bytes of data that were written or removed. Does not block.
-pub(crate) fn record_turnover(bytes: u64) {
+pub fn record_turnover(bytes: u64) {
     let total = TURNOVER.fetch_add(bytes, Relaxed).saturating_add(bytes);
     if total >= TRIM_AFTER.load(Relaxed)
         && IS_ENABLED.load(Relaxed)
