@@ -12,11 +12,11 @@
 //! | module | contents |
 //! |---|---|
 //! | `sync` | queues and notifications between handles and the event loop |
-//! | [`runtime`] | the interface to an async runtime, clocks, and the pool for blocking work |
+//! | [`runtime`] | the interface to an async runtime, and its clocks |
 //! | `journal` | the recent changes of a collection, for its watchers |
 //! | `datum` | serialization of the application's types |
 //! | `telemetry` | metrics, the Prometheus exporter and distributed tracing |
-//! | [`storage`] | the write-ahead log and snapshot files |
+//! | [`storage`] | the public items of `mosaik-storage`: the write-ahead log and snapshot files |
 //! | `shared` | the state that a node's handles share: peer catalog, zones, data directory |
 //! | [`transport`] | the interface to a transport, I/O tasks, NAT traversal and port mapping |
 //! | [`quic`] | the two QUIC transports: `direct` (the default) and `tasks` |
@@ -48,7 +48,6 @@ pub mod functions;
 pub mod groups;
 #[doc(hidden)]
 pub mod journal;
-mod memory;
 mod network;
 #[doc(hidden)]
 pub mod operator;

@@ -25,6 +25,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, limits, reach::Reachability};
+use mosaik_storage::internal::{Background, Work};
 
 use self::{
     admission::Admission,
@@ -36,7 +37,6 @@ use crate::{
     eventual,
     functions::{self, Functions},
     groups::{self, Groups},
-    runtime::blocking::{Background, Work},
     shared::{Lifecycle, Shared},
     streams::Streams,
     sync::watch::Watched,

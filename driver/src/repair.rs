@@ -27,10 +27,10 @@ use mosaik_proto::{
     ids::GroupId,
     raft::{Lineage, Run},
 };
+use mosaik_storage::internal::{Background, Directory, Request, Verifier};
 
 use crate::{
-    runtime::blocking::Background,
-    storage::{LogStore, Request, StoreError, directory::Directory, verifier::Verifier},
+    storage::{LogStore, StoreError},
     sync::{
         oneshot,
         watch::{Watched, lock},

@@ -1,6 +1,6 @@
 //! The interface to an async runtime: clocks, timers, task spawning and entropy.
 
-pub(crate) mod blocking;
+mod background;
 pub(crate) mod clock;
 #[doc(hidden)]
 pub mod descriptors;
@@ -25,8 +25,8 @@ use mosaik_proto::{
     Digest,
     time::{Instant, Now},
 };
+use mosaik_storage::internal::pool;
 
-use self::blocking::pool;
 pub(crate) use self::erased::{DynRuntime, DynTimer};
 pub use self::uptime::host_uptime;
 use crate::sync::watch::Watched;

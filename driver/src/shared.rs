@@ -39,6 +39,7 @@ use mosaik_proto::{
     tickets::Zone,
     time::{Instant, Now},
 };
+use mosaik_storage::internal::{Background, Memory};
 
 use self::{
     catalog::{Catalog, CatalogMirror},
@@ -46,9 +47,8 @@ use self::{
     zones::{ZoneResource, Zones},
 };
 use crate::{
-    memory::Memory,
     repair::Repairs,
-    runtime::{Machines, blocking::Background, clock::Clock},
+    runtime::{Machines, clock::Clock},
     sync::{
         budget::Budget,
         event_source::{Inbox, Source},
@@ -214,10 +214,15 @@ impl Shared {
             has_threads,
             metrics.stalls.clone(),
         ));
+        let memory = Memory::new(
+            background.clone(),
+            metrics.memory_limit.clone(),
+            metrics.memory_room.clone(),
+        );
         Self {
             budget: Budget::shared(&monitor),
             monitor,
-            memory: Arc::new(Memory::new(clock.clone(), &metrics)),
+            memory: Arc::new(memory),
             control: Arc::default(),
             repairs: Arc::new(Repairs::new(background.clone(), dir, metrics.repairs.clone())),
             network,

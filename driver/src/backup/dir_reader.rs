@@ -8,6 +8,7 @@ use std::{
 
 use mosaik_host::internal::fs;
 use mosaik_proto::ids::GroupId;
+use mosaik_storage::internal::{Directory, Owner as _, Scan};
 
 use super::{
     error::Error,
@@ -19,11 +20,7 @@ use crate::{
         schema::Record,
         store_label::{About, Label, store_id},
     },
-    storage::{
-        Damage, StoreError,
-        directory::{Directory, Owner as _},
-        scan::Scan,
-    },
+    storage::{Damage, StoreError},
 };
 
 /// The items of one group. Its files are open until this is dropped.

@@ -6,11 +6,9 @@ use std::{
 };
 
 use mosaik_proto::{NetworkId, ids::GroupId};
+use mosaik_storage::internal::Verifier;
 
-use crate::{
-    groups::persist::store_label::store_id,
-    storage::{StoreError, verifier::Verifier},
-};
+use crate::{groups::persist::store_label::store_id, storage::StoreError};
 
 /// Why a backup or restore failed. Existing data is unchanged, except after
 /// [`Interrupted`](Self::Interrupted), [`PartlyRecovered`](Self::PartlyRecovered) and [`NotDurable`](Self::NotDurable).

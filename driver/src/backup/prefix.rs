@@ -3,6 +3,7 @@
 use std::{fmt, path::Path};
 
 use mosaik_proto::{PeerId, ids::GroupId, time::UnixMillis};
+use mosaik_storage::internal::{Directory, Salvage, Verifier};
 
 use super::{
     dir_reader::Source,
@@ -17,7 +18,7 @@ use crate::{
         schema::Record,
         store_label::{About, Label},
     },
-    storage::{LogStore, StoreError, directory::Directory, salvage::Salvage, verifier::Verifier},
+    storage::{LogStore, StoreError},
 };
 
 const INTACT: &str =

@@ -162,7 +162,7 @@ pub fn restore_disk(
 ) -> Result<(), super::Error> {
     let path = std::path::Path::new("simulated disk");
     let failed = super::Error::store(path);
-    let scan = crate::storage::scan::Scan::open(from).map_err(failed)?;
+    let scan = mosaik_storage::internal::Scan::open(from).map_err(failed)?;
     let scan = scan.filter(|scan| scan.base.lineage != Lineage::default());
     let scan = scan.ok_or_else(|| super::Error::NoGroups { dir: path.to_owned() })?;
     let mut rebuild = Rebuild::begin(to, &scan.base, scan.term, peer, now).map_err(failed)?;

@@ -8,6 +8,7 @@ use std::{
 
 use mosaik_host::internal::fs;
 use mosaik_proto::{NetworkId, PeerId, ids::GroupId, raft::Lineage, time::UnixMillis};
+use mosaik_storage::internal::permissions::create_private_dir;
 
 use super::{
     dir_reader::{self, Source},
@@ -29,7 +30,7 @@ use crate::{
         atomic_swap::{self, Swap},
         unfinished::RestoreMark,
     },
-    storage::{Wal, permissions::create_private_dir},
+    storage::Wal,
 };
 
 /// Options of [`restore`].

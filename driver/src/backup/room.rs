@@ -8,9 +8,10 @@ use std::{
 
 use mosaik_host::internal::fs;
 use mosaik_proto::limits;
+use mosaik_storage::internal::{Directory, reserve};
 
 use super::dir_reader::Source;
-use crate::storage::{directory::Directory, disk::Disk as _, reserve};
+use crate::storage::disk::Disk as _;
 
 /// Returns the free bytes of a directory's volume, or the maximum if they are unknown.
 pub(crate) fn free(dir: &Path) -> u64 {

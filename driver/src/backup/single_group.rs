@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use mosaik_proto::{groups::Tombstone, ids::GroupId, time::UnixMillis};
+use mosaik_storage::internal::Directory;
 
 use super::{
     dir_reader::{self, Source},
@@ -17,7 +18,7 @@ use crate::{
         schema::has_content, store_label::About, store_removal, tombstone_file::StoredTombstones,
     },
     shared::data_dir,
-    storage::{StoreError, directory::Directory},
+    storage::StoreError,
 };
 
 /// Finds the group of a backup that has this name or id.

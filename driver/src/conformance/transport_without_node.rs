@@ -31,7 +31,7 @@ use mosaik_proto::{
 
 use crate::{
     quic::{PolledDriver, PolledTransport},
-    runtime::{DynRuntime, Runtime, Timer as _, blocking::Background, clock::Clock},
+    runtime::{DynRuntime, Runtime, Timer as _, clock::Clock},
     shared::{Shared, catalog::CatalogMirror},
     sync::watch::Watched,
     transport::{ChunkRead, ChunkWrite, Link, Refused, Transport},
@@ -131,7 +131,7 @@ fn node_state(runtime: &DynRuntime, key: &SecretKey) -> Arc<Shared> {
     let entry = LocalEntry::new(network, key.clone(), runtime.now().wall);
     let config = discovery::Config::default();
     let catalog = CatalogMirror::new(entry.signed().clone(), &config, clock.clone(), 1);
-    let host = (clock, runtime.machines(), Background::of(runtime));
+    let host = (clock, runtime.machines(), runtime.background());
     let (policy, founders) = (Policy::default(), Founders::Anybody);
     Arc::new(Shared::new(entry, policy, network, host, catalog, None, founders))
 }

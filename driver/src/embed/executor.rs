@@ -8,12 +8,10 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use mosaik_storage::internal::{Work, pool};
 
 use crate::{
-    runtime::{
-        blocking::{Work, pool},
-        ready_queue::{Ready, TaskId, Wakeup},
-    },
+    runtime::ready_queue::{Ready, TaskId, Wakeup},
     sync::watch::lock,
 };
 

@@ -2,13 +2,9 @@
 
 use std::sync::{Arc, Condvar, Mutex};
 
-use crate::{
-    runtime::{
-        blocking::{Work, pool},
-        ready_queue::Ready,
-    },
-    sync::watch::lock,
-};
+use mosaik_storage::internal::{Work, pool};
+
+use crate::{runtime::ready_queue::Ready, sync::watch::lock};
 
 /// Counts the work that runs on the pool. Such a driver ends only after all its blocking work.
 #[derive(Default)]

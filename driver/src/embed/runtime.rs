@@ -8,17 +8,14 @@ use std::{
 use futures_util::future::BoxFuture;
 use mosaik_host::internal::fs;
 use mosaik_proto::time::{Instant, Now, UnixMillis};
+use mosaik_storage::internal::{Work, pool};
 
 use super::{
     executor::{Executor, Job},
     offloaded::Offloaded,
     timer::{LoopTimer, Timers},
 };
-use crate::runtime::{
-    Machines, Runtime,
-    blocking::{Work, pool},
-    host_uptime,
-};
+use crate::runtime::{Machines, Runtime, host_uptime};
 
 /// Whether the node of a [`Driver`](super::Driver) may start threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

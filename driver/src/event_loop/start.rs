@@ -12,6 +12,7 @@ use mosaik_proto::{
     node::{self, NodeCore},
     time::UnixMillis,
 };
+use mosaik_storage::internal::Probe;
 
 use super::{
     EventLoop, deferred_start, link_handler, node_requests::NodeRequests,
@@ -25,9 +26,8 @@ use crate::{
         saved_members::{SavedMembers, SeedAddresses},
         seed::Name,
     },
-    eventual, functions, groups,
-    groups::registry::Registry as GroupRegistry,
-    memory::Probe,
+    eventual, functions,
+    groups::{self, registry::Registry as GroupRegistry},
     network::{
         Network, access,
         config::{BootstrapConfig, Config},
@@ -35,7 +35,7 @@ use crate::{
         error::Error,
     },
     quic::Sockets,
-    runtime::{DynRuntime, Runtime, blocking::Background, clock::Clock},
+    runtime::{DynRuntime, Runtime, clock::Clock},
     shared::{Shared, catalog::CatalogMirror, catch_panics::Guarded},
     streams,
     telemetry::trace,
@@ -225,7 +225,7 @@ pub(super) fn start_with(
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
-    let services = (clock, runtime.machines(), Background::of(&runtime));
+    let services = (clock, runtime.machines(), runtime.background());
     let (policy, dir, founders) = (config.policy, config.identity.opened_dir, config.founders);
     let mut shared = Shared::new(entry, policy, config.network, services, catalog, dir, founders);
     shared.member_options = config.member_options;

@@ -11,9 +11,10 @@ use mosaik_proto::{
     eventual::{Dot, Neighbour, Vector},
     wire,
 };
+use mosaik_storage::internal::{Directory, Scan};
 
 use super::store;
-use crate::storage::{StoreError, directory::Directory, scan::Scan};
+use crate::storage::StoreError;
 
 /// The name of the file in a store. Stores that only older versions have opened lack it.
 const FILE: &str = "copies";

@@ -17,6 +17,7 @@ use mosaik_proto::{
     limits,
     tickets::{TicketValidator, Zone},
 };
+use mosaik_storage::internal::{Background, Reserved};
 
 use super::{
     copies::Copies,
@@ -27,11 +28,12 @@ use crate::{
     groups::Versioned,
     journal::SharedJournal,
     repair::{Registration, Repairs},
-    runtime::blocking::Background,
     shared::Shared,
-    storage::{LogStore, Reserved},
-    sync::budget::Budget,
-    sync::watch::{Watched, lock},
+    storage::LogStore,
+    sync::{
+        budget::Budget,
+        watch::{Watched, lock},
+    },
 };
 
 /// This node's member of one eventual collection.
@@ -103,7 +105,7 @@ impl Drop for Lease {
 impl Member {
     pub(super) fn new(settings: Settings, log: Option<Box<dyn LogStore>>, shared: &Shared) -> Self {
         let space = log.as_ref().and_then(|log| log.space()).unwrap_or_default();
-        space.join_node(&shared.memory, &shared.metrics, Reserved::Tree);
+        space.join_node(&shared.memory, &shared.metrics.refused_writes, Reserved::Tree);
         Self {
             writes: Arc::new(WriteQueue::new(settings.id, Arc::clone(&shared.inbox), space)),
             budget: Budget::shared(&shared.monitor),

@@ -8,11 +8,9 @@ use mosaik_proto::{
     eventual::{Content, Status},
     ids::GroupId,
 };
+use mosaik_storage::internal::{Exported, SizeGauges, Space};
 
-use crate::{
-    storage::{Exported, SizeGauges, Space},
-    telemetry::metrics::NodeMetrics,
-};
+use crate::telemetry::metrics::NodeMetrics;
 
 /// The metrics of one collection.
 pub(super) struct Metrics {

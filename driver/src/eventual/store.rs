@@ -19,13 +19,11 @@ use mosaik_proto::{
         HardState, Kind, Lineage, LogIndex, Origin, Position, Run, Snapshot, Term, Ticket, Write,
     },
 };
+use mosaik_storage::internal::{Background, Request, StoreThreadExt as _};
 
 use crate::{
     repair::{self, OpenStore, Registration, Rewritten},
-    runtime::blocking::Background,
-    storage::{
-        Damage, Loaded, LogStore, Report, Request, SnapshotReader, StoreError, StoreThread, Task,
-    },
+    storage::{Damage, Loaded, LogStore, Report, SnapshotReader, StoreError, StoreThread, Task},
     sync::watch::{Watched, lock},
 };
 

@@ -9,6 +9,7 @@ use std::{
 };
 
 use mosaik_host::internal::fs;
+use mosaik_storage::internal::{Owner, WalExt as _, permissions};
 
 use super::copies::Copies;
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
             store_label::{About, Label, Labels},
         },
     },
-    storage::{Wal, directory::Owner, permissions},
+    storage::Wal,
 };
 
 /// The directory of one collection's store within a data directory.

@@ -20,10 +20,10 @@ use mosaik_proto::{
     limits,
     time::Instant,
 };
+use mosaik_storage::internal::{Proposed, Space};
 
 use crate::{
     groups::{Denied, QueueState, WakeBatch, WriteScope},
-    storage::{Proposed, Space},
     sync::{
         event_source::{Inbox, Source},
         inbox::Queued,

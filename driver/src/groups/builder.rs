@@ -19,6 +19,7 @@ use mosaik_proto::{
     streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
+use mosaik_storage::internal::WalExt as _;
 
 use super::{
     admin::Admin,

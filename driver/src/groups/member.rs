@@ -33,6 +33,7 @@ use mosaik_proto::{
     tickets::Zone,
     time::Instant,
 };
+use mosaik_storage::internal::{Background, Reserved};
 
 use self::{
     handle_counts::{Access, HandleCounts},
@@ -59,9 +60,9 @@ use super::{
 };
 use crate::{
     repair::Registration,
-    runtime::{blocking::Background, clock::Clock},
+    runtime::clock::Clock,
     shared::Shared,
-    storage::{self, LogStore, Reserved},
+    storage::{self, LogStore},
     sync::watch::{Watched, lock},
     telemetry::trace::Tracer,
 };
@@ -135,7 +136,7 @@ impl LocalMember {
         let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));
         let slow_syncs = health_metrics::slow_syncs(&shared.metrics, &settings);
         let space = store.as_ref().and_then(|store| store.space()).unwrap_or_default();
-        space.join_node(&shared.memory, &shared.metrics, reserved_memory(&config));
+        space.join_node(&shared.memory, &shared.metrics.refused_writes, reserved_memory(&config));
         let registration =
             store.as_deref().and_then(|store| Registration::new(&shared.repairs, config.id, store));
         let log = Arc::new(Store::new(shared.background.clone(), slow_syncs, space, registration));

@@ -15,6 +15,7 @@ use mosaik_proto::{
     reach::RelayMode,
     tickets::{Ticket, TicketValidator, Zone},
 };
+use mosaik_storage::internal::Background;
 
 use super::{Network, config::Config, failure_domain, inspect::Inspection};
 use crate::{
@@ -22,7 +23,6 @@ use crate::{
     discovery::ConfigBuilder,
     groups::FoundersArg,
     network::error::Error,
-    runtime::blocking::Background,
     shared::{
         catch_panics::guard,
         one_or_many::{OneOrMany, Variant},

@@ -15,6 +15,7 @@ use mosaik_proto::{
     reach,
     tickets::Ticket,
 };
+use mosaik_storage::internal::Background;
 
 use super::{inspect::Inspection, secrets::SecretSources};
 use crate::{
@@ -26,7 +27,6 @@ use crate::{
     groups::{self, persist::stored_groups::StoredGroups},
     network::error::Error,
     quic::CongestionControl,
-    runtime::blocking::Background,
     shared::data_dir::DataDirectory,
     streams,
 };

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use mosaik_host::internal::fs;
 use mosaik_proto::{PeerId, ids::GroupId};
+use mosaik_storage::internal::Directory;
 
 use super::{
     failure::{Failure, Fallible},
@@ -16,7 +17,6 @@ use crate::{
         persist::{closed_store, store_label::About, tombstone_file},
     },
     shared::data_dir::unfinished::Unfinished,
-    storage::directory::Directory,
 };
 
 /// The node and the groups that a command applies to.

@@ -8,8 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use mosaik_storage::internal::Background;
+
 use super::socket;
-use crate::runtime::blocking::Background;
 
 /// How long to wait for the requested ports to become free. A forked child holds copies of its
 /// parent's sockets until it calls `exec`, and a killed process holds its sockets until the OS has

@@ -8,8 +8,9 @@ use std::{
 };
 
 use mosaik_proto::time::{Instant, Now};
+use mosaik_storage::internal::pool;
 
-use super::{DynRuntime, Runtime, Timer as _, blocking::pool};
+use super::{DynRuntime, Runtime, Timer as _};
 use crate::sync::scheduler::Scheduler;
 
 /// A type-erased handle of the runtime's monotonic and wall clocks.

@@ -14,8 +14,9 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use mosaik_proto::time::{Instant, Now};
+use mosaik_storage::internal::Work;
 
-use super::{Machines, Runtime, Timer, blocking::Work, tcp::Tcp};
+use super::{Machines, Runtime, Timer, tcp::Tcp};
 
 /// A shared handle of any [`Runtime`].
 #[derive(Clone)]

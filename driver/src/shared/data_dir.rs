@@ -37,6 +37,9 @@ use mosaik_host::internal::{
     process::{self, ProcessLocal},
 };
 use mosaik_proto::{PeerId, crypto::SecretKey};
+use mosaik_storage::internal::{
+    Background, kept_files::KeptFiles, permissions::create_private_dir,
+};
 
 pub(crate) use self::lock::check_in_place;
 use self::{
@@ -45,11 +48,7 @@ use self::{
     unfinished::Unfinished,
 };
 
-use crate::{
-    runtime::blocking::Background,
-    storage::{kept_files::KeptFiles, permissions::create_private_dir},
-    sync::watch::{self, Watched},
-};
+use crate::sync::watch::{self, Watched};
 
 const KEY: &str = "key";
 pub(crate) const PEER: &str = "key.pub";

@@ -9,6 +9,7 @@ use metrics::{Counter, Gauge, SharedString, counter, gauge};
 use mosaik_proto::{
     NetworkId, Short, discovery::Refused, ids::StreamId, tickets::Refusal, wire::CloseCode,
 };
+use mosaik_storage::internal::RefusedWrites;
 
 use super::id_names::HeldName;
 
@@ -59,13 +60,6 @@ pub(crate) struct NodeMetrics {
     pub(crate) stalls: Counter,
     /// The number of corrupt stores and files that were rewritten from memory.
     pub(crate) repairs: Counter,
-}
-
-/// Counters of the writes that a node has refused, by the resource that it lacked.
-#[derive(Clone, Debug)]
-pub(crate) struct RefusedWrites {
-    pub(crate) disk: Counter,
-    pub(crate) memory: Counter,
 }
 
 /// Counters of links and channels.

@@ -16,7 +16,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-host", &[]),
     ("mosaik-proto", &["mosaik-host"]),
     ("mosaik-macros", &[]),
-    ("mosaik-driver", &["mosaik-host", "mosaik-proto"]),
+    ("mosaik-storage", &["mosaik-host", "mosaik-proto"]),
+    ("mosaik-driver", &["mosaik-host", "mosaik-proto", "mosaik-storage"]),
     ("mosaik-smol-pool", &["mosaik-driver"]),
     ("mosaik-driver-smol", &["mosaik-proto", "mosaik-driver", "mosaik-smol-pool"]),
     ("mosaik-driver-*", &["mosaik-proto", "mosaik-driver"]),
@@ -109,8 +110,15 @@ const RUNTIMES: [&str; 10] = [
 /// multicast DNS polls its sockets on its own thread.
 const SHELTERS: [&str; 2] = ["quinn", "mdns-sd"];
 /// Packages that must not depend on any async runtime.
-const NEUTRAL: [&str; 5] =
-    ["mosaik-driver", "mosaik-collections", "mosaik-json", "mosaik-tickets", "mosaik-tee"];
+const NEUTRAL: [&str; 7] = [
+    "mosaik-host",
+    "mosaik-storage",
+    "mosaik-driver",
+    "mosaik-collections",
+    "mosaik-json",
+    "mosaik-tickets",
+    "mosaik-tee",
+];
 
 /// The packages in the images of `deploy/`, which must not contain the simulator.
 const DEPLOYED: [&str; 2] = ["kv", "mosaik-cli"];

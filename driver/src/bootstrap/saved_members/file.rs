@@ -11,8 +11,7 @@ use std::{
 
 use mosaik_host::internal::fs::File;
 use mosaik_proto::{PeerId, address::Address, limits};
-
-use crate::storage::kept_files;
+use mosaik_storage::internal::kept_files;
 
 /// The maximum number of bytes read from the file.
 const FILE_BYTES: u64 = 2_048 * limits::SAVED_MEMBERS as u64;

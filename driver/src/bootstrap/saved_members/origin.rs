@@ -16,12 +16,9 @@ use mosaik_host::internal::{
     fs::{self, File},
 };
 use mosaik_proto::discovery::EndpointAddr;
+use mosaik_storage::internal::copy_detection::{self, FileId, file_id};
 
-use crate::{
-    bootstrap::seed::Name,
-    shared::data_dir::SEEDS,
-    storage::copy_detection::{self, FileId, file_id},
-};
+use crate::{bootstrap::seed::Name, shared::data_dir::SEEDS};
 
 /// The maximum number of bytes read from the file.
 const FILE_BYTES: u64 = 1 << 20;

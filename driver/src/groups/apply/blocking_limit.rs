@@ -8,8 +8,7 @@ use std::{
 };
 
 use mosaik_proto::limits;
-
-use crate::runtime::blocking::{Background, Work};
+use mosaik_storage::internal::{Background, Work};
 
 static LIMITER: Mutex<Limiter> = Mutex::new(Limiter { queue: VecDeque::new(), working: 0 });
 

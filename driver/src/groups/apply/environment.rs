@@ -9,6 +9,7 @@ use mosaik_proto::{
     raft::LogIndex,
     time::Instant,
 };
+use mosaik_storage::internal::Background;
 
 use super::{jobs::Jobs, panics::guarded};
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
         persist::snapshots::Snapshots,
         sessions::{drain::Drain, renewal::Renewal},
     },
-    runtime::{blocking::Background, clock::Clock},
+    runtime::clock::Clock,
 };
 
 /// The clock, and the parts of the member to which a running state machine reports its progress.

@@ -6,8 +6,9 @@ use std::{
 };
 
 use mosaik_proto::time::Instant;
+use mosaik_storage::internal::Background;
 
-use crate::runtime::{Machines, blocking::Background, clock::Clock};
+use crate::runtime::{Machines, clock::Clock};
 
 /// The number of consecutive fast calls after which a state machine may run in a task.
 const FAST_CALLS: u32 = 1_000;

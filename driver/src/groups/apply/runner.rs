@@ -18,6 +18,7 @@ use mosaik_proto::{
     streams::item,
     time::Instant,
 };
+use mosaik_storage::internal::Background;
 
 use super::{
     environment::{Environment, Size},
@@ -36,7 +37,6 @@ use crate::{
         persist::snapshot_chunks::Chunker,
         state_machine::{ApplyContext, StateMachine, StateSync},
     },
-    runtime::blocking::Background,
     storage::{Loaded, SnapshotReader},
     telemetry::trace::{Entered, Operation},
 };

@@ -1,12 +1,12 @@
 //! Describes commands to the admission of writes.
 
 use mosaik_proto::{admission::Demand, compaction::Effect};
+use mosaik_storage::internal::Proposed;
 
 use super::command_queue::CommandQueue;
 use crate::{
     datum::Datum,
     groups::{apply::machine_lock::MachineLock, state_machine::StateMachine},
-    storage::Proposed,
 };
 
 /// The commands of one call, before they are queued.

@@ -5,11 +5,9 @@ use mosaik_proto::{
     groups::{Blocked, Status},
     raft::Role,
 };
+use mosaik_storage::internal::NEARLY_FULL_BYTES;
 
-use crate::{
-    groups::member::{LocalMember, problem::Problem},
-    memory::NEARLY_FULL_BYTES,
-};
+use crate::groups::member::{LocalMember, problem::Problem};
 
 const CHECK_VOTERS: &str =
     "start the voters that are down, and run `mosaik groups` on the others to see why";

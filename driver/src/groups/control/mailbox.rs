@@ -7,11 +7,7 @@ use std::{
 
 use mosaik_host::internal::fs::{self, File, TryLockError};
 use mosaik_proto::{Digest, limits};
-
-use crate::storage::{
-    advisory_lock::{AdvisoryLock as _, LockMode},
-    file_sharing::has_several_names,
-};
+use mosaik_storage::internal::{AdvisoryLock as _, LockMode, has_several_names};
 
 /// The file with the latest request.
 pub(super) const REQUEST: &str = "control.in";

@@ -8,14 +8,12 @@ use mosaik_proto::{
     groups::{Fact, OperatorError},
     raft::Position,
 };
+use mosaik_storage::internal::Space;
 
 use super::{LocalMember, outbox::Message};
-use crate::{
-    groups::{
-        admin::Admin, client::read_barrier::SyncError, group::Group, state_machine::StateMachine,
-        wait_conditions::GroupFuture,
-    },
-    storage::Space,
+use crate::groups::{
+    admin::Admin, client::read_barrier::SyncError, group::Group, state_machine::StateMachine,
+    wait_conditions::GroupFuture,
 };
 
 impl LocalMember {

@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 
 use metrics::{Counter, Gauge, SharedString, counter, gauge};
 use mosaik_proto::{Short, groups::Blocked};
+use mosaik_storage::internal::{Exported, SizeGauges, Space};
 
 use super::view::{Published, View};
 use crate::{
     groups::config::GroupConfig,
-    storage::{Exported, SizeGauges, Space},
     sync::watch::lock,
     telemetry::{id_names::NAME_BYTES, metrics::NodeMetrics},
 };

@@ -8,11 +8,11 @@ use mosaik_proto::{
     limits,
     time::Instant,
 };
+use mosaik_storage::internal::Background;
 
 use super::{problem::Problem, view::Published};
 use crate::{
     groups::{config::GroupConfig, control::command_line},
-    runtime::blocking::Background,
     shared::{Shared, control_demand::ControlDemand},
     sync::watch::{Watched, lock},
 };

@@ -5,8 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use mosaik_storage::internal::kept_files::KeptFiles;
+
 use super::{log_end_file, tombstone_file};
-use crate::{shared::data_dir::check_in_place, storage::kept_files::KeptFiles};
+use crate::shared::data_dir::check_in_place;
 
 /// The tombstones and log ends of a data directory, as they were after the last write.
 #[derive(Debug)]

@@ -7,8 +7,9 @@
 use std::io;
 
 use mosaik_proto::{Digest, groups::DeletionClaim, limits};
+use mosaik_storage::internal::{read_full, write_full};
 
-use crate::storage::disk::{Disk, DiskFile, read_full, write_full};
+use crate::storage::disk::{Disk, DiskFile};
 
 /// The name of the file in a data directory.
 pub(crate) const FILE: &str = "log-ends";
@@ -79,7 +80,7 @@ mod tests {
     use mosaik_testkit::TempDir;
 
     use super::*;
-    use crate::storage::directory::Directory;
+    use mosaik_storage::internal::Directory;
 
     fn claim(number: usize) -> DeletionClaim {
         let key = Digest::from_usize(number);

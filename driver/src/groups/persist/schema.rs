@@ -10,10 +10,11 @@ use std::{
 
 use mosaik_host::internal::fs::{self, File};
 use mosaik_proto::{Digest, collections::Housekeeping, groups::Schema, ids::UniqueId, wire};
+use mosaik_storage::internal::{Directory, Scan};
 use serde::{Deserialize, Serialize};
 
 use super::store_label::misplaced;
-use crate::storage::{StoreError, directory::Directory, scan::Scan};
+use crate::storage::StoreError;
 
 /// The file that holds a store's [`Record`].
 const FILE: &str = "schema";

@@ -21,6 +21,7 @@ use mosaik_proto::{
     groups::{Fact, FrozenHead, Input, InstallFault, Loaded, StoreFault},
     raft::{LogIndex, Position, Snapshot},
 };
+use mosaik_storage::internal::Request;
 
 use super::{
     snapshot_chunks::{Checksum, ChunkList, Chunker},
@@ -36,7 +37,7 @@ use crate::{
         },
         member::outbox::Outbox,
     },
-    storage::{self, Request, SnapshotReader, StoreError, Task},
+    storage::{self, SnapshotReader, StoreError, Task},
     sync::watch::lock,
 };
 

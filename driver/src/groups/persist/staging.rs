@@ -4,9 +4,10 @@ use std::{collections::VecDeque, mem::take, sync::Arc};
 
 use bytes::Bytes;
 use mosaik_proto::{limits, raft::Snapshot};
+use mosaik_storage::internal::Request;
 
 use super::store::Store;
-use crate::storage::{Request, Task};
+use crate::storage::Task;
 
 /// The maximum number of chunks of a new snapshot that wait to be written. The core bounds those of
 /// a fetched one.

@@ -12,11 +12,13 @@ use mosaik_proto::{
     limits,
     raft::{Lineage, LogIndex, Position, Run, Seat, Ticket, Write},
 };
+use mosaik_storage::internal::{
+    Background, Hints, LogReaderExt as _, Request, Space, StoreThreadExt as _, Work, last_command,
+};
 
 use crate::{
     repair::{self, Registration, Rewritten},
-    runtime::blocking::{Background, Work},
-    storage::{Hints, Loaded, LogReader, LogStore, Report, Request, Space, StoreThread, Task},
+    storage::{Loaded, LogReader, LogStore, Report, StoreThread, Task},
     sync::{
         oneshot::Sender,
         watch::{Watched, lock},
@@ -420,9 +422,9 @@ impl Store {
         let is_new = loaded.fresh | std::mem::take(&mut state.is_replaced);
         let restored = is_new && !loaded.stored.runs.is_empty();
         let is_replacement = loaded.boots.iter().any(|(seat, _)| *seat == LOST_STORE);
-        state.is_empty_replacement = is_replacement && loaded.last_command().is_zero();
+        state.is_empty_replacement = is_replacement && last_command(loaded).is_zero();
         let copied = state.hints.copied.is_some_and(|copied| copied.first_start);
-        state.restored = (restored || copied).then(|| loaded.last_command());
+        state.restored = (restored || copied).then(|| last_command(loaded));
     }
 
     /// The commit point that the store held when it was opened.

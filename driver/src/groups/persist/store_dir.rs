@@ -27,6 +27,7 @@ use mosaik_host::internal::{
     fs::{self, File, TryLockError},
 };
 use mosaik_proto::{Short, ids::GroupId};
+use mosaik_storage::internal::{FileLock, LOCK, Owner, WalExt as _, permissions};
 
 use super::{
     legacy_id::LegacyId,
@@ -35,12 +36,7 @@ use super::{
 };
 use crate::{
     shared::data_dir::{self, unfinished::Unfinished},
-    storage::{
-        Wal,
-        directory::{LOCK, Owner},
-        file_lock::FileLock,
-        permissions,
-    },
+    storage::Wal,
 };
 
 /// The directory of one group's store within a data directory.

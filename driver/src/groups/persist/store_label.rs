@@ -14,12 +14,10 @@ use mosaik_proto::{
     groups::GroupKey,
     ids::{GroupId, UniqueId},
 };
+use mosaik_storage::internal::Owner;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    storage::{StoreError, directory::Owner},
-    sync::watch::lock,
-};
+use crate::{storage::StoreError, sync::watch::lock};
 
 /// The name of the label file.
 const LABEL: &str = "group";

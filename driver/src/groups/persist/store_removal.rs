@@ -11,9 +11,9 @@ use std::{
 
 use mosaik_host::internal::{Fsync, fs};
 use mosaik_proto::ids::GroupId;
+use mosaik_storage::internal::FileLock;
 
 use super::{store_dir, store_label::store_id};
-use crate::storage::file_lock::FileLock;
 
 /// The extension of a directory that is being removed.
 const REMOVED: &str = "deleted";

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use mosaik_proto::groups::{Fact, Input, StoreFault};
+use mosaik_storage::internal::Request;
 
 use super::snapshots::Snapshots;
 use crate::{
     repair::{OpenStore, Rewritten},
-    storage::{LogStore, Report, Request, StoreError},
+    storage::{LogStore, Report, StoreError},
 };
 
 /// Opens a store on a blocking thread, and subscribes to its reports.

@@ -15,6 +15,7 @@ use mosaik_proto::{
     internal::closed_stores::Summary,
     limits,
 };
+use mosaik_storage::internal::{Background, Directory};
 
 use super::{
     schema::{Record, has_commands},
@@ -22,9 +23,7 @@ use super::{
     store_removal,
     tombstone_file::StoredTombstones,
 };
-use crate::{
-    groups::config::GroupConfig, runtime::blocking::Background, storage::directory::Directory,
-};
+use crate::groups::config::GroupConfig;
 
 /// The size from which a store is assumed to have commands, so that the start need not read it.
 const LARGE_STORE_BYTES: u64 = 4 * 1024 * 1024;

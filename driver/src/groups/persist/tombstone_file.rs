@@ -12,9 +12,10 @@ use mosaik_proto::{
     raft::Lineage,
     time::UnixMillis,
 };
+use mosaik_storage::internal::{read_full, write_full};
 
 use super::log_end_file;
-use crate::storage::disk::{Disk, DiskFile, read_full, write_full};
+use crate::storage::disk::{Disk, DiskFile};
 
 /// The name of the file in a data directory.
 pub(crate) const FILE: &str = "tombstones";
@@ -108,7 +109,7 @@ mod tests {
     use mosaik_testkit::TempDir;
 
     use super::*;
-    use crate::storage::directory::Directory;
+    use mosaik_storage::internal::Directory;
 
     fn tombstone(number: usize) -> Tombstone {
         let key = Digest::from_usize(number);

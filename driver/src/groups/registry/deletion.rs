@@ -17,6 +17,7 @@ use mosaik_proto::{
     ids::{GroupId, UniqueId},
     limits,
 };
+use mosaik_storage::internal::{Directory, Scan};
 
 use super::Registry;
 use crate::{
@@ -32,7 +33,7 @@ use crate::{
         },
     },
     shared::Shared,
-    storage::{directory::Directory, disk::Disk, scan::Scan},
+    storage::disk::Disk,
     sync::{event_source::Source, watch::lock},
 };
 

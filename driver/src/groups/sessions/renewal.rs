@@ -12,16 +12,16 @@ use mosaik_proto::{
     },
     time::Instant,
 };
+use mosaik_storage::internal::Background;
 
 use crate::{
     groups::{
         GroupFuture,
         client::{Client, read_barrier},
     },
-    runtime::{blocking::Background, clock::Clock},
+    runtime::clock::Clock,
     shared::Shared,
-    sync::loop_monitor::LoopMonitor,
-    sync::watch::Watched,
+    sync::{loop_monitor::LoopMonitor, watch::Watched},
 };
 
 /// The confirmations of a member by a quorum.

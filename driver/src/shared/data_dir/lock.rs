@@ -18,12 +18,10 @@ use mosaik_host::internal::{
     process::{self, Process, ProcessLocal},
 };
 use mosaik_proto::Digest;
+use mosaik_storage::internal::{FileLock, PinnedFile};
 
 use super::lock_owner::{Holder, Liveness};
-use crate::{
-    storage::{file_lock::FileLock, pinned_file::PinnedFile},
-    sync::watch::lock,
-};
+use crate::sync::watch::lock;
 
 pub(super) const LOCK: &str = "lock";
 pub(super) const HOLDER: &str = "holder";

@@ -21,9 +21,10 @@ const WIDENED: &str = "tests/released/widened.txt";
 /// The crates that the manual tells programs to depend on.
 const ROOTS: [&str; 2] = ["mosaik", "mosaik_sim"];
 /// The crates that define their items.
-const CRATES: [&str; 11] = [
+const CRATES: [&str; 12] = [
     "mosaik_host",
     "mosaik_proto",
+    "mosaik_storage",
     "mosaik_driver",
     "mosaik_driver_tokio",
     "mosaik_driver_smol",

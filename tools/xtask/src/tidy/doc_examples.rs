@@ -4,9 +4,10 @@ use super::{RustFile, is_test_path};
 use crate::finding::Finding;
 
 /// The crates that `mosaik` re-exports.
-const LIBRARIES: [&str; 9] = [
+const LIBRARIES: [&str; 10] = [
     "src",
     "proto",
+    "storage",
     "driver",
     "driver-tokio",
     "driver-smol",

@@ -7,7 +7,8 @@ use crate::{
     rust_source::{line_of, words},
 };
 
-const SIMULATED: [&str; 4] = ["driver/src/", "collections/src/", "tickets/src/", "src/"];
+const SIMULATED: [&str; 5] =
+    ["storage/src/", "driver/src/", "collections/src/", "tickets/src/", "src/"];
 /// Code that only real nodes run, or that describes the real machine.
 const REAL_ONLY: [&str; 10] = [
     "driver/src/bootstrap/address_book/host",
@@ -15,11 +16,11 @@ const REAL_ONLY: [&str; 10] = [
     "driver/src/quic/interfaces.rs",
     "driver/src/quic/mtu.rs",
     "driver/src/shared/data_dir/lock_owner.rs",
-    "driver/src/storage/advisory_lock.rs",
-    "driver/src/storage/disk_file.rs",
-    "driver/src/storage/file_sharing.rs",
     "driver/src/telemetry/prometheus.rs",
     "driver/src/transport/portmap/",
+    "storage/src/advisory_lock.rs",
+    "storage/src/disk_file.rs",
+    "storage/src/file_sharing.rs",
 ];
 const NAMES: [&str; 7] = [
     "std::fs",

@@ -22,12 +22,10 @@ use std::{
 };
 
 use mosaik_proto::{NetworkId, PeerId};
+use mosaik_storage::internal::{AdvisoryLock as _, LockMode};
 
 use super::directories::{create_private, same_file};
-use crate::{
-    bootstrap::address_book::Record,
-    storage::advisory_lock::{AdvisoryLock as _, LockMode},
-};
+use crate::bootstrap::address_book::Record;
 
 /// The maximum size of a record file in bytes. Larger files are skipped.
 pub(super) const SIZE_MAX: u64 = 4096;

@@ -6,7 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{bootstrap::address_book::lock, runtime::blocking::pool};
+use mosaik_storage::internal::pool;
+
+use crate::bootstrap::address_book::lock;
 
 /// How long an idle worker waits before it exits.
 const LINGER: Duration = Duration::from_secs(5);

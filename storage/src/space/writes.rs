@@ -1,0 +1,73 @@
+//! Asks the account whether a write is admitted, and learns no more about the write than that takes.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use mosaik_proto::{
+    admission::{Account, Demand},
+    compaction::Effect,
+    groups::Rejection,
+};
+
+use super::Space;
+
+/// A write that is about to be queued. The methods are in the order of their cost.
+pub trait Proposed {
+    /// Returns the size of the write and of those before it, without the number of entries.
+    fn demand(&self) -> Demand;
+
+    /// Returns false if the write only removes data.
+    fn adds_data(&self) -> bool;
+
+    /// Returns the most entries that the write can add.
+    fn entries(&self) -> u64;
+
+    /// STORE-76: predicts what the write does to the content, if that can be told.
+    fn effect(&self, adds_data: bool) -> Option<Effect>;
+}
+
+impl Space {
+    /// Decides on a write. With plenty of disk space and no memory limit, it reads two flags.
+    #[inline]
+    pub fn admit(&self, write: &impl Proposed) -> Result<(), Rejection> {
+        let is_ample = self.device.get().is_none_or(|(device, _)| device.is_ample());
+        let allowance = if is_ample { self.allowance.load(Relaxed) } else { 0 };
+        if allowance == u64::MAX {
+            return Ok(());
+        }
+        let demand = write.demand().with_most_entries();
+        if demand.memory() >= allowance {
+            self.judge(write, demand).inspect_err(|why| self.count_refusal(*why))?;
+        }
+        self.on_turnover(demand.bytes);
+        Ok(())
+    }
+
+    fn judge(&self, write: &dyn Proposed, demand: Demand) -> Result<(), Rejection> {
+        if self.ask(|account, volume| !account.is_spent() && account.admits_growth(volume, &demand))
+        {
+            return Ok(());
+        }
+        if !write.adds_data() {
+            self.on_removal(write);
+            return Ok(());
+        }
+        // Space may have been freed a moment ago. Only writes to a full node pay for this call.
+        self.measure_volume();
+        let demand = Demand { entries: write.entries(), ..demand };
+        if self.ask(|account, volume| account.admits_growth(volume, &demand)) {
+            return Ok(());
+        }
+        let effect = write.effect(true);
+        self.with_volume(|account, volume| account.admit(volume, &demand, effect))
+    }
+
+    /// A removal is never refused. It may use the reserve, and pays the overdraft back.
+    fn on_removal(&self, write: &dyn Proposed) {
+        self.change(Account::claim_reserve);
+        if self.read(Account::is_overdrawn)
+            && let Some(effect) = write.effect(false)
+        {
+            self.with_volume(|account, volume| account.repay(volume, effect));
+        }
+    }
+}
