@@ -76,7 +76,13 @@ mod watched_file;
 pub use mosaik_macros::{__collection_impl, __function_impl, __stream_impl, __unique_id_impl};
 
 /// The runtime-neutral driver: the event loop, the transport, the handles.
-pub use mosaik_driver as driver;
+pub mod driver {
+    #[doc(no_inline)]
+    pub use mosaik_driver::*;
+    // The operator's commands are built on the driver, so only this crate can give them this path.
+    #[doc(hidden)]
+    pub use mosaik_operator::internal as operator;
+}
 /// The protocol cores without I/O.
 pub use mosaik_proto as proto;
 

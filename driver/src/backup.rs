@@ -47,8 +47,8 @@
 //! the clock is right and a previously restored cluster averaged under a million writes per second.
 
 mod dir_reader;
-mod error;
-mod file;
+pub(crate) mod error;
+pub(crate) mod file;
 mod item;
 mod manifest;
 mod online;
@@ -57,11 +57,12 @@ mod rebuild;
 mod reinsert;
 pub(crate) mod restoring;
 pub(crate) mod room;
-mod saving;
+pub(crate) mod saving;
 mod single_group;
 
 #[cfg(feature = "conformance")]
 pub use self::rebuild::restore_disk;
+pub(crate) use self::saving::describe;
 pub use self::{
     error::Error,
     manifest::{GroupInfo, Manifest, Phase, Progress},
@@ -69,8 +70,4 @@ pub use self::{
     prefix::{Prefix, prefixes},
     restoring::{RestoreOptions, Restored, check_restore, force_new_cluster, holder, restore},
     saving::{list, save, verify},
-};
-pub(crate) use self::{
-    file::{Parser, Writer},
-    saving::{Saving, describe, save_groups},
 };

@@ -25,7 +25,6 @@
 //! | `bootstrap` | finding the first peers: address books ([`book`]), DNS seeds and the DHT |
 //! | `network` | [`Network`], its builder, and [`inspect`] |
 //! | [`backup`] | backup and restore |
-//! | `operator` | the commands of the CLI that work on a data directory |
 //! | `event_loop` | the task that drives the node; `event_loop/execute.rs` executes its actions |
 //! | [`embed`] | the runtime and socket for programs with their own loop |
 //! | `conformance` | the test suite for runtimes and transports |
@@ -47,10 +46,10 @@ pub mod eventual;
 pub mod functions;
 pub mod groups;
 #[doc(hidden)]
+pub mod internal;
+#[doc(hidden)]
 pub mod journal;
 mod network;
-#[doc(hidden)]
-pub mod operator;
 mod panic_scope;
 pub mod quic;
 mod repair;

@@ -45,7 +45,7 @@ const ATTEMPTS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The reason why a closed store is not repaired.
-pub(crate) const CLOSED: &str = "the group is not open on this node";
+pub const CLOSED: &str = "the group is not open on this node";
 
 /// The stores of a node that are open, and the damage that was found in its files.
 #[derive(Debug)]

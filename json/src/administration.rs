@@ -2,11 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-use mosaik_driver::{
-    Network,
-    functions::handler::BuilderError,
-    operator::remote::{self, Service},
-};
+use mosaik_driver::{Network, functions::handler::BuilderError};
+use mosaik_operator::internal::remote::{self, Service};
 
 use crate::audience::Audience;
 

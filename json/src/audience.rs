@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 use mosaik_driver::{
     Datum, OneOrMany,
     functions::{caller, handler::Builder},
-    operator::remote::Administrators,
 };
+use mosaik_operator::internal::remote::Administrators;
 use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,

@@ -186,9 +186,17 @@ pub enum Error {
     },
 }
 
-impl Error {
+/// The causes of an [`Error`](enum@Error) that the operator's commands react to.
+pub trait ErrorExt {
     /// Returns the group whose files are corrupt or unreadable, if that is the cause.
-    pub(crate) fn damaged_group(&self) -> Option<GroupId> {
+    fn damaged_group(&self) -> Option<GroupId>;
+
+    /// Returns true if a volume has no space left.
+    fn is_full(&self) -> bool;
+}
+
+impl ErrorExt for Error {
+    fn damaged_group(&self) -> Option<GroupId> {
         match self {
             Self::Store { path, error } if Verifier::is_damage(error) => {
                 store_id(path.file_name()?)
@@ -197,8 +205,7 @@ impl Error {
         }
     }
 
-    /// Returns true if a volume has no space left.
-    pub(crate) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         match self {
             Self::Io { error, .. } => {
                 matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -208,7 +215,9 @@ impl Error {
             _ => false,
         }
     }
+}
 
+impl Error {
     pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
         move |error| Self::Io { path: path.to_owned(), error }
     }

@@ -1,6 +1,7 @@
 //! The backup file: a preamble, then frames whose checksums cover everything before them (STORE-25).
 
 use std::{
+    fmt,
     io::{self, BufWriter, Read, Write},
     mem,
     path::{Path, PathBuf},
@@ -66,7 +67,7 @@ impl Encoder {
 }
 
 /// A backup under a temporary name. Dropping it unfinished removes the file.
-pub(crate) struct Writer<'a> {
+pub struct Writer<'a> {
     path: &'a Path,
     temporary: PathBuf,
     file: BufWriter<File>,
@@ -74,7 +75,8 @@ pub(crate) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(crate) fn create(path: &'a Path) -> Result<Self, Error> {
+    /// Creates the temporary file for a backup at `path`.
+    pub fn create(path: &'a Path) -> Result<Self, Error> {
         if !is_replaceable(path).map_err(Error::io(path))? {
             return Err(Error::NotABackup { file: path.to_owned() });
         }
@@ -89,7 +91,8 @@ impl<'a> Writer<'a> {
         Ok(Self { path, temporary, file: BufWriter::new(file), unsynced_bytes: 0 })
     }
 
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    /// Appends bytes.
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let failed = Error::io(self.path);
         self.file.write_all(bytes).map_err(failed)?;
         self.unsynced_bytes += bytes.len();
@@ -101,7 +104,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Makes the backup durable under its name.
-    pub(crate) fn finish(mut self) -> Result<(), Error> {
+    pub fn finish(mut self) -> Result<(), Error> {
         let failed = Error::io(self.path);
         self.file.flush().map_err(failed)?;
         self.file.get_ref().sync_all().map_err(failed)?;
@@ -176,7 +179,7 @@ pub(super) fn read(
 type Sink<'a> = dyn FnMut(Item, u64) -> Result<(), Error> + 'a;
 
 /// Checks a backup that arrives in pieces of any size. It holds at most one frame and one piece.
-pub(crate) struct Parser<'a> {
+pub struct Parser<'a> {
     /// The name of the backup in errors.
     path: &'a Path,
     /// The start of an incomplete frame.
@@ -200,7 +203,8 @@ enum Stage {
 }
 
 impl<'a> Parser<'a> {
-    pub(crate) fn new(path: &'a Path) -> Self {
+    /// Begins a backup, which errors call `path`.
+    pub fn new(path: &'a Path) -> Self {
         Self {
             path,
             pending: Vec::new(),
@@ -213,12 +217,12 @@ impl<'a> Parser<'a> {
     }
 
     /// Checks the next bytes.
-    pub(crate) fn check(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    pub fn check(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.parse(bytes, &mut |_, _| Ok(()))
     }
 
     /// Fails unless the backup is complete.
-    pub(crate) fn finish(self) -> Result<Manifest, Error> {
+    pub fn finish(self) -> Result<Manifest, Error> {
         let Stage::Nothing { created, peer } = self.stage else {
             return Err(Error::Truncated { file: self.path.to_owned() });
         };
@@ -333,6 +337,18 @@ impl Order {
             }
         };
         follows && self.last.max(self.commands) < INDEX_END
+    }
+}
+
+impl fmt::Debug for Writer<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Writer").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Parser<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Parser").finish_non_exhaustive()
     }
 }
 

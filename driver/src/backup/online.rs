@@ -4,7 +4,11 @@ use std::{collections::BTreeSet, path::Path};
 
 use mosaik_proto::{PeerId, ids::GroupId};
 
-use super::{error::Error, manifest::Manifest, saving::save};
+use super::{
+    error::{Error, ErrorExt as _},
+    manifest::Manifest,
+    saving::save,
+};
 use crate::{
     groups::audit::{Eventual as _, Peers},
     network::Network,

@@ -56,12 +56,16 @@ pub struct Prefix {
 /// [`Error::Io`] if the directory cannot be read.
 pub fn prefixes(dir: impl AsRef<Path>) -> Result<Vec<Prefix>, Error> {
     let sources = Source::all(dir.as_ref())?;
-    let found = sources.iter().filter_map(|source| Salvaged::find(source.id, &source.path));
-    Ok(found.map(|salvaged| salvaged.prefix).collect())
+    Ok(sources.iter().filter_map(|source| find_prefix(source.id, &source.path)).collect())
+}
+
+/// Reads the prefix of the store at `path`, if it is corrupt or set aside and a command is left. Blocks.
+pub fn find_prefix(id: GroupId, path: &Path) -> Option<Prefix> {
+    Salvaged::find(id, path).map(|salvaged| salvaged.prefix)
 }
 
 /// Describes a store that has no prefix, after checking all of it.
-pub(crate) fn describe_intact(id: GroupId, path: &Path) -> Result<Option<GroupInfo>, Error> {
+pub fn describe_intact(id: GroupId, path: &Path) -> Result<Option<GroupInfo>, Error> {
     match Verifier::find_damage(&Directory::read_only(path)) {
         Some(damage) => Err(Error::store(path)(damage)),
         None => describe(id, path),

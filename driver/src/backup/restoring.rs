@@ -37,9 +37,9 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct RestoreOptions {
-    pub(crate) replace: bool,
-    pub(crate) reinsert: bool,
-    pub(crate) group: Option<String>,
+    replace: bool,
+    reinsert: bool,
+    group: Option<String>,
     network: Option<NetworkId>,
     peer: Option<PeerId>,
 }
@@ -107,12 +107,37 @@ impl RestoreOptions {
         self.peer = Some(peer);
         self
     }
+}
+
+/// Reads [`RestoreOptions`] for the operator's commands.
+pub trait RestoreOptionsExt {
+    /// See [`RestoreOptions::with_replace`].
+    fn replaces(&self) -> bool;
+
+    /// See [`RestoreOptions::with_reinsert`].
+    fn reinserts(&self) -> bool;
+
+    /// See [`RestoreOptions::with_group`].
+    fn group(&self) -> Option<&str>;
 
     /// Returns the one group to restore, or `None` for all.
-    pub(crate) fn chosen<'a>(
-        &self,
-        manifest: &'a Manifest,
-    ) -> Result<Option<&'a GroupInfo>, Error> {
+    fn chosen<'a>(&self, manifest: &'a Manifest) -> Result<Option<&'a GroupInfo>, Error>;
+}
+
+impl RestoreOptionsExt for RestoreOptions {
+    fn replaces(&self) -> bool {
+        self.replace
+    }
+
+    fn reinserts(&self) -> bool {
+        self.reinsert
+    }
+
+    fn group(&self) -> Option<&str> {
+        self.group.as_deref()
+    }
+
+    fn chosen<'a>(&self, manifest: &'a Manifest) -> Result<Option<&'a GroupInfo>, Error> {
         self.group.as_deref().map(|name| single_group::find(manifest, name)).transpose()
     }
 }
@@ -277,7 +302,7 @@ pub fn holder(dir: impl AsRef<Path>) -> Result<Option<String>, Error> {
 }
 
 /// Puts the stores of an interrupted command into place, if they are complete.
-pub(crate) fn finish_interrupted(dir: &Path) -> Result<(), Error> {
+pub fn finish_interrupted(dir: &Path) -> Result<(), Error> {
     if atomic_swap::is_committed(dir) { lock(dir).map(drop) } else { Ok(()) }
 }
 

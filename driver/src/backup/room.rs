@@ -14,17 +14,17 @@ use super::dir_reader::Source;
 use crate::storage::disk::Disk as _;
 
 /// Returns the free bytes of a directory's volume, or the maximum if they are unknown.
-pub(crate) fn free(dir: &Path) -> u64 {
+pub fn free(dir: &Path) -> u64 {
     Directory::read_only(dir).free_space().and_then(|measure| measure()).unwrap_or(u64::MAX)
 }
 
 /// Returns true if a copy of this size leaves as much free, which its groups need for their snapshots.
-pub(crate) fn is_ample(dir: &Path, bytes: u64) -> bool {
+pub fn is_ample(dir: &Path, bytes: u64) -> bool {
     free(dir) / 2 >= bytes
 }
 
 /// Returns at least the size of a copy of a store.
-pub(crate) fn copy_bytes(store: &Path) -> u64 {
+pub fn copy_bytes(store: &Path) -> u64 {
     let files = fs::read_dir(store).into_iter().flatten().flatten();
     let data = files.filter(|file| is_log_or_snapshot(&file.path()));
     data.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() + limits::SEGMENT_STEP
@@ -49,7 +49,7 @@ pub(super) fn discard(store: &Path) -> io::Result<()> {
 }
 
 /// Returns the files of the earlier stores that a store has set aside.
-pub(crate) fn set_aside_files(store: &Path) -> Vec<PathBuf> {
+pub fn set_aside_files(store: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(store).into_iter().flatten().flatten();
     files.map(|file| file.path).filter(|file| is_set_aside(file)).collect()
 }

@@ -1,7 +1,7 @@
 //! Saves, verifies and lists backups without changing the data directory.
 
 use std::{
-    io,
+    fmt, io,
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
 };
@@ -47,7 +47,7 @@ pub fn save(
 }
 
 /// Like [`save`], for only these groups if any are given.
-pub(crate) fn save_groups(
+pub fn save_groups(
     dir: &Path,
     groups: Option<&[GroupId]>,
     file: &Path,
@@ -65,7 +65,7 @@ pub(crate) fn save_groups(
 
 /// Produces the bytes of a backup on demand, so that no thread waits for a slow receiver. Its
 /// methods block.
-pub(crate) struct Saving {
+pub struct Saving {
     dir: PathBuf,
     created: UnixMillis,
     peer: Option<PeerId>,
@@ -76,7 +76,8 @@ pub(crate) struct Saving {
 }
 
 impl Saving {
-    pub(crate) fn begin(dir: &Path) -> Result<Self, Error> {
+    /// Lists the groups of a data directory.
+    pub fn begin(dir: &Path) -> Result<Self, Error> {
         Self::of_groups(dir, None)
     }
 
@@ -96,7 +97,7 @@ impl Saving {
     }
 
     /// Returns the next bytes, or `None` after the last. A backup that fails lacks its last frame.
-    pub(crate) fn next_part(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    pub fn next_part(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let Some(encoder) = &mut self.encoder else { return Ok(None) };
         let item = self.items.next_item()?;
         let part = encoder.encode(item.as_ref()).map_err(Error::io(&self.dir))?;
@@ -111,11 +112,13 @@ impl Saving {
         Ok(Some(part))
     }
 
-    pub(crate) const fn progress(&self) -> Progress {
+    /// Returns how much has been read.
+    pub const fn progress(&self) -> Progress {
         self.items.progress
     }
 
-    pub(crate) fn into_manifest(self) -> Manifest {
+    /// Returns the description of what has been saved.
+    pub fn into_manifest(self) -> Manifest {
         let Self { created, peer, items, bytes, .. } = self;
         Manifest { created, peer, groups: items.summary.groups, bytes }
     }
@@ -142,7 +145,7 @@ pub fn list(dir: impl AsRef<Path>) -> Result<Vec<GroupInfo>, Error> {
 }
 
 /// Describes one group's store. Returns `None` if it has no log.
-pub(crate) fn describe(id: GroupId, path: &Path) -> Result<Option<GroupInfo>, Error> {
+pub fn describe(id: GroupId, path: &Path) -> Result<Option<GroupInfo>, Error> {
     let source = Source { id, path: path.to_owned() };
     let Some((header, mut scan)) = source.open()? else { return Ok(None) };
     let bytes = scan.snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes());
@@ -155,4 +158,10 @@ pub(crate) fn describe(id: GroupId, path: &Path) -> Result<Option<GroupInfo>, Er
 
 pub(super) fn now() -> UnixMillis {
     UnixMillis(fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
+}
+
+impl fmt::Debug for Saving {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Saving").finish_non_exhaustive()
+    }
 }

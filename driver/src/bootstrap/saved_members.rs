@@ -84,7 +84,7 @@ impl SavedMembers {
 }
 
 /// Returns the addresses that the node of a data directory has saved. Blocks.
-pub(crate) fn addresses(dir: &Path) -> BTreeMap<PeerId, Vec<String>> {
+pub fn addresses(dir: &Path) -> BTreeMap<PeerId, Vec<String>> {
     let members = file::read(&dir.join(FILE)).unwrap_or_default().into_iter();
     members
         .map(|member| (member.id, member.addrs.iter().map(Address::to_string).collect()))

@@ -311,11 +311,11 @@ impl fmt::Display for DataAtRisk {
 }
 
 /// The reason for a group that is in memory, or stored elsewhere than in the data directory.
-pub(crate) const NOT_SAVED: &str = "not saved: it has no data in this directory";
+pub const NOT_SAVED: &str = "not saved: it has no data in this directory";
 const IS_VOTER: &str = "its storage lists this node as a voter";
 
 /// Returns the problem of a closed store, followed by the remedies.
-pub(crate) fn closed_reason(id: &GroupId, why: &str) -> String {
+pub fn closed_reason(id: &GroupId, why: &str) -> String {
     format!(
         "the group is not open, and {why}. Have the program open it on this host and on all that \
          are to keep it, and retry. If it is no longer needed, run {} on each host",
@@ -327,7 +327,8 @@ fn forget(id: &GroupId) -> String {
     format!("`mosaik forget DIR --group {}`", Short(id))
 }
 
-pub(crate) fn unreadable(error: &str) -> String {
+/// Says that a closed store cannot be read.
+pub fn unreadable(error: &str) -> String {
     format!("its storage cannot be read ({error})")
 }
 

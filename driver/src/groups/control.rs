@@ -16,12 +16,12 @@
 //! directory, and need neither a reactor nor a dedicated thread.
 
 pub(crate) mod channel_dir;
-mod client;
-mod clock;
+pub(crate) mod client;
+pub(crate) mod clock;
 pub(crate) mod command_line;
 mod explanation;
 mod mailbox;
-mod message;
+pub(crate) mod message;
 pub(crate) mod on_demand;
 mod responder;
 mod server;
@@ -32,10 +32,5 @@ pub use self::{
     client::Client,
     message::{Addresses, Condition, Findings, GroupState, MemberState, Operation, Response},
     responder::Responder,
-};
-pub(crate) use self::{
-    client::GRACE,
-    clock::Clock,
-    message::{Request, Scope},
 };
 pub use super::audit::Elsewhere;

@@ -12,10 +12,10 @@ use mosaik_driver::{
     Network,
     backup::{Progress, RestoreOptions},
     groups::control::GroupState,
-    operator::{
-        self, Console, Failure, Goal, Target,
-        remote::{self, Remote},
-    },
+};
+use mosaik_operator::internal::{
+    self as operator, Console, Failure, Goal, Target,
+    remote::{self, Remote},
 };
 use mosaik_proto::{PeerId, rng::Rng, streams::Predicate, time::Instant};
 

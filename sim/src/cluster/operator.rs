@@ -5,10 +5,8 @@ use std::{
     time::Duration,
 };
 
-use mosaik_driver::{
-    groups::control::{Condition, GroupState},
-    operator::{Failure, Goal, format::title},
-};
+use mosaik_driver::groups::control::{Condition, GroupState};
+use mosaik_operator::internal::{Failure, Goal, format::title};
 use mosaik_proto::{PeerId, rng::Rng, time::Instant};
 
 use super::{

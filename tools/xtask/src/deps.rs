@@ -22,12 +22,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-driver-smol", &["mosaik-proto", "mosaik-driver", "mosaik-smol-pool"]),
     ("mosaik-driver-*", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-collections", &["mosaik-proto", "mosaik-driver"]),
-    ("mosaik-json", &["mosaik-proto", "mosaik-driver", "mosaik-collections"]),
+    ("mosaik-operator", &["mosaik-host", "mosaik-proto", "mosaik-storage", "mosaik-driver"]),
+    ("mosaik-json", &["mosaik-proto", "mosaik-driver", "mosaik-collections", "mosaik-operator"]),
     ("mosaik-tickets", &["mosaik-host", "mosaik-proto"]),
     ("mosaik-tee", &["mosaik-proto"]),
     (
         "mosaik-sim",
-        &["mosaik-proto", "mosaik-driver", "mosaik-macros", "mosaik-collections", "mosaik-json"],
+        &[
+            "mosaik-proto",
+            "mosaik-driver",
+            "mosaik-macros",
+            "mosaik-collections",
+            "mosaik-operator",
+            "mosaik-json",
+        ],
     ),
     (
         "mosaik",
@@ -38,6 +46,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "mosaik-driver-*",
             "mosaik-macros",
             "mosaik-collections",
+            "mosaik-operator",
             "mosaik-json",
             "mosaik-tickets",
             "mosaik-tee",
@@ -110,10 +119,11 @@ const RUNTIMES: [&str; 10] = [
 /// multicast DNS polls its sockets on its own thread.
 const SHELTERS: [&str; 2] = ["quinn", "mdns-sd"];
 /// Packages that must not depend on any async runtime.
-const NEUTRAL: [&str; 7] = [
+const NEUTRAL: [&str; 8] = [
     "mosaik-host",
     "mosaik-storage",
     "mosaik-driver",
+    "mosaik-operator",
     "mosaik-collections",
     "mosaik-json",
     "mosaik-tickets",

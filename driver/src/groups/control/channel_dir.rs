@@ -51,7 +51,7 @@ impl Drop for ChannelDir {
 }
 
 /// Removes the channels that no node serves, and returns the others.
-pub(crate) fn sweep(book: &HostBook) -> Vec<PathBuf> {
+pub fn sweep(book: &HostBook) -> Vec<PathBuf> {
     let entries = book.trusted_dirs().flat_map(fs::read_dir).flatten().flatten();
     let mut served = Vec::new();
     for path in entries.map(|entry| entry.path()).filter(|path| is_channel(path)) {
@@ -66,7 +66,7 @@ pub(crate) fn sweep(book: &HostBook) -> Vec<PathBuf> {
 }
 
 /// Returns true for the directory of a channel, as opposed to a data directory or a link.
-pub(crate) fn is_channel(path: &Path) -> bool {
+pub fn is_channel(path: &Path) -> bool {
     let id = path.file_name().and_then(|name| name.to_str()?.strip_prefix(PREFIX));
     id.is_some_and(|id| id.len() == DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
         && fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir())

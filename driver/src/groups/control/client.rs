@@ -16,7 +16,7 @@ use super::{
 };
 
 /// Time for the node to pick up a request and to respond, on top of the timeout of the operations.
-pub(crate) const GRACE: Duration = Duration::from_secs(10);
+pub const GRACE: Duration = Duration::from_secs(10);
 
 /// A connection to the node that runs in a data directory. All public methods block.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl Client {
     }
 
     /// Sends one request, and waits for the response.
-    pub(crate) async fn send(&self, clock: &dyn Clock, request: Request) -> io::Result<Response> {
+    pub async fn send(&self, clock: &dyn Clock, request: Request) -> io::Result<Response> {
         let timeout = request.timeout.min(limits::CONTROL_TIMEOUT);
         let requests = Mailbox::open(&self.requests, true)?;
         let linked_dir = self.requests.parent().filter(|_| requests.is_linked());

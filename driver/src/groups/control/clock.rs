@@ -9,10 +9,11 @@ use futures_util::{FutureExt, future::BoxFuture};
 use mosaik_proto::Digest;
 
 /// What the client needs to wait for a response, and to tell it from earlier ones.
-pub(crate) trait Clock: Sync {
+pub trait Clock: Sync {
     /// Returns the monotonic time since some fixed moment.
     fn now(&self) -> Duration;
 
+    /// Resolves after `duration`.
     fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()>;
 
     /// Returns bytes that no earlier call has returned, in any process.

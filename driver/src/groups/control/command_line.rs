@@ -18,7 +18,7 @@ pub(crate) fn complete(message: &str, dir: &Path, group: GroupId) -> String {
 }
 
 /// Quotes an argument, unless a shell takes it as it is.
-pub(crate) fn quote(word: &str) -> String {
+pub fn quote(word: &str) -> String {
     if word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
         return word.to_owned();
     }

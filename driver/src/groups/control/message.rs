@@ -21,29 +21,35 @@ use crate::groups::{
 /// The addresses of nodes, each as `IP:PORT` or `tcp://IP:PORT`.
 pub type Addresses = BTreeMap<PeerId, Vec<String>>;
 
+/// What a command asks of a node.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Request {
-    pub(crate) operations: Vec<(GroupId, Operation)>,
-    pub(crate) timeout: Duration,
+pub struct Request {
+    /// The operations, which run concurrently.
+    pub operations: Vec<(GroupId, Operation)>,
+    /// The time that each operation may take.
+    pub timeout: Duration,
     /// The groups whose redundancy is to be checked. The results follow those of the operations.
     #[serde(default)]
-    pub(crate) checks: Vec<GroupId>,
+    pub checks: Vec<GroupId>,
     /// True if the operations retire the whole node, which then stops serving its functions.
     #[serde(default)]
-    pub(crate) retires_node: bool,
+    pub retires_node: bool,
     /// The check of the node's closed stores, which runs last.
     #[serde(default)]
-    pub(crate) audit: Option<Scope>,
+    pub audit: Option<Scope>,
     /// The inode of the directory that the command has named, if another one shares its control files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) directory: Option<u64>,
+    pub directory: Option<u64>,
 }
 
 /// The command for which a node checks its closed stores.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum Scope {
+pub enum Scope {
+    /// `mosaik retire`.
     Retirement,
+    /// `mosaik groups --wait redundant`.
     Redundancy,
+    /// `mosaik backup`.
     Backup,
 }
 
@@ -170,7 +176,7 @@ pub enum Condition {
 
 impl Request {
     /// Says what may have happened if no response arrives.
-    pub(crate) fn possible_effect(&self) -> &'static str {
+    pub fn possible_effect(&self) -> &'static str {
         if self.operations.iter().all(|(_, operation)| *operation == Operation::Sync) {
             "nothing was changed"
         } else {

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// How long a group is blocked before the channel opens. Most starts and elections are shorter.
-pub(crate) const OPEN_DELAY: Duration = Duration::from_secs(1);
+pub const OPEN_DELAY: Duration = Duration::from_secs(1);
 /// How long an unused channel stays open, so that an operator can see the result of a command.
 const LINGER: Duration = Duration::from_secs(10);
 

@@ -1,13 +1,16 @@
 //! Executes the requests of commands, which come through the control channel or run in the node.
 
-use std::{collections::BTreeSet, fmt, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{
+    PeerId,
     ids::GroupId,
     inspect::{Membership, Role, Topic},
     limits,
+    time::Now,
 };
+use mosaik_storage::internal::Background;
 
 use super::message::{Addresses, Findings, GroupState, Operation, Request, Response, Scope};
 use crate::{
@@ -17,7 +20,7 @@ use crate::{
         audit::{Audit, Eventual, Peers},
         registry::Registry,
     },
-    shared::{Lifecycle, Shared},
+    shared::Lifecycle,
     sync::watch::Watched,
 };
 
@@ -37,11 +40,32 @@ impl Responder {
         Self { registry, eventual }
     }
 
-    pub(crate) fn shared(&self) -> &Shared {
-        &self.registry.shared
+    /// Returns the id of the node.
+    #[must_use]
+    pub fn peer(&self) -> PeerId {
+        self.registry.shared.me
     }
 
-    pub(crate) async fn respond(&self, request: Request) -> Response {
+    /// Returns the node's data directory, if it has one.
+    #[must_use]
+    pub fn data_dir(&self) -> Option<&Path> {
+        self.registry.shared.data_dir.as_ref().map(|data_dir| data_dir.dir())
+    }
+
+    /// Returns where the node runs its blocking work.
+    #[must_use]
+    pub fn background(&self) -> &Background {
+        &self.registry.shared.background
+    }
+
+    /// Returns a function that reads the node's clocks.
+    pub fn clock(&self) -> impl Fn() -> Now + Send + Sync + use<> {
+        let clock = self.registry.shared.clock.clone();
+        move || clock.now()
+    }
+
+    /// Executes a request.
+    pub async fn respond(&self, request: Request) -> Response {
         let Request { operations, timeout, checks, retires_node, audit, .. } = request;
         let functions = self.registry.functions.get().filter(|_| retires_node);
         let suspension = match functions.and_then(std::sync::Weak::upgrade) {
@@ -76,13 +100,13 @@ impl Responder {
     }
 
     /// Resolves when the node begins to shut down.
-    pub(crate) async fn stopping(&self) {
+    pub async fn stopping(&self) {
         let lifecycle = &self.registry.shared.lifecycle;
         lifecycle.until(|lifecycle| (*lifecycle != Lifecycle::Running).then_some(())).await;
     }
 
     /// Resolves after `time`. Dropping the future stops the timer.
-    pub(crate) async fn sleep(&self, time: Duration) {
+    pub async fn sleep(&self, time: Duration) {
         let background = &self.registry.shared.background;
         let timer = Timer(Arc::new(Watched::new(false)));
         let watched = Arc::clone(&timer.0);

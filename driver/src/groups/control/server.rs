@@ -63,7 +63,7 @@ impl Server {
 
     /// Responds to a new message. Returns false if there is none.
     pub(super) async fn poll(&self, files: &Arc<Files>, polling: &mut Polling) -> bool {
-        let background = &self.responder.shared().background;
+        let background = self.responder.background();
         let last = polling.last;
         let polled = Arc::clone(files);
         let Some((id, received)) = background.run_and_wait(move || polled.receive(&last)).await
@@ -92,8 +92,7 @@ impl Server {
         let (mut warned, mut interval) = (false, Duration::ZERO);
         while self.pause(interval).await {
             let dir = Arc::clone(&dir);
-            match self.responder.shared().background.run_and_wait(move || Files::create(&dir)).await
-            {
+            match self.responder.background().run_and_wait(move || Files::create(&dir)).await {
                 Ok(Some(files)) => return Some(Arc::new(files)),
                 Err(error) if !warned => {
                     warned = true;

@@ -19,7 +19,7 @@ use super::{
 use crate::backup;
 
 /// Returns the names and paths of the stores in a data directory.
-pub(crate) fn all(dir: &Path) -> io::Result<Vec<(GroupId, PathBuf)>> {
+pub fn all(dir: &Path) -> io::Result<Vec<(GroupId, PathBuf)>> {
     let mut stores = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

@@ -193,7 +193,7 @@ impl Label {
 
 /// The network and group name that tools show for a store. Releases before 0.1.2 record neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct About {
+pub struct About {
     pub(crate) network: Option<NetworkId>,
     /// The name, followed by the suffix of a [`StoreKind`]. Backup files have no field for the kind.
     name: Option<String>,
@@ -225,7 +225,8 @@ impl About {
         Self { network: Some(network), name: suffixed.or_else(|| name.map(str::to_owned)) }
     }
 
-    pub(crate) fn name(&self) -> Option<&str> {
+    /// Returns the declared name of the group.
+    pub fn name(&self) -> Option<&str> {
         let name = self.name.as_deref()?;
         let Some(kind) = self.kind() else { return Some(name) };
         name.strip_suffix(kind.suffix()).filter(|name| !name.is_empty())
@@ -237,11 +238,13 @@ impl About {
         kinds.into_iter().find(|it| name.ends_with(it.suffix()))
     }
 
-    pub(crate) fn is_eventual(&self) -> bool {
+    /// Returns true for the store of an eventual collection.
+    pub fn is_eventual(&self) -> bool {
         matches!(self.kind(), Some(StoreKind::Eventual | StoreKind::ListedEventual))
     }
 
-    pub(crate) fn read(path: &Path) -> Self {
+    /// Reads the description in a store. A missing file gives an empty one.
+    pub fn read(path: &Path) -> Self {
         let text = fs::read_to_string(path.join(ABOUT)).unwrap_or_default();
         let (network, rest) = text.split_once('\n').unwrap_or_default();
         let network = network.strip_prefix("network: ").and_then(|id| store_id(id.as_ref()));
@@ -263,7 +266,7 @@ impl About {
 }
 
 /// Parses a directory name as a group id. Returns `None` if it is not the name of a store.
-pub(crate) fn store_id(name: &OsStr) -> Option<GroupId> {
+pub fn store_id(name: &OsStr) -> Option<GroupId> {
     let name = name.to_str()?;
     name.parse::<GroupId>().ok().filter(|id| id.to_string() == name)
 }

@@ -33,7 +33,7 @@ pub(crate) fn remove(store: &Path, lock: FileLock) -> io::Result<()> {
 }
 
 /// Renames a store that is not open, so that it is no longer found.
-pub(crate) fn set_aside(store: &Path, time_ms: u64) -> io::Result<()> {
+pub fn set_aside(store: &Path, time_ms: u64) -> io::Result<()> {
     let in_use = || io::Error::other("the group is open; nothing was changed. Close it first");
     let lock = store_dir::lock(store)?.ok_or_else(in_use)?;
     // Systems other than Unix cannot rename a directory with open files.
@@ -43,7 +43,7 @@ pub(crate) fn set_aside(store: &Path, time_ms: u64) -> io::Result<()> {
 }
 
 /// Returns the path to which [`set_aside`] moves a store.
-pub(crate) fn aside(store: &Path, time_ms: u64) -> PathBuf {
+pub fn aside(store: &Path, time_ms: u64) -> PathBuf {
     store.with_extension(format!("forgotten-{time_ms}"))
 }
 

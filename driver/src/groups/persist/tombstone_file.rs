@@ -46,7 +46,7 @@ impl StoredTombstones {
 }
 
 /// Reads all tombstones that are intact.
-pub(crate) fn load(disk: &dyn Disk) -> Vec<Tombstone> {
+pub fn load(disk: &dyn Disk) -> Vec<Tombstone> {
     match disk.open(FILE).and_then(|file| slots(&*file)) {
         Ok(slots) => slots.into_iter().flatten().collect(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

@@ -7,7 +7,7 @@ use mosaik_host::internal::fs;
 
 /// Hands over `path` with all that is below it, if root owns it and another user runs the node. Blocks.
 #[cfg(unix)]
-pub(crate) fn give_to_node(path: &Path, dir: &Path) -> io::Result<()> {
+pub fn give_to_node(path: &Path, dir: &Path) -> io::Result<()> {
     // Root owns the top of a volume that the node writes to through its group, and an earlier user
     // may own the rest. Each start replaces the incarnation file.
     let signs = [fs::symlink_metadata(dir.join(super::incarnation::FILE)), fs::metadata(dir)];
@@ -15,8 +15,9 @@ pub(crate) fn give_to_node(path: &Path, dir: &Path) -> io::Result<()> {
     owners.find(|(user, _)| *user != 0).map_or(Ok(()), |(user, group)| give(path, user, group))
 }
 
+/// Does nothing, because a new file inherits the permissions of its directory here.
 #[cfg(not(unix))]
-pub(crate) fn give_to_node(_: &Path, _: &Path) -> io::Result<()> {
+pub fn give_to_node(_: &Path, _: &Path) -> io::Result<()> {
     Ok(())
 }
 

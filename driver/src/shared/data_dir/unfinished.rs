@@ -20,7 +20,7 @@ use crate::groups::persist::{schema::has_content, store_label::store_id};
 
 /// What an interrupted command has left in a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unfinished {
+pub enum Unfinished {
     /// Nothing was replaced, and no store has content.
     Empty,
     /// Nothing was replaced, and the directory has its earlier data.
@@ -31,7 +31,7 @@ pub(crate) enum Unfinished {
 
 impl Unfinished {
     /// Examines a directory. Blocks.
-    pub(crate) fn find(dir: &Path) -> Option<Self> {
+    pub fn find(dir: &Path) -> Option<Self> {
         if is_committed(dir) {
             return Some(Self::Committed);
         }
@@ -52,7 +52,7 @@ impl Unfinished {
     }
 
     /// Says what has happened, and what to do.
-    pub(crate) fn describe(self, dir: &Path) -> String {
+    pub fn describe(self, dir: &Path) -> String {
         let what = format!("a restore or recovery of {dir:?} has not finished");
         let repeat = "Unless it is still running, repeat `mosaik restore` or `mosaik recover`";
         let paths: Vec<_> = leftovers(dir).map(|path| format!("{path:?}")).collect();

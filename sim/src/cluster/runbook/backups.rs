@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use mosaik_driver::operator::Goal;
+use mosaik_operator::internal::Goal;
 
 use super::{closed, hosts::start_empty};
 use crate::{

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use mosaik_driver::{
-    groups::control::{Condition, GroupState},
-    operator::{Failure, Goal},
-};
+use mosaik_driver::groups::control::{Condition, GroupState};
+use mosaik_operator::internal::{Failure, Goal};
 
 use super::{closed, open_everywhere, restart_clients, wait_for_servers};
 use crate::{

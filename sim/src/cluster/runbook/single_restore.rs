@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use mosaik_driver::{groups::control::GroupState, operator::Goal};
+use mosaik_driver::groups::control::GroupState;
+use mosaik_operator::internal::Goal;
 
 use super::{
     backups::{Backup, copy_to, latest_or_new},

@@ -1,7 +1,7 @@
 //! The CLI operates a node whose volume is full.
 
 use mosaik_collections::Map;
-use mosaik_driver::operator::{self, Goal, Target};
+use mosaik_operator::internal::{self as operator, Goal, Target};
 use mosaik_sim::{Cluster, Failure, Role, level2::World};
 
 use super::nodes::Terminal;

@@ -12,8 +12,8 @@ use mosaik_collections::{Error, Map};
 use mosaik_driver::{
     backup::{self, Progress, RestoreOptions},
     groups::Rejection,
-    operator::{self, Console, Goal, Target},
 };
+use mosaik_operator::internal::{self as operator, Console, Goal, Target};
 use mosaik_proto::{Digest, PeerId, time::Instant};
 use mosaik_sim::{
     Failure, Fault, HostId,

@@ -21,7 +21,7 @@ const WIDENED: &str = "tests/released/widened.txt";
 /// The crates that the manual tells programs to depend on.
 const ROOTS: [&str; 2] = ["mosaik", "mosaik_sim"];
 /// The crates that define their items.
-const CRATES: [&str; 12] = [
+const CRATES: [&str; 13] = [
     "mosaik_host",
     "mosaik_proto",
     "mosaik_storage",
@@ -29,6 +29,7 @@ const CRATES: [&str; 12] = [
     "mosaik_driver_tokio",
     "mosaik_driver_smol",
     "mosaik_collections",
+    "mosaik_operator",
     "mosaik_json",
     "mosaik_tickets",
     "mosaik_tee",

@@ -7,8 +7,8 @@ use crate::{
     rust_source::{line_of, words},
 };
 
-const SIMULATED: [&str; 5] =
-    ["storage/src/", "driver/src/", "collections/src/", "tickets/src/", "src/"];
+const SIMULATED: [&str; 6] =
+    ["storage/src/", "driver/src/", "operator/src/", "collections/src/", "tickets/src/", "src/"];
 /// Code that only real nodes run, or that describes the real machine.
 const REAL_ONLY: [&str; 10] = [
     "driver/src/bootstrap/address_book/host",

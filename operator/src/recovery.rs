@@ -2,6 +2,15 @@
 
 use std::path::Path;
 
+use mosaik_driver::{
+    backup::{self, Prefix},
+    groups::control::{Condition, GroupState, Operation},
+    internal::{
+        backup::{describe_intact, find_prefix, finish_interrupted},
+        channel_dir::is_channel,
+        data_dir::store_id,
+    },
+};
 use mosaik_host::internal::fs;
 use mosaik_proto::raft::Lineage;
 
@@ -13,16 +22,6 @@ use super::{
     safety_copy, select,
     session::{Plan, Session, plan},
     target::{self, Target},
-};
-use crate::{
-    backup::{
-        self, Prefix,
-        prefix::{Salvaged, describe_intact},
-    },
-    groups::{
-        control::{Condition, GroupState, Operation, channel_dir::is_channel},
-        persist::store_label::store_id,
-    },
 };
 
 const WARNING: &str = "This forces a new cluster. Writes that this member does not have are lost. If the dropped \
@@ -48,9 +47,9 @@ async fn recover_online(session: &Session<'_>, node: &Connection<'_>) -> Fallibl
     let mut problems = Problems::default();
     let mut text = WARNING.to_owned();
     for group in settled(session, node).await? {
-        let salvaged = (group.condition == Condition::Waiting)
-            .then(|| Salvaged::find(group.id, &target.dir.join(group.id.to_string())));
-        let prefix = salvaged.flatten().map(|salvaged| salvaged.prefix);
+        let prefix = (group.condition == Condition::Waiting)
+            .then(|| find_prefix(group.id, &target.dir.join(group.id.to_string())))
+            .flatten();
         let step = match &prefix {
             Some(prefix) => salvage_step(prefix, target),
             None => step(&group, target.group.is_some()),
@@ -152,7 +151,7 @@ async fn recover_offline(console: &dyn Console, target: &Target) -> Fallible<()>
     target.stopped()?;
     let (mut groups, prefixes) = {
         let _waiting = console.waiting("the disk");
-        backup::restoring::finish_interrupted(&target.dir)?;
+        finish_interrupted(&target.dir)?;
         let prefixes = backup::prefixes(&target.dir)?;
         (recoverable(target, &prefixes)?, prefixes)
     };

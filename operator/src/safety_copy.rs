@@ -7,6 +7,16 @@ use std::{
     time::UNIX_EPOCH,
 };
 
+use mosaik_driver::{
+    backup,
+    groups::control::{Condition, GroupState, Operation},
+    internal::{
+        backup::{ErrorExt as _, describe, save_groups},
+        channel_dir::is_channel,
+        data_dir::give_to_node,
+        room,
+    },
+};
 use mosaik_host::internal::fs;
 use mosaik_proto::ids::GroupId;
 
@@ -15,11 +25,6 @@ use super::{
     failure::Fallible,
     format::{self, title},
     session::{Plan, Session},
-};
-use crate::{
-    backup::{self, room},
-    groups::control::{Condition, GroupState, Operation, channel_dir::is_channel},
-    shared::data_dir::ownership::give_to_node,
 };
 
 const NO_ROOM: &str = "Pass --save-to with a file on another volume";
@@ -59,7 +64,7 @@ pub(super) async fn before_yield(
     }
     if file.is_none() {
         // An attempt that cannot succeed would fill the volume under the node's other groups.
-        let describe = |id: GroupId| backup::describe(id, &store(dir, id)).ok()?;
+        let describe = |id: GroupId| describe(id, &store(dir, id)).ok()?;
         let needed: u64 = plan.iter().filter_map(|(it, _)| Some(describe(it.id)?.bytes)).sum();
         let free = room::free(dir);
         if needed > free {
@@ -136,8 +141,7 @@ async fn save(
 ) -> Result<Vec<GroupId>, backup::Error> {
     let Session { console, target } = *session;
     let ids: Vec<_> = plan.iter().map(|(group, _)| group.id).collect();
-    let save =
-        || ready(backup::save_groups(&target.dir, Some(&ids), file, &mut console.progress()));
+    let save = || ready(save_groups(&target.dir, Some(&ids), file, &mut console.progress()));
     let saved = match save_repairing(session, save).await {
         Ok(manifest) => {
             // The node does not need the file, but tools that copy its directory as its user do.

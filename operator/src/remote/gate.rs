@@ -8,15 +8,15 @@ use std::{
 };
 
 use bytes::Bytes;
+use mosaik_driver::functions::handler::Builder;
+use mosaik_host::internal::watch::lock;
 use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,
     limits,
     tickets::TicketValidator,
-    time::{Instant, UnixMillis},
+    time::{Instant, Now, UnixMillis},
 };
-
-use crate::{functions::handler::Builder, runtime::clock::Clock, sync::watch::lock};
 
 /// The time for which a caller repeats a refused call. Its refusals in that time share a log line.
 const QUIET: Duration = limits::CALL_GRACE;
@@ -37,13 +37,13 @@ impl Administrators {
     pub(super) fn restrict(
         self,
         handler: Builder<'_, Bytes, Bytes>,
-        clock: Clock,
+        clock: impl Fn() -> Now + Send + Sync + 'static,
     ) -> Builder<'_, Bytes, Bytes> {
         let administrators = self.clone();
         let logged = Mutex::new(BTreeMap::new());
         // This predicate only observes. The core decides, and logs no refusal that it repeats.
         let handler = handler.require(move |peer| {
-            let now = clock.now();
+            let now = clock();
             if !administrators.include(peer, now.wall) {
                 log_refusal(&mut lock(&logged), peer.id(), now.mono);
             }

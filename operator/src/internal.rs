@@ -1,32 +1,6 @@
-//! The commands that operate on a data directory, for the `mosaik` CLI and the simulator. Not a
-//! stable API.
-//!
-//! A command reaches a running node through `connection`, and otherwise works on the files. It
-//! takes time, entropy and confirmations from a [`Console`], and prints to it. File access blocks
-//! the task that runs the command, unless it runs in the node for a [`remote`] administrator.
+//! What the CLI and the other mosaik crates use. Not a stable API.
 
-mod backups;
-mod blocked_nodes;
-mod compaction;
-mod connection;
-mod console;
-mod deletion;
-mod failure;
-mod forgetting;
-pub mod format;
-mod listing;
-mod membership;
-mod missing_groups;
-mod output;
-mod recovery;
-mod redundancy;
-pub mod remote;
-mod safety_copy;
-mod select;
-mod session;
-mod target;
-
-pub use self::{
+pub use crate::{
     backups::{backup, backup_to_pipe, check_backup, restore},
     blocked_nodes::blocked_node,
     compaction::compact,
@@ -39,13 +13,21 @@ pub use self::{
     recovery::{recover, yield_saving_to, yield_to},
     target::Target,
 };
-pub use crate::shared::data_dir::unfinished::RestoreMark;
+pub use mosaik_driver::internal::data_dir::RestoreMark;
+
+pub mod format {
+    pub use crate::format::*;
+}
+
+pub mod remote {
+    pub use crate::remote::*;
+}
 
 /// Compiles only if every command can be spawned on a runtime with several threads.
 #[cfg(test)]
 fn _commands_are_send(console: &dyn Console, target: &Target) -> impl Send {
     async move {
-        let options = crate::backup::RestoreOptions::default();
+        let options = mosaik_driver::backup::RestoreOptions::default();
         groups(console, target, None).await?;
         backup(console, &target.dir, &target.dir, false, target.timeout).await?;
         restore(console, &target.dir, &target.dir, &options).await?;

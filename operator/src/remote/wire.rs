@@ -7,7 +7,7 @@ use bytes::Bytes;
 use mosaik_proto::PeerId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::operator::{
+use crate::{
     failure::Failure,
     listing::{Goal, Listing},
 };

@@ -1,5 +1,7 @@
 //! `mosaik delete`.
 
+use mosaik_driver::groups::control::{Condition, Operation};
+
 use super::{
     console::{Console, ask},
     failure::Failure,
@@ -7,7 +9,6 @@ use super::{
     session::Session,
     target::Target,
 };
-use crate::groups::control::{Condition, Operation};
 
 /// Deletes the group that the target names on every member, or only one `collection` of that store.
 pub async fn delete(

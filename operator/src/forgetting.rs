@@ -2,6 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
+use mosaik_driver::{groups::control::Operation, internal::store_removal};
 use mosaik_host::internal::fs;
 
 use super::{
@@ -12,7 +13,6 @@ use super::{
     session::Session,
     target::Target,
 };
-use crate::groups::{control::Operation, persist::store_removal};
 
 /// Sets the storage of the closed group that the target names aside, on a running or stopped node.
 pub async fn forget(console: &dyn Console, target: &Target) -> Result<(), Failure> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mosaik_driver::groups::control::{Addresses, GroupState, Operation, Response};
 use mosaik_proto::PeerId;
 
 use super::{
@@ -11,7 +12,6 @@ use super::{
     format::{self, title},
     target::Target,
 };
-use crate::groups::control::{Addresses, GroupState, Operation, Response};
 
 /// The time between two checks of a state that a command waits for.
 const POLL: Duration = Duration::from_millis(100);
@@ -74,7 +74,7 @@ impl<'a> Session<'a> {
 
     /// The id of the node.
     pub(super) fn peer(&self) -> Option<PeerId> {
-        self.console.node().map_or_else(|| self.target.peer(), |node| Some(node.shared().me))
+        self.console.node().map_or_else(|| self.target.peer(), |node| Some(node.peer()))
     }
 
     /// Reads the data directory. A command that can run in the node has to do that through this
@@ -84,11 +84,11 @@ impl<'a> Session<'a> {
         read: impl FnOnce(&Target) -> Fallible<T> + Send + 'static,
     ) -> Fallible<T> {
         let Some(node) = self.console.node() else { return read(self.target) };
-        if node.shared().data_dir.is_none() {
+        if node.data_dir().is_none() {
             return Ok(T::default());
         }
         let target = self.target.clone();
-        node.shared().background.run_and_wait(move || read(&target)).await
+        node.background().run_and_wait(move || read(&target)).await
     }
 
     /// See [`Target::named_except`].

@@ -1,5 +1,15 @@
 //! `mosaik remove-member`, `mosaik retire` and `mosaik transfer`.
 
+use mosaik_driver::{
+    groups::{
+        DataAtRisk,
+        control::{Condition, GroupState, Operation, Response},
+    },
+    internal::{
+        audit::{closed_reason, unreadable, voter_at_risk},
+        control::Scope,
+    },
+};
 use mosaik_proto::PeerId;
 
 use super::{
@@ -10,10 +20,6 @@ use super::{
     select,
     session::{Session, plan},
     target::{self, Target, is_stored},
-};
-use crate::groups::{
-    audit::{DataAtRisk, closed_reason, unreadable},
-    control::{Condition, GroupState, Operation, Response, Scope},
 };
 
 /// Removes a voter that is permanently lost. `peer` is its id, or a unique prefix.
@@ -114,10 +120,10 @@ pub async fn retire(console: &dyn Console, target: &Target) -> Result<(), Failur
         Some(findings) => findings.risks,
         None => {
             let needed = stored.iter().filter(|group| needs_this_node(group, &session));
-            needed.map(|group| DataAtRisk::of_voter(group.id, group.name.clone())).collect()
+            needed.map(|group| voter_at_risk(group.id, group.name.clone())).collect()
         }
     };
-    for DataAtRisk { id, name, reason } in risks {
+    for DataAtRisk { id, name, reason, .. } in risks {
         if target.group.is_none() || stored.iter().any(|group| group.id == id) {
             let name = title(&target::named(id, name, false));
             problems.report(console, format!("{name}: failed: {}", format::clean(&reason)));

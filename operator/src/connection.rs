@@ -3,13 +3,14 @@
 use std::{io, pin::pin, time::Duration};
 
 use futures_util::future::{BoxFuture, Either, select};
+use mosaik_driver::{
+    groups::control::{Client, GroupState, Operation, Responder, Response},
+    internal::control::{Clock, GRACE, Request, Scope},
+};
 use mosaik_host::internal::fs;
 use mosaik_proto::{ids::GroupId, limits};
 
 use super::{console::Console, failure::Fallible, target::Target};
-use crate::groups::control::{
-    Client, Clock, GRACE, GroupState, Operation, Request, Responder, Response, Scope,
-};
 
 /// A connection to the node of a [`Target`].
 pub(super) struct Connection<'a> {

@@ -2,10 +2,10 @@
 
 use std::io;
 
+use mosaik_driver::{backup, groups::control::GroupState, internal::backup::ErrorExt as _};
 use serde::{Deserialize, Serialize};
 
 use super::console::Console;
-use crate::{backup, groups::control::GroupState};
 
 pub(super) type Fallible<T> = Result<T, Failure>;
 

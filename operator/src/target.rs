@@ -2,6 +2,16 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
+use mosaik_driver::{
+    backup::{self, GroupInfo},
+    groups::control::{Condition, GroupState, MemberState},
+    internal::{
+        backup::{ErrorExt as _, describe},
+        closed_store,
+        data_dir::{About, Unfinished},
+        tombstone_file,
+    },
+};
 use mosaik_host::internal::fs;
 use mosaik_proto::{PeerId, ids::GroupId};
 use mosaik_storage::internal::Directory;
@@ -9,14 +19,6 @@ use mosaik_storage::internal::Directory;
 use super::{
     failure::{Failure, Fallible},
     format, select,
-};
-use crate::{
-    backup::{self, GroupInfo},
-    groups::{
-        control::{Condition, GroupState, MemberState},
-        persist::{closed_store, store_label::About, tombstone_file},
-    },
-    shared::data_dir::unfinished::Unfinished,
 };
 
 /// The node and the groups that a command applies to.
@@ -87,7 +89,7 @@ impl Target {
     /// Reads the log of a group. Returns `None` if it has none.
     pub(super) fn read(&self, group: &GroupState) -> Fallible<Option<GroupState>> {
         let path = self.dir.join(group.id.to_string());
-        Ok(backup::describe(group.id, &path)?.as_ref().map(closed))
+        Ok(describe(group.id, &path)?.as_ref().map(closed))
     }
 
     /// Returns true if the node has taken part in the deletion of a group.

@@ -2,16 +2,21 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use mosaik_driver::{
+    book::HostBook,
+    groups::control::GroupState,
+    internal::{
+        channel_dir,
+        control::{OPEN_DELAY, quote},
+    },
+};
+
 use super::{
     console::Console,
     failure::{Failure, Fallible},
     format::{self, join, state, title},
     session::Session,
     target::Target,
-};
-use crate::{
-    bootstrap::address_book::HostBook,
-    groups::control::{GroupState, channel_dir, command_line::quote, on_demand::OPEN_DELAY},
 };
 
 const NONE: &str = "pass the node's DATA_DIR. A node without one is found only while one of its groups \

@@ -13,12 +13,12 @@ use futures_util::{
     future::{BoxFuture, FutureExt as _},
     stream,
 };
+use mosaik_driver::{backup::Progress, groups::control::Responder};
+use mosaik_host::internal::watch::lock;
 use mosaik_proto::time::Instant;
 
 use super::wire::Frame;
-use crate::{
-    backup::Progress, groups::control::Responder, operator::console::Console, sync::watch::lock,
-};
+use crate::console::Console;
 
 /// The time without room for a frame after which a command is cancelled.
 pub const IDLE: Duration = Duration::from_secs(60);
@@ -61,7 +61,7 @@ impl Relay {
             Running { command: Some(command), idle: Duration::ZERO, task: Waker::noop().clone() };
         let running = Arc::new(Mutex::new(running));
         let watchdog = Arc::clone(&self).cancel_when_idle(Arc::downgrade(&running));
-        self.node.shared().background.spawn(watchdog);
+        self.node.background().spawn(watchdog);
         stream::poll_fn(move |cx| {
             let mut running = lock(&running);
             running.idle = Duration::ZERO;
@@ -113,7 +113,7 @@ impl Relay {
 
 impl Console for Relay {
     fn now(&self) -> Duration {
-        self.node.shared().clock.mono().since(Instant::ZERO)
+        self.node.background().now().since(Instant::ZERO)
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {

@@ -4,23 +4,24 @@ use std::{fmt, io::Write, path::Path, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use mosaik_driver::{
+    Network,
+    backup::{self, Manifest},
+    functions::{Answers, CallError, Caller},
+    groups::control::GroupState,
+    internal::backup::saving_progress,
+};
 use mosaik_proto::{
     PeerId, ids::FunctionId, streams::Predicate, tickets::Refusal, wire::CloseCode,
 };
 
 use super::wire::{self, Command, FUNCTION, Frame, Request};
 use crate::{
-    backup::{self, Manifest, Phase, Progress},
-    functions::{Answers, CallError, Caller},
-    groups::control::GroupState,
-    network::Network,
-    operator::{
-        console::Console,
-        failure::Failure,
-        format::printable,
-        listing::{Goal, Listing},
-        output::Download,
-    },
+    console::Console,
+    failure::Failure,
+    format::printable,
+    listing::{Goal, Listing},
+    output::Download,
 };
 
 /// The time in which a node must accept a call. It exceeds `CALL_GRACE`, after which a refusal is final.
@@ -79,7 +80,7 @@ struct Call<'a> {
 }
 
 impl<'a> Remote<'a> {
-    /// See [`groups`](crate::operator::groups). A wait continues when the node restarts.
+    /// See [`groups`](crate::internal::groups). A wait continues when the node restarts.
     pub async fn groups(&mut self, goal: Option<Goal>) -> Result<Vec<GroupState>, Error> {
         let begun = self.console.now();
         loop {
@@ -93,12 +94,12 @@ impl<'a> Remote<'a> {
         }
     }
 
-    /// See [`members`](crate::operator::members).
+    /// See [`members`](crate::internal::members).
     pub async fn members(&mut self) -> Result<Listing, Error> {
         self.call(Command::Members).await?.finish().await
     }
 
-    /// See [`remove_member`](crate::operator::remove_member).
+    /// See [`remove_member`](crate::internal::remove_member).
     pub async fn remove_member(&mut self, peer: &str) -> Result<(), Error> {
         let command = |approved| Command::RemoveMember { peer: peer.into(), approved };
         let mut call = self.call(command(None)).await?;
@@ -114,12 +115,12 @@ impl<'a> Remote<'a> {
         self.call(command(Some(plan))).await?.finish().await.map(drop)
     }
 
-    /// See [`backup`](crate::operator::backup). The file gets its name when it is verified and durable.
+    /// See [`backup`](crate::internal::backup). The file gets its name when it is verified and durable.
     pub async fn backup(&mut self, file: &Path, allow_stale: bool) -> Result<Manifest, Error> {
         self.download(Download::to_file(file)?, allow_stale).await
     }
 
-    /// See [`backup_to_pipe`](crate::operator::backup_to_pipe).
+    /// See [`backup_to_pipe`](crate::internal::backup_to_pipe).
     pub async fn backup_to_pipe(
         &mut self,
         pipe: &mut (dyn Write + Send),
@@ -140,7 +141,7 @@ impl<'a> Remote<'a> {
             match call.next_frame().await? {
                 Frame::Data { bytes, done, total } => {
                     download.write(&bytes)?;
-                    progress(Progress { phase: Phase::Saving, done, total });
+                    progress(saving_progress(done, total));
                 }
                 Frame::Restart => download = download.restart()?,
                 frame => {

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-
-use crate::{backup::Progress, groups::control::Responder};
+use mosaik_driver::{backup::Progress, groups::control::Responder};
 
 /// The clock and the user of a command: a terminal, a remote administrator, or a simulated operator.
 pub trait Console: Sync {

@@ -1,9 +1,9 @@
 //! Warns of the groups that other nodes have, and this node and its backups lack (STORE-94).
 
+use mosaik_driver::groups::control::{Elsewhere, Findings};
 use mosaik_proto::Short;
 
 use super::console::Console;
-use crate::groups::control::{Elsewhere, Findings};
 
 /// The most nodes that are named, and the most groups for each.
 const NAMED: usize = 16;
@@ -28,7 +28,7 @@ pub(super) fn warn(console: &dyn Console, findings: &Findings) {
 }
 
 fn describe(elsewhere: &Elsewhere) -> String {
-    let Elsewhere { open, has_unlisted, has_closed } = elsewhere;
+    let Elsewhere { open, has_unlisted, has_closed, .. } = elsewhere;
     let mut ids: Vec<_> = open.iter().take(NAMED).map(|id| format!("#{}", Short(id))).collect();
     if *has_unlisted || open.len() > NAMED {
         ids.push("...".into());

@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 
-use crate::groups::control::{Condition, GroupState};
+use mosaik_driver::groups::control::{Condition, GroupState};
 
 /// The maximum number of characters shown of a string from a peer.
 const TEXT_CHARS: usize = 1_000;

@@ -16,6 +16,13 @@ use futures_util::{
     future::{Either, select},
     stream,
 };
+use mosaik_driver::{
+    Network,
+    backup::{self, Manifest, Progress},
+    functions::handler::{BuilderError, Handler},
+    groups::control::Responder,
+    internal::{backup::Saving, control::responder},
+};
 use mosaik_proto::PeerId;
 
 use super::{
@@ -24,18 +31,12 @@ use super::{
     wire::{self, Command, FUNCTION, Frame, Request},
 };
 use crate::{
-    backup::{self, Manifest, Progress, Saving},
-    functions::handler::{BuilderError, Handler},
-    groups::control::Responder,
-    network::Network,
-    operator::{
-        backups,
-        failure::Fallible,
-        listing::{self, Listing},
-        membership,
-        session::Session,
-        target::Target,
-    },
+    backups,
+    failure::Fallible,
+    listing::{self, Listing},
+    membership,
+    session::Session,
+    target::Target,
 };
 
 /// The remote backups that a node sends at a time.
@@ -68,16 +69,15 @@ struct BackupSlot<'a>(&'a AtomicUsize);
 /// # Errors
 /// Fails if the node serves it already, or cannot advertise another function.
 pub fn serve(network: &Network, administrators: Administrators) -> Result<Service, BuilderError> {
-    let registry = Arc::clone(&network.groups().registry);
-    let node = Arc::new(Responder::new(registry, Arc::clone(network.eventual()) as _));
+    let node = Arc::new(responder(network));
     let groups = network.groups().clone();
     let backups = Arc::default();
     let handler = network.functions().handler().with_function_id(FUNCTION);
-    let handler = administrators.restrict(handler, node.shared().clock.clone());
+    let handler = administrators.restrict(handler, node.clock());
     handler.with_max_concurrent(COMMANDS).serve_stream(move |request, call| {
         let request = wire::decode::<Request>(&request);
         let frames = if request.as_ref().is_some_and(|it| it.may_decline) && groups.is_cut_off() {
-            stream::iter([Frame::Declined(node.shared().me)]).left_stream()
+            stream::iter([Frame::Declined(node.peer())]).left_stream()
         } else {
             respond(&node, &backups, call.caller().id(), request).right_stream()
         };
@@ -96,7 +96,7 @@ fn respond(
         _ => None,
     };
     let relay = Relay::new(Arc::clone(node), approved);
-    relay.send(Frame::Accepted(node.shared().me));
+    relay.send(Frame::Accepted(node.peer()));
     let run = Run {
         administrator,
         relay: Arc::clone(&relay),
@@ -125,7 +125,7 @@ impl Run {
         )?;
         tracing::info!(peer = %self.administrator, ?group, "remote administration: {command}");
         let console = &*self.relay;
-        let dir = console.node.shared().data_dir.as_ref().map(|data_dir| data_dir.dir().to_owned());
+        let dir = console.node.data_dir().map(Path::to_owned);
         let target = &Target { dir: dir.unwrap_or_default(), group, timeout };
         match command {
             Command::Groups { goal } => {
@@ -142,7 +142,7 @@ impl Run {
     }
 
     async fn back_up(&self, target: &Target, allow_stale: bool) -> Fallible<()> {
-        if self.relay.node.shared().data_dir.is_none() {
+        if self.relay.node.data_dir().is_none() {
             return Err(backup::Error::NoDataDir.into());
         }
         let _slot = BackupSlot::take(&self.backups)?;
@@ -159,7 +159,7 @@ impl Run {
 
     /// ADM-06: reads the next batch only when the previous one is sent.
     async fn send_backup(&self, dir: &Path) -> Result<Manifest, backup::Error> {
-        let background = &self.relay.node.shared().background;
+        let background = self.relay.node.background();
         let dir = dir.to_owned();
         let mut saving = background.run_and_wait(move || Saving::begin(&dir)).await?;
         loop {

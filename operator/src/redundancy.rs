@@ -1,5 +1,13 @@
 //! `mosaik groups --wait redundant`.
 
+use mosaik_driver::{
+    groups::control::{Condition, Findings, GroupState, Response},
+    internal::{
+        audit::{closed_reason, unreadable},
+        control::Scope,
+    },
+};
+
 use super::{
     connection::Connection,
     failure::Fallible,
@@ -7,10 +15,6 @@ use super::{
     missing_groups,
     session::Session,
     target::{self, Target, is_stored},
-};
-use crate::groups::{
-    audit::{closed_reason, unreadable},
-    control::{Condition, Findings, GroupState, Response, Scope},
 };
 
 /// The result of one check of the selected groups.

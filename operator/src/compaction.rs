@@ -1,7 +1,8 @@
 //! `mosaik compact`.
 
+use mosaik_driver::groups::control::{Condition, Operation};
+
 use super::{console::Console, failure::Failure, format::title, session::Session, target::Target};
-use crate::groups::control::{Condition, Operation};
 
 /// Replaces the logs of a running node with snapshots.
 pub async fn compact(console: &dyn Console, target: &Target) -> Result<(), Failure> {

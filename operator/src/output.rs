@@ -5,8 +5,12 @@ use std::{
     path::Path,
 };
 
+use mosaik_driver::{
+    backup::{Error, Manifest},
+    internal::backup::{Parser, Writer},
+};
+
 use super::{console::Console, format};
-use crate::backup::{Error, Manifest, Parser, Writer};
 
 /// The name of a pipe in messages.
 const PIPE: &str = "standard output";

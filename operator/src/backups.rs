@@ -3,6 +3,17 @@
 use std::{collections::BTreeSet, future::ready, io::Write, path::Path, time::Duration};
 
 use chrono::{DateTime, Utc};
+use mosaik_driver::{
+    backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
+    groups::control::{Findings, GroupState, Operation, Response},
+    internal::{
+        audit::NOT_SAVED,
+        backup::{ErrorExt as _, RestoreOptionsExt as _, Saving},
+        control::Scope,
+        data_dir::RestoreMark,
+        repair,
+    },
+};
 use mosaik_proto::Short;
 
 use super::{
@@ -14,15 +25,6 @@ use super::{
     select,
     session::{Session, plan},
     target::{self, Target},
-};
-use crate::{
-    backup::{self, GroupInfo, Manifest, RestoreOptions, Restored, Saving},
-    groups::{
-        audit::NOT_SAVED,
-        control::{Findings, GroupState, Operation, Response, Scope},
-    },
-    repair,
-    shared::data_dir::unfinished::RestoreMark,
 };
 
 /// Saves a running or stopped member to `file`. Unless `allow_stale` is set, a running member first
@@ -220,8 +222,8 @@ pub async fn restore(
     backup::check_restore(&manifest, dir, options)?;
     let created = created(&manifest);
     let replaced =
-        if options.replace { " The groups in that directory are moved aside." } else { "" };
-    let eventual = match (groups.iter().any(|group| group.eventual), options.reinsert) {
+        if options.replaces() { " The groups in that directory are moved aside." } else { "" };
+    let eventual = match (groups.iter().any(|group| group.eventual), options.reinserts()) {
         (false, _) => "",
         (true, false) => {
             " Members that have seen entries of eventual collections removed will remove them \
@@ -232,7 +234,7 @@ pub async fn restore(
              removal on all members."
         }
     };
-    let text = if options.group.is_some() {
+    let text = if options.group().is_some() {
         let raft =
             " It will not have later writes. No node may write to it until it is online here.";
         format!(
@@ -268,7 +270,7 @@ fn select_groups<'a>(
     options: &RestoreOptions,
 ) -> Fallible<(RestoreOptions, &'a [GroupInfo])> {
     const ADVICE: &str = "A collection of a store is restored only with the whole store";
-    let Some(text) = &options.group else { return Ok((options.clone(), &manifest.groups)) };
+    let Some(text) = options.group() else { return Ok((options.clone(), &manifest.groups)) };
     let saved: Vec<_> = manifest.groups.iter().map(target::closed).collect();
     let group =
         select::group(&saved, text).map_err(|why| format!("in the backup, {why}. {ADVICE}"))?;

@@ -1,5 +1,9 @@
 //! `mosaik groups` and `mosaik members`.
 
+use mosaik_driver::{
+    groups::control::{Addresses, GroupState},
+    internal::saved_members,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -9,10 +13,6 @@ use super::{
     redundancy,
     session::Session,
     target::Target,
-};
-use crate::{
-    bootstrap::saved_members,
-    groups::control::{Addresses, GroupState},
 };
 
 /// A state of the open groups that [`groups`] can wait for.

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeSet, fmt::Display};
 
+use mosaik_driver::groups::control::GroupState;
 use mosaik_proto::PeerId;
 
 use super::{
     failure::Fallible,
     format::{self, join, title},
 };
-use crate::groups::control::GroupState;
 
 /// The shortest prefix of an id that is accepted, so that a host name such as `b` is not taken for one.
 const PREFIX_DIGITS: usize = 4;

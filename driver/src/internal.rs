@@ -1,0 +1,86 @@
+//! What the other mosaik crates use, and programs do not. Not a stable API.
+
+pub mod audit {
+    use mosaik_proto::ids::GroupId;
+
+    use crate::groups::DataAtRisk;
+    pub use crate::groups::audit::{NOT_SAVED, closed_reason, unreadable};
+
+    /// Describes a closed store that lists this node as a voter.
+    pub fn voter_at_risk(id: GroupId, name: Option<String>) -> DataAtRisk {
+        DataAtRisk::of_voter(id, name)
+    }
+}
+
+pub mod backup {
+    use crate::backup::{Phase, Progress};
+    pub use crate::backup::{
+        error::ErrorExt,
+        file::{Parser, Writer},
+        prefix::{describe_intact, find_prefix},
+        restoring::{RestoreOptionsExt, finish_interrupted},
+        saving::{Saving, describe, save_groups},
+    };
+
+    /// Returns the progress of a backup that another node is saving.
+    pub const fn saving_progress(done: u64, total: u64) -> Progress {
+        Progress { phase: Phase::Saving, done, total }
+    }
+}
+
+pub mod channel_dir {
+    pub use crate::groups::control::channel_dir::{is_channel, sweep};
+}
+
+pub mod closed_store {
+    pub use crate::groups::persist::closed_store::all;
+}
+
+pub mod control {
+    use std::sync::Arc;
+
+    pub use crate::groups::control::{
+        client::GRACE,
+        clock::Clock,
+        command_line::quote,
+        message::{Request, Scope},
+        on_demand::OPEN_DELAY,
+    };
+    use crate::{groups::control::Responder, network::Network};
+
+    /// Returns the access to a node's groups for commands that run in that node.
+    pub fn responder(network: &Network) -> Responder {
+        let registry = Arc::clone(&network.groups().registry);
+        Responder::new(registry, Arc::clone(network.eventual()) as _)
+    }
+}
+
+pub mod data_dir {
+    pub use crate::{
+        groups::persist::store_label::{About, store_id},
+        shared::data_dir::{
+            ownership::give_to_node,
+            unfinished::{RestoreMark, Unfinished},
+        },
+    };
+}
+
+pub mod repair {
+    pub use crate::repair::CLOSED;
+}
+
+pub mod room {
+    pub use crate::backup::room::{copy_bytes, free, is_ample, set_aside_files};
+}
+
+pub mod saved_members {
+    pub use crate::bootstrap::saved_members::addresses;
+}
+
+pub mod store_removal {
+    pub use crate::groups::persist::store_removal::{aside, set_aside};
+}
+
+pub mod tombstone_file {
+    pub use crate::groups::persist::tombstone_file::load;
+}
