@@ -21,14 +21,13 @@
 //! | `loop_handler` | moves inputs and reports between the members and the protocol core |
 
 mod conflicts;
-pub(crate) mod copies;
 pub(crate) mod loop_handler;
 mod member;
 mod metrics;
 mod pending_write;
 pub(crate) mod registry;
 mod replica;
-pub(crate) mod store;
+mod store;
 mod store_dir;
 mod write_queue;
 

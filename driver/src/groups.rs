@@ -107,9 +107,10 @@ pub use self::{
         write_options::{IsRefusal, WriteOptions},
         write_scope::{UnsentWrite, WriteScope},
     },
-    persist::schema::Versioned,
     sessions::{drain::Stopping, renewal::SessionHold},
 };
+#[doc(hidden)]
+pub use crate::data_dir::schema::Versioned;
 pub use crate::storage::{InMemoryLogStore, LogStore, Wal};
 #[doc(hidden)]
 pub use crate::telemetry::job_queues::QueueMetrics;

@@ -56,12 +56,10 @@ pub mod control {
 }
 
 pub mod data_dir {
-    pub use crate::{
-        groups::persist::store_label::{About, store_id},
-        shared::data_dir::{
-            ownership::give_to_node,
-            unfinished::{RestoreMark, Unfinished},
-        },
+    pub use crate::data_dir::{
+        ownership::give_to_node,
+        store_label::{About, store_id},
+        unfinished::{RestoreMark, Unfinished},
     };
 }
 
@@ -78,9 +76,9 @@ pub mod saved_members {
 }
 
 pub mod store_removal {
-    pub use crate::groups::persist::store_removal::{aside, set_aside};
+    pub use crate::data_dir::store_removal::{aside, set_aside};
 }
 
 pub mod tombstone_file {
-    pub use crate::groups::persist::tombstone_file::load;
+    pub use crate::data_dir::tombstone_file::load;
 }

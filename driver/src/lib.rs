@@ -37,6 +37,7 @@ pub mod backup;
 mod bootstrap;
 #[cfg(feature = "conformance")]
 pub mod conformance;
+mod data_dir;
 mod datum;
 pub mod discovery;
 pub mod embed;

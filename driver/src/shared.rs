@@ -4,7 +4,6 @@ pub(crate) mod catalog;
 pub(crate) mod catalog_event;
 pub(crate) mod catch_panics;
 pub(crate) mod control_demand;
-pub(crate) mod data_dir;
 pub(crate) mod env_flags;
 #[cfg(feature = "conformance")]
 pub(crate) mod event_tap;
@@ -43,10 +42,10 @@ use mosaik_storage::internal::{Background, Memory};
 
 use self::{
     catalog::{Catalog, CatalogMirror},
-    data_dir::DataDirectory,
     zones::{ZoneResource, Zones},
 };
 use crate::{
+    data_dir::DataDirectory,
     repair::Repairs,
     runtime::{Machines, clock::Clock},
     sync::{

@@ -16,7 +16,7 @@ use super::{
     manifest::{GroupInfo, Phase, Progress, Summary},
 };
 use crate::{
-    groups::persist::{
+    data_dir::{
         schema::Record,
         store_label::{About, Label, store_id},
     },

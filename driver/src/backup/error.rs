@@ -8,7 +8,7 @@ use std::{
 use mosaik_proto::{NetworkId, ids::GroupId};
 use mosaik_storage::internal::Verifier;
 
-use crate::{groups::persist::store_label::store_id, storage::StoreError};
+use crate::{data_dir::store_label::store_id, storage::StoreError};
 
 /// Why a backup or restore failed. Existing data is unchanged, except after
 /// [`Interrupted`](Self::Interrupted), [`PartlyRecovered`](Self::PartlyRecovered) and [`NotDurable`](Self::NotDurable).

@@ -7,12 +7,10 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    eventual,
-    groups::persist::{
-        schema::Record,
-        store_label::{About, Label},
-    },
+use crate::data_dir::{
+    eventual_log,
+    schema::Record,
+    store_label::{About, Label},
 };
 
 /// One unit of a backup. A group consists of its header, its snapshot's chunks, then its log
@@ -52,7 +50,7 @@ struct RunFields {
 impl GroupHeader {
     /// Returns true for the store of an eventual collection, which belongs to no cluster.
     pub(super) fn is_eventual(&self) -> bool {
-        self.base.lineage == eventual::store::LINEAGE
+        self.base.lineage == eventual_log::LINEAGE
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
     saving::describe,
 };
 use crate::{
-    groups::persist::{
+    data_dir::{
         schema::Record,
         store_label::{About, Label},
     },

@@ -12,7 +12,7 @@ use mosaik_proto::{
 
 use super::item::Item;
 use crate::{
-    eventual,
+    data_dir::eventual_log,
     storage::{LogStore, StoreError},
 };
 
@@ -49,7 +49,7 @@ impl Rebuild {
     ) -> Result<Self, StoreError> {
         let id = to.load()?.seat;
         // The id of a new store is random.
-        let restore = (base.lineage != eventual::store::LINEAGE)
+        let restore = (base.lineage != eventual_log::LINEAGE)
             .then(|| Restore::new(base, Seat { peer, id }, Lineage::new(id.0, now)));
         let base = restore.as_ref().map_or(base, Restore::base).clone();
         Ok(Self {

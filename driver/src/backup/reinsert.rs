@@ -9,7 +9,7 @@ use mosaik_proto::{
 
 use super::item::Item;
 use crate::{
-    eventual,
+    data_dir::eventual_log,
     storage::{Damage, StoreError},
 };
 
@@ -20,7 +20,7 @@ pub(super) struct Reinsert(Loader);
 impl Reinsert {
     /// Returns the metadata of the snapshot that replaces `base` and the log after it.
     pub(super) fn base(base: &Snapshot) -> Snapshot {
-        let last = Position { term: eventual::store::TERM, index: LogIndex(1) };
+        let last = Position { term: eventual_log::TERM, index: LogIndex(1) };
         Snapshot { last, commands: 1, ..base.clone() }
     }
 

@@ -24,10 +24,11 @@ use super::{
     single_group,
 };
 use crate::{
-    groups::persist::{store_dir, store_label::About},
-    shared::data_dir::{
+    data_dir::{
         self,
         atomic_swap::{self, Swap},
+        store_label::About,
+        store_lock,
         unfinished::RestoreMark,
     },
     storage::Wal,
@@ -346,7 +347,7 @@ fn lock(dir: &Path) -> Result<Swap, Error> {
     let swap = Swap::begin(dir).map_err(Error::io(dir))?.map_err(in_use)?;
     // A group with its own data directory locks only its store.
     for Source { id, path } in Source::all(dir)? {
-        if store_dir::lock(&path).map_err(Error::io(&path))?.is_none() {
+        if store_lock::lock(&path).map_err(Error::io(&path))?.is_none() {
             return Err(in_use(format!("a member of group {id}")));
         }
     }

@@ -15,7 +15,7 @@ use super::{
     file::{self, Encoder, Writer},
     manifest::{GroupInfo, Manifest, Phase, Progress},
 };
-use crate::shared::data_dir;
+use crate::data_dir;
 
 /// Writes a backup of the data directory `dir` to `file`, and blocks until it is durable. The node
 /// may be running.

@@ -14,10 +14,10 @@ use super::{
     manifest::{GroupInfo, Manifest, Phase},
 };
 use crate::{
-    groups::persist::{
-        schema::has_content, store_label::About, store_removal, tombstone_file::StoredTombstones,
+    data_dir::{
+        self, schema::has_content, store_label::About, store_removal,
+        tombstone_file::StoredTombstones,
     },
-    shared::data_dir,
     storage::StoreError,
 };
 

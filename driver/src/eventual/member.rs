@@ -20,11 +20,11 @@ use mosaik_proto::{
 use mosaik_storage::internal::{Background, Reserved};
 
 use super::{
-    copies::Copies,
     store::{Event, Store},
     write_queue::{Failure, WriteQueue},
 };
 use crate::{
+    data_dir::copies::Copies,
     groups::Versioned,
     journal::SharedJournal,
     repair::{Registration, Repairs},

@@ -25,10 +25,10 @@ use super::{
     write_queue::Failure,
 };
 use crate::{
+    data_dir::store_label::{About, Label, StoreKind},
     groups::{
         self, GroupFuture, OperatorError, Versioned,
         audit::{Eventual, OpenGroup},
-        persist::store_label::{About, Label, StoreKind},
     },
     shared::{
         Lifecycle, Shared,

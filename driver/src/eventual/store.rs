@@ -13,24 +13,19 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_proto::{
-    eventual::{self, Input, Loader, MovingSnapshot},
+    eventual::{self, Input, MovingSnapshot},
     limits,
-    raft::{
-        HardState, Kind, Lineage, LogIndex, Origin, Position, Run, Snapshot, Term, Ticket, Write,
-    },
+    raft::{HardState, Kind, LogIndex, Origin, Position, Run, Snapshot, Ticket, Write},
 };
 use mosaik_storage::internal::{Background, Request, StoreThreadExt as _};
 
 use crate::{
+    data_dir::eventual_log::{LINEAGE, TERM, read},
     repair::{self, OpenStore, Registration, Rewritten},
-    storage::{Damage, Loaded, LogStore, Report, SnapshotReader, StoreError, StoreThread, Task},
+    storage::{Loaded, LogStore, Report, SnapshotReader, StoreError, StoreThread, Task},
     sync::watch::{Watched, lock},
 };
 
-/// The cluster id that marks the store of an eventual collection. Part of the stored format.
-pub(crate) const LINEAGE: Lineage = Lineage(*b"mosaik: eventual");
-/// The term of all log entries.
-pub(crate) const TERM: Term = Term(1);
 /// The ticket of writes that the core does not wait for.
 const OWN: Ticket = Ticket(0);
 
@@ -467,19 +462,4 @@ impl State {
             let _ = thread.request(task.into());
         }
     }
-}
-
-/// Merges a snapshot and the records after it.
-pub(super) fn read(
-    snapshot: Option<&dyn SnapshotReader>,
-    runs: &[Run],
-) -> Result<eventual::State, StoreError> {
-    let corrupt =
-        |_| StoreError::Damaged { file: "the log".into(), at: 0, damage: Damage::Sequence };
-    let mut loader = Loader::default();
-    for chunk in (0..).map_while(|number| snapshot?.chunk(number).transpose()) {
-        loader.feed(&chunk?).map_err(corrupt)?;
-    }
-    runs.iter().try_for_each(|run| loader.feed(&run.data)).map_err(corrupt)?;
-    loader.finish().map_err(corrupt)
 }

@@ -11,15 +11,13 @@ use std::{
 use mosaik_host::internal::fs;
 use mosaik_storage::internal::{Owner, WalExt as _, permissions};
 
-use super::copies::Copies;
 use crate::{
-    groups::{
-        Versioned,
-        persist::{
-            schema::{Record, has_commands},
-            store_label::{About, Label, Labels},
-        },
+    data_dir::{
+        copies::Copies,
+        schema::{Record, has_commands},
+        store_label::{About, Label, Labels},
     },
+    groups::Versioned,
     storage::Wal,
 };
 
@@ -43,7 +41,7 @@ impl StoreDir {
 impl Owner for StoreDir {
     /// Warns if a new collection has the name of a stored one with other type names.
     fn settle(&self) -> io::Result<()> {
-        crate::shared::data_dir::check_in_place(&self.data_dir)?;
+        crate::data_dir::check_in_place(&self.data_dir)?;
         if fs::is_present(self.data_dir.join(self.label.name())) {
             return Ok(());
         }

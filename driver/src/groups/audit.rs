@@ -28,12 +28,15 @@ pub(crate) use self::elsewhere::Peers;
 use super::{
     member::problem::list,
     noop::NoOp,
-    persist::{closed_store, store_label::Label, stored_groups},
+    persist::{closed_store, stored_groups},
     registry::Registry,
     state_machine::StateMachine as _,
     wait_conditions::GroupFuture,
 };
-use crate::{discovery::Discovery, eventual::copies};
+use crate::{
+    data_dir::{copies, store_label::Label},
+    discovery::Discovery,
+};
 
 /// A group or collection whose stored data could be lost or overlooked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

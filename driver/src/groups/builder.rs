@@ -29,15 +29,12 @@ use super::{
     guards::Guards,
     member::{Start, handle_counts::Access},
     noop::NoOp,
-    persist::{
-        legacy_id::LegacyId,
-        store_dir::StoreDir,
-        store_label::{About, Label, StoreKind},
-    },
+    persist::{legacy_id::LegacyId, store_dir::StoreDir},
     registry::Registry,
     state_machine::{LeadershipPreference, StateMachine, StateSync},
 };
 use crate::{
+    data_dir::store_label::{About, Label, StoreKind},
     shared::catch_panics::{Guarded, guarded, set_zone},
     storage::{LogStore, Wal},
 };

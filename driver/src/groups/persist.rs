@@ -3,15 +3,10 @@
 pub(crate) mod closed_store;
 pub(super) mod deletion_copies;
 pub(super) mod legacy_id;
-pub(crate) mod log_end_file;
-pub(crate) mod schema;
 pub(super) mod snapshot_chunks;
 pub(super) mod snapshots;
 mod staging;
 pub(super) mod store;
 pub(crate) mod store_dir;
-pub(crate) mod store_label;
-pub(crate) mod store_removal;
 pub(super) mod store_reports;
 pub(crate) mod stored_groups;
-pub(crate) mod tombstone_file;

@@ -28,14 +28,14 @@ use self::deletion::Deletions;
 use super::{
     apply::machine_lock::MachineLock,
     member::{LocalMember, Start, handle_counts::Access, problem::Problem},
-    persist::{
-        store_label::{Labels, store_id},
-        store_removal,
-        stored_groups::{Remains, StoredGroups},
-    },
+    persist::stored_groups::{Remains, StoredGroups},
     state_machine::StateMachine,
 };
 use crate::{
+    data_dir::{
+        store_label::{Labels, store_id},
+        store_removal,
+    },
     shared::{Lifecycle, Shared, zones::ZoneResource},
     sync::watch::lock,
 };

@@ -12,11 +12,8 @@ use mosaik_proto::{
     raft::Term,
 };
 
-use super::{
-    maintenance::{Here, Upkeep},
-    persist::schema::Versioned,
-};
-use crate::datum::Datum;
+use super::maintenance::{Here, Upkeep};
+use crate::{data_dir::schema::Versioned, datum::Datum};
 
 /// A command of a state machine. Implemented for every [`Datum`] that is `Sync` and `Clone`.
 pub trait Command: Datum + Sync + Clone {}

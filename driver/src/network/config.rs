@@ -23,11 +23,11 @@ use crate::{
         address_book::Books,
         seed::{Name, ParseSeedError, Seed},
     },
+    data_dir::DataDirectory,
     discovery::ConfigBuilder,
     groups::{self, persist::stored_groups::StoredGroups},
     network::error::Error,
     quic::CongestionControl,
-    shared::data_dir::DataDirectory,
     streams,
 };
 

@@ -9,9 +9,7 @@ use mosaik_proto::{
     links::{LimitsError, SecretError},
 };
 
-use crate::{
-    bootstrap::seed::ParseSeedError, discovery::config::ConfigError, shared::data_dir::OpenError,
-};
+use crate::{bootstrap::seed::ParseSeedError, data_dir::OpenError, discovery::config::ConfigError};
 
 /// The reason why a node could not be started. `Debug` prints the text too, because `main` and
 /// `unwrap` use it.

@@ -18,7 +18,7 @@ use mosaik_host::internal::{
 use mosaik_proto::discovery::EndpointAddr;
 use mosaik_storage::internal::copy_detection::{self, FileId, file_id};
 
-use crate::{bootstrap::seed::Name, shared::data_dir::SEEDS};
+use crate::{bootstrap::seed::Name, data_dir::SEEDS};
 
 /// The maximum number of bytes read from the file.
 const FILE_BYTES: u64 = 1 << 20;

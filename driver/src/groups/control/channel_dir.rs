@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     bootstrap::address_book::HostBook,
-    shared::data_dir::{self, PEER},
+    data_dir::{self, PEER},
 };
 
 const PREFIX: &str = "control-";

@@ -12,11 +12,13 @@ use mosaik_proto::{
     internal::closed_stores::{ClosedStore, Content, Summary},
 };
 
-use super::{
-    schema::has_commands,
-    store_label::{About, Label, StoreKind, store_id},
+use crate::{
+    backup,
+    data_dir::{
+        schema::has_commands,
+        store_label::{About, Label, StoreKind, store_id},
+    },
 };
-use crate::backup;
 
 /// Returns the names and paths of the stores in a data directory.
 pub fn all(dir: &Path) -> io::Result<Vec<(GroupId, PathBuf)>> {

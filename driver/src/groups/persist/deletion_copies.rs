@@ -7,8 +7,7 @@ use std::{
 
 use mosaik_storage::internal::kept_files::KeptFiles;
 
-use super::{log_end_file, tombstone_file};
-use crate::shared::data_dir::check_in_place;
+use crate::data_dir::{check_in_place, log_end_file, tombstone_file};
 
 /// The tombstones and log ends of a data directory, as they were after the last write.
 #[derive(Debug)]

@@ -22,20 +22,19 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_host::internal::{
-    Fsync,
-    fs::{self, File, TryLockError},
-};
+use mosaik_host::internal::{Fsync, fs};
 use mosaik_proto::{Short, ids::GroupId};
-use mosaik_storage::internal::{FileLock, LOCK, Owner, WalExt as _, permissions};
+use mosaik_storage::internal::{Owner, WalExt as _, permissions};
 
-use super::{
-    legacy_id::LegacyId,
-    schema::{Record, Versioned, has_commands},
-    store_label::{About, Label, Labels, misplaced, store_id},
-};
+use super::legacy_id::LegacyId;
 use crate::{
-    shared::data_dir::{self, unfinished::Unfinished},
+    data_dir::{
+        self,
+        schema::{Record, Versioned, has_commands},
+        store_label::{About, Label, Labels, misplaced, store_id},
+        store_lock::lock,
+        unfinished::Unfinished,
+    },
     storage::Wal,
 };
 
@@ -299,21 +298,6 @@ fn has_log(path: &Path) -> bool {
     names
         .into_iter()
         .any(|entry| entry.path().extension().is_some_and(|completion| completion == "wal"))
-}
-
-/// Locks a store. Returns `None` if it is in use.
-pub(crate) fn lock(path: &Path) -> io::Result<Option<FileLock>> {
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(path.join(LOCK))?;
-    match file.try_lock() {
-        Ok(()) => Ok(Some(FileLock(file))),
-        Err(TryLockError::WouldBlock) => Ok(None),
-        Err(TryLockError::Error(error)) => Err(error),
-    }
 }
 
 #[cfg(test)]

@@ -17,13 +17,15 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::{Background, Directory};
 
-use super::{
-    schema::{Record, has_commands},
-    store_label::{About, Label, StoreKind, store_id},
-    store_removal,
-    tombstone_file::StoredTombstones,
+use crate::{
+    data_dir::{
+        schema::{Record, has_commands},
+        store_label::{About, Label, StoreKind, store_id},
+        store_removal,
+        tombstone_file::StoredTombstones,
+    },
+    groups::config::GroupConfig,
 };
-use crate::groups::config::GroupConfig;
 
 /// The size from which a store is assumed to have commands, so that the start need not read it.
 const LARGE_STORE_BYTES: u64 = 4 * 1024 * 1024;

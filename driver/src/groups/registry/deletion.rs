@@ -22,16 +22,13 @@ use mosaik_storage::internal::{Directory, Scan};
 use super::Registry;
 use crate::{
     backup,
-    groups::{
-        member::LocalMember,
-        persist::{
-            deletion_copies::Copies,
-            log_end_file, store_dir,
-            store_label::store_id,
-            store_removal,
-            tombstone_file::{self, StoredTombstones},
-        },
+    data_dir::{
+        log_end_file,
+        store_label::store_id,
+        store_lock, store_removal,
+        tombstone_file::{self, StoredTombstones},
     },
+    groups::{member::LocalMember, persist::deletion_copies::Copies},
     shared::Shared,
     storage::disk::Disk,
     sync::{event_source::Source, watch::lock},
@@ -299,7 +296,7 @@ impl Registry {
         if deleted()?.is_none() {
             return Ok(());
         }
-        let store_lock = store_dir::lock(path)?.ok_or(io::ErrorKind::WouldBlock)?;
+        let store_lock = store_lock::lock(path)?.ok_or(io::ErrorKind::WouldBlock)?;
         let Some(tombstone) = deleted()? else { return Ok(()) };
         let is_stored = self.deletions.store(&tombstone).is_ok();
         let stored = StoredTombstones { tombstones: vec![tombstone], floors: Vec::new() };
@@ -357,7 +354,7 @@ impl Registry {
 
     /// Removes the directory of a member that has closed.
     fn remove_store(&self, path: &Path) {
-        let locked = store_dir::lock(path).and_then(|it| Ok(it.ok_or(io::ErrorKind::WouldBlock)?));
+        let locked = store_lock::lock(path).and_then(|it| Ok(it.ok_or(io::ErrorKind::WouldBlock)?));
         match locked.and_then(|store_lock| store_removal::remove(path, store_lock)) {
             Ok(()) => self.forget_store(path),
             Err(error) => {

@@ -12,10 +12,10 @@ const SIMULATED: [&str; 6] =
 /// Code that only real nodes run, or that describes the real machine.
 const REAL_ONLY: [&str; 10] = [
     "driver/src/bootstrap/address_book/host",
+    "driver/src/data_dir/lock_owner.rs",
     "driver/src/event_loop/exit_hook.rs",
     "driver/src/quic/interfaces.rs",
     "driver/src/quic/mtu.rs",
-    "driver/src/shared/data_dir/lock_owner.rs",
     "driver/src/telemetry/prometheus.rs",
     "driver/src/transport/portmap/",
     "storage/src/advisory_lock.rs",

@@ -14,9 +14,11 @@ use mosaik_host::internal::{
 
 use super::{
     atomic_swap::{BEGUN, STAGING, is_committed},
-    create_private_dir, user,
+    create_private_dir,
+    schema::has_content,
+    store_label::store_id,
+    user,
 };
-use crate::groups::persist::{schema::has_content, store_label::store_id};
 
 /// What an interrupted command has left in a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,10 +18,18 @@
 //! for a while), so the node is created, reports the holder and waits.
 
 pub(crate) mod atomic_swap;
+pub(crate) mod copies;
+pub(crate) mod eventual_log;
 mod incarnation;
 mod lock;
 mod lock_owner;
+pub(crate) mod log_end_file;
 pub(crate) mod ownership;
+pub(crate) mod schema;
+pub(crate) mod store_label;
+pub(crate) mod store_lock;
+pub(crate) mod store_removal;
+pub(crate) mod tombstone_file;
 pub(crate) mod unfinished;
 
 use std::{
@@ -47,7 +55,6 @@ use self::{
     lock_owner::Holder,
     unfinished::Unfinished,
 };
-
 use crate::sync::watch::{self, Watched};
 
 const KEY: &str = "key";
@@ -298,8 +305,8 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         lock::HOLDER,
         atomic_swap::BEGUN,
         atomic_swap::STAGING,
-        crate::groups::persist::tombstone_file::FILE,
-        crate::groups::persist::log_end_file::FILE,
+        tombstone_file::FILE,
+        log_end_file::FILE,
         "lost+found",
     ];
     for entry in fs::read_dir(dir)? {

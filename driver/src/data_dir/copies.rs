@@ -1,4 +1,4 @@
-//! Records which writes of a collection other members store, for the check of a closed one (GRP-120).
+//! Records which writes of an eventual collection other members store, for the check of a closed one (GRP-120).
 //!
 //! Closed replicas cannot compare their contents. The file needs no sync: if it is old or corrupt, it
 //! shows fewer copies than there are.
@@ -13,7 +13,7 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::{Directory, Scan};
 
-use super::store;
+use super::eventual_log;
 use crate::storage::StoreError;
 
 /// The name of the file in a store. Stores that only older versions have opened lack it.
@@ -23,24 +23,24 @@ const MEMBERS: usize = 16;
 
 /// The writes that members with storage had when they were last connected, most recent last.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Copies(Vec<(PeerId, Vector)>);
+pub(crate) struct Copies(Vec<(PeerId, Vector)>);
 
 impl Copies {
     /// Remembers a neighbour whose connection ends.
-    pub(super) fn add(&mut self, neighbour: &Neighbour) {
+    pub(crate) fn add(&mut self, neighbour: &Neighbour) {
         if neighbour.durable {
             self.insert(neighbour.peer, neighbour.has.clone());
         }
     }
 
     /// Creates an empty file unless there is one, so that a crash leaves no store without it. Blocks.
-    pub(super) fn create(store: &Path) -> io::Result<()> {
+    pub(crate) fn create(store: &Path) -> io::Result<()> {
         let path = store.join(FILE);
         if fs::is_present(&path) { Ok(()) } else { fs::write(path, []) }
     }
 
     /// Adds these copies to the file of a store. Blocks.
-    pub(super) fn save(self, store: &Path) -> io::Result<()> {
+    pub(crate) fn save(self, store: &Path) -> io::Result<()> {
         if self.0.is_empty() {
             return Ok(());
         }
@@ -83,7 +83,7 @@ pub(crate) fn complete(path: &Path) -> Result<Option<Vec<PeerId>>, StoreError> {
     let Some(mut scan) = Scan::open(&Directory::read_only(path))? else { return Ok(None) };
     let runs: Vec<_> =
         std::iter::from_fn(|| scan.next_run().transpose()).collect::<Result<_, _>>()?;
-    let state = store::read(scan.snapshot.as_deref(), &runs)?;
+    let state = eventual_log::read(scan.snapshot.as_deref(), &runs)?;
     let Copies(mut copies) = Copies::load(path);
     copies.retain(|(_, has)| has.covers(state.content().seen()));
     Ok(Some(copies.into_iter().map(|(peer, _)| peer).collect()))

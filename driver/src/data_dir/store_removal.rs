@@ -13,7 +13,7 @@ use mosaik_host::internal::{Fsync, fs};
 use mosaik_proto::ids::GroupId;
 use mosaik_storage::internal::FileLock;
 
-use super::{store_dir, store_label::store_id};
+use super::{store_label::store_id, store_lock};
 
 /// The extension of a directory that is being removed.
 const REMOVED: &str = "deleted";
@@ -35,7 +35,7 @@ pub(crate) fn remove(store: &Path, lock: FileLock) -> io::Result<()> {
 /// Renames a store that is not open, so that it is no longer found.
 pub fn set_aside(store: &Path, time_ms: u64) -> io::Result<()> {
     let in_use = || io::Error::other("the group is open; nothing was changed. Close it first");
-    let lock = store_dir::lock(store)?.ok_or_else(in_use)?;
+    let lock = store_lock::lock(store)?.ok_or_else(in_use)?;
     // Systems other than Unix cannot rename a directory with open files.
     let _lock = cfg!(unix).then_some(lock);
     fs::rename(store, aside(store, time_ms))?;
