@@ -51,12 +51,12 @@ pub(crate) mod error;
 pub(crate) mod file;
 mod item;
 mod manifest;
-mod online;
 pub(crate) mod prefix;
 mod rebuild;
 mod reinsert;
 pub(crate) mod restoring;
 pub(crate) mod room;
+mod saved;
 pub(crate) mod saving;
 mod single_group;
 
@@ -66,8 +66,8 @@ pub(crate) use self::saving::describe;
 pub use self::{
     error::Error,
     manifest::{GroupInfo, Manifest, Phase, Progress},
-    online::Saved,
     prefix::{Prefix, prefixes},
     restoring::{RestoreOptions, Restored, check_restore, force_new_cluster, holder, restore},
+    saved::Saved,
     saving::{list, save, verify},
 };

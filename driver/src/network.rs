@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod admission;
+mod backup;
 pub(crate) mod builder;
 pub(crate) mod config;
 pub(crate) mod confinement;

@@ -2,34 +2,11 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use mosaik_proto::{PeerId, ids::GroupId};
-
-use super::{
-    error::{Error, ErrorExt as _},
-    manifest::Manifest,
-    saving::save,
-};
+use super::Network;
 use crate::{
+    backup::{Error, Manifest, Saved, error::ErrorExt as _, save},
     groups::audit::{Eventual as _, Peers},
-    network::Network,
 };
-
-/// The result of [`Network::backup`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Saved {
-    /// The contents of the backup.
-    pub manifest: Manifest,
-    /// Groups in the backup that may lack acknowledged writes, because no quorum answered in time or
-    /// the node does not have them open.
-    pub unconfirmed: Vec<GroupId>,
-    /// Open groups that are not in the backup, because they are kept in memory or outside the data directory.
-    pub skipped: Vec<GroupId>,
-    /// Fellow voters and other nodes with a data directory that have groups or eventual collections,
-    /// open or closed, which this node does not have, so that the backup lacks them. `mosaik groups` on
-    /// such a node names them. Back it up too, or open them here.
-    pub elsewhere: Vec<PeerId>,
-}
 
 impl Network {
     /// Writes a [backup](crate::backup) of this node's data directory to `file`, and resolves when

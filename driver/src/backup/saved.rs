@@ -1,0 +1,22 @@
+//! What a running node reports about its backup.
+
+use mosaik_proto::{PeerId, ids::GroupId};
+
+use super::manifest::Manifest;
+
+/// The result of [`Network::backup`](crate::Network::backup).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Saved {
+    /// The contents of the backup.
+    pub manifest: Manifest,
+    /// Groups in the backup that may lack acknowledged writes, because no quorum answered in time or
+    /// the node does not have them open.
+    pub unconfirmed: Vec<GroupId>,
+    /// Open groups that are not in the backup, because they are kept in memory or outside the data directory.
+    pub skipped: Vec<GroupId>,
+    /// Fellow voters and other nodes with a data directory that have groups or eventual collections,
+    /// open or closed, which this node does not have, so that the backup lacks them. `mosaik groups` on
+    /// such a node names them. Back it up too, or open them here.
+    pub elsewhere: Vec<PeerId>,
+}
