@@ -15,7 +15,7 @@
 //!
 //! The clock decides whether a deadline has passed; the timer only wakes the loop.
 //!
-//! A transport can let the loop poll its sockets directly (`quic/direct.rs`). Packets then reach
+//! A transport can let the loop poll its sockets directly (`transport/quic/direct.rs`). Packets then reach
 //! the node without tasks or buffers: a round starts with the received events and ends by sending
 //! all output together.
 
@@ -27,8 +27,7 @@ mod link_handler;
 mod node_requests;
 mod process_locks;
 mod shutdown;
-mod start;
-pub(crate) mod start_quic;
+pub(crate) mod start;
 mod task_links;
 mod timer;
 
@@ -51,11 +50,10 @@ pub use self::start::start;
 use self::{node_requests::NodeRequests, shutdown::Shutdown, timer::LoopTimer};
 use crate::{
     bootstrap, eventual, functions, groups,
-    quic::PolledDriver,
     runtime::{Runtime, Timer},
     streams,
     sync::event_source::Source,
-    transport::{nat_traversal, portmap},
+    transport::{nat_traversal, portmap, quic::PolledDriver},
 };
 
 /// The number of rounds after which the loop yields. It is small, so that applications read bulk

@@ -5,7 +5,7 @@
 //!
 //! # The default transport
 //!
-//! By default, a node's event loop polls `quinn-proto` and the UDP sockets directly (`direct.rs`,
+//! By default, a node's event loop polls `quinn-proto` and the UDP sockets directly (`transport/quic/direct.rs`,
 //! ADR 0012). A packet is received, handled and answered in one iteration of the loop, without a
 //! task switch.
 //!
@@ -69,51 +69,8 @@
 //! | Before admission | [`STRANGER_CHANNELS`], [`STRANGER_WINDOW`] | the same |
 //! | Unacknowledged bytes | up to three congestion windows, at least 64 KiB; 128 KiB more for channels that send little | [`SEND_WINDOW`] |
 
-mod addrs;
-mod bind_retry;
-pub(crate) mod catch_up;
-mod close_reason;
-pub(crate) mod config;
-mod congestion;
-mod connection_ids;
-mod crypto;
-mod direct;
-mod handshake_limit;
-mod interfaces;
-mod loopback;
-mod mtu;
-mod packet_queue;
-pub(crate) mod queue_socket;
-mod relay_socket;
-mod route_check;
-mod socket;
-mod stream_limit;
-mod tasks;
-mod tcp_socket;
-mod tls;
-#[doc(hidden)]
-pub mod udp;
+pub(crate) mod start;
 
-pub(crate) use self::{
-    bind_retry::wait_until_free,
-    direct::{LocalEndpoint, PolledDriver, System},
-    mtu::QUEUED_MTU_MAX,
-};
-pub use self::{
-    config::{
-        CHANNEL_WINDOW, DIAL_STAGGER, DIAL_TIMEOUT, IDLE_MAX, INCOMING_BUFFER, INITIAL_RTT,
-        KEEP_ALIVE, LINK_CHANNELS, LINK_WINDOW, LOOPBACK_MTU, MTU_DISCOVERY, SEND_WINDOW,
-        SOCKET_BUFFER, STRANGER_CHANNELS, STRANGER_WINDOW,
-    },
-    congestion::CongestionControl,
-    mtu::MTU_MAX,
-    tasks::{QuicLink, QuicRead, QuicTransport, QuicWrite},
-    tls::ALPN,
-};
 #[doc(hidden)]
-pub use self::{
-    direct::{LinkHook, PolledTransport, SimulatedHost, Sockets},
-    packet_queue::PacketQueue,
-};
-#[doc(hidden)]
-pub use crate::event_loop::start_quic::{start, start_simulated};
+pub use self::start::{start, start_simulated};
+pub use crate::transport::quic::*;

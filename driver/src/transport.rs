@@ -5,6 +5,7 @@ mod endpoint;
 pub(crate) mod links;
 pub(crate) mod nat_traversal;
 pub(crate) mod portmap;
+pub(crate) mod quic;
 
 use std::{collections::BTreeSet, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -16,7 +17,7 @@ use mosaik_proto::{
 };
 
 pub(crate) use self::endpoint::{Endpoint, Flow};
-use crate::quic::Sockets;
+use self::quic::Sockets;
 
 /// A callback that receives the close code of each connection refused before its handshake
 /// completes.

@@ -21,9 +21,11 @@ use mosaik_proto::{
 };
 
 use crate::{
-    quic::{LinkHook, Sockets},
     sync::watch::{Watched, lock},
-    transport::{ChunkRead, ChunkWrite, Link, Refused, Transport},
+    transport::{
+        ChunkRead, ChunkWrite, Link, Refused, Transport,
+        quic::{LinkHook, Sockets},
+    },
 };
 
 /// The registry of all connection endpoints and partitions of a bench. Clones share it.

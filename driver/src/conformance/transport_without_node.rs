@@ -30,11 +30,13 @@ use mosaik_proto::{
 };
 
 use crate::{
-    quic::{PolledDriver, PolledTransport},
     runtime::{DynRuntime, Runtime, Timer as _, clock::Clock},
     shared::{Shared, catalog::CatalogMirror},
     sync::watch::Watched,
-    transport::{ChunkRead, ChunkWrite, Link, Refused, Transport},
+    transport::{
+        ChunkRead, ChunkWrite, Link, Refused, Transport,
+        quic::{PolledDriver, PolledTransport},
+    },
 };
 
 /// The number of unsent bytes on a channel at which a write waits.

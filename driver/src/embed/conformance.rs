@@ -20,9 +20,11 @@ use super::{Driver, Threads, launch::Host, runtime::LoopRuntime};
 use crate::{
     Config,
     conformance::Harness,
-    quic::{QuicLink, Sockets, System, config::Settings},
     sync::watch::lock,
-    transport::{Refused, Transport},
+    transport::{
+        Refused, Transport,
+        quic::{QuicLink, Sockets, System, config::Settings},
+    },
 };
 
 trait Mode: Send + Sync + 'static {

@@ -18,15 +18,15 @@ use super::{
 };
 use crate::{
     bootstrap::address_book::Books,
-    event_loop::start_quic::start_on,
     network::{
         self,
         builder::{self, Launch, NetworkOn},
         config::Config,
         error::Error,
     },
-    quic::System,
+    quic::start::start_on,
     runtime::{DynRuntime, Runtime as _},
+    transport::quic::System,
 };
 
 /// A running node on a [`Driver`](super::Driver).

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::quic::catch_up::Pause;
+use crate::transport::quic::catch_up::Pause;
 
 /// A late run is remembered for one to two such periods.
 const PERIOD: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 
-use crate::quic::{QUEUED_MTU_MAX, queue_socket::QueueSocket};
+use crate::transport::quic::{QUEUED_MTU_MAX, queue_socket::QueueSocket};
 
 /// The number of datagrams of one address family that can wait for the program to send them.
 const SEND_PACKETS: usize = 1_024;

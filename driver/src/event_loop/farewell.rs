@@ -17,9 +17,9 @@ use mosaik_proto::{groups::Fact, node::Event};
 
 use super::{EVENTS, EventLoop, exit_hook::ExitHook};
 use crate::{
-    quic::PolledDriver,
     runtime::{Machines, Runtime as _},
     sync::watch::lock,
+    transport::quic::PolledDriver,
 };
 
 /// How long the peers get to acknowledge the farewell. It is sent at once; the wait serves for a

@@ -16,10 +16,13 @@ use mosaik_proto::{
 
 use super::task_links::TaskLinks;
 use crate::{
-    quic::{PolledDriver, Sockets},
     runtime::{DynRuntime, Runtime},
     shared::Shared,
-    transport::{Endpoint, links::registry::Registry},
+    transport::{
+        Endpoint,
+        links::registry::Registry,
+        quic::{PolledDriver, Sockets},
+    },
 };
 
 /// The event loop's state for all connections (links) and channels that the protocol core knows of.

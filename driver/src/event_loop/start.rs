@@ -34,7 +34,6 @@ use crate::{
         confinement,
         error::Error,
     },
-    quic::Sockets,
     runtime::{DynRuntime, Runtime, clock::Clock},
     shared::{Shared, catalog::CatalogMirror, catch_panics::Guarded},
     streams,
@@ -43,6 +42,7 @@ use crate::{
         Endpoint, Transport,
         nat_traversal::{loop_handler, state::ReachState},
         portmap,
+        quic::Sockets,
     },
 };
 
@@ -210,7 +210,7 @@ pub fn start<R: Runtime, T: Transport>(
 }
 
 /// Like [`start`], on any endpoint. `sockets` are those of a polled one.
-pub(super) fn start_with(
+pub(crate) fn start_with(
     runtime: DynRuntime,
     transport: Arc<Endpoint>,
     mut sockets: Option<Sockets>,

@@ -504,7 +504,10 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// Sets the congestion control for data that this node sends to other hosts. Default:
     /// [`CongestionControl::Adaptive`](crate::quic::CongestionControl::Adaptive).
-    pub fn with_congestion_control(mut self, algorithm: crate::quic::CongestionControl) -> Self {
+    pub fn with_congestion_control(
+        mut self,
+        algorithm: crate::transport::quic::CongestionControl,
+    ) -> Self {
         self.config.congestion_control = algorithm;
         self
     }
@@ -670,7 +673,7 @@ fn prepare(
         let config = config.finalize(&background).await?;
         if binds_real_ports {
             // A node that is shutting down may still hold the requested ports.
-            crate::quic::wait_until_free(config.addrs()).await;
+            crate::transport::quic::wait_until_free(config.addrs()).await;
         }
         Ok(config)
     })

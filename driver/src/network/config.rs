@@ -27,8 +27,8 @@ use crate::{
     discovery::ConfigBuilder,
     groups::{self, persist::stored_groups::StoredGroups},
     network::error::Error,
-    quic::CongestionControl,
     streams,
+    transport::quic::CongestionControl,
 };
 
 /// The complete configuration of a node that has not started yet. Driver crates wrap it in a

@@ -21,8 +21,8 @@ use super::{
     links::{link_task, registry::Registry},
 };
 use crate::{
-    quic::LocalEndpoint,
     runtime::{DynRuntime, Runtime},
+    transport::quic::LocalEndpoint,
 };
 
 /// What the event loop and the node's tasks need from either kind of transport.

@@ -14,10 +14,10 @@ const REAL_ONLY: [&str; 10] = [
     "driver/src/bootstrap/address_book/host",
     "driver/src/data_dir/lock_owner.rs",
     "driver/src/event_loop/exit_hook.rs",
-    "driver/src/quic/interfaces.rs",
-    "driver/src/quic/mtu.rs",
     "driver/src/telemetry/prometheus.rs",
     "driver/src/transport/portmap/",
+    "driver/src/transport/quic/interfaces.rs",
+    "driver/src/transport/quic/mtu.rs",
     "storage/src/advisory_lock.rs",
     "storage/src/disk_file.rs",
     "storage/src/file_sharing.rs",
@@ -109,7 +109,7 @@ mod tests {
             "SystemTime::now();",
         ] {
             assert_eq!(count("driver/src/a.rs", text), 1, "{text}");
-            assert_eq!(count("driver/src/quic/mtu.rs", text), 0, "{text}");
+            assert_eq!(count("driver/src/transport/quic/mtu.rs", text), 0, "{text}");
             assert_eq!(count("driver/tests/a.rs", text), 0, "{text}");
         }
         let fine = "use std::{io};\nuse host::fs;\nfs::exists(path); file.metadata()?.is_file();";

@@ -1,0 +1,48 @@
+//! The two QUIC transports: `direct` (the default) and `tasks`. [`crate::quic`] describes them.
+
+mod addrs;
+mod bind_retry;
+pub(crate) mod catch_up;
+mod close_reason;
+pub(crate) mod config;
+mod congestion;
+mod connection_ids;
+mod crypto;
+mod direct;
+mod handshake_limit;
+mod interfaces;
+mod loopback;
+mod mtu;
+mod packet_queue;
+pub(crate) mod queue_socket;
+mod relay_socket;
+mod route_check;
+mod socket;
+mod stream_limit;
+mod tasks;
+mod tcp_socket;
+mod tls;
+#[doc(hidden)]
+pub mod udp;
+
+pub(crate) use self::{
+    bind_retry::wait_until_free,
+    direct::{LocalEndpoint, PolledDriver, System},
+    mtu::QUEUED_MTU_MAX,
+};
+pub use self::{
+    config::{
+        CHANNEL_WINDOW, DIAL_STAGGER, DIAL_TIMEOUT, IDLE_MAX, INCOMING_BUFFER, INITIAL_RTT,
+        KEEP_ALIVE, LINK_CHANNELS, LINK_WINDOW, LOOPBACK_MTU, MTU_DISCOVERY, SEND_WINDOW,
+        SOCKET_BUFFER, STRANGER_CHANNELS, STRANGER_WINDOW,
+    },
+    congestion::CongestionControl,
+    mtu::MTU_MAX,
+    tasks::{QuicLink, QuicRead, QuicTransport, QuicWrite},
+    tls::ALPN,
+};
+#[doc(hidden)]
+pub use self::{
+    direct::{LinkHook, PolledTransport, SimulatedHost, Sockets},
+    packet_queue::PacketQueue,
+};
