@@ -7,30 +7,35 @@
 //!
 //! # Source layout
 //!
-//! Each module imports only modules that are listed above it.
+//! Each module imports only modules that are listed above it. `cargo xtask tidy` checks that against
+//! this table.
 //!
 //! | module | contents |
 //! |---|---|
+//! | `panic_scope` | catching the panics that have a defined result |
 //! | `sync` | queues and notifications between handles and the event loop |
 //! | [`runtime`] | the interface to an async runtime, and its clocks |
 //! | `journal` | the recent changes of a collection, for its watchers |
 //! | `datum` | serialization of the application's types |
 //! | `telemetry` | metrics, the Prometheus exporter and distributed tracing |
 //! | [`storage`] | the public items of `mosaik-storage`: the write-ahead log and snapshot files |
-//! | `shared` | the state that a node's handles share: peer catalog, zones, data directory |
-//! | [`transport`] | the interface to a transport, I/O tasks, NAT traversal and port mapping |
-//! | [`quic`] | the two QUIC transports: `direct` (the default) and `tasks` |
-//! | [`discovery`], [`streams`], [`functions`], [`groups`] | the handles of each feature |
-//! | `eventual` | the untyped replicas of eventual collections |
+//! | `repair` | finding and repairing damage in the stores of a running node |
+//! | `data_dir` | the files around the stores: key, locks, labels, schemas and tombstones |
+//! | [`backup`] | backup and restore of a data directory |
+//! | `shared` | the state that a node's handles share: peer catalog and zones |
+//! | [`transport`] | the interface to a transport, QUIC, NAT traversal and port mapping |
+//! | [`discovery`] | the handle of the peer catalog |
 //! | `bootstrap` | finding the first peers: address books ([`book`]), DNS seeds and the DHT |
+//! | [`streams`] | producers, consumers and workers |
+//! | [`functions`] | callers and handlers |
+//! | [`groups`] | the members of Raft groups, and the control channel for operators |
+//! | `eventual` | the untyped replicas of eventual collections |
 //! | `network` | [`Network`], its builder, and [`inspect`] |
-//! | [`backup`] | backup and restore |
 //! | `event_loop` | the task that drives the node; `event_loop/execute.rs` executes its actions |
-//! | [`embed`] | the runtime and socket for programs with their own loop |
+//! | [`quic`] | the public items of `transport/quic`, and the start of a node on it |
 //! | `conformance` | the test suite for runtimes and transports |
-//!
-//! There are two exceptions: a hidden method of `Transport` returns the sockets of the default QUIC
-//! transport, and `quic` re-exports the function that starts a node on it.
+//! | [`embed`] | the runtime and socket for programs with their own loop |
+//! | `internal` | what only the other mosaik crates use |
 #![deny(unsafe_code)]
 
 pub mod backup;

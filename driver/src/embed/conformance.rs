@@ -18,8 +18,8 @@ use mosaik_proto::{
 
 use super::{Driver, Threads, launch::Host, runtime::LoopRuntime};
 use crate::{
-    Config,
     conformance::Harness,
+    network::config::Config,
     sync::watch::lock,
     transport::{
         Refused, Transport,

@@ -8,6 +8,7 @@ mod function_length;
 mod import_cycles;
 mod markdown;
 mod metric_help;
+mod module_order;
 mod spec_coverage;
 mod system_bypasses;
 mod unused_files;
@@ -80,6 +81,7 @@ pub(crate) fn tidy(tree: &Tree) -> Vec<Finding> {
     let rust = rust_files(tree);
     let mut found = function_length::check(&rust);
     found.extend(import_cycles::check(&rust));
+    found.extend(module_order::check(&rust));
     found.extend(forbidden_imports::check(&rust));
     found.extend(forbidden_code::check(tree, &rust));
     found.extend(system_bypasses::check(&rust));
