@@ -1,6 +1,7 @@
 //! The handle of a running node, [`Network`].
 
 pub(crate) mod access;
+pub(crate) mod addresses;
 pub(crate) mod admission;
 mod backup;
 pub(crate) mod builder;
@@ -10,6 +11,8 @@ mod diagnose;
 pub(crate) mod error;
 mod failure_domain;
 pub mod inspect;
+pub(crate) mod launch;
+pub(crate) mod network_on;
 pub(crate) mod readiness;
 mod retire;
 pub(crate) mod secrets;
@@ -45,7 +48,7 @@ use crate::{
 };
 
 /// A running node, independent of the async runtime. Driver crates start one as a
-/// [`NetworkOn`](builder::NetworkOn). Clones refer to the same node.
+/// [`NetworkOn`](network_on::NetworkOn). Clones refer to the same node.
 ///
 /// Dropping the last clone shuts the node down in the background: it delivers accepted items, sends
 /// a signed leave message and closes its connections. [`shutdown`](Self::shutdown) does the same

@@ -18,12 +18,7 @@ use super::{
 };
 use crate::{
     bootstrap::address_book::Books,
-    network::{
-        self,
-        builder::{self, Launch, NetworkOn},
-        config::Config,
-        error::Error,
-    },
+    network::{self, builder, config::Config, error::Error, launch::Launch, network_on::NetworkOn},
     quic::start::start_on,
     runtime::{DynRuntime, Runtime as _},
     transport::quic::System,

@@ -1,9 +1,6 @@
 //! The builder that configures a node and starts it on an async runtime.
 
-use std::{
-    collections::BTreeSet, fmt, marker::PhantomData, net::SocketAddr, ops::Deref, path::PathBuf,
-    pin::Pin, sync::Arc,
-};
+use std::{fmt, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
 
 use mosaik_proto::{
     NetworkId,
@@ -17,41 +14,16 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::Background;
 
-use super::{Network, config::Config, failure_domain, inspect::Inspection};
+use super::{
+    addresses::Addresses, config::Config, error::Error, failure_domain, inspect::Inspection,
+    launch::Launch, network_on::NetworkOn,
+};
 use crate::{
     bootstrap::{address_book::Books, seed::Seeds},
     discovery::ConfigBuilder,
     groups::FoundersArg,
-    network::error::Error,
-    shared::{
-        catch_panics::guard,
-        one_or_many::{OneOrMany, Variant},
-    },
+    shared::{catch_panics::guard, one_or_many::OneOrMany},
 };
-
-/// An async runtime that can start nodes. Each driver crate implements this for use with
-/// [`NetworkBuilder`]. The `Default` value is used if the program does not choose a runtime.
-pub trait Launch: Default {
-    /// False if the node binds no real socket, so that it need not wait for the host's ports.
-    #[doc(hidden)]
-    const BINDS_REAL_PORTS: bool = true;
-
-    /// Starts a node with this configuration.
-    ///
-    /// # Errors
-    /// Returns an [`Error`] if the node cannot start. Nothing is left running.
-    fn launch(self, config: Config) -> Result<Network, Error>;
-
-    /// Runs before the node's data directory is opened, so that a simulator can provide its files.
-    #[doc(hidden)]
-    fn prepare_data_dir(&self) {}
-
-    /// Returns false if the node may start no thread, so that `build` blocks its caller instead.
-    #[doc(hidden)]
-    fn has_threads(&self) -> bool {
-        true
-    }
-}
 
 /// Configures a node; [`build`](Self::build) starts it.
 #[must_use = "the node is not started until `build()` is called"]
@@ -232,7 +204,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// as a forwarded port or the public address of a cloud VM.
     ///
     /// The address is advertised from the start, and a peer verifies it
-    /// ([`Network::reachability`]). This is
+    /// ([`Network::reachability`](super::Network::reachability)). This is
     /// [`with_announced_addresses`](Self::with_announced_addresses) for a single address.
     pub fn with_external_addr(mut self, addr: SocketAddr) -> Self {
         self.config.reach.external.insert(Address::Udp(addr));
@@ -662,43 +634,6 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 }
 
-/// The part of [`NetworkBuilder::build`] that waits. As a trait object, it is compiled here instead
-/// of in each application.
-fn prepare(
-    config: Config,
-    background: Background,
-    binds_real_ports: bool,
-) -> Pin<Box<dyn Future<Output = Result<Config, Error>> + Send + Sync>> {
-    Box::pin(async move {
-        let config = config.finalize(&background).await?;
-        if binds_real_ports {
-            // A node that is shutting down may still hold the requested ports.
-            crate::transport::quic::wait_until_free(config.addrs()).await;
-        }
-        Ok(config)
-    })
-}
-
-fn warn_replaced(method: &str) {
-    tracing::warn!("`NetworkBuilder::{method}` replaces an earlier call, which has no effect");
-}
-
-impl<L> fmt::Debug for NetworkBuilder<L> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NetworkBuilder").field("config", &self.config).finish()
-    }
-}
-
-/// A running node with the constructors for one async runtime.
-///
-/// It dereferences to the runtime-independent [`Network`], which has the node's methods. Take
-/// `&Network` in code that should work on any runtime. Clones refer to the same node, which shuts
-/// down when the last one is dropped.
-pub struct NetworkOn<L> {
-    network: Network,
-    launched: PhantomData<fn() -> L>,
-}
-
 impl<L: Launch> NetworkOn<L> {
     /// Starts a node with default settings; see [`NetworkBuilder::build`]. This takes milliseconds
     /// and needs no network connectivity.
@@ -739,80 +674,29 @@ impl<L: Launch> NetworkOn<L> {
     }
 }
 
-impl<L> NetworkOn<L> {
-    pub(crate) const fn new_running(network: Network) -> Self {
-        Self { network, launched: PhantomData }
-    }
+/// The part of [`NetworkBuilder::build`] that waits. As a trait object, it is compiled here instead
+/// of in each application.
+fn prepare(
+    config: Config,
+    background: Background,
+    binds_real_ports: bool,
+) -> Pin<Box<dyn Future<Output = Result<Config, Error>> + Send + Sync>> {
+    Box::pin(async move {
+        let config = config.finalize(&background).await?;
+        if binds_real_ports {
+            // A node that is shutting down may still hold the requested ports.
+            crate::transport::quic::wait_until_free(config.addrs()).await;
+        }
+        Ok(config)
+    })
 }
 
-impl Network {
-    /// Returns a handle of this node that has the `Network` type of any runtime, for example to pass
-    /// a simulated node to a function that takes a `mosaik::Network`. The node stays on its runtime.
-    #[must_use]
-    pub fn cast<L>(&self) -> NetworkOn<L> {
-        NetworkOn::new_running(self.clone())
-    }
+fn warn_replaced(method: &str) {
+    tracing::warn!("`NetworkBuilder::{method}` replaces an earlier call, which has no effect");
 }
 
-impl<L> Clone for NetworkOn<L> {
-    fn clone(&self) -> Self {
-        Self::new_running(self.network.clone())
-    }
-}
-
-impl<L> Deref for NetworkOn<L> {
-    type Target = Network;
-
-    fn deref(&self) -> &Network {
-        &self.network
-    }
-}
-
-impl<L> AsRef<Network> for NetworkOn<L> {
-    fn as_ref(&self) -> &Network {
-        &self.network
-    }
-}
-
-impl<L> fmt::Debug for NetworkOn<L> {
+impl<L> fmt::Debug for NetworkBuilder<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.network, f)
-    }
-}
-
-/// One or more addresses to bind, as accepted by [`NetworkBuilder::with_addresses`]. The parameter
-/// `V` distinguishes the implementations and is inferred.
-pub trait Addresses<V> {
-    /// Converts the value into a set of socket addresses.
-    fn into_addresses(self) -> BTreeSet<SocketAddr>;
-}
-
-impl<T: Into<BTreeSet<SocketAddr>>> Addresses<Variant<0>> for T {
-    fn into_addresses(self) -> BTreeSet<SocketAddr> {
-        self.into()
-    }
-}
-
-impl Addresses<Variant<1>> for SocketAddr {
-    fn into_addresses(self) -> BTreeSet<SocketAddr> {
-        [self].into()
-    }
-}
-
-impl<I: Into<std::net::IpAddr>> Addresses<Variant<1>> for (I, u16) {
-    fn into_addresses(self) -> BTreeSet<SocketAddr> {
-        [self.into()].into()
-    }
-}
-
-impl Addresses<Variant<1>> for Vec<SocketAddr> {
-    fn into_addresses(self) -> BTreeSet<SocketAddr> {
-        self.into_iter().collect()
-    }
-}
-
-impl Addresses<Variant<1>> for &[SocketAddr] {
-    fn into_addresses(self) -> BTreeSet<SocketAddr> {
-        self.iter().copied().collect()
+        f.debug_struct("NetworkBuilder").field("config", &self.config).finish()
     }
 }
