@@ -223,11 +223,13 @@ pub(crate) fn start_with(
     prepare_sockets(&runtime, &transport, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), runtime.now().wall)?;
     let clock = Clock::of(&runtime);
-    let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
+    let discovery = config.discovery.core;
+    let backlog = config.discovery.events_backlog;
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
     let services = (clock, runtime.machines(), runtime.background());
-    let (policy, dir, founders) = (config.policy, config.identity.opened_dir, config.founders);
-    let mut shared = Shared::new(entry, policy, config.network, services, catalog, dir, founders);
+    let Config { policy, network, founders, .. } = config;
+    let dir = config.identity.opened_dir;
+    let mut shared = Shared::new(entry, policy, network, services, catalog, dir, founders);
     shared.member_options = config.member_options;
     shared.strict = config.strict;
     shared.timing = config.groups.timing;
@@ -307,12 +309,11 @@ impl PendingLoop {
         if self.shared.lock_conflict().is_none() {
             return self.start();
         }
-        let (runtime, shared) = (self.runtime.clone(), Arc::clone(&self.shared));
-        let (streams, functions, groups) = (
-            Arc::clone(&self.streams.registry),
-            Arc::clone(&self.functions),
-            Arc::clone(&self.groups),
-        );
+        let runtime = self.runtime.clone();
+        let shared = Arc::clone(&self.shared);
+        let streams = Arc::clone(&self.streams.registry);
+        let functions = Arc::clone(&self.functions);
+        let groups = Arc::clone(&self.groups);
         let eventual = Arc::clone(&self.eventual);
         let end = move || {
             streams.end();
@@ -332,7 +333,9 @@ impl PendingLoop {
         let searches = !core.discovery.no_automatic_bootstrap;
         let saved = SavedMembers::new(&shared, Arc::downgrade(&transport), self.seeds);
         let (members, task) = saved.filter(|_| searches).unzip();
-        task.into_iter().for_each(|task| runtime.spawn(task));
+        if let Some(task) = task {
+            runtime.spawn(task);
+        }
         let eventual = Arc::clone(&self.eventual);
         groups::control::on_demand::spawn(&runtime, &self.groups, eventual, &books);
         shared.metrics.memory_budget.set(self.memory_budget as f64);
@@ -391,8 +394,8 @@ fn spawn_background_tasks(
         });
     };
     for name in BTreeSet::from_iter(peer_sources.names.iter().cloned()) {
-        let (runtime, transport) = (runtime.clone(), Arc::downgrade(transport));
-        spawn(Box::pin(dns::watch(runtime, transport, Arc::clone(state), name)));
+        let transport = Arc::downgrade(transport);
+        spawn(Box::pin(dns::watch(runtime.clone(), transport, Arc::clone(state), name)));
     }
     #[cfg(feature = "dht")]
     if let Some(dht) = peer_sources.dht.clone() {
