@@ -141,7 +141,7 @@ impl Disk for SimDisk {
         Ok(self.file(directory.next))
     }
 
-    /// Renames durably. `driver/tests/store` covers renames that a crash undoes.
+    /// Renames durably. `storage/tests/store` covers renames that a crash undoes.
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut directory = self.directory()?;
         let file = directory.names.remove(from).ok_or(io::ErrorKind::NotFound)?;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mosaik_driver::storage::disk::{Disk, DiskFile};
+use mosaik_storage::disk::{Disk, DiskFile};
 
 /// The sizes in which writes are atomic in a crash: a sector, or less on a faulty disk.
 const PIECES: [usize; 2] = [512, 24];

@@ -1,6 +1,6 @@
 //! Tests that bit flips and other corruption of stored files are detected.
 
-use mosaik_driver::storage::{Damage, LogStore, StoreError};
+use mosaik_storage::{Damage, LogStore, StoreError};
 use mosaik_testkit::size;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Property tests: after random steps and crashes, the store must match the model.
 
-use mosaik_driver::storage::{InMemoryLogStore, LogStore, Wal};
+use mosaik_storage::{InMemoryLogStore, LogStore, Wal};
 use mosaik_testkit::size;
 use proptest::prelude::*;
 

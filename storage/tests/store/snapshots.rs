@@ -1,7 +1,7 @@
 //! Tests snapshots that are unfinished or staged.
 
-use mosaik_driver::storage::{LogStore, StoreError, disk::Disk as _};
 use mosaik_proto::{limits, raft::Write};
+use mosaik_storage::{LogStore, StoreError, disk::Disk as _};
 
 use crate::{
     model::{content, snapshot},

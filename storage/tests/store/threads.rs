@@ -9,12 +9,12 @@ use std::{
     },
 };
 
-use mosaik_driver::storage::{Loaded, LogStore, Report, StoreError, StoreThread, Task, Wal};
 use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_proto::{
     limits,
     raft::{Ticket, Write},
 };
+use mosaik_storage::{Loaded, LogStore, Report, StoreError, StoreThread, Task, Wal};
 
 use crate::{
     files::store_dir,

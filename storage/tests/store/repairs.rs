@@ -1,7 +1,7 @@
 //! Injects a crash or an I/O error at every disk call of a repair.
 
-use mosaik_driver::storage::{LogStore, StoreError, Wal};
 use mosaik_proto::raft::Stored;
+use mosaik_storage::{LogStore, StoreError, Wal};
 
 use crate::{
     model::{Model, Step, found},

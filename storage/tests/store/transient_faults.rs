@@ -3,8 +3,8 @@
 
 use std::sync::mpsc::Receiver;
 
-use mosaik_driver::storage::{LogStore, Report, StoreThread, Task};
 use mosaik_proto::raft::{HardState, LogIndex, Term, Ticket, Write};
+use mosaik_storage::{LogStore, Report, StoreThread, Task};
 use mosaik_testkit::timeout;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Injects a crash or an I/O error at every disk call of a workload that has every kind of step.
 
-use mosaik_driver::storage::{LogStore, StoreError, Wal};
+use mosaik_storage::{LogStore, StoreError, Wal};
 use mosaik_testkit::size;
 
 use crate::{

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use mosaik_driver::storage::{Loaded, LogStore, SnapshotReader, StoreError};
 use mosaik_proto::{
     PeerId,
     raft::{
@@ -11,6 +10,7 @@ use mosaik_proto::{
     },
     streams::item,
 };
+use mosaik_storage::{Loaded, LogStore, SnapshotReader, StoreError};
 use proptest::prelude::*;
 
 pub(crate) const ORIGIN: Origin = Origin { session: 0x1122_3344_5566_7788, number: 9 };

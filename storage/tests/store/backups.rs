@@ -5,15 +5,13 @@ use std::{
     thread,
 };
 
-use mosaik_driver::{
-    backup,
-    storage::{LogStore, Wal},
-};
+use mosaik_driver::backup;
 use mosaik_proto::{
     Digest,
     groups::CommitPoint,
     raft::{Position, Run},
 };
+use mosaik_storage::{LogStore, Wal};
 use mosaik_testkit::TempDir;
 use proptest::prelude::*;
 

@@ -1,7 +1,7 @@
 //! Tests a store that leaves its log on disk, and the reads of that log.
 
-use mosaik_driver::storage::{LogReader, LogStore, StoreError, Wal};
 use mosaik_proto::raft::{LogIndex, Run, Write};
+use mosaik_storage::{LogReader, LogStore, StoreError, Wal};
 use mosaik_testkit::size;
 use proptest::prelude::*;
 

@@ -1,6 +1,6 @@
 //! Tests how much of its disk a store takes, and what it does when the disk is full.
 
-use mosaik_driver::storage::{LogStore, Wal};
+use mosaik_storage::{LogStore, Wal};
 
 use crate::{
     model::{Durable, Model, Step},

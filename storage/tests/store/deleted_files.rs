@@ -1,6 +1,6 @@
 //! Tests that the space of deleted files is freed in steps (STORE-89).
 
-use mosaik_driver::storage::{Freed, LogStore, Wal};
+use mosaik_storage::{LogStore, Wal, internal::Freed};
 
 use crate::{
     model::{Durable, Model, Step},

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use mosaik_driver::storage::{LogStore, StoreError, Wal};
 use mosaik_proto::groups::LOST_STORE;
+use mosaik_storage::{LogStore, StoreError, Wal};
 use mosaik_testkit::TempDir;
 
 use crate::{
