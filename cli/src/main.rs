@@ -125,8 +125,10 @@ fn main() -> ExitCode {
         Command::Sim(arguments) => sim::run(&arguments),
         Command::Ticket(command) => ticket::run(command),
         Command::Tdx(command) => tdx::run(command),
-        Command::Completions(arguments) => man_and_completions::completions(&arguments, definition),
-        Command::Man => man_and_completions::man(definition),
+        Command::Completions(arguments) => {
+            man_and_completions::completions(&arguments, &definition)
+        }
+        Command::Man => man_and_completions::man(&definition),
     };
     let code = done.unwrap_or_else(|error| match error.downcast_ref::<io::Error>() {
         // The reader closed the pipe early, as `| head` does.

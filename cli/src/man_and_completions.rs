@@ -18,7 +18,8 @@ pub(crate) struct Completions {
     shell: Shell,
 }
 
-pub(crate) fn completions(arguments: &Completions, mut command: Command) -> Outcome {
+pub(crate) fn completions(arguments: &Completions, command: &Command) -> Outcome {
+    let mut command = without_hidden(command);
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, "mosaik", &mut script);
     io::stdout().write_all(&script)?;
@@ -26,8 +27,8 @@ pub(crate) fn completions(arguments: &Completions, mut command: Command) -> Outc
 }
 
 /// Prints a single man page that covers all commands.
-pub(crate) fn man(command: Command) -> Outcome {
-    let mut command = command.disable_help_subcommand(true);
+pub(crate) fn man(command: &Command) -> Outcome {
+    let mut command = without_hidden(command).disable_help_subcommand(true);
     command.build();
     let (page, out) = (Man::new(command.clone()), &mut io::stdout().lock());
     page.render_title(out)?;
@@ -40,6 +41,15 @@ pub(crate) fn man(command: Command) -> Outcome {
         writeln!(out, ".TP\n.B {code}\n{meaning}")?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Copies the top-level command without its hidden subcommands, which clap's generators would list.
+fn without_hidden(command: &Command) -> Command {
+    Command::new(command.get_name().to_owned())
+        .version(env!("CARGO_PKG_VERSION"))
+        .about(command.get_about().cloned().unwrap_or_default())
+        .args(command.get_arguments().cloned())
+        .subcommands(command.get_subcommands().filter(|inner| !inner.is_hide_set()).cloned())
 }
 
 /// Writes a subsection for each command that can be run.

@@ -108,10 +108,14 @@ fn the_timeline_of_a_failure_shows_it_as_text() {
 #[tokio::test]
 async fn help_covers_all_commands_and_hides_secrets() {
     let host = Host::new();
-    host.expect_output("man", 0, &[".SS \"mosaik ticket issue\"", "MOSAIK_NETWORK", "EXIT STATUS"])
+    let man = host
+        .expect_output("man", 0, &[".SS \"mosaik ticket issue\"", "MOSAIK_NETWORK", "EXIT STATUS"])
         .await;
+    assert!(!man.out.contains("lock-supervisor"));
     for shell in ["bash", "zsh", "fish"] {
-        host.expect_output(&format!("completions {shell}"), 0, &["bootstrap", "keygen"]).await;
+        let script =
+            host.expect_output(&format!("completions {shell}"), 0, &["bootstrap", "keygen"]).await;
+        assert!(!script.out.contains("lock-supervisor"), "{shell}");
     }
     let help = host
         .expect_output("top --help MOSAIK_GUEST_TICKET=hush", 0, &["MOSAIK_GUEST_TICKET"])
