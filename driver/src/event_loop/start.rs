@@ -26,6 +26,7 @@ use crate::{
         saved_members::{SavedMembers, SeedAddresses},
         seed::Name,
     },
+    discovery::ConfigBuilder,
     eventual, functions,
     groups::{self, registry::Registry as GroupRegistry},
     network::{
@@ -223,11 +224,10 @@ pub(crate) fn start_with(
     prepare_sockets(&runtime, &transport, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), runtime.now().wall)?;
     let clock = Clock::of(&runtime);
-    let discovery = config.discovery.core;
-    let backlog = config.discovery.events_backlog;
+    let ConfigBuilder { core: discovery, events_backlog: backlog, .. } = config.discovery;
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
     let services = (clock, runtime.machines(), runtime.background());
-    let Config { policy, network, founders, .. } = config;
+    let Config { policy, network, founders, peer_sources: sources, .. } = config;
     let dir = config.identity.opened_dir;
     let mut shared = Shared::new(entry, policy, network, services, catalog, dir, founders);
     shared.member_options = config.member_options;
@@ -239,7 +239,6 @@ pub(crate) fn start_with(
     shared.memory.set_probe(Probe::new(config.memory_limit, runtime.has_virtual_time()));
     guard_tickets(&shared);
     config.secrets.reloader(&shared).into_iter().for_each(|task| runtime.spawn(task));
-    let sources = config.peer_sources;
     prepare_search(&shared, &discovery, &sources, has_fixed_port);
     configure_transport(&transport, &shared);
     let streams = streams::Streams::new(Arc::clone(&shared));
