@@ -40,7 +40,7 @@ pub trait System: Send + Sync + fmt::Debug {
 /// The values of process-wide variables, by the address of their `static`.
 pub type Locals = Mutex<BTreeMap<usize, Arc<dyn Any + Send + Sync>>>;
 
-/// A simulated file system. Each method behaves as the function of that name in [`fs`](super::fs).
+/// A simulated file system. Each method behaves as the function of that name in `fs`.
 #[expect(missing_docs, reason = "documented in `fs`")]
 pub trait FileSystem {
     fn open(&self, path: &Path, options: &OpenOptions) -> io::Result<Box<dyn OpenFile>>;

@@ -306,7 +306,7 @@ impl<L: Launch> NetworkBuilder<L> {
     ///   spread over the members.
     /// - A member without a data directory waits 10 s before it enlarges the quorum of a group that
     ///   has data, and gets no vote in one whose voters are all durable.
-    /// - A durable voter that [shuts down](Network::shutdown) gives up its vote, if three remain.
+    /// - A durable voter that [shuts down](super::Network::shutdown) gives up its vote, if three remain.
     ///   The shutdown logs an error for each closed store that still needs this node.
     /// - A new group waits for a majority of the [seeds](Self::with_bootstrap). Give names or
     ///   addresses that outlive their hosts, without peer ids. If one name stands for all hosts and
@@ -590,7 +590,7 @@ impl<L: Launch> NetworkBuilder<L> {
     ///
     /// The path `/health` is a liveness probe, which returns 200 unless a node's event loop has not
     /// run for 3 s. `/ready` returns 200 if the running nodes that were given this address are
-    /// [ready](Network::readiness), and otherwise 503 with the reasons.
+    /// [ready](super::Network::readiness), and otherwise 503 with the reasons.
     #[cfg(feature = "prometheus")]
     pub fn with_prometheus_addr(mut self, addr: impl Into<Option<SocketAddr>>) -> Self {
         self.config.prometheus = addr.into();

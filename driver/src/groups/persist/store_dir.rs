@@ -304,6 +304,7 @@ fn has_log(path: &Path) -> bool {
 mod tests {
     use std::sync::atomic::Ordering::Relaxed;
 
+    use mosaik_host::internal::fs::File;
     use mosaik_proto::{
         groups::{ConsensusConfig, GroupKey},
         raft::Founders,
