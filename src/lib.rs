@@ -69,6 +69,7 @@ mod function_traits;
 pub mod manual;
 mod stream_traits;
 #[cfg(feature = "tdx")]
+#[doc(hidden)]
 pub mod tee;
 mod watched_file;
 
@@ -123,6 +124,7 @@ pub use mosaik_proto::{
 };
 pub use stream_traits::{ConsumerOf, ProducerOf, StreamConsumer, StreamProducer, StreamWorker};
 #[cfg(feature = "tdx")]
+#[doc(inline)]
 pub use tee::tdx;
 
 /// Node configuration, reachability, diagnostics and errors.
@@ -137,10 +139,12 @@ pub mod network {
         reach::{ParseRelayModeError, Reachability, RelayMode, Way},
         refusals::{By, Refusal},
         why::{Finding, Reason, Topic, What, Why},
-        wire::CloseCode,
     };
 
+    #[doc(hidden)]
+    pub use crate::CloseCode;
     #[cfg(feature = "tokio")]
+    #[doc(hidden)]
     pub use crate::{Network, NetworkBuilder};
     #[cfg(feature = "tokio")]
     pub use mosaik_driver_tokio::Tokio;
@@ -306,18 +310,22 @@ pub mod tickets {
     pub use crate::watched_file::{FileError, WatchedFile};
 
     /// The signed duration type that [`Expiration::after`] takes.
-    pub use chrono::{Duration, Duration as ChronoDuration};
+    pub use chrono::Duration as ChronoDuration;
+    #[doc(hidden)]
+    pub use chrono::Duration;
 }
 
-/// Ids, encodings and formatting helpers.
+/// Helpers for conversions and formatting.
 pub mod primitives {
-    pub use bytes::{self, Bytes, BytesMut};
-    pub use mosaik_driver::{Datum, OneOrMany as IntoIterOrSingle, Variant};
+    pub use bytes;
+    pub use mosaik_driver::{OneOrMany as IntoIterOrSingle, Variant};
     pub use mosaik_proto::{
         Abbreviated, FmtItem, FmtIter, PlainFmt, Pretty, PrettyFmtExt, Redacted, RedactedFmtExt,
         Short, ShortFmt, ShortFmtExt,
-        ids::{Digest, Tag, UniqueId},
     };
+
+    #[doc(hidden)]
+    pub use crate::{Bytes, BytesMut, Datum, Digest, Tag, UniqueId};
 }
 
 /// The declaration macros.
@@ -338,28 +346,29 @@ pub mod __private {
 /// Computes the [`UniqueId`] of a string literal at compile time.
 ///
 /// Equivalent to `UniqueId::from(text)`: exactly 64 hex digits are parsed as the id, and any other
-/// text is hashed. [`id!`] is an alias.
+/// text is hashed.
 ///
 /// ```
-/// use mosaik::{StreamId, unique_id};
+/// use mosaik::{StreamId, id};
 ///
-/// const TICKS: StreamId = unique_id!("ticks");
+/// const TICKS: StreamId = id!("ticks");
 /// assert_eq!(TICKS, StreamId::from("ticks"));
 /// ```
 #[macro_export]
-macro_rules! unique_id {
+macro_rules! id {
     ($($t:tt)*) => {
         $crate::__unique_id_impl!(@$crate; $($t)*)
     };
 }
 
-/// Short for [`unique_id!`].
+/// Alias of [`id!`].
 ///
 /// ```
 /// assert_eq!(mosaik::id!("ticks"), mosaik::unique_id!("ticks"));
 /// ```
+#[doc(hidden)]
 #[macro_export]
-macro_rules! id {
+macro_rules! unique_id {
     ($($t:tt)*) => {
         $crate::__unique_id_impl!(@$crate; $($t)*)
     };
@@ -393,7 +402,7 @@ macro_rules! id {
 /// }
 /// ```
 ///
-/// - **Id.** A string literal is hashed at compile time, as by [`unique_id!`]. Any other expression
+/// - **Id.** A string literal is hashed at compile time, as by [`id!`]. Any other expression
 ///   must be `Into<StreamId>`. Without an id, the stream is identified by its item type.
 /// - **Keys.** Each key configures the builder, in order, and may be repeated.
 ///   Values are evaluated each time the stream is opened.

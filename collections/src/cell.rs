@@ -50,6 +50,7 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     }
 
     /// Alias of [`get`](Self::get).
+    #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
@@ -76,6 +77,7 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     }
 
     /// Alias of [`is_none`](Self::is_none).
+    #[doc(hidden)]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.is_none()
@@ -123,9 +125,7 @@ impl<T: Value> Cell<T, true> {
     }
 
     /// Alias of [`write`](Self::write).
-    ///
-    /// # Errors
-    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.
+    #[doc(hidden)]
     pub fn set(&self, value: T) -> WriteFuture<T> {
         self.write(value)
     }

@@ -204,12 +204,21 @@ macro_rules! impl_into_iterator {
 macro_rules! constructors {
     ($name:ident [$($type:ident: $bound:ident),*] [$($constant:ident)?], $reader:ty, $writer:ty) => {
         impl<$($type: $bound,)* $(const $constant: u64,)?> $name<$($type,)* $($constant,)? true> {
-            /// Opens the collection for reading and writing. Alias of [`writer`](Self::writer).
+            /// Opens the collection for reading and writing. If it has a leader, this makes the
+            /// node eligible to vote.
+            ///
+            /// Returns immediately. The collection looks empty until it is [loaded](When::loaded),
+            /// and lacks the writes of other members until it has caught up; see [`When`].
+            ///
+            /// All handles on a node share one replica, which votes if any of them does. A node
+            /// replicates up to 4,096 groups and Raft collections, or fewer if its tickets, streams
+            /// and functions fill its discovery entry. Writes to any further one fail with
+            /// `TooManyGroups`. A `Store` counts as one.
             pub fn new(network: &Network, store: impl Into<StoreId>) -> $writer {
                 Self::writer(network, store)
             }
 
-            /// Alias of [`writer_with_config`](Self::writer_with_config).
+            /// Like [`new`](Self::new), with the given configuration.
             pub fn new_with_config(
                 network: &Network,
                 store: impl Into<StoreId>,
@@ -222,23 +231,14 @@ macro_rules! constructors {
         impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool>
             $name<$($type,)* $($constant,)? IS_WRITER>
         {
-            /// Opens the collection for reading and writing. If it has a leader, this makes the
-            /// node eligible to vote.
-            ///
-            /// Returns immediately. The collection looks empty until it is [loaded](When::loaded),
-            /// and lacks the writes of other members until it has caught up; see [`When`].
-            ///
-            /// All handles on a node share one replica, which votes if any of them does. A node
-            /// replicates up to 4,096 groups and Raft collections, or fewer if its tickets, streams
-            /// and functions fill its discovery entry. Writes to any further one fail with
-            /// `TooManyGroups`. A `Store` counts as one.
+            /// Alias of [`new`](Self::new).
+            #[doc(hidden)]
             pub fn writer(network: &Network, store: impl Into<StoreId>) -> $writer {
                 Self::writer_with_config(network, store, CollectionConfig::default())
             }
 
-            /// Like [`writer`](Self::writer), with the given configuration.
-            ///
-            /// A type without parameters needs its alias here: `LockWriter::writer_with_config`.
+            /// Alias of [`new_with_config`](Self::new_with_config).
+            #[doc(hidden)]
             pub fn writer_with_config(
                 network: &Network,
                 store: impl Into<StoreId>,

@@ -53,6 +53,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     }
 
     /// Alias of [`get`](Self::get).
+    #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
@@ -79,6 +80,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     }
 
     /// Alias of [`is_none`](Self::is_none).
+    #[doc(hidden)]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.is_none()
@@ -154,9 +156,7 @@ impl<T: Value> Once<T, true> {
     }
 
     /// Alias of [`write`](Self::write).
-    ///
-    /// # Errors
-    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.
+    #[doc(hidden)]
     pub fn set(&self, value: T) -> WriteFuture<T, Exchange> {
         self.write(value)
     }

@@ -156,6 +156,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     }
 
     /// Alias of [`iter`](Self::iter).
+    #[doc(hidden)]
     pub fn iter_asc(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
         self.snapshot(false).filter_map(|ranked| skip(decoded(&ranked)))
     }

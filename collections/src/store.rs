@@ -66,7 +66,8 @@ pub type StoreWriter = Store<true>;
 pub type StoreReader = Store<false>;
 
 impl Store<true> {
-    /// Opens the store for reading and writing. Alias of [`writer`](Self::writer).
+    /// Opens the store for reading and writing. Returns immediately; the store looks empty until it
+    /// is [loaded](When::loaded) or [online](When::online).
     pub fn new(network: &Network, store: impl Into<StoreId>) -> Self {
         Self::writer(network, store)
     }
@@ -132,13 +133,13 @@ impl Store<true> {
 }
 
 impl<const IS_WRITER: bool> Store<IS_WRITER> {
-    /// Opens the store for reading and writing. Returns immediately; the store looks empty until it
-    /// is [loaded](When::loaded) or [online](When::online).
+    /// Alias of [`new`](Self::new).
+    #[doc(hidden)]
     pub fn writer(network: &Network, store: impl Into<StoreId>) -> StoreWriter {
         Self::writer_with_config(network, store, CollectionConfig::default())
     }
 
-    /// Like [`writer`](Self::writer), with the given configuration.
+    /// Like [`new`](Store::new), with the given configuration.
     ///
     /// # Examples
     /// ```no_run

@@ -59,7 +59,8 @@ pub use self::{
     wait_conditions::{ChannelConditions, When},
 };
 
-/// States of subscriptions, and futures that wait for them.
+/// Released paths of items of this module.
+#[doc(hidden)]
 pub mod status {
     pub use mosaik_proto::streams::{EndReason, State};
 

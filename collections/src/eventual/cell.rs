@@ -68,6 +68,7 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     }
 
     /// Alias of [`get`](Self::get).
+    #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
@@ -101,6 +102,7 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     }
 
     /// Alias of [`is_none`](Self::is_none).
+    #[doc(hidden)]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.is_none()
@@ -134,6 +136,7 @@ impl<T: Value> Cell<T, true> {
     }
 
     /// Alias of [`write`](Self::write).
+    #[doc(hidden)]
     pub fn set(&self, value: T) -> WriteFuture<T> {
         self.write(value)
     }

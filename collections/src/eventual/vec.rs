@@ -102,6 +102,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     }
 
     /// Alias of [`front`](Self::front).
+    #[doc(hidden)]
     #[must_use]
     pub fn head(&self) -> Option<T> {
         self.front()
@@ -114,6 +115,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     }
 
     /// Alias of [`back`](Self::back).
+    #[doc(hidden)]
     #[must_use]
     pub fn last(&self) -> Option<T> {
         self.back()

@@ -25,6 +25,7 @@ impl When {
     }
 
     /// Alias of [`loaded`](Self::loaded): an eventual collection accepts writes without peers.
+    #[doc(hidden)]
     pub fn online(&self) -> GroupFuture<()> {
         self.loaded()
     }

@@ -40,6 +40,7 @@ use crate::{
     telemetry::trace::Tracer,
 };
 
+#[doc(hidden)]
 pub use super::error::CallError;
 
 /// The default timeout of a call.
@@ -405,6 +406,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// An alias of [`require_ticket`](Self::require_ticket).
+    #[doc(hidden)]
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
         let guarded = Guarded::new(validator, &self.registry.shared);
         self.demands.validators.push(Arc::new(guarded));

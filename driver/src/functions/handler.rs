@@ -114,6 +114,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// An alias of [`require_ticket`](Self::require_ticket).
+    #[doc(hidden)]
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
         let guarded = Guarded::new(validator, &self.registry.shared);
         self.demands.validators.push(Arc::new(guarded));

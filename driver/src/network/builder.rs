@@ -445,6 +445,7 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Alias of [`with_mdns`](Self::with_mdns).
+    #[doc(hidden)]
     pub fn with_mdns_discovery(self, wanted: bool) -> Self {
         self.with_mdns(wanted)
     }

@@ -32,6 +32,7 @@ use crate::{
     telemetry::trace::{self, Operation, Span},
 };
 
+#[doc(hidden)]
 pub use mosaik_proto::streams::ConsumerConfig;
 
 pub use self::builder::ConsumerBuilder as Builder;
@@ -241,24 +242,25 @@ impl<D: Datum> Consumer<D> {
     /// ```no_run
     /// # async fn example(network: &mosaik_driver::Network) {
     /// let mut consumer = network.streams().consume::<String>();
-    /// while let Some(line) = consumer.recv().await {
+    /// while let Some(line) = consumer.next().await {
     ///     println!("{line}");
     /// }
     /// # }
     /// ```
-    #[inline]
-    pub fn recv(&mut self) -> impl Future<Output = Option<D>> {
-        Next(self)
-    }
-
-    /// An alias of [`recv`](Self::recv), so that `next()` works without importing `StreamExt`.
     #[inline]
     #[allow(clippy::should_implement_trait, reason = "`Stream` is implemented")]
     pub fn next(&mut self) -> impl Future<Output = Option<D>> {
         Next(self)
     }
 
-    /// Like [`recv`](Self::recv), but also returns the item's producer and sequence number. Cancel
+    /// Alias of [`next`](Self::next).
+    #[doc(hidden)]
+    #[inline]
+    pub fn recv(&mut self) -> impl Future<Output = Option<D>> {
+        Next(self)
+    }
+
+    /// Like [`next`](Self::next), but also returns the item's producer and sequence number. Cancel
     /// safe.
     pub async fn recv_from(&mut self) -> Option<(D, Sender)> {
         let item = self.recv().await?;

@@ -32,6 +32,7 @@ use crate::{
     sync::{broadcast::Events, budget::Budget, send_queue::Refused},
 };
 
+#[doc(hidden)]
 pub use mosaik_proto::streams::ProducerConfig;
 
 pub use self::builder::{BuilderError, ProducerBuilder as Builder};
