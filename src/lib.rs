@@ -57,6 +57,7 @@
 //! |---|---|
 //! | `tokio` (default) | [`Network`] |
 //! | `smol` | `smol::Network`; may be combined with `tokio` |
+//! | `json` | `json`: access from a shell and from other languages |
 //! | `prometheus` | an HTTP endpoint for metrics |
 //! | `otel` | OpenTelemetry trace propagation |
 //! | `dht` | discovery through the Mainline DHT |

@@ -17,6 +17,17 @@ pub use runtime::{TokioRuntime, TokioTimer};
 /// [runtime-independent `Network`](mosaik_driver::Network), which has its methods, such as
 /// [`streams`](mosaik_driver::Network::streams), [`functions`](mosaik_driver::Network::functions),
 /// [`groups`](mosaik_driver::Network::groups) and [`shutdown`](mosaik_driver::Network::shutdown).
+///
+/// # Examples
+/// ```no_run
+/// # mod mosaik { pub use mosaik_driver_tokio::Network; }
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let network = mosaik::Network::new("my-app").await?;
+/// println!("this node is {}", network.local().id());
+/// network.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
 pub type Network = mosaik_driver::NetworkOn<Tokio>;
 
 /// Configures a node on tokio. See [its settings](mosaik_driver::NetworkBuilder).

@@ -76,6 +76,16 @@ use crate::{
 /// A handle that was used in quick succession reads the clock only for every 64th item. If items
 /// that cost nothing are followed by items that take 10 ms or more, add a yield or move the work to
 /// another thread.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let network = mosaik::Network::new("my-app").await?;
+/// println!("this node is {}", network.local().id());
+/// network.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Network {
     shared: Arc<Shared>,

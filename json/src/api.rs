@@ -30,7 +30,7 @@ use crate::{
     wire::{self, MAX_NAMES, NAMES},
 };
 
-/// Serves collections, streams and functions as JSON. See the [crate's example](crate).
+/// Serves collections, streams and functions as JSON.
 ///
 /// Nobody has access until [`readers`](Self::readers) and [`writers`](Self::writers) say so. Serve
 /// the same names on several nodes for failover, and several `Api`s on one node for different
@@ -38,6 +38,20 @@ use crate::{
 ///
 /// **The serving node acts with its own rights.** Clients need none of the tickets that an exposed
 /// collection, stream or function requires, and a function sees this node as its caller.
+///
+/// # Examples
+/// ```no_run
+/// use mosaik::{collections::Map, json::{Api, Audience}};
+///
+/// # async fn example(network: mosaik::Network, tool: mosaik::PeerId) -> Result<(), Box<dyn std::error::Error>> {
+/// let api = Api::new(&network)
+///     .readers(Audience::anybody())
+///     .writers(Audience::only(tool))
+///     .with("stock", Map::<String, u32>::new(&network, "stock"));
+/// tokio::spawn(api.serve()?);
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "nothing is served until `serve()` is called"]
 pub struct Api {
     network: Network,

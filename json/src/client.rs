@@ -40,6 +40,18 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// [`request`](Self::request) passes JSON as text, and [`map`](Self::map) and its siblings return
 /// typed handles. A request goes to the fastest node that serves its name, and to another if that
 /// one is offline or lost. Clones share what they know about nodes, and keep the local node running.
+///
+/// # Examples
+/// ```no_run
+/// use mosaik::json::Client;
+///
+/// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let stock = Client::new(&network).map::<String, u32>("stock");
+/// stock.put("apples", &3).await?;
+/// assert_eq!(stock.get("apples").await?, Some(3));
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Client {
     router: Arc<Router>,

@@ -56,6 +56,18 @@ use crate::{
 ///
 /// An outage of the voters loses no worker. But [`Job::lost`] resolves, because a worker cannot
 /// tell an outage from being cut off.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(mails: mosaik_collections::Queue<String>) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut worker = mails.worker(1);
+/// while let Some(job) = worker.next().await {
+///     println!("sending {}", *job);
+///     job.confirm().await?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "a worker joins the queue at its first `next()`"]
 pub struct Worker<T: Value> {
     /// Detached, because the failure of a write for one job does not concern the next.

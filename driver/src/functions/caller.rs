@@ -66,6 +66,15 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// A request, a response or an item has at most 8 MiB. A node waits for at most 65,536 calls, and
 /// further ones are rejected at once. Up to 16,384 calls of one node run at a handler's node, and
 /// further ones queue. A node advertises as many functions as fit its entry, at most 1,024.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let double = network.functions().caller::<u64, u64, ()>().with_function_id("double").build();
+/// assert_eq!(double.call(21).await?, 42);
+/// # Ok(())
+/// # }
+/// ```
 pub struct Caller<Req, Res, E = ()> {
     function: FunctionId,
     pub(super) state: Arc<CallerState>,

@@ -29,6 +29,16 @@ pub use super::{error::BuilderError, stats::Stats};
 
 /// A function that this node serves. Dropping the handler stops serving it, and running calls are
 /// retried on other handlers.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let double = network.functions().handler().with_function_id("double");
+/// let _handler = double.serve(|n: u64, _| async move { Ok::<_, ()>(2 * n) })?;
+/// network.closed().await; // Serves for as long as `_handler` is alive.
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "dropping the handler stops serving the function"]
 pub struct Handler<Req, Res, E = ()> {
     function: FunctionId,

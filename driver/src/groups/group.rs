@@ -78,6 +78,21 @@ pub enum Consistency {
 /// Each queued command counts 160 bytes besides its own. Once the queue has been full for a handle,
 /// its calls fail until one has returned that error, so its accepted commands have no gaps.
 ///
+/// # Examples
+/// ```no_run
+/// use mosaik::{GroupKey, Strong, groups::StateMachine};
+///
+/// # async fn example<M>(network: mosaik::Network, counter: M) -> Result<(), Box<dyn std::error::Error>>
+/// # where M: StateMachine<Command = i64, Query = (), QueryResult = i64> {
+/// let key = GroupKey::from_secret("the counter of my app");
+/// let group = network.groups().with_key(key).with_state_machine(counter).join();
+/// group.when().online().await;
+/// group.execute(42).await?;
+/// assert_eq!(group.query((), Strong).await?, 42);
+/// # Ok(())
+/// # }
+/// ```
+///
 /// [`limits::COMMANDS_QUEUED_BYTES`]: mosaik_proto::limits::COMMANDS_QUEUED_BYTES
 /// [`Rejection::QueueFull`]: mosaik_proto::groups::Rejection::QueueFull
 /// [`Rejection::EarlierWriteFailed`]: mosaik_proto::groups::Rejection::EarlierWriteFailed

@@ -98,6 +98,16 @@ pub enum TryRecvError {
 /// producer may send ahead only as much as the consumer's flow-control window allows. A consumer
 /// that is not read therefore uses bounded memory and applies backpressure to its producers, until
 /// they disconnect it as too slow. Dropping the consumer ends all its subscriptions.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(network: mosaik::Network) {
+/// let mut consumer = network.streams().consume::<String>();
+/// while let Some(line) = consumer.next().await {
+///     println!("{line}");
+/// }
+/// # }
+/// ```
 pub struct Consumer<D: Datum> {
     state: Arc<ConsumerState>,
     registry: Arc<Registry>,

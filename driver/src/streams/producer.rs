@@ -42,6 +42,15 @@ pub use super::error::Error;
 ///
 /// Clones send to the same stream. When the last clone is dropped, accepted items are still
 /// delivered, the stream is no longer advertised, and its consumers are notified.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let producer = network.streams().produce::<String>();
+/// producer.send("hello".to_owned()).await?; // Waits for the first consumer.
+/// # Ok(())
+/// # }
+/// ```
 pub struct Producer<D: Datum> {
     state: Arc<ProducerState>,
     registry: Arc<Registry>,

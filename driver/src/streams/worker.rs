@@ -44,6 +44,17 @@ pub use self::builder::WorkerBuilder as Builder;
 /// An abandoned group keeps its unconfirmed jobs until the producer evicts it: to make room for a
 /// new group beyond the limit of 64, or because the jobs of abandoned groups take more than 32 MiB.
 /// Those jobs are reported as `StreamEvent::Undone`, and to the producer's undelivered sink.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(network: mosaik::Network) {
+/// let mut worker = network.streams().consumer::<String>().shared("printers").build();
+/// while let Some(job) = worker.next().await {
+///     println!("{}", job.as_str());
+///     job.confirm();
+/// }
+/// # }
+/// ```
 pub struct Worker<D: Datum> {
     consumer: Consumer<D>,
     finished: bool,
