@@ -37,6 +37,9 @@ const CRATES: [&str; 13] = [
     "mosaik",
 ];
 
+/// The released blanket traits at the root of `mosaik`.
+const BLANKET_TRAITS: [&str; 2] = ["Datum", "Wait"];
+
 /// Returns the guaranteed public API: the released items, with the approved compatible changes.
 pub(super) fn promised(root: &Path) -> Result<BTreeSet<String>, Finding> {
     widen(lists::union(root, "api", Release::all())?, &read(&root.join(WIDENED))?)
@@ -49,6 +52,7 @@ pub(super) fn check(current: &Current) -> Checked {
     let mut docs = Docs::new(crates.collect::<Result<Vec<_>, Finding>>()?);
     let proto = docs.public("mosaik_proto").short;
     let mut found = proto_items::check(root, proto.iter().filter_map(|line| item_name(line)));
+    found.extend(new_blanket_traits(&docs));
     // A released item may have been hidden since, but an item that was always hidden is not promised.
     let mut all: BTreeSet<_> = ROOTS.iter().flat_map(|name| docs.public(name).all).collect();
     docs.hide();
@@ -60,6 +64,16 @@ pub(super) fn check(current: &Current) -> Checked {
     lists::record(root, "api", &documented)?;
     found.extend(missing(&promised(root)?, &all));
     Ok(found)
+}
+
+/// Reports further blanket traits at the root. `use mosaik::*` would add their methods to the types of
+/// other crates, and make a program's calls of methods with the same names ambiguous.
+fn new_blanket_traits(docs: &Docs) -> Vec<Finding> {
+    let traits = docs.blanket_traits("mosaik").into_iter();
+    let what =
+        "a blanket trait at the root breaks programs with `use mosaik::*`; export it from a module";
+    let new = traits.filter(|name| !BLANKET_TRAITS.contains(&name.as_str()));
+    new.map(|name| Finding::new(format!("mosaik::{name}"), what)).collect()
 }
 
 /// Returns the path within `proto` of the item that a line declares.
@@ -141,7 +155,33 @@ fn document(current: &Current, name: &str) -> Result<Value, Finding> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::finding::texts;
+
+    #[test]
+    fn a_further_blanket_trait_at_the_root_is_refused() {
+        let of_trait = |name: &str, implementation: u8| json!({ "name": name, "inner": { "trait": { "implementations": [implementation] } } });
+        let of_impl = |of: Value| json!({ "inner": { "impl": { "for": of } } });
+        let index = json!({
+            "0": { "inner": { "module": { "items": [1, 2, 3, 4, 5] } } },
+            "1": of_trait("Wait", 10),
+            "2": of_trait("ForAll", 10),
+            "3": of_trait("ForReferences", 11),
+            "4": of_trait("ForOurType", 12),
+            "5": { "inner": { "use": { "name": "StreamExt", "id": 20 } } },
+            "10": of_impl(json!({ "generic": "T" })),
+            "11": of_impl(json!({ "borrowed_ref": { "type": { "generic": "T" } } })),
+            "12": of_impl(json!({ "resolved_path": { "path": "Group" } })),
+        });
+        let paths =
+            json!({ "20": { "crate_id": 1, "kind": "trait", "path": ["futures", "StreamExt"] } });
+        let root = json!({ "root": 0, "index": index, "paths": paths });
+        let found = texts(&new_blanket_traits(&Docs::new([("mosaik".to_owned(), root)])));
+        let names: Vec<_> = found.iter().filter_map(|it| it.split(": ").next()).collect();
+        assert_eq!(names, ["mosaik::ForAll", "mosaik::ForReferences", "mosaik::StreamExt"]);
+    }
 
     #[test]
     fn a_function_may_become_const_but_must_stay_so() {

@@ -16,7 +16,9 @@ const AUTO: [&str; 2] = ["Send", "Sync"];
 /// Traits on which no program can rely.
 const UNSEEN: [&str; 2] = ["Drop", "StructuralPartialEq"];
 /// Items that are public for tests of this project only.
-const INTERNAL: [&str; 2] = ["mosaik::proto::mutant", "mosaik_proto::mutant"];
+const FOR_TESTS: [&str; 2] = ["mosaik::proto::mutant", "mosaik_proto::mutant"];
+/// The module in which a crate has what only the other crates of the workspace may use.
+const INTERNAL: &str = "internal";
 
 /// The JSON of rustdoc for each crate, by the crate's name. It includes hidden items.
 pub(super) struct Docs(BTreeMap<String, Crate>);
@@ -72,7 +74,7 @@ impl Docs {
             let above = [above, vec![id]].concat();
             for (name, item) in self.children(module) {
                 let place = format!("{place}::{name}");
-                if INTERNAL.contains(&&*place) {
+                if name == INTERNAL || FOR_TESTS.contains(&&*place) {
                     continue;
                 }
                 let first = item.is_some_and(|item| seen.insert(item.identity()));
@@ -85,6 +87,23 @@ impl Docs {
             }
         }
         public
+    }
+
+    /// Lists the traits at a crate's root that have a blanket implementation. Those of other
+    /// projects count too, because their implementations are unknown.
+    pub(super) fn blanket_traits(&self, root: &str) -> BTreeSet<String> {
+        let home = self.0.get(root);
+        let Some(module) = home.and_then(|home| home.item(&home.json["root"])) else {
+            return BTreeSet::new();
+        };
+        let children = self.children(module).into_iter();
+        let ours = children.filter(|(_, item)| item.is_some_and(Item::is_blanket_trait));
+        let items = module.ids(&module.value["inner"]["module"]["items"]);
+        let foreign = items.map(|item| &item.value["inner"]["use"]).filter(|used| {
+            module.home.json["paths"][used["id"].to_string()]["kind"] == "trait"
+                && self.resolve(module.home, &used["id"]).is_none()
+        });
+        ours.map(|(name, _)| name).chain(foreign.map(|used| text(&used["name"]))).collect()
     }
 
     /// Names and items in a module; `None` for an item of another project.
@@ -152,6 +171,14 @@ impl<'d> Item<'d> {
     fn is_hidden(self) -> bool {
         let hides = |attribute: &Value| attribute["other"] == "#[doc(hidden)]";
         self.home.hides && list(&self.value["attrs"]).any(hides)
+    }
+
+    /// True for a trait that is implemented for a type parameter, or for a reference to one.
+    fn is_blanket_trait(self) -> bool {
+        self.ids(&self.value["inner"]["trait"]["implementations"]).any(|item| {
+            let of = &item.value["inner"]["impl"]["for"];
+            of.get("generic").is_some() || of["borrowed_ref"]["type"].get("generic").is_some()
+        })
     }
 
     /// True if some of these fields or variants are private or hidden.
