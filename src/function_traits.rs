@@ -85,7 +85,6 @@ pub type HandlerOf<F> =
 pub type CallerOf<F> = <F as FunctionCaller>::Caller;
 
 /// The id of a function that is declared without one.
-#[doc(hidden)]
 #[must_use]
 pub fn id_of_types(names: &[&str]) -> mosaik_driver::functions::FunctionId {
     names.concat().as_str().into()

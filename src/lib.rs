@@ -66,6 +66,8 @@
 
 mod collection_traits;
 mod function_traits;
+#[doc(hidden)]
+pub mod internal;
 #[cfg(any(doc, doctest))]
 pub mod manual;
 mod stream_traits;
@@ -73,9 +75,6 @@ mod stream_traits;
 #[doc(hidden)]
 pub mod tee;
 mod watched_file;
-
-#[doc(hidden)]
-pub use mosaik_macros::{__collection_impl, __function_impl, __stream_impl, __unique_id_impl};
 
 /// The runtime-neutral driver: the event loop, the transport, the handles.
 pub mod driver {
@@ -226,9 +225,7 @@ pub mod streams {
 pub mod functions {
     pub use mosaik_driver::functions::*;
 
-    pub use crate::function_traits::{
-        CallerOf, FunctionCaller, FunctionHandler, HandlerOf, id_of_types,
-    };
+    pub use crate::function_traits::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf};
 }
 
 /// Raft groups that replicate your own state machine.
@@ -334,16 +331,6 @@ pub mod declare {
     pub use crate::{collection, function, stream};
 }
 
-#[doc(hidden)]
-pub mod __private {
-    pub use mosaik_driver::Network as NetworkHandle;
-
-    /// Logs a warning of generated code, whose crate may not depend on `tracing`.
-    pub fn warn(text: &str) {
-        tracing::warn!(target: "mosaik::declare", "{text}");
-    }
-}
-
 /// Computes the [`UniqueId`] of a string literal at compile time.
 ///
 /// Equivalent to `UniqueId::from(text)`: exactly 64 hex digits are parsed as the id, and any other
@@ -358,7 +345,7 @@ pub mod __private {
 #[macro_export]
 macro_rules! id {
     ($($t:tt)*) => {
-        $crate::__unique_id_impl!(@$crate; $($t)*)
+        $crate::internal::__unique_id_impl!(@$crate; $($t)*)
     };
 }
 
@@ -371,7 +358,7 @@ macro_rules! id {
 #[macro_export]
 macro_rules! unique_id {
     ($($t:tt)*) => {
-        $crate::__unique_id_impl!(@$crate; $($t)*)
+        $crate::internal::__unique_id_impl!(@$crate; $($t)*)
     };
 }
 
@@ -434,7 +421,7 @@ macro_rules! unique_id {
 #[macro_export]
 macro_rules! stream {
     ($($t:tt)*) => {
-        $crate::__stream_impl! { @$crate; $($t)* }
+        $crate::internal::__stream_impl! { @$crate; $($t)* }
     };
 }
 
@@ -476,7 +463,7 @@ macro_rules! stream {
 #[macro_export]
 macro_rules! function {
     ($($t:tt)*) => {
-        $crate::__function_impl! { @$crate; $($t)* }
+        $crate::internal::__function_impl! { @$crate; $($t)* }
     };
 }
 
@@ -514,6 +501,6 @@ macro_rules! function {
 #[macro_export]
 macro_rules! collection {
     ($($t:tt)*) => {
-        $crate::__collection_impl! { @$crate; $($t)* }
+        $crate::internal::__collection_impl! { @$crate; $($t)* }
     };
 }

@@ -19,7 +19,7 @@ mod write;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use mosaik::json::Verb;
+use mosaik::json::internal::Verb;
 
 pub(crate) use self::session::Nodes;
 use crate::process::Outcome;

@@ -16,7 +16,7 @@ use mosaik::{
     discovery::{EndpointAddr, Event, RecvError},
     inspect::Inspection,
     network::{Error as StartError, RelayMode},
-    proto::address::Address,
+    proto::internal::address::Address,
     tickets::{Jwt, WatchedFile},
 };
 use serde_json::json;

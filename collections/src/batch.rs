@@ -21,7 +21,7 @@ use crate::{
 /// The name of the map with the progress of imports. It is no valid name for JSON access.
 const IMPORTS: &str = "mosaik.json/imports";
 
-/// An encoded write to a collection in a store, for `mosaik-json`.
+/// An encoded write to a collection in a store.
 #[derive(Debug)]
 pub struct Batch {
     step: Encoded,

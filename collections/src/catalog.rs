@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, ops::Bound, vec::Vec};
 
 use bytes::Bytes;
-use mosaik_driver::{Datum, groups::Versioned};
+use mosaik_driver::{Datum, internal::Versioned};
 use mosaik_proto::{
     Digest,
     collections::{

@@ -84,17 +84,22 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     }
 }
 
-/// For `mosaik-json`, which compares values itself.
-#[doc(hidden)]
-impl<T: Value> Cell<T, true> {
+/// The internal methods of [`Cell`].
+pub trait CellExt<T: Value> {
     /// Returns the bytes with which the value is stored.
     #[must_use]
-    pub fn stored_bytes(&self) -> Option<Blob> {
+    fn stored_bytes(&self) -> Option<Blob>;
+
+    /// Sets the value if it is stored with these bytes.
+    fn exchange_stored(&self, bytes: Blob, new: Option<&T>) -> WriteFuture<(), Exchange>;
+}
+
+impl<T: Value> CellExt<T> for Cell<T, true> {
+    fn stored_bytes(&self) -> Option<Blob> {
         self.0.read(|content| content.register.get().cloned())
     }
 
-    /// Sets the value if it is stored with these bytes.
-    pub fn exchange_stored(&self, bytes: Blob, new: Option<&T>) -> WriteFuture<(), Exchange> {
+    fn exchange_stored(&self, bytes: Blob, new: Option<&T>) -> WriteFuture<(), Exchange> {
         let new = new.map(encode_value).transpose();
         let command = new.map(|new| Command::Exchange { expected: Some(bytes), new });
         self.0.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))

@@ -14,9 +14,11 @@ use futures_util::{
     stream,
 };
 use mosaik_driver::{
-    Budget,
     groups::{Blocked, Index},
-    journal::{Backlog, Progress},
+    internal::{
+        AdminRestore, Budget, GroupWhenExt,
+        journal::{Backlog, Progress},
+    },
 };
 
 use crate::{

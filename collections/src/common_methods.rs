@@ -1,5 +1,19 @@
 //! Macros that generate the constructors and methods common to all collection types.
 
+use crate::{OpenError, StoreTransaction};
+
+/// A collection that may be part of a store.
+pub trait InStore {
+    /// Starts a transaction in the collection's store, if it has one.
+    fn store_transaction(&self) -> Option<StoreTransaction>;
+}
+
+/// A collection that can be opened again.
+pub trait Reopenable: Sized {
+    /// Opens the name again with the same settings, which after a deletion gives a new collection.
+    fn reopen(self) -> impl Future<Output = Result<Self, OpenError>> + Send;
+}
+
 /// Generates the constructors of a collection type and its methods for versions and watches.
 /// Without `key => value` it has no watches. With `; settings` the handle has a second field.
 macro_rules! collection {
@@ -42,14 +56,6 @@ macro_rules! collection {
                 &self,
             ) -> mosaik_driver::groups::GroupFuture<Result<(), $crate::DeleteError>> {
                 Box::pin(self.0.clone().delete())
-            }
-
-            /// Starts a transaction in the collection's store, if it has one, for `mosaik-json`.
-            #[doc(hidden)]
-            #[must_use]
-            pub fn store_transaction(&self) -> Option<$crate::StoreTransaction> {
-                let (group, _) = self.0.store()?;
-                Some($crate::StoreTransaction::new(group))
             }
         }
 
@@ -123,24 +129,7 @@ macro_rules! collection {
             pub fn changes_since(&self, version: impl Into<Version>) -> Changes<$key, $value> {
                 $crate::change::watch(self.0.clone(), Some(version.into()))
             }
-
-            /// Watches the selected keys after the version `since`, for `mosaik-json`.
-            #[doc(hidden)]
-            pub fn feed(
-                &self,
-                selection: $crate::KeySelection,
-                since: Version,
-                ticks: $crate::Ticks,
-            ) -> $crate::Feed<$key, $value> {
-                $crate::feed::feed(self.0.clone(), selection, since, ticks)
-            }
             )?
-
-            /// Opens the name again with the same settings, which after a deletion gives a new collection.
-            #[doc(hidden)]
-            pub async fn reopen(self) -> Result<Self, $crate::OpenError> {
-                Ok(Self(self.0.reopen().await? $(, <$settings>::clone(&self.1))?))
-            }
 
             /// Returns the id of the group that replicates the collection.
             #[must_use]
@@ -164,6 +153,25 @@ macro_rules! collection {
             }
         }
 
+        impl<$($type: $bound,)* $(const $constant: u64)?> $crate::common_methods::InStore
+            for $name<$($type,)* $($constant,)? true>
+        {
+            fn store_transaction(&self) -> Option<$crate::StoreTransaction> {
+                let (group, _) = self.0.store()?;
+                Some($crate::StoreTransaction::new(group))
+            }
+        }
+
+        impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool>
+            $crate::common_methods::Reopenable for $name<$($type,)* $($constant,)? IS_WRITER>
+        {
+            async fn reopen(self) -> Result<Self, $crate::OpenError> {
+                Ok(Self(self.0.reopen().await? $(, <$settings>::clone(&self.1))?))
+            }
+        }
+
+        $crate::common_methods::impl_feed!($name [$($type: $bound),*] [$($constant)?] $($key => $value)?);
+
         /// Clones are handles to the same replica. Each reports only the failures of its own writes.
         impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool> Clone
             for $name<$($type,)* $($constant,)? IS_WRITER>
@@ -181,6 +189,25 @@ macro_rules! collection {
                     .field("group", self.group_id())
                     .field("version", &self.version())
                     .finish_non_exhaustive()
+            }
+        }
+    };
+}
+
+/// Implements `FeedSince` for a collection that has watches.
+macro_rules! impl_feed {
+    ($name:ident $types:tt $constant:tt) => {};
+    ($name:ident [$($type:ident: $bound:ident),*] [$($constant:ident)?] $key:ty => $value:ty) => {
+        impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool>
+            $crate::feed::FeedSince<$key, $value> for $name<$($type,)* $($constant,)? IS_WRITER>
+        {
+            fn feed(
+                &self,
+                selection: $crate::KeySelection,
+                since: Version,
+                ticks: $crate::Ticks,
+            ) -> $crate::Feed<$key, $value> {
+                $crate::feed::feed(self.0.clone(), selection, since, ticks)
             }
         }
     };
@@ -267,4 +294,4 @@ macro_rules! constructors {
     };
 }
 
-pub(crate) use {collection, constructors, impl_into_iterator};
+pub(crate) use {collection, constructors, impl_feed, impl_into_iterator};

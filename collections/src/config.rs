@@ -83,10 +83,9 @@ impl CollectionConfig {
         self
     }
 
-    /// Converts `store` to an id and keeps its text as the default name. Used by `collection!`.
-    #[doc(hidden)]
+    /// Converts `store` to an id and keeps its text as the default name.
     #[must_use]
-    pub fn resolve(mut self, store: impl Into<StoreId>) -> (StoreId, Self) {
+    pub(crate) fn resolve(mut self, store: impl Into<StoreId>) -> (StoreId, Self) {
         let (id, name) = StoreId::named(store);
         self.name = self.name.or(name);
         (id, self)

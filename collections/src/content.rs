@@ -25,7 +25,7 @@ use mosaik_proto::{
         table::v2::Condition,
     },
     inspect::JobQueue,
-    invariants::Check,
+    internal::invariants::Check,
 };
 use serde::{Deserialize, Serialize};
 
@@ -86,7 +86,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     }
 
     /// Returns true for a command of a worker or a lock. See
-    /// [`WriteOptions::of_session`](mosaik_driver::groups::WriteOptions::of_session).
+    /// [`WriteOptions::of_session`](mosaik_driver::internal::WriteOptions::of_session).
     fn is_of_session(_: &Self::Command) -> bool {
         false
     }

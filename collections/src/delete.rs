@@ -1,6 +1,9 @@
 //! Deletes a collection or a store.
 
-use mosaik_driver::groups::{Group, GroupFuture, Index, OperatorError};
+use mosaik_driver::{
+    groups::{Group, GroupFuture, Index, OperatorError},
+    internal::{AdminExt, AdminHolders},
+};
 use mosaik_proto::{collections::Blob, discovery::Abilities, ids::StoreId};
 
 use crate::{

@@ -6,7 +6,7 @@
 use std::iter;
 
 use futures_util::{StreamExt, stream};
-use mosaik_driver::Budget;
+use mosaik_driver::internal::{Budget, GroupWhenExt};
 
 use crate::{
     Change, KeySelection, Undecodable, Version,
@@ -19,6 +19,24 @@ use crate::{
 /// The events of the selected keys. It ends when the node shuts down, and after an empty reset if the
 /// collection is deleted.
 pub type Feed<K, V> = stream::BoxStream<'static, FeedEvent<K, V>>;
+
+/// The feed of a collection that has a leader.
+pub trait FeedSince<K, V> {
+    /// Watches the selected keys after the version `since`.
+    fn feed(&self, selection: KeySelection, since: Version, ticks: Ticks) -> Feed<K, V>;
+}
+
+/// The feed of an eventual collection that has keys.
+pub trait FeedKeys<K, V> {
+    /// Watches the selected keys, with `resets` from their content on.
+    fn feed(&self, selection: KeySelection, resets: bool) -> Feed<K, V>;
+}
+
+/// The feed of an eventual collection without keys.
+pub trait FeedValues<K, V> {
+    /// Watches the values, with `resets` from the present ones on.
+    fn feed(&self, resets: bool) -> Feed<K, V>;
+}
 
 /// An item of a [`Feed`]. An eventual collection has no versions.
 #[derive(Debug)]

@@ -5,7 +5,8 @@ use std::{ops::RangeBounds, sync::Arc};
 use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
-    groups::{self, Admin, Blocked, Group, GroupFuture, Index, SyncError, WriteScope},
+    groups::{self, Admin, Blocked, Group, GroupFuture, Index, SyncError},
+    internal::{AdminSessions, GroupExt, GroupUpgrade, UnsentWrite, WriteScope},
 };
 use mosaik_proto::{
     PeerId,
@@ -122,7 +123,7 @@ impl<C: Content> Handle<C> {
         self.with_scope(self.scope().detached())
     }
 
-    pub(crate) const fn scope(&self) -> &WriteScope {
+    pub(crate) fn scope(&self) -> &WriteScope {
         match &self.location {
             Location::Standalone(group) => group.scope(),
             Location::Store(group, ..) => group.scope(),
@@ -314,7 +315,7 @@ impl<C: Content> Handle<C> {
     }
 
     /// Returns the guard of a write that is sent only when it is awaited.
-    pub(crate) fn unsent_write(&self) -> groups::UnsentWrite {
+    pub(crate) fn unsent_write(&self) -> UnsentWrite {
         match &self.location {
             Location::Standalone(group) => group.unsent_write(self.scope()),
             Location::Store(group, ..) => group.unsent_write(self.scope()),

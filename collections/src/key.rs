@@ -77,7 +77,6 @@ pub(crate) fn encode_value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
 }
 
 /// Returns the size of a value in a collection, or why it cannot be written.
-#[doc(hidden)]
 pub fn encoded_size<V: Datum>(value: &V) -> Result<usize, EncodeError> {
     Ok(encode_value(value)?.len())
 }

@@ -37,6 +37,8 @@ mod error;
 pub mod eventual;
 mod feed;
 mod handle;
+#[doc(hidden)]
+pub mod internal;
 mod key;
 mod lock;
 mod log;
@@ -69,16 +71,6 @@ mod write;
 pub use mosaik_driver::groups::{Admin, OperatorError, RetireError, SyncError};
 pub use mosaik_proto::ids::StoreId;
 
-#[doc(hidden)]
-pub use self::{
-    batch::Batch,
-    feed::{Feed, FeedEvent},
-    key::encoded_size,
-    lock::client::{ClientClaim, ClientClaims},
-    selection::KeySelection,
-    store_transaction::Encoded,
-    subscriptions::Ticks,
-};
 pub use self::{
     cell::{Cell, CellReader, CellWriter},
     change::{Change, Changes},
@@ -111,4 +103,11 @@ pub use self::{
     versioned::{VersionError, Versioned},
     when::When,
     write::WriteFuture,
+};
+pub(crate) use self::{
+    feed::{Feed, FeedEvent},
+    lock::client::ClientClaim,
+    selection::KeySelection,
+    store_transaction::Encoded,
+    subscriptions::Ticks,
 };

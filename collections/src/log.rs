@@ -63,13 +63,6 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
         LogEntries::new(self.0.clone(), offset, None)
     }
 
-    /// Like [`read_after`](Self::read_after), but is not woken by the writes to other collections, for
-    /// `mosaik-json`.
-    #[doc(hidden)]
-    pub fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T> {
-        LogEntries::new(self.0.clone(), offset, Some(ticks))
-    }
-
     /// Returns how far a consumer that has read up to `offset` is behind: the number of later entries
     /// in the local replica. Offsets have gaps, so their difference does not say that.
     #[must_use]
@@ -113,6 +106,18 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
     #[must_use]
     pub fn max_bytes(&self) -> u64 {
         self.0.read(|content| content.log.max_bytes())
+    }
+}
+
+/// The internal methods of [`Log`].
+pub trait LogExt<T: Value> {
+    /// Like [`read_after`](Self::read_after), but is not woken by the writes to other collections.
+    fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T>;
+}
+
+impl<T: Value, const IS_WRITER: bool> LogExt<T> for Log<T, IS_WRITER> {
+    fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T> {
+        LogEntries::new(self.0.clone(), offset, Some(ticks))
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_driver::Network;
+use mosaik_driver::{Network, internal::AdminExt};
 use mosaik_proto::{
     collections::{
         Blob, Lease,
@@ -177,10 +177,35 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
             .filter_map(|(key, value)| Some((decode_key(&key)?, decode_value(&value)?)))
     }
 
-    /// Like [`try_range`](Self::try_range) from `first` on, with the lease of each entry, for
-    /// `mosaik-json`.
-    #[doc(hidden)]
-    pub fn export(
+    fn snapshot(&self) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, IS_WRITER> {
+        self.0.read(Entries::entries)
+    }
+}
+
+/// The internal methods of [`Map`].
+pub trait MapExt<K: Key, V: Value> {
+    /// Like [`try_range`](Self::try_range) from `first` on, with the lease of each entry.
+    fn export(
+        &self,
+        first: Option<&K>,
+    ) -> impl Iterator<Item = Result<(K, V, Option<Lease>), ReadError>> + use<Self, K, V>;
+
+    /// Returns `None` for a reader.
+    #[must_use]
+    fn as_writer(&self) -> Option<MapWriter<K, V>>;
+
+    /// Returns the keys from `first` on without decoding their values.
+    fn keys_from(&self, first: K) -> impl Iterator<Item = Result<K, ReadError>> + use<Self, K, V>;
+
+    /// Returns the bytes with which a value is stored.
+    fn stored_bytes(&self, key: &K) -> Option<Blob>;
+
+    /// Returns the lease of an entry and what is left of its TTL, or `None` if the key is absent.
+    fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)>;
+}
+
+impl<K: Key, V: Value, const IS_WRITER: bool> MapExt<K, V> for Map<K, V, IS_WRITER> {
+    fn export(
         &self,
         first: Option<&K>,
     ) -> impl Iterator<Item = Result<(K, V, Option<Lease>), ReadError>> + use<K, V, IS_WRITER> {
@@ -194,16 +219,11 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         }))
     }
 
-    /// Returns `None` for a reader, for `mosaik-json`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn as_writer(&self) -> Option<MapWriter<K, V>> {
+    fn as_writer(&self) -> Option<MapWriter<K, V>> {
         IS_WRITER.then(|| Map(self.0.clone()))
     }
 
-    /// Returns the keys from `first` on without decoding their values, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn keys_from(
+    fn keys_from(
         &self,
         first: K,
     ) -> impl Iterator<Item = Result<K, ReadError>> + use<K, V, IS_WRITER> {
@@ -211,16 +231,11 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.try_iter(entries.map(|(key, value)| Entry::keyed(&key, &value).key()))
     }
 
-    /// Returns the bytes with which a value is stored, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn stored_bytes(&self, key: &K) -> Option<Blob> {
+    fn stored_bytes(&self, key: &K) -> Option<Blob> {
         self.0.read(|entries| entries.by_key.get(key).cloned())
     }
 
-    /// Returns the lease of an entry and what is left of its TTL, or `None` if the key is absent,
-    /// for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)> {
+    fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)> {
         let key = search_key(key).ok()?;
         let now = self.admin().now();
         self.0.read(|entries| {
@@ -228,10 +243,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
             let lease = entries.table.leased(&key).map(|leased| leased.lease);
             Some((lease, entries.remaining(&key, now)))
         })
-    }
-
-    fn snapshot(&self) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, IS_WRITER> {
-        self.0.read(Entries::entries)
     }
 }
 

@@ -3,7 +3,10 @@
 use std::{pin::pin, time::Duration};
 
 use futures_util::future::{Either, select};
-use mosaik_driver::groups::Blocked;
+use mosaik_driver::{
+    groups::Blocked,
+    internal::{AdminExt, GroupUpgrade, GroupWhenExt},
+};
 use mosaik_proto::{discovery::Abilities, groups::Rejection};
 
 use crate::{

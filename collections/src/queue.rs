@@ -1,16 +1,16 @@
 //! The durable job queue.
 
 mod gate;
-mod job;
+pub(crate) mod job;
 mod new_job;
 mod reports;
-mod scan;
+pub(crate) mod scan;
 mod steering;
 mod worker;
 
 use std::{time::Duration, vec::Vec};
 
-use mosaik_driver::Network;
+use mosaik_driver::{Network, internal::AdminExt};
 use mosaik_proto::{
     collections::queue::{self, Answer, Command, Retries},
     ids::{GroupId, StoreId},
@@ -233,15 +233,6 @@ impl<T: Value> Queue<T, true> {
         call(&self.0, id, Ok(Command::Remove(vec![id])), |_, ids| Some(!ids.is_empty()))
     }
 
-    /// Sends a command of a client that has no worker, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {
-        self.0.call((), Ok(command), |version, answer, ()| match answer {
-            Answer::Refused(why) => Err(Error::of_refusal(why, ())),
-            answer => Ok((version, answer)),
-        })
-    }
-
     pub(crate) fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
         let now = self.admin().wall_time();
         let jobs = jobs.iter().map(|job| self.encode(job, now)).collect::<Result<_, _>>()?;
@@ -257,6 +248,21 @@ impl<T: Value> Queue<T, true> {
             *window_ms = job.delay_ms.max(*window_ms);
         }
         Ok(job)
+    }
+}
+
+/// The internal methods of [`Queue`].
+pub trait QueueExt {
+    /// Sends a command of a client that has no worker.
+    fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)>;
+}
+
+impl<T: Value> QueueExt for Queue<T, true> {
+    fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {
+        self.0.call((), Ok(command), |version, answer, ()| match answer {
+            Answer::Refused(why) => Err(Error::of_refusal(why, ())),
+            answer => Ok((version, answer)),
+        })
     }
 }
 

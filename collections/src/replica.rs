@@ -8,18 +8,20 @@ use std::{any::Any, error::Error as StdError, io::BufRead, sync::Arc};
 use mosaik_driver::{
     groups::{
         Answering, ApplyContext, Here, Image, Index, LeadershipPreference, SnapshotMachine,
-        SnapshotSync, StateMachine, Upkeep, Versioned,
+        SnapshotSync, StateMachine, Upkeep,
     },
-    journal::{HistoryBudget, SharedJournal},
+    internal::{
+        Versioned,
+        journal::{HistoryBudget, SharedJournal},
+    },
 };
 use mosaik_proto::{
     Digest,
     collections::{Change, Decoder, RestoreError, journal::Journal},
     ids::UniqueId,
     inspect::Topic,
-    invariants::Check,
+    internal::{encoded_len, invariants::Check},
     limits::{JOURNAL_BYTES, JOURNAL_CHANGES, SNAPSHOT_CHUNK},
-    wire,
 };
 
 use crate::{
@@ -231,7 +233,7 @@ impl<C: Content> StateMachine for Replica<C> {
     }
 
     fn bytes_in(command: &C::Command) -> u64 {
-        wire::encoded_len(command) as u64
+        encoded_len(command) as u64
     }
 
     fn entries_in(command: &C::Command) -> u64 {

@@ -47,13 +47,6 @@ collection!(Set [T: Key] [], SetReader<T>, SetWriter<T>, T => ());
 impl_into_iterator!(Set [T: Key] T);
 
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
-    /// Returns a handle that treats the elements as keys, for `mosaik-json`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn as_map(&self) -> crate::Map<T, (), IS_WRITER> {
-        crate::Map(self.0.clone())
-    }
-
     /// Returns the number of elements in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -112,6 +105,19 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         range: R,
     ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER> {
         self.0.try_iter(self.0.range(&range).map(|(key, value)| Entry::keyed(&key, &value).key()))
+    }
+}
+
+/// The internal methods of [`Set`].
+pub trait SetExt<T: Key, const IS_WRITER: bool> {
+    /// Returns a handle that treats the elements as keys.
+    #[must_use]
+    fn as_map(&self) -> crate::Map<T, (), IS_WRITER>;
+}
+
+impl<T: Key, const IS_WRITER: bool> SetExt<T, IS_WRITER> for Set<T, IS_WRITER> {
+    fn as_map(&self) -> crate::Map<T, (), IS_WRITER> {
+        crate::Map(self.0.clone())
     }
 }
 

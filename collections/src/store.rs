@@ -326,20 +326,6 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         self.group.id()
     }
 
-    /// Returns the predicate that the other members must satisfy.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn member_predicate(&self) -> Option<&Predicate> {
-        self.origin.config.require.as_ref()
-    }
-
-    /// Returns the validators of the other members' tickets, including those of the zone.
-    #[doc(hidden)]
-    pub fn member_validators(&self) -> impl Iterator<Item = &Arc<dyn TicketValidator>> {
-        let config = &self.origin.config;
-        config.validators.iter().chain(config.zone.iter().flat_map(Zone::validators))
-    }
-
     fn open(network: &Network, store: StoreId, config: CollectionConfig) -> Self {
         let group = Origin::new(network, store, config.clone(), IS_WRITER).join_store();
         // JSON-34: topics have the store's requirements, whichever handle serves them.
@@ -348,6 +334,27 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         let origin = Origin::new(network, store, config, IS_WRITER);
         let when = When::new(group.when());
         Self { origin, group, when, bindings: Arc::default() }
+    }
+}
+
+/// The internal methods of [`Store`].
+pub trait StoreExt {
+    /// Returns the predicate that the other members must satisfy.
+    #[must_use]
+    fn member_predicate(&self) -> Option<&Predicate>;
+
+    /// Returns the validators of the other members' tickets, including those of the zone.
+    fn member_validators(&self) -> impl Iterator<Item = &Arc<dyn TicketValidator>>;
+}
+
+impl<const IS_WRITER: bool> StoreExt for Store<IS_WRITER> {
+    fn member_predicate(&self) -> Option<&Predicate> {
+        self.origin.config.require.as_ref()
+    }
+
+    fn member_validators(&self) -> impl Iterator<Item = &Arc<dyn TicketValidator>> {
+        let config = &self.origin.config;
+        config.validators.iter().chain(config.zone.iter().flat_map(Zone::validators))
     }
 }
 

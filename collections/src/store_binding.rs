@@ -12,9 +12,12 @@ use std::{
 use bytes::Bytes;
 use mosaik_driver::{
     Datum,
-    groups::{Group, Index, Versioned},
+    groups::{Group, Index},
+    internal::{GroupExt, GroupWhenExt, Versioned},
 };
-use mosaik_proto::{Short, collections::Blob, ids::StoreId, inspect::Collection};
+use mosaik_proto::{
+    Short, collections::Blob, ids::StoreId, inspect::Collection, internal::InspectCollectionExt,
+};
 
 use crate::{
     catalog::{Declaration, Lookup},

@@ -25,9 +25,9 @@ use mosaik_driver::{
     Datum,
     groups::{
         Answering, ApplyContext, Here, Index, LeadershipPreference, SnapshotSync, StateMachine,
-        Upkeep, Versioned,
+        Upkeep,
     },
-    journal::HistoryBudget,
+    internal::{HereExt, Versioned, journal::HistoryBudget},
 };
 use mosaik_proto::{
     Digest, PeerId,
@@ -39,7 +39,7 @@ use mosaik_proto::{
     discovery::Abilities,
     ids::UniqueId,
     inspect::JobQueue,
-    invariants::Check,
+    internal::{encoded_len, invariants::Check},
     wire,
 };
 use serde::{Deserialize, Serialize};
@@ -643,7 +643,7 @@ impl StateMachine for StoreMachine {
     }
 
     fn bytes_in(command: &Command) -> u64 {
-        wire::encoded_len(command) as u64
+        encoded_len(command) as u64
     }
 
     fn entries_in(command: &Command) -> u64 {

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use mosaik_driver::{
     Datum,
-    groups::{Group, WriteOptions, WriteScope},
+    groups::Group,
+    internal::{GroupCalls, GroupExt, WriteOptions, WriteScope},
 };
 use mosaik_proto::{
     collections::{Blob, Exchanged, register, sequence, table::v2 as table},
@@ -39,7 +40,6 @@ pub trait Transactional {
 
 /// An encoded step or condition with the collection that it addresses, or the encoding error, and the
 /// scope of the handle.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Encoded<T = Bytes>(Result<(GroupId, Arc<Binding>, T), EncodeError>, WriteScope);
 
@@ -277,19 +277,6 @@ impl StoreTransaction {
         self.when_encoded(address_to(lock, Ok(condition)))
     }
 
-    /// Adds the condition that a value is stored with these bytes, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn when_stored<K: Key, V: Value>(self, map: &Map<K, V>, key: &K, bytes: Blob) -> Self {
-        self.when_encoded(address_to(&map.0, is_stored(key, bytes)))
-    }
-
-    /// Adds the condition that a client's claim still exists, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn when_claimed(self, claim: &ClientClaim) -> Self {
-        let (lock, condition) = claim.condition();
-        self.when_encoded(address_to(lock, Ok(condition)))
-    }
-
     fn when_encoded(mut self, Encoded(condition, _): Encoded<table::Condition>) -> Self {
         match condition {
             Ok((group, part, condition)) if group == *self.0.group.id() => {
@@ -367,6 +354,26 @@ impl StoreTransaction {
                 Err(_) => Err(Error::Unheard(Some(version))),
             }
         })
+    }
+}
+
+/// The internal methods of [`StoreTransaction`].
+pub trait StoreTransactionExt {
+    /// Adds the condition that a value is stored with these bytes.
+    fn when_stored<K: Key, V: Value>(self, map: &Map<K, V>, key: &K, bytes: Blob) -> Self;
+
+    /// Adds the condition that a client's claim still exists.
+    fn when_claimed(self, claim: &ClientClaim) -> Self;
+}
+
+impl StoreTransactionExt for StoreTransaction {
+    fn when_stored<K: Key, V: Value>(self, map: &Map<K, V>, key: &K, bytes: Blob) -> Self {
+        self.when_encoded(address_to(&map.0, is_stored(key, bytes)))
+    }
+
+    fn when_claimed(self, claim: &ClientClaim) -> Self {
+        let (lock, condition) = claim.condition();
+        self.when_encoded(address_to(lock, Ok(condition)))
     }
 }
 

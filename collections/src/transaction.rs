@@ -109,13 +109,6 @@ impl<K: Key, V: Value> Transaction<K, V> {
         self
     }
 
-    /// Adds the condition that a value is stored with these bytes, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn when_stored(mut self, key: K, bytes: Blob) -> Self {
-        self.0.stored.push((key, bytes));
-        self
-    }
-
     /// Appends a step that runs if all conditions hold.
     pub fn then(mut self, step: Step<K, V>) -> Self {
         self.0.then.push(step);
@@ -160,6 +153,19 @@ impl<K: Key, V: Value> Transaction<K, V> {
             then: self.0.then.iter().map(step).collect::<Result<_, _>>()?,
             or_else: self.0.or_else.iter().map(step).collect::<Result<_, _>>()?,
         })
+    }
+}
+
+/// The internal methods of [`Transaction`].
+pub trait TransactionExt<K: Key> {
+    /// Adds the condition that a value is stored with these bytes.
+    fn when_stored(self, key: K, bytes: Blob) -> Self;
+}
+
+impl<K: Key, V: Value> TransactionExt<K> for Transaction<K, V> {
+    fn when_stored(mut self, key: K, bytes: Blob) -> Self {
+        self.0.stored.push((key, bytes));
+        self
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     vec::Vec,
 };
 
-use mosaik_driver::{Datum, groups::Versioned};
+use mosaik_driver::{Datum, internal::Versioned};
 use mosaik_proto::{groups::Schema, ids::UniqueId, limits};
 
 /// A kind of collection with its type parameters, as this program defines them.

@@ -2,7 +2,7 @@
 
 use std::{fmt, vec::Vec};
 
-use mosaik_driver::groups::OperatorError;
+use mosaik_driver::{groups::OperatorError, internal::AdminExt};
 use mosaik_proto::collections::table::v2::{Command, Condition, Step};
 
 use crate::{
@@ -59,11 +59,17 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
             Err(error) => Err(VersionError::Undecodable(version, error.into())),
         }
     }
+}
 
+/// Whether the entries of a [`Map`] have versions.
+pub trait MapVersions {
     /// Returns true if the local replica tracks the versions of entries.
-    #[doc(hidden)]
     #[must_use]
-    pub fn has_versions(&self) -> bool {
+    fn has_versions(&self) -> bool;
+}
+
+impl<K: Key, V: Value, const IS_WRITER: bool> MapVersions for Map<K, V, IS_WRITER> {
+    fn has_versions(&self) -> bool {
         self.0.has_versions()
     }
 }

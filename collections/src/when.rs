@@ -7,7 +7,10 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use mosaik_driver::groups::{self, Blocked, GroupFuture};
+use mosaik_driver::{
+    groups::{self, Blocked, GroupFuture},
+    internal::GroupWhenExt,
+};
 
 use crate::{Version, store_binding::Binding, store_handles::Generation};
 
@@ -44,13 +47,6 @@ impl When {
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.2.as_ref().is_some_and(|it| it.deleted().is_some()) || self.0.is_deleted()
-    }
-
-    /// Returns true if the collection was deleted, or its types are incompatible with the store's.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_blocked(&self) -> bool {
-        self.blocked().is_some()
     }
 
     /// Waits for `ready`, then stays pending forever if the collection is [blocked](Self::blocked).
@@ -143,5 +139,18 @@ impl When {
         self.if_compatible(Box::pin(async move {
             reached.await;
         }))
+    }
+}
+
+/// The internal methods of [`When`].
+pub trait WhenExt {
+    /// Returns true if the collection was deleted, or its types are incompatible with the store's.
+    #[must_use]
+    fn is_blocked(&self) -> bool;
+}
+
+impl WhenExt for When {
+    fn is_blocked(&self) -> bool {
+        self.blocked().is_some()
     }
 }

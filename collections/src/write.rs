@@ -9,9 +9,8 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum,
-    groups::{
-        CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine, WriteOptions, WriteScope,
-    },
+    groups::{CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine},
+    internal::{GroupCalls, GroupExt, GroupWhenExt, WriteOptions, WriteScope},
 };
 
 use crate::{

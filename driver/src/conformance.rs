@@ -27,12 +27,12 @@ mod partitions;
 pub mod scenarios;
 pub mod scripts;
 mod transcript;
-mod transport_without_node;
+pub(crate) mod transport_without_node;
 
 use std::future::Future;
 
 #[doc(hidden)]
-pub use self::transport_without_node::{StandaloneChannel, StandaloneLink, StandaloneTransport};
+pub use self::transport_without_node::StandaloneTransport;
 pub use self::{
     clock::{BenchRuntime, BenchTimer},
     fixture::{Bench, NodeOptions},

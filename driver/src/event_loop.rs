@@ -41,7 +41,7 @@ use std::{
 
 use mosaik_proto::{
     Core, Outbox,
-    invariants::{Invariants, Pace},
+    internal::invariants::{Invariants, Pace},
     node::{self, NodeCore},
     time::{Instant, earliest},
 };

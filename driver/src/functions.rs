@@ -45,7 +45,7 @@ mod metrics;
 mod outbox;
 pub(crate) mod registry;
 mod stats;
-mod streaming_client;
+pub(crate) mod streaming_client;
 mod streaming_server;
 pub(crate) mod suspension;
 mod upload_stream;
@@ -53,8 +53,6 @@ mod wait_conditions;
 
 pub use mosaik_proto::ids::FunctionId;
 
-#[doc(hidden)]
-pub use self::streaming_client::Offer;
 pub use self::{
     caller::Caller,
     definition::{CallContext, Function, FunctionDef},

@@ -35,33 +35,33 @@
 //! member, so the event loop briefly delays a small one while more commands are expected. All reads
 //! of one turn of the loop share one round of messages.
 
-mod admin;
+pub(crate) mod admin;
 mod apply;
 pub(crate) mod audit;
 pub(crate) mod builder;
-mod client;
+pub(crate) mod client;
 mod config;
 #[doc(hidden)]
 pub mod control;
 mod defaults;
 mod diskless_voters;
 mod error;
-mod group;
+pub(crate) mod group;
 mod guards;
 pub(crate) mod loop_handler;
-mod maintenance;
+pub(crate) mod maintenance;
 pub(crate) mod member;
 mod member_connections;
 mod noop;
 pub(crate) mod persist;
 pub(crate) mod registry;
 mod retire;
-mod sessions;
+pub(crate) mod sessions;
 mod shutdown_audit;
 mod singleton;
 mod state_machine;
 mod state_sync;
-mod wait_conditions;
+pub(crate) mod wait_conditions;
 
 pub use mosaik_proto::{
     groups::{
@@ -73,10 +73,6 @@ pub use mosaik_proto::{
     time::Instant,
 };
 
-pub(crate) use self::client::{
-    wake_batch::WakeBatch,
-    write_scope::{Denied, QueueState},
-};
 pub use self::{
     admin::{Admin, RetireNodeError},
     audit::DataAtRisk,
@@ -101,16 +97,11 @@ pub use self::{
     state_sync::{LogReplaySync, SnapshotMachine, SnapshotSync},
     wait_conditions::{CursorWatcher, GroupFuture, When},
 };
-#[doc(hidden)]
-pub use self::{
+pub(crate) use self::{
     client::{
-        write_options::{IsRefusal, WriteOptions},
-        write_scope::{UnsentWrite, WriteScope},
+        wake_batch::WakeBatch,
+        write_scope::{Denied, QueueState, UnsentWrite, WriteScope},
     },
-    sessions::{drain::Stopping, renewal::SessionHold},
+    sessions::drain::Stopping,
 };
-#[doc(hidden)]
-pub use crate::data_dir::schema::Versioned;
 pub use crate::storage::{InMemoryLogStore, LogStore, Wal};
-#[doc(hidden)]
-pub use crate::telemetry::job_queues::QueueMetrics;

@@ -1,5 +1,60 @@
 //! What the other mosaik crates use, and programs do not. Not a stable API.
 
+#[cfg(feature = "conformance")]
+pub use crate::conformance::transport_without_node::{StandaloneChannel, StandaloneLink};
+pub use crate::{
+    data_dir::schema::Versioned,
+    functions::{
+        caller::ext::{CallerBuilderExt, CallerExt},
+        streaming_client::{CallerStreaming, Offer},
+    },
+    groups::{
+        admin::AdminExt,
+        builder::GroupsExt,
+        client::{
+            call::GroupCalls,
+            write_options::{IsRefusal, WriteOptions},
+            write_scope::{UnsentWrite, WriteScope},
+        },
+        group::{GroupExt, upgrade::GroupUpgrade},
+        maintenance::HereExt,
+        member::backup::AdminRestore,
+        sessions::{
+            admin::AdminSessions, drain::Stopping, holders::AdminHolders, renewal::SessionHold,
+        },
+        wait_conditions::GroupWhenExt,
+    },
+    network::{LocalNodeExt, NetworkExt, config::ConfigExt, readiness::NetworkDraining},
+    panic_scope::PanicScope,
+    quic::start::start_simulated,
+    sync::budget::Budget,
+    telemetry::{id_names::declare, job_queues::QueueMetrics},
+    transport::quic::{
+        direct::{LinkHook, SimulatedHost, Sockets},
+        packet_queue::PacketQueue,
+    },
+};
+
+/// The shares of the process's file descriptors.
+pub mod descriptors {
+    pub use crate::runtime::descriptors::*;
+}
+
+/// The untyped replicas of eventual collections.
+pub mod eventual {
+    pub use crate::eventual::*;
+}
+
+/// The recent changes of a collection, for its watchers.
+pub mod journal {
+    pub use crate::journal::*;
+}
+
+/// The queue of tasks that were woken.
+pub mod ready_queue {
+    pub use crate::runtime::ready_queue::*;
+}
+
 pub mod audit {
     use mosaik_proto::ids::GroupId;
 
@@ -46,7 +101,10 @@ pub mod control {
         message::{Request, Scope},
         on_demand::OPEN_DELAY,
     };
-    use crate::{groups::control::Responder, network::Network};
+    use crate::{
+        groups::control::Responder,
+        network::{Network, NetworkExt},
+    };
 
     /// Returns the access to a node's groups for commands that run in that node.
     pub fn responder(network: &Network) -> Responder {

@@ -47,14 +47,12 @@ mod datum;
 pub mod discovery;
 pub mod embed;
 mod event_loop;
-#[doc(hidden)]
-pub mod eventual;
+mod eventual;
 pub mod functions;
 pub mod groups;
 #[doc(hidden)]
 pub mod internal;
-#[doc(hidden)]
-pub mod journal;
+mod journal;
 mod network;
 mod panic_scope;
 pub mod quic;
@@ -74,12 +72,8 @@ pub use self::{
         LocalNode, Network, addresses::Addresses, admission::Admission, builder::NetworkBuilder,
         config::Config, error::Error, launch::Launch, network_on::NetworkOn, readiness::NotReady,
     },
-    panic_scope::PanicScope,
     shared::one_or_many::{OneOrMany, Variant},
 };
-
-#[doc(hidden)]
-pub use self::sync::budget::Budget;
 
 #[doc(inline)]
 pub use self::{bootstrap::address_book as book, network::inspect};

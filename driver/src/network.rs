@@ -170,13 +170,6 @@ impl Network {
         &self.groups
     }
 
-    /// Returns the registry of eventual collections, for `mosaik-collections`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn eventual(&self) -> &Arc<eventual::Registry> {
-        &self.reporter.eventual
-    }
-
     /// Returns the admission rules, which decide which peers may connect to this node.
     #[must_use]
     pub const fn admission(&self) -> &Admission {
@@ -268,6 +261,19 @@ impl Network {
     }
 }
 
+/// The internal methods of [`Network`].
+pub trait NetworkExt {
+    /// Returns the registry of eventual collections.
+    #[must_use]
+    fn eventual(&self) -> &Arc<eventual::Registry>;
+}
+
+impl NetworkExt for Network {
+    fn eventual(&self) -> &Arc<eventual::Registry> {
+        &self.reporter.eventual
+    }
+}
+
 impl fmt::Debug for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Network")
@@ -322,16 +328,6 @@ impl LocalNode {
         self.run_with(Background::offload, work)
     }
 
-    /// Like [`blocking`](Self::blocking), for the node's own work, which starts no thread where the
-    /// program forbids that.
-    #[doc(hidden)]
-    pub fn node_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> impl Future<Output = T> + Send + 'static {
-        self.run_with(Background::run, work)
-    }
-
     fn run_with<T: Send + 'static>(
         &self,
         start: fn(&Background, Work),
@@ -349,13 +345,6 @@ impl LocalNode {
             let result = slot.until(Option::take).await;
             result.unwrap_or_else(|panic| panic::resume_unwind(panic))
         }
-    }
-
-    /// Reads the node's clock that keeps running while the host is suspended.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn uptime(&self) -> Duration {
-        self.shared.clock.uptime()
     }
 
     /// Sleeps for `time` on the node's clock. Resolves to `true` when the time has passed, or to
@@ -376,6 +365,33 @@ impl LocalNode {
             let expired = pin!(fired.until(|fired| fired.then_some(())));
             matches!(select(expired, pin!(stopped(shared))).await, Either::Left(_))
         }
+    }
+}
+
+/// The internal methods of [`LocalNode`].
+pub trait LocalNodeExt {
+    /// Like [`blocking`](Self::blocking), for the node's own work, which starts no thread where the
+    /// program forbids that.
+    fn node_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send + 'static;
+
+    /// Reads the node's clock that keeps running while the host is suspended.
+    #[must_use]
+    fn uptime(&self) -> Duration;
+}
+
+impl LocalNodeExt for LocalNode {
+    fn node_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send + 'static {
+        self.run_with(Background::run, work)
+    }
+
+    fn uptime(&self) -> Duration {
+        self.shared.clock.uptime()
     }
 }
 

@@ -10,7 +10,6 @@ thread_local! {
 }
 
 /// The kind of application code that runs.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PanicScope {

@@ -72,5 +72,5 @@
 pub(crate) mod start;
 
 #[doc(hidden)]
-pub use self::start::{start, start_simulated};
+pub use self::start::start;
 pub use crate::transport::quic::*;

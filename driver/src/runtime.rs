@@ -2,11 +2,9 @@
 
 mod background;
 pub(crate) mod clock;
-#[doc(hidden)]
-pub mod descriptors;
+pub(crate) mod descriptors;
 mod erased;
-#[doc(hidden)]
-pub mod ready_queue;
+pub(crate) mod ready_queue;
 #[doc(hidden)]
 pub mod tcp;
 mod uptime;

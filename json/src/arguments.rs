@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use mosaik_collections::encoded_size;
+use mosaik_collections::internal::encoded_size;
 use mosaik_proto::limits::COMMAND_BYTES;
 use serde::{
     Deserialize, Deserializer, Serialize,

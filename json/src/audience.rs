@@ -74,18 +74,6 @@ impl Audience {
         }
     }
 
-    /// Checks a peer's record once, as for a listing. Access to a function is checked
-    /// by the handlers and callers.
-    #[doc(hidden)]
-    pub fn includes(&self, peer: &PeerEntry) -> bool {
-        match &self.0 {
-            Rule::Nobody => false,
-            Rule::Anybody => true,
-            Rule::Peers(peers) => peers.contains(&peer.id()),
-            Rule::Ticket(validator) => peer.validate_ticket(&**validator).is_ok(),
-        }
-    }
-
     pub(crate) fn restrict<'a, Req: Datum, Res: Datum, E: Datum>(
         &self,
         handler: Builder<'a, Req, Res, E>,
@@ -107,6 +95,24 @@ impl Audience {
             Rule::Anybody => caller,
             Rule::Peers(peers) => caller.require(move |peer| peers.contains(&peer.id())),
             Rule::Ticket(validator) => caller.require_ticket(validator),
+        }
+    }
+}
+
+/// The internal methods of [`Audience`].
+pub trait AudienceExt {
+    /// Checks a peer's record once, as for a listing. Access to a function is checked
+    /// by the handlers and callers.
+    fn includes(&self, peer: &PeerEntry) -> bool;
+}
+
+impl AudienceExt for Audience {
+    fn includes(&self, peer: &PeerEntry) -> bool {
+        match &self.0 {
+            Rule::Nobody => false,
+            Rule::Anybody => true,
+            Rule::Peers(peers) => peers.contains(&peer.id()),
+            Rule::Ticket(validator) => peer.validate_ticket(&**validator).is_ok(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! [`Client`], which sends requests to whichever nodes serve a name.
 
 pub(crate) mod import;
-mod lines;
+pub(crate) mod lines;
 mod listing;
 pub(crate) mod lock;
 mod names;
@@ -18,7 +18,7 @@ use futures::{
     StreamExt,
     future::{self, Either, select},
 };
-use mosaik_driver::Network;
+use mosaik_driver::{Network, internal::LocalNodeExt};
 use mosaik_proto::{PeerId, tickets::Zone};
 use serde::Deserialize;
 
@@ -111,12 +111,6 @@ impl Client {
         listing::list(&self.router, self.timeout).await
     }
 
-    /// Returns true if a node that serves an `Api` is connected, or connects within a second.
-    #[doc(hidden)]
-    pub async fn is_connected(&self) -> bool {
-        self.router.is_connected().await
-    }
-
     /// Returns what a name stands for. Readers and writers may ask. Cancel safe.
     ///
     /// # Errors
@@ -168,22 +162,6 @@ impl Client {
         self.send(name, operation.parse()?, arguments).await
     }
 
-    /// Like [`request_one`](Self::request_one) with the operation `take`, but stops waiting for a job
-    /// when `cancelled` resolves, and then returns `None`.
-    #[doc(hidden)]
-    pub async fn request_take(
-        &self,
-        name: &str,
-        arguments: &str,
-        cancelled: impl Future,
-    ) -> Result<Option<String>> {
-        let mut cancelled = pin!(future::maybe_done(cancelled));
-        let line = self
-            .take(name, &new_request(name, Verb::Take.name(), arguments)?, &mut cancelled)
-            .await?;
-        Ok((line != NO_JOB || cancelled.take_output().is_none()).then_some(line))
-    }
-
     /// Sends a request, and returns the first line of its response.
     pub(crate) async fn send(&self, name: &str, verb: Verb, arguments: &str) -> Result<String> {
         let request = || new_request(name, verb.name(), arguments);
@@ -232,6 +210,40 @@ impl Client {
 
     fn uptime(&self) -> Duration {
         self.router.scope.network.local().uptime()
+    }
+}
+
+/// The internal methods of [`Client`].
+pub trait ClientExt {
+    /// Returns true if a node that serves an `Api` is connected, or connects within a second.
+    fn is_connected(&self) -> impl Future<Output = bool>;
+
+    /// Like [`request_one`](Self::request_one) with the operation `take`, but stops waiting for a job
+    /// when `cancelled` resolves, and then returns `None`.
+    fn request_take(
+        &self,
+        name: &str,
+        arguments: &str,
+        cancelled: impl Future,
+    ) -> impl Future<Output = Result<Option<String>>>;
+}
+
+impl ClientExt for Client {
+    async fn is_connected(&self) -> bool {
+        self.router.is_connected().await
+    }
+
+    async fn request_take(
+        &self,
+        name: &str,
+        arguments: &str,
+        cancelled: impl Future,
+    ) -> Result<Option<String>> {
+        let mut cancelled = pin!(future::maybe_done(cancelled));
+        let line = self
+            .take(name, &new_request(name, Verb::Take.name(), arguments)?, &mut cancelled)
+            .await?;
+        Ok((line != NO_JOB || cancelled.take_output().is_none()).then_some(line))
     }
 }
 

@@ -37,12 +37,16 @@ mod document;
 mod equality;
 mod error;
 mod finite;
+#[doc(hidden)]
+pub mod internal;
 mod operations;
 pub mod remote;
 mod resource;
 mod server;
 mod wire;
 
+#[doc(hidden)]
+pub use self::client::scope::LIMITED_MEMBERS;
 pub use self::{
     administration::{Administration, AdministrationError},
     api::{Api, ServeError},
@@ -53,13 +57,4 @@ pub use self::{
     operations::{Argument, ArgumentType, Kind, Operation},
     resource::Resource,
     wire::{Description, MAX_NAMES, MAX_REQUEST_BYTES, is_valid_name},
-};
-#[doc(hidden)]
-pub use self::{
-    client::{
-        import::Import,
-        scope::{LIMITED_MEMBERS, members_are_limited},
-    },
-    operations::{Class, Verb},
-    wire::MAX_BATCH_BYTES,
 };

@@ -28,7 +28,10 @@ use futures::{
     future::{BoxFuture, Shared, poll_fn, select},
     stream::{self, BoxStream},
 };
-use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Ticks, Version};
+use mosaik_collections::{
+    self as collections, Admin, Exchange, ReadError, Version,
+    internal::{Ticks, WhenExt},
+};
 use mosaik_driver::{Datum, groups::Groups};
 use mosaik_proto::{discovery::PeerEntry, ids::StreamId};
 
@@ -296,7 +299,7 @@ macro_rules! collection {
     (@impl [$($generics:tt)*] $reader:ty, $writer:ty, $reads:expr, $write:expr $(, $reopen:ident $(, $participant:expr)?)?) => {
         impl<$($generics)*> From<$reader> for Resource {
             fn from(handle: $reader) -> Self {
-                $reads(handle.clone())$(.reopens(handle, <$reader>::$reopen))?
+                $reads(handle.clone())$(.reopens(handle, mosaik_collections::internal::Reopenable::$reopen))?
             }
         }
 
@@ -305,7 +308,7 @@ macro_rules! collection {
                 let written = handle.clone();
                 $reads(handle.clone())
                     .writes(move |verb, request| $write(written.clone(), verb, request))
-                    $($(.in_transactions($participant(handle.clone())))?.reopens(handle, <$writer>::$reopen))?
+                    $($(.in_transactions($participant(handle.clone())))?.reopens(handle, mosaik_collections::internal::Reopenable::$reopen))?
             }
         }
     };

@@ -14,7 +14,7 @@ use futures::{
     future::select,
     stream::{self, BoxStream},
 };
-use mosaik_driver::{functions::Requests, groups::Blocked};
+use mosaik_driver::{functions::Requests, groups::Blocked, internal::GroupWhenExt};
 use mosaik_proto::{PeerId, discovery::PeerEntry, limits};
 
 use crate::{

@@ -13,7 +13,6 @@ use crate::{
 /// The maximum size of the arguments of one request, in bytes.
 pub const MAX_REQUEST_BYTES: usize = 8_000_000;
 /// The same with `entries` or `values`, so that the export of the largest value fits a batch.
-#[doc(hidden)]
 pub const MAX_BATCH_BYTES: usize = MAX_REQUEST_BYTES + 64 * 1024;
 /// The maximum number of names that a program lists in one [`Api`](crate::Api), and of those that
 /// are [created](crate::Client::create) in its store.

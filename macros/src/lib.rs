@@ -15,9 +15,8 @@
 //! Generated code uses these items of `mosaik`: `UniqueId::from_bytes`; in `streams`, the traits
 //! `StreamProducer`, `StreamConsumer` and `StreamWorker`, the handles `Producer`, `Consumer` and
 //! `Worker`, and `producer::BuilderError`; in `collections`, the traits `CollectionReader`,
-//! `CollectionWriter` and `CollectionFromDef`, and `CollectionConfig`; `__private::warn`; and
-//! `__private::NetworkHandle` as the argument of the trait functions. It does not depend on the
-//! caller's prelude or edition.
+//! `CollectionWriter` and `CollectionFromDef`, and `CollectionConfig`; and the module `internal`. It
+//! does not depend on the caller's prelude or edition.
 
 mod collection;
 mod crate_path;
@@ -33,28 +32,24 @@ use proc_macro::TokenStream;
 use self::crate_path::Invocation;
 
 /// Implements `unique_id!`: expands a string literal to a constant `UniqueId`.
-#[doc(hidden)]
 #[proc_macro]
 pub fn __unique_id_impl(input: TokenStream) -> TokenStream {
     Invocation::run(input.into(), unique_id::expand).into()
 }
 
 /// Implements `collection!`: expands a declaration to a struct and its trait impls.
-#[doc(hidden)]
 #[proc_macro]
 pub fn __collection_impl(input: TokenStream) -> TokenStream {
     Invocation::run(input.into(), collection::expand).into()
 }
 
 /// Implements `function!`: expands a declaration to a struct and its trait impls.
-#[doc(hidden)]
 #[proc_macro]
 pub fn __function_impl(input: TokenStream) -> TokenStream {
     Invocation::run(input.into(), function::expand).into()
 }
 
 /// Implements `stream!`: expands a declaration to a struct and its trait impls.
-#[doc(hidden)]
 #[proc_macro]
 pub fn __stream_impl(input: TokenStream) -> TokenStream {
     Invocation::run(input.into(), expand::stream).into()

@@ -15,7 +15,7 @@ mod decoder;
 mod encoder;
 pub mod expiry;
 mod growth;
-mod housekeeping;
+pub(crate) mod housekeeping;
 pub mod journal;
 pub mod lease;
 pub mod log;
@@ -26,11 +26,13 @@ pub mod sequence;
 mod session;
 pub mod table;
 
+pub(crate) use self::housekeeping::Housekeeping;
 pub use self::{
     blob::Blob,
     decoder::Decoder,
     encoder::Encoder,
     expiry::Expiry,
+    growth::Growth,
     journal::Journal,
     lease::{Lease, Leased, Session},
     ranking::Ranking,
@@ -38,8 +40,6 @@ pub use self::{
     sequence::Sequence,
     table::Table,
 };
-#[doc(hidden)]
-pub use self::{growth::Growth, housekeeping::Housekeeping};
 
 use crate::wire::DecodeError;
 

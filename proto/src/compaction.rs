@@ -7,7 +7,6 @@
 
 mod admission;
 
-#[doc(hidden)]
 pub use self::admission::{Budget, Effect, shared_room};
 use crate::{limits, time::Instant};
 

@@ -149,7 +149,6 @@ impl Controller {
     }
 
     /// Notes that the next acknowledgement may have waited this long for the node to run.
-    #[doc(hidden)]
     pub fn on_pause(&mut self, length: Duration) {
         self.path.on_pause(length);
     }

@@ -87,7 +87,7 @@ mod context;
 mod departure;
 mod detector;
 mod dials;
-mod entry;
+pub(crate) mod entry;
 mod events;
 mod extensions;
 mod forward;
@@ -116,12 +116,13 @@ mod sync;
 mod timer;
 mod tombstone;
 mod topology;
-mod validate;
+pub(crate) mod validate;
 mod zone_only;
 mod zones;
 
 #[doc(hidden)]
 pub use self::compat::{Action, Discovery, Event};
+pub(crate) use self::validate::Verifier;
 pub use self::{
     access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
@@ -138,7 +139,7 @@ pub use self::{
     seeds::{MissingSeeds, NamedSeed, SeedAnswer},
     stored_group::StoredGroup,
     tombstone::Tombstone,
-    validate::{EntryRules, Verifier},
+    validate::EntryRules,
     zones::Presence,
 };
 use self::{

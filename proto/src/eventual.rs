@@ -21,7 +21,7 @@
 //! The numbered rules are in `docs/spec/eventual.md`.
 
 mod channel;
-mod collection;
+pub(crate) mod collection;
 mod content;
 mod context;
 mod delta;
@@ -37,7 +37,7 @@ mod position;
 mod replica;
 mod sender;
 mod staged;
-mod state;
+pub(crate) mod state;
 mod store;
 mod tail;
 mod transfer;
@@ -58,7 +58,7 @@ pub use self::{
         Action, CatchUp, Config, Counters, Env, Event, Input, Neighbour, Report, Status,
         collection_id,
     },
-    state::{Loader, MovingSnapshot, Parts, State, Write, WriteError, Written},
+    state::{Loader, Parts, State, Write, WriteError, Written},
     vector::{Dot, ReplicaId, Vector},
 };
 use crate::{

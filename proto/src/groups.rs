@@ -91,16 +91,16 @@ mod redundancy;
 mod rejection;
 mod restore;
 mod root_cause;
-mod schema;
+pub(crate) mod schema;
 mod snapshots;
 mod split_brain;
 mod status;
 mod step_context;
 mod store_marks;
-mod tombstone;
+pub(crate) mod tombstone;
 mod tombstone_delivery;
 mod tombstones;
-mod write_history;
+pub(crate) mod write_history;
 
 use alloc::{
     boxed::Box,
@@ -112,8 +112,7 @@ use bytes::Bytes;
 
 #[doc(hidden)]
 pub use self::compat::{Action, Event, Groups};
-#[doc(hidden)]
-pub use self::write_history::WriteHistory;
+pub(crate) use self::write_history::WriteHistory;
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     commands::control::is_snapshot_marker,

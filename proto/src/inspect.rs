@@ -7,7 +7,7 @@
 //! Rules: `docs/spec/inspection.md`.
 
 mod obstacle;
-mod topic;
+pub(crate) mod topic;
 
 use alloc::{string::String, vec::Vec};
 

@@ -1,5 +1,66 @@
 //! What the other mosaik crates need of this one. Not a stable API.
 
-pub use crate::safety::{
-    closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
+pub use crate::{
+    books::dns::ext::SeedFinderExt,
+    collections::{housekeeping::Housekeeping, queue::follow_ups::Steps},
+    discovery::{entry::PeerEntryExt, validate::Verifier},
+    eventual::{
+        collection::EventualCollectionExt,
+        state::{moving_snapshot::MovingSnapshot, recycle::EventualStateExt},
+    },
+    groups::{
+        schema::MismatchExt,
+        tombstone::{DeletionClaimExt, TombstoneExt},
+        write_history::WriteHistory,
+    },
+    inspect::topic::InspectCollectionExt,
+    links::rtt_monitor::{RttMonitor, RttReport},
+    node::{ext::NodeCoreExt, inspect::NodeCoreQueues},
+    raft::placement::Placement,
+    reach::{advertisement::ReachConfigExt, flow::ext::FlowExt, transports::Transports},
+    safety::{
+        closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
+    },
+    wire::codec::encoded_len,
 };
+
+/// The abilities that only drivers and the simulator need to name.
+pub mod abilities {
+    use crate::discovery::Abilities;
+
+    /// The node has a data directory.
+    pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
+    /// The node reads tombstones that say where a log ended.
+    pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
+    /// The data directory was restored from a backup.
+    pub const RESTORED: Abilities = Abilities::RESTORED;
+    /// The node's record accounts for every closed store.
+    pub const STORE_LIST: Abilities = Abilities::STORE_LIST;
+    /// The node echoes the trial of a new path.
+    pub const TRIALS: Abilities = Abilities::TRIALS;
+}
+
+/// Socket addresses with their transport.
+pub mod address {
+    pub use crate::support::address::*;
+}
+
+/// The admission of writes by the room in memory and on disk.
+pub mod admission {
+    pub use crate::admission::*;
+}
+
+/// When obsolete data is worth a snapshot.
+pub mod compaction {
+    pub use crate::compaction::*;
+}
+
+/// The checks of invariants.
+pub mod invariants {
+    pub use crate::support::invariants::*;
+}
+
+/// Links and bulk data over TCP.
+pub mod tcp {
+    pub use crate::tcp::*;
+}

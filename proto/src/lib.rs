@@ -37,14 +37,12 @@
 
 extern crate alloc;
 
-#[doc(hidden)]
-pub mod admission;
+mod admission;
 mod authorization;
 pub mod books;
 #[doc(hidden)]
 pub mod collections;
-#[doc(hidden)]
-pub mod compaction;
+mod compaction;
 #[doc(hidden)]
 pub mod congestion;
 pub mod core;
@@ -73,16 +71,13 @@ pub mod rng;
 mod safety;
 pub mod streams;
 mod support;
-#[doc(hidden)]
-pub mod tcp;
+mod tcp;
 pub mod tickets;
 pub mod time;
 pub mod trace;
 pub mod why;
 pub mod wire;
 
-#[doc(hidden)]
-pub use self::support::{address, invariants};
 pub use self::{
     core::{Core, CoreId, Outbox},
     ids::{Digest, NetworkId, PeerId, UniqueId},

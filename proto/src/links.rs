@@ -83,7 +83,7 @@ mod priority_peers;
 mod proof;
 mod roles;
 mod routing;
-mod rtt_monitor;
+pub(crate) mod rtt_monitor;
 mod secrets;
 mod trial;
 
@@ -99,8 +99,6 @@ pub use self::keep_alive::{KeepAlive, KeepAliveAction, KeepAliveTimer};
 pub use self::link_limits::{LimitsError, LinkLimits, Seat};
 pub use self::nat_traversal::Steer;
 pub use self::policy::Policy;
-#[doc(hidden)]
-pub use self::rtt_monitor::{RttMonitor, RttReport};
 pub use self::secrets::{SecretError, SecretWarning, Secrets};
 use self::{
     channels::Channels, diagnostics::MismatchLog, dialing::Dialing, draining::Draining,

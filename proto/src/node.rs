@@ -35,10 +35,11 @@
 mod channels;
 mod compat;
 mod events;
-mod inspect;
+pub(crate) mod ext;
+pub(crate) mod inspect;
 mod route;
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::collections::BTreeSet;
 
 #[doc(hidden)]
 pub use self::compat::Node;
@@ -162,14 +163,6 @@ impl NodeCore {
         self
     }
 
-    /// Replaces the signature check of gossiped records, so that simulated nodes can share results.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_verifier(mut self, verify: discovery::Verifier) -> Self {
-        self.discovery = self.discovery.with_verifier(verify);
-        self
-    }
-
     /// Returns the bytes of the [memory budget](Self::with_memory_budget) that hold data or are
     /// promised to peers as credit.
     #[must_use]
@@ -255,17 +248,6 @@ impl NodeCore {
             .map(move |(id, addrs)| EndpointAddr { id: *id, addrs: udp(addrs) })
     }
 
-    /// Returns the last known addresses of a peer, which may have left the catalog.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn last_addresses(&self, peer: &PeerId) -> Vec<Address> {
-        let mut addrs = self.catalog().last_addrs(peer);
-        if addrs.is_empty() {
-            addrs.extend(self.links.members().get(peer).into_iter().flatten());
-        }
-        addrs
-    }
-
     /// A counter that advances when [`members`](Self::members) has new addresses.
     #[must_use]
     pub const fn members_version(&self) -> u64 {
@@ -277,13 +259,6 @@ impl NodeCore {
     #[must_use]
     pub fn is_missing_member(&self, peer: &PeerId) -> bool {
         self.links.is_missing_member(peer)
-    }
-
-    /// Returns the transports over which an [`Action::Dial`] of this peer is to be made.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn transports(&self, peer: &PeerId) -> reach::race::Transports {
-        self.reach.transports(peer)
     }
 
     /// Tells the links core if the timer has fired late (LINK-42).

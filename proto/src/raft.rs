@@ -66,7 +66,7 @@ mod host_inputs;
 mod invariants;
 mod log;
 mod membership;
-mod placement;
+pub(crate) mod placement;
 mod postponed;
 mod progress;
 mod read_index;
@@ -85,10 +85,7 @@ use alloc::{
 use core::time::Duration;
 
 #[doc(hidden)]
-pub use self::{
-    compat::{Event, Raft},
-    placement::Placement,
-};
+pub use self::compat::{Event, Raft};
 pub use self::{
     config::{Config, Founders},
     events::{
@@ -104,7 +101,7 @@ use self::{
     store::Store, voters::MembershipLog,
 };
 pub(crate) use self::{
-    placement::{FailureDomain, Profile},
+    placement::{FailureDomain, Placement, Profile},
     selection::{
         Candidate, Health, MIN_VOTERS_KEPT, Occasion, Standing, VoterPolicy, select_voters,
     },

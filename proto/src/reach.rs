@@ -43,7 +43,7 @@
 
 mod address_votes;
 mod addresses;
-mod advertisement;
+pub(crate) mod advertisement;
 mod confinement;
 mod connect_attempts;
 mod context;
@@ -63,6 +63,7 @@ mod signalling;
 mod status;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transports;
 
 use alloc::collections::BTreeMap;
 

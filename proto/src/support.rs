@@ -2,8 +2,7 @@
 //!
 //! The crate's root re-exports those that are public.
 
-#[doc(hidden)]
-pub mod address;
+pub(crate) mod address;
 pub(crate) mod budget;
 pub(crate) mod by_peer;
 pub(crate) mod channels;
@@ -11,8 +10,7 @@ pub(crate) mod compat;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub(crate) mod fmt;
-#[doc(hidden)]
-pub mod invariants;
+pub(crate) mod invariants;
 pub(crate) mod meter;
 pub(crate) mod paths;
 pub mod refusals;

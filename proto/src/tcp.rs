@@ -3,7 +3,6 @@
 pub mod bulk;
 pub mod expiry;
 mod packets;
-#[doc(hidden)]
 pub mod segments;
 pub mod watchdog;
 

@@ -23,12 +23,12 @@
 //! The numbered rules are in `docs/spec/wire.md`.
 
 mod close;
-mod codec;
+pub(crate) mod codec;
 mod frame;
 
 pub use self::{
     close::CloseCode,
-    codec::{DecodeError, decode, decode_first, encode, encode_into, encoded_len},
+    codec::{DecodeError, decode, decode_first, encode, encode_into},
     frame::{Frame, FrameError, FrameReader, HEADER_LEN, Head, header},
 };
 use crate::ids::ChannelId;

@@ -11,7 +11,7 @@ use mosaik_proto::{
     discovery::{self, Abilities, CommandError, EndpointAddr, LocalEntry, PeerEntryVersion},
     groups::{CommitPoint, OperatorError},
     ids::{ChannelId, ConsumerId, GroupId, ProducerId, RequestId, StreamId, SubscriptionId, Tag},
-    invariants::Pace,
+    internal::invariants::Pace,
     node::{Event, NodeCore},
     raft::SeatId,
     streams::{Owner, State},

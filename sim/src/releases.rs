@@ -1,6 +1,6 @@
 //! The abilities that simulated hosts advertise when they stand for a released commit.
 
-use mosaik_proto::discovery::Abilities;
+use mosaik_proto::{discovery::Abilities, internal::abilities};
 
 pub(crate) const V0_1_0: Abilities = Abilities::NONE;
 
@@ -32,4 +32,4 @@ pub(crate) const V0_1_3: Abilities = V0_1_2
     .and(Abilities::QUEUES);
 
 pub(crate) const V0_1_4: Abilities =
-    V0_1_3.and(Abilities::ID_FLOOR).and(Abilities::SESSIONS).and(Abilities::TRIALS);
+    V0_1_3.and(Abilities::ID_FLOOR).and(Abilities::SESSIONS).and(abilities::TRIALS);

@@ -19,7 +19,7 @@ use mosaik_proto::{
     discovery::Draft,
     groups::Report,
     ids::{ConsumerId, GroupId, ProducerId, RequestId, StreamId},
-    invariants::Invariants,
+    internal::invariants::Invariants,
     limits,
     node::{Event, Output},
     rng::Rng,

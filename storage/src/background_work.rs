@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use mosaik_proto::{admission::Account, limits, time::Instant};
+use mosaik_proto::{internal::admission::Account, limits, time::Instant};
 
 use super::{
     Freed, Space,

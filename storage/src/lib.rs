@@ -104,7 +104,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{
     groups::CommitPoint,
-    invariants::Check,
+    internal::invariants::Check,
     raft::{Lineage, Position, Run, Seat, Snapshot, Write},
 };
 

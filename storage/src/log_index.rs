@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use mosaik_proto::{
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
     raft::{LogIndex, Run},
 };
 

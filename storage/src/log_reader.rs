@@ -7,7 +7,7 @@ use std::{
 
 use mosaik_host::internal::watch::lock;
 use mosaik_proto::{
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
     limits,
     raft::{LogIndex, Run},
 };

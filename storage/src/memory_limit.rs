@@ -15,7 +15,7 @@ use std::{
 
 use metrics::Gauge;
 use mosaik_host::internal::{allocator, watch::lock};
-use mosaik_proto::admission::{self, Footprint, NodeRoom, Usage};
+use mosaik_proto::internal::admission::{self, Footprint, NodeRoom, Usage};
 
 pub use self::probe::Probe;
 use crate::blocking::Background;

@@ -6,8 +6,10 @@
 use std::{io, ops::Range, sync::Arc};
 
 use mosaik_proto::{
-    admission::Account,
-    compaction::{reserve_bytes, room_needed},
+    internal::{
+        admission::Account,
+        compaction::{reserve_bytes, room_needed},
+    },
     limits,
 };
 

@@ -13,7 +13,7 @@ use std::{
 
 use metrics::Gauge;
 use mosaik_host::internal::{allocator::record_turnover, watch::lock};
-use mosaik_proto::admission::{Account, Volume};
+use mosaik_proto::internal::admission::{Account, Volume};
 
 use self::memory::OnNode;
 pub use self::{

@@ -2,7 +2,7 @@
 
 use mosaik_proto::{
     groups::LOST_STORE,
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
     limits,
     raft::{HardState, LogIndex, Position, Seat, SeatId, Snapshot, Term},
 };

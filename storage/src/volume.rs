@@ -9,7 +9,7 @@ use std::{
 };
 
 use mosaik_host::internal::{process::ProcessLocal, watch::lock};
-use mosaik_proto::admission::Volume;
+use mosaik_proto::internal::admission::Volume;
 
 /// The devices that have an open store, by their number.
 static DEVICES: ProcessLocal<Mutex<BTreeMap<u64, Weak<Device>>>> = ProcessLocal::new();

@@ -14,9 +14,11 @@ use std::{
 
 use mosaik_host::internal::fs;
 use mosaik_proto::{
-    admission::Account,
     groups::{CommitPoint, is_snapshot_marker},
-    invariants::{Check, Invariants},
+    internal::{
+        admission::Account,
+        invariants::{Check, Invariants},
+    },
     limits,
     raft::{Lineage, Position, Run, Seat, Snapshot, Write},
 };

@@ -22,8 +22,7 @@ use std::{
 use metrics::Counter;
 use mosaik_host::internal::watch::lock;
 use mosaik_proto::{
-    admission::Account,
-    invariants::Pace,
+    internal::{admission::Account, invariants::Pace},
     limits,
     raft::{LogIndex, Position, Seat, SeatId, Stored, Ticket, Write},
     time::{Backoff, Instant},

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::SinkExt;
 use mosaik::{
+    driver::internal::LocalNodeExt,
     streams::{StreamDef, producer},
     *,
 };

@@ -9,7 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik::json::{self, Client, Verb};
+use mosaik::json::{
+    self, Client,
+    internal::{ClientImports, Verb},
+};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
@@ -53,7 +56,7 @@ pub(super) struct Import<'a> {
 /// One reading of the input.
 struct Pass {
     /// Writes the batches. A dry run has none.
-    writer: Option<json::Import>,
+    writer: Option<json::internal::Import>,
     batch: Vec<Value>,
     batch_bytes: usize,
     /// The number of values in earlier batches.

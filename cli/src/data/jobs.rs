@@ -1,7 +1,7 @@
 //! `mosaik jobs`, `pause`, `resume` and `purge`.
 
 use clap::Args;
-use mosaik::json::Verb;
+use mosaik::json::internal::Verb;
 
 use super::{arguments::Arguments, print, read, session::Nodes};
 use crate::{connect::Stay, process::Fallible};

@@ -12,7 +12,7 @@ use std::{
 use clap::Args;
 use mosaik::{
     futures::{FutureExt as _, StreamExt as _},
-    json::{ErrorKind, Kind, Lines, Verb},
+    json::{ErrorKind, Kind, Lines, internal::Verb},
 };
 
 use super::{

@@ -5,7 +5,7 @@ use std::{error::Error, time::Duration};
 use clap::Args;
 use mosaik::{
     Network, PeerId,
-    json::{self, Client, Description, ErrorKind, Kind, Verb},
+    json::{self, Client, Description, ErrorKind, Kind, internal::Verb},
 };
 use tokio::runtime::Runtime;
 

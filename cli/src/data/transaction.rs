@@ -1,7 +1,7 @@
 //! `mosaik txn`.
 
 use clap::Args;
-use mosaik::json::Verb;
+use mosaik::json::internal::Verb;
 use serde::Deserialize;
 
 use super::{

@@ -10,7 +10,7 @@ use std::{
     time::Instant,
 };
 
-use mosaik::json::{MAX_BATCH_BYTES, MAX_REQUEST_BYTES};
+use mosaik::json::{MAX_REQUEST_BYTES, internal::MAX_BATCH_BYTES};
 use serde::de::IgnoredAny;
 
 /// The limit for nested arrays and objects, which is that of `serde_json`.

@@ -3,7 +3,10 @@
 use std::io::{self, BufRead as _, IsTerminal as _};
 
 use clap::Args;
-use mosaik::json::{Class, Kind, Verb};
+use mosaik::json::{
+    Kind,
+    internal::{Class, Verb},
+};
 
 use super::{
     arguments::{self, Arguments, STDIN, has_signed_exponent},

@@ -2,7 +2,10 @@
 
 mod results;
 
-use mosaik::json::{ArgumentType, Class, Description, Operation, Verb};
+use mosaik::json::{
+    ArgumentType, Description, Operation,
+    internal::{Class, Verb},
+};
 use serde_json::{Map, Value, json};
 
 use super::response::{JSON, JSON_LINES, TEXT};

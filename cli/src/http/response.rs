@@ -14,7 +14,7 @@ use hyper::{
     body::Frame,
     header::{CONTENT_TYPE, HeaderName, HeaderValue},
 };
-use mosaik::json::{Error, ErrorKind, Lines};
+use mosaik::json::{Error, ErrorKind, Lines, internal::LinesExt};
 use tokio::{sync::watch, time::timeout};
 
 use super::socket;

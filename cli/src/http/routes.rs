@@ -12,8 +12,8 @@ use hyper::{
 use mosaik::{
     Network,
     json::{
-        Argument, Class, Client, Error, ErrorKind, MAX_BATCH_BYTES, MAX_REQUEST_BYTES, Operation,
-        Verb,
+        Argument, Client, Error, ErrorKind, MAX_REQUEST_BYTES, Operation,
+        internal::{Class, ClientExt, MAX_BATCH_BYTES, Verb},
     },
 };
 use percent_encoding::percent_decode_str;

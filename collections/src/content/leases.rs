@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use mosaik_driver::groups::{Here, Upkeep};
+use mosaik_driver::{
+    groups::{Here, Upkeep},
+    internal::HereExt,
+};
 use mosaik_proto::{
     PeerId,
     collections::{

@@ -6,7 +6,10 @@ use std::{
     vec::Vec,
 };
 
-use mosaik_driver::groups::{Here, SessionHold, Stopping, Upkeep};
+use mosaik_driver::{
+    groups::{Here, Upkeep},
+    internal::{HereExt, SessionHold, Stopping},
+};
 use mosaik_proto::{
     collections::queue::{Command, Failure, Queue, WorkerId},
     limits,

@@ -6,14 +6,17 @@ use std::{
     vec::Vec,
 };
 
-use mosaik_driver::groups::{Here, Index, Upkeep};
+use mosaik_driver::{
+    groups::{Here, Index, Upkeep},
+    internal::HereExt,
+};
 use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Decoder, Encoder, Exchanged, Growth, Lease, Leased, RestoreError, Session, Table,
         table::v2::{Command, Condition},
     },
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
     limits,
     time::{Instant, earliest},
 };

@@ -15,7 +15,7 @@ use mosaik_proto::{
         Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, RestoreError, Table,
         table::v2::{Command, Condition, Step},
     },
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
     time::Instant,
 };
 

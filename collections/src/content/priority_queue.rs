@@ -8,7 +8,7 @@ use mosaik_proto::{
         Blob, Decoder, Encoder, Growth, Ranking, RestoreError,
         ranking::{Came, Command, Ranked},
     },
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
 };
 
 use super::{Content, Kind, RawChange, SessionNumber};

@@ -2,7 +2,10 @@
 
 use std::{any::type_name, marker::PhantomData, sync::Arc, time::Duration};
 
-use mosaik_driver::groups::{Here, Index, QueueMetrics, Upkeep};
+use mosaik_driver::{
+    groups::{Here, Index, Upkeep},
+    internal::{HereExt, QueueMetrics},
+};
 use mosaik_proto::{
     Short,
     collections::{
@@ -12,7 +15,7 @@ use mosaik_proto::{
     },
     discovery::Abilities,
     inspect::JobQueue,
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
     time::{Instant, UnixMillis},
 };
 

@@ -8,7 +8,7 @@ use mosaik_proto::{
         Blob, Decoder, Encoder, Growth, RestoreError, Sequence,
         sequence::{Came, Command},
     },
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
 };
 
 use super::{Content, Kind, RawChange, SessionNumber};

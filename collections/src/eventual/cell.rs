@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, KeySelection, ReadError, Undecodable, Value,
+    feed::FeedValues,
     key::{decode_value, encode_value},
     types::{Parameter, Types},
     undecodable::Entry,
@@ -113,10 +114,10 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     pub fn changes(&self) -> Changes<(), T> {
         Changes::of_entries(self.0.replica.watch().0, decode)
     }
+}
 
-    /// Watches the value, with `resets` from the present one on, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn feed(&self, resets: bool) -> Feed<(), T> {
+impl<T: Value, const IS_WRITER: bool> FeedValues<(), T> for Cell<T, IS_WRITER> {
+    fn feed(&self, resets: bool) -> Feed<(), T> {
         self.0.feed(KeySelection::ALL, resets, decode)
     }
 }

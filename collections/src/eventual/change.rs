@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt, future, stream};
-use mosaik_driver::{
+use mosaik_driver::internal::{
     eventual::{Update, Watch},
     journal::Backlog,
 };

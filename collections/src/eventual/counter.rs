@@ -5,7 +5,7 @@ use std::{marker::PhantomData, mem::replace};
 use futures_util::{StreamExt, stream};
 use mosaik_driver::{
     Network,
-    eventual::{Update, Watch},
+    internal::eventual::{Update, Watch},
 };
 use mosaik_proto::{
     eventual::{Content, Write},
@@ -19,7 +19,7 @@ use super::{
     handle::{Handle, WriteFuture},
     when::When,
 };
-use crate::{CollectionConfig, CollectionFromDef, Feed, types::Types};
+use crate::{CollectionConfig, CollectionFromDef, Feed, feed::FeedValues, types::Types};
 
 /// An `i64` counter that every member can add to at any time (a PN-counter).
 ///
@@ -61,10 +61,10 @@ impl<const IS_WRITER: bool> Counter<IS_WRITER> {
         let (watch, content) = self.0.replica.watch();
         changes_of_sum(watch, content.sum())
     }
+}
 
-    /// Watches the value, with `resets` from the present one on, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn feed(&self, resets: bool) -> Feed<(), i64> {
+impl<const IS_WRITER: bool> FeedValues<(), i64> for Counter<IS_WRITER> {
+    fn feed(&self, resets: bool) -> Feed<(), i64> {
         let (watch, content) = self.0.replica.watch();
         let sum = content.sum();
         let first = resets.then(|| Ok(Change::Reset { entries: vec![((), sum)] }));

@@ -1,7 +1,7 @@
 //! The [`Feed`] of an eventual collection.
 
 use futures_util::{StreamExt, stream};
-use mosaik_driver::eventual::Update;
+use mosaik_driver::internal::eventual::Update;
 
 use super::{
     change::{Change, Decode, Decoded, decode_change, updates},

@@ -7,8 +7,11 @@ use std::{
 
 use mosaik_driver::{
     Network,
-    eventual::{Failure, Options, Replica},
     groups::GroupKey,
+    internal::{
+        NetworkExt,
+        eventual::{Failure, Options, Replica},
+    },
 };
 use mosaik_proto::{
     collections::Blob,

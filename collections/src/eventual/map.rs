@@ -18,6 +18,7 @@ use super::{
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, Key, KeySelection, ReadError, Undecodable, Value,
     common_methods::impl_into_iterator,
+    feed::FeedKeys,
     key::{decode_key, decode_value, encode_key, encode_value, search_key},
     types::{Parameter, Types},
     undecodable::Entry,
@@ -209,10 +210,10 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     pub fn changes(&self) -> Changes<K, V> {
         Changes::of_entries(self.0.replica.watch().0, |_, key, value| decode(key, value))
     }
+}
 
-    /// Watches the selected keys, with `resets` from their content on, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn feed(&self, selection: KeySelection, resets: bool) -> Feed<K, V> {
+impl<K: Key, V: Value, const IS_WRITER: bool> FeedKeys<K, V> for Map<K, V, IS_WRITER> {
+    fn feed(&self, selection: KeySelection, resets: bool) -> Feed<K, V> {
         self.0.feed(selection, resets, |_, key, value| decode(key, value))
     }
 }

@@ -20,6 +20,7 @@ use crate::{
     CollectionConfig, CollectionFromDef, Feed, FeedEvent, Key, KeySelection, ReadError,
     Undecodable,
     common_methods::impl_into_iterator,
+    feed::FeedKeys,
     key::{decode_key, encode_key, search_key},
     types::{Parameter, Types},
     undecodable::Entry,
@@ -121,10 +122,10 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     pub fn changes(&self) -> Changes<T, ()> {
         Changes::of_entries(self.0.replica.watch().0, decode).without_updates()
     }
+}
 
-    /// Watches the selected elements, with `resets` from their content on, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn feed(&self, selection: KeySelection, resets: bool) -> Feed<T, ()> {
+impl<T: Key, const IS_WRITER: bool> FeedKeys<T, ()> for Set<T, IS_WRITER> {
+    fn feed(&self, selection: KeySelection, resets: bool) -> Feed<T, ()> {
         let feed = self.0.feed(selection, resets, decode);
         feed.filter(|event| ready(!matches!(event, FeedEvent::Updated(..)))).boxed()
     }

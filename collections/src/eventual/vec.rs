@@ -19,6 +19,7 @@ use super::{
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, KeySelection, ReadError, Undecodable, Value,
     common_methods::impl_into_iterator,
+    feed::FeedValues,
     key::{decode_value, encode_value},
     types::{Parameter, Types},
     undecodable::Entry,
@@ -216,12 +217,6 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         Changes::of_entries(self.0.replica.watch().0, decode)
     }
 
-    /// Watches the values, with `resets` from the content on, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn feed(&self, resets: bool) -> Feed<u64, T> {
-        self.0.feed(KeySelection::ALL, resets, decode)
-    }
-
     /// Like [`changes`](Self::changes), with the id of each item in place of its index.
     pub fn item_changes(&self) -> Changes<ItemId, T> {
         let watch = self.0.replica.watch().0;
@@ -232,6 +227,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     fn encoded(&self, index: u64) -> Option<Blob> {
         self.0.read(|content| Some(content.at(index.try_into().ok()?)?.1.clone()))
+    }
+}
+
+impl<T: Value, const IS_WRITER: bool> FeedValues<u64, T> for Vec<T, IS_WRITER> {
+    fn feed(&self, resets: bool) -> Feed<u64, T> {
+        self.0.feed(KeySelection::ALL, resets, decode)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Futures that wait for an eventual collection to reach a state.
 
 use mosaik_driver::{
-    eventual::{Observer, View},
     groups::GroupFuture,
+    internal::eventual::{Observer, View},
 };
 use mosaik_proto::eventual::{Dot, Neighbour};
 

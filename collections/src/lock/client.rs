@@ -4,6 +4,7 @@
 
 use std::{fmt, time::Duration, vec::Vec};
 
+use mosaik_driver::internal::AdminExt;
 use mosaik_proto::{
     PeerId,
     collections::{
@@ -34,17 +35,24 @@ pub struct ClientClaim {
     keys: ClientKeys,
 }
 
-#[doc(hidden)]
 impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     /// Returns `None` for a reader.
+    #[doc(hidden)]
     #[must_use]
     pub fn client_claims(&self) -> Option<ClientClaims> {
         IS_WRITER.then(|| ClientClaims(Lock(self.0.clone(), self.1)))
     }
+}
 
+/// The internal methods of [`Lock`].
+pub trait LockExt {
     /// Returns the holder's token, if it is a client.
     #[must_use]
-    pub fn client_token(&self) -> Option<u64> {
+    fn client_token(&self) -> Option<u64>;
+}
+
+impl<const IS_WRITER: bool> LockExt for Lock<IS_WRITER> {
+    fn client_token(&self) -> Option<u64> {
         self.0.read(|content| {
             let (key, leased) = content.first.as_ref()?;
             ClientKeys::of_claim(key).map(|_| leased.since.0)

@@ -12,7 +12,10 @@ use futures_util::{
     future::{Either, select},
     stream::{self, BoxStream, FusedStream},
 };
-use mosaik_driver::groups::{self, Blocked, Index};
+use mosaik_driver::{
+    groups::{self, Blocked, Index},
+    internal::{AdminRestore, GroupWhenExt},
+};
 use mosaik_proto::collections::{Blob, log::Log};
 
 use crate::{

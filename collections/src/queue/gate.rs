@@ -3,7 +3,10 @@
 use std::{pin::pin, time::Duration};
 
 use futures_util::future::select;
-use mosaik_driver::groups::{Group, GroupFuture, WriteOptions};
+use mosaik_driver::{
+    groups::{Group, GroupFuture},
+    internal::{AdminExt, GroupExt, WriteOptions},
+};
 use mosaik_proto::{collections::queue::Command, discovery::Abilities};
 
 use super::Queue;

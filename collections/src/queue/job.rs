@@ -3,7 +3,7 @@
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::select};
-use mosaik_driver::groups::{SessionHold, WriteScope};
+use mosaik_driver::internal::{AdminExt, AdminSessions, GroupWhenExt, SessionHold, WriteScope};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Failure, JobId, Receipt},
     limits,
@@ -218,12 +218,6 @@ impl StoreTransaction {
             .in_scope(&job.scope)
     }
 
-    /// Confirms the job of a client that has no worker, for `mosaik-json`.
-    #[doc(hidden)]
-    pub fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self {
-        self.confirming_in(&queue.0, receipt, queue.1.max_bytes)
-    }
-
     fn confirming_in<T: Value>(
         mut self,
         queue: &Handle<Jobs<T>>,
@@ -239,6 +233,18 @@ impl StoreTransaction {
             self = self.in_branches(is_running(), is_running(), max_bytes);
         }
         self.in_branches(step(Command::Confirm(receipt)), step(Command::Check(receipt)), max_bytes)
+    }
+}
+
+/// The jobs of clients in a [`StoreTransaction`].
+pub trait TransactionReceipts {
+    /// Confirms the job of a client that has no worker.
+    fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self;
+}
+
+impl TransactionReceipts for StoreTransaction {
+    fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self {
+        self.confirming_in(&queue.0, receipt, queue.1.max_bytes)
     }
 }
 

@@ -12,8 +12,8 @@ use std::{
 
 use futures_util::{Stream, stream::FusedStream};
 use mosaik_driver::{
-    Budget,
-    groups::{Admin, GroupFuture, WriteScope},
+    groups::{Admin, GroupFuture},
+    internal::{AdminExt, AdminSessions, Budget, GroupWhenExt, WriteScope},
 };
 use mosaik_proto::{
     collections::{

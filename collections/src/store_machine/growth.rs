@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, sync::PoisonError, vec::Vec};
 
 use bytes::Bytes;
 use mosaik_driver::Datum;
-use mosaik_proto::collections::queue::{self, Queue, Steps};
+use mosaik_proto::{
+    collections::queue::{self, Queue},
+    internal::Steps,
+};
 
 use super::{AnyReplica, Command, StoreMachine};
 use crate::{

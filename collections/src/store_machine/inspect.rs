@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::PoisonError};
 
-use mosaik_proto::inspect::{Collection, Topic};
+use mosaik_proto::{
+    inspect::{Collection, Topic},
+    internal::InspectCollectionExt,
+};
 
 use super::StoreMachine;
 use crate::catalog;

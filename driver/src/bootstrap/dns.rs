@@ -14,9 +14,9 @@ use futures_util::{
 };
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
-    address::Address,
     books::dns::{Event, Operation, Peers, SeedFinder},
     discovery::{EndpointAddr, SearchEvent, SignedPeerEntry},
+    internal::{PeerEntryExt, SeedFinderExt, address::Address},
 };
 
 use super::seed::Name;

@@ -18,7 +18,12 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use mosaik_proto::{
-    PeerId, address::Address, discovery::EndpointAddr, limits, node::NodeCore, time::Instant,
+    PeerId,
+    discovery::EndpointAddr,
+    internal::{NodeCoreExt, PeerEntryExt, address::Address},
+    limits,
+    node::NodeCore,
+    time::Instant,
 };
 
 use self::file::Member;

@@ -8,8 +8,8 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    address::TCP_PREFIX as TCP,
     discovery::{EndpointAddr, NamedSeed},
+    internal::address::TCP_PREFIX as TCP,
 };
 
 use crate::shared::one_or_many::{OneOrMany, Variant};

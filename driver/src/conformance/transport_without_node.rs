@@ -17,14 +17,13 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{
     NetworkId, PeerId,
-    address::Address,
     crypto::SecretKey,
     discovery::{self, LocalEntry},
     ids::{ChannelId, LinkId, Side},
+    internal::{Transports, address::Address},
     links::{DialError, DownReason, LinkLimits, Policy},
     node::Event,
     raft::Founders,
-    reach::race::Transports,
     time::Instant,
     wire::{CloseCode, Head},
 };

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use mosaik_proto::{Digest, groups::DeletionClaim, limits};
+use mosaik_proto::{Digest, groups::DeletionClaim, internal::DeletionClaimExt, limits};
 use mosaik_storage::internal::{read_full, write_full};
 
 use crate::storage::disk::{Disk, DiskFile};

@@ -9,7 +9,7 @@ use std::{
 };
 
 use mosaik_host::internal::fs::{self, File};
-use mosaik_proto::{Digest, collections::Housekeeping, groups::Schema, ids::UniqueId, wire};
+use mosaik_proto::{Digest, groups::Schema, ids::UniqueId, internal::Housekeeping, wire};
 use mosaik_storage::internal::{Directory, Scan};
 use serde::{Deserialize, Serialize};
 

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, io};
 use mosaik_proto::{
     Digest,
     groups::{DeletionClaim, Tombstone},
+    internal::{DeletionClaimExt, TombstoneExt},
     limits,
     raft::Lineage,
     time::UnixMillis,

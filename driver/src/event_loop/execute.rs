@@ -6,11 +6,10 @@
 use std::net::SocketAddr;
 
 use mosaik_proto::{
-    PeerId,
-    address::Address,
-    discovery, groups,
+    PeerId, discovery, groups,
+    internal::{NodeCoreExt, ReachConfigExt, Transports, address::Address},
     node::{Action, Event, Output},
-    reach::{Request, race::Transports},
+    reach::Request,
     streams::{Change, Report},
 };
 

@@ -6,11 +6,10 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use mosaik_proto::{
     PeerId,
-    address::Address,
     ids::{ChannelId, LinkId},
+    internal::{Transports, address::Address},
     links::{Counter, LinkLimits},
     node::Event,
-    reach::race::Transports,
     wire::{CloseCode, Head, Protocol},
 };
 

@@ -7,7 +7,7 @@ use mosaik_proto::{
     Outbox,
     crypto::SecretKey,
     discovery::{self, Abilities, EndpointAddr, LocalEntry, SearchEvent},
-    invariants::Pace,
+    internal::{abilities, invariants::Pace},
     limits,
     node::{self, NodeCore},
     time::UnixMillis,
@@ -30,7 +30,7 @@ use crate::{
     eventual, functions,
     groups::{self, registry::Registry as GroupRegistry},
     network::{
-        Network, access,
+        Network, NetworkExt, access,
         config::{BootstrapConfig, Config},
         confinement,
         error::Error,
@@ -105,14 +105,14 @@ fn first_entry(
         let is_restored = config.identity.opened_dir.as_ref().is_some_and(|dir| dir.is_restored);
         let extra = [
             traverses.then_some(Abilities::REACH),
-            is_restored.then_some(Abilities::RESTORED),
-            config.identity.opened_dir.is_some().then_some(Abilities::DATA_DIR),
+            is_restored.then_some(abilities::RESTORED),
+            config.identity.opened_dir.is_some().then_some(abilities::DATA_DIR),
             trace::ENABLED.then_some(Abilities::SPANS),
         ];
         let ours = Abilities::OURS
             .and(Abilities::DELETION)
-            .and(Abilities::STORE_LIST)
-            .and(Abilities::LOG_ENDS);
+            .and(abilities::STORE_LIST)
+            .and(abilities::LOG_ENDS);
         entry.set_abilities(extra.into_iter().flatten().fold(ours, Abilities::and));
     })?;
     Ok(entry)

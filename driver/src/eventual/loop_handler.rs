@@ -12,6 +12,7 @@ use mosaik_proto::{
     eventual::{Change, Collection, Input, Report, State, WriteError, Written},
     groups::{Blocked, StoreFault},
     ids::GroupId,
+    internal::{EventualCollectionExt, EventualStateExt},
     limits,
     node::NodeCore,
     time::Instant,

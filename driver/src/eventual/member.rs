@@ -10,10 +10,10 @@ use std::{
 
 use mosaik_proto::{
     Short,
-    admission::{Account, NodeRoom},
     eventual::{Change, Config, Content, Input, Status},
     groups::{Blocked, Index, OperatorError},
     ids::GroupId,
+    internal::admission::{Account, NodeRoom},
     limits,
     tickets::{TicketValidator, Zone},
 };
@@ -24,8 +24,7 @@ use super::{
     write_queue::{Failure, WriteQueue},
 };
 use crate::{
-    data_dir::copies::Copies,
-    groups::Versioned,
+    data_dir::{copies::Copies, schema::Versioned},
     journal::SharedJournal,
     repair::{Registration, Repairs},
     shared::Shared,

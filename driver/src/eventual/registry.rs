@@ -25,9 +25,12 @@ use super::{
     write_queue::Failure,
 };
 use crate::{
-    data_dir::store_label::{About, Label, StoreKind},
+    data_dir::{
+        schema::Versioned,
+        store_label::{About, Label, StoreKind},
+    },
     groups::{
-        self, GroupFuture, OperatorError, Versioned,
+        self, GroupFuture, OperatorError,
         audit::{Eventual, OpenGroup},
     },
     shared::{

@@ -13,7 +13,8 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_proto::{
-    eventual::{self, Input, MovingSnapshot},
+    eventual::{self, Input},
+    internal::MovingSnapshot,
     limits,
     raft::{HardState, Kind, LogIndex, Origin, Position, Run, Snapshot, Ticket, Write},
 };

@@ -14,10 +14,9 @@ use mosaik_storage::internal::{Owner, WalExt as _, permissions};
 use crate::{
     data_dir::{
         copies::Copies,
-        schema::{Record, has_commands},
+        schema::{Record, Versioned, has_commands},
         store_label::{About, Label, Labels},
     },
-    groups::Versioned,
     storage::Wal,
 };
 

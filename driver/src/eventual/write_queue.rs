@@ -11,12 +11,11 @@ use std::{
 };
 
 use mosaik_proto::{
-    admission::Demand,
     collections::Growth,
-    compaction::Effect,
     eventual::{Content, Dot, Write, WriteError, Written},
     groups::Rejection,
     ids::GroupId,
+    internal::{admission::Demand, compaction::Effect},
     limits,
     time::Instant,
 };

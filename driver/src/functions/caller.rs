@@ -1,5 +1,7 @@
 //! [`Caller`], the client side of a function (RPC), and its builder.
 
+pub(crate) mod ext;
+
 use std::{
     fmt,
     future::{Future, poll_fn},
@@ -24,6 +26,7 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
+use self::ext::CallerBuilderExt;
 use super::{
     caller_state::CallerState,
     metrics::CallerMetrics,
@@ -254,14 +257,6 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             }
             all.poll_next_unpin(cx)
         })
-    }
-
-    /// Raises the default timeout. One that the application has set stays.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn waiting_at_least(mut self, timeout: Duration) -> Self {
-        self.timeout.get_or_insert_with(|| timeout.max(TIMEOUT));
-        self
     }
 
     /// Returns the options for a call to the best handler with the caller's default timeout.
@@ -497,13 +492,6 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// alike.
     pub fn prefer_nearest(self) -> Self {
         self.with_ranking(Ranking::by_distance())
-    }
-
-    /// Sets a ranking that does not panic.
-    #[doc(hidden)]
-    pub fn with_ranking(mut self, ranking: Ranking) -> Self {
-        self.ranking = ranking;
-        self
     }
 
     /// Sets the condition on the available handlers under which the caller counts as online.

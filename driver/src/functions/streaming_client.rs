@@ -87,10 +87,38 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         }
     }
 
+    fn start_streaming_call(&self, argument: Bytes, form: Form) -> StreamingCall {
+        let (open, registry) = (Arc::clone(&self.open), &self.open.registry);
+        let call = registry.next_call_id();
+        // Register the pipe before the call, so that the event loop finds it when the first bytes
+        // arrive.
+        let end = Arc::new(PipeEnd::new(&registry.pipes, Flow::Call(call)));
+        let pending = registry.call(call, &self.state, argument, self.terms(form), None);
+        if let Some(probe) = self.probe {
+            registry.outbox.post(probe(call));
+        }
+        StreamingCall { call, pending, end, open }
+    }
+}
+
+/// The internal methods of [`Caller`] for streaming calls.
+pub trait CallerStreaming<Req: Datum, Res: Datum, E: Datum> {
     /// Sends the only item of an upload, and resolves once a handler has started the call. The
     /// function cannot see a complete upload before [`Offer::complete`], even if this fails.
-    #[doc(hidden)]
-    pub async fn offer(&self, request: Req) -> Result<Offer<Res, E>, CallError<E>> {
+    fn offer(&self, request: Req) -> impl Future<Output = Result<Offer<Res, E>, CallError<E>>>;
+
+    /// Makes a streaming call fail if its node falls silent before it has started the call, and
+    /// another handler is available (FUN-22).
+    #[must_use]
+    fn probing_until_start(self) -> Self;
+
+    /// Like [`probing_until_start`](Self::probing_until_start), until the response begins.
+    #[must_use]
+    fn probing_until_response(self) -> Self;
+}
+
+impl<Req: Datum, Res: Datum, E: Datum> CallerStreaming<Req, Res, E> for Caller<Req, Res, E> {
+    async fn offer(&self, request: Req) -> Result<Offer<Res, E>, CallError<E>> {
         self.open.registry.shared.budget.proceed_if_stopping().await;
         let call = self.start_streaming_call(Bytes::new(), Form { fed: true, ..Form::PLAIN });
         let answer = poll_fn(|cx| call.pending.poll(cx));
@@ -108,34 +136,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         Ok(Offer { call, types: PhantomData })
     }
 
-    /// Makes a streaming call fail if its node falls silent before it has started the call, and
-    /// another handler is available (FUN-22).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn probing_until_start(mut self) -> Self {
+    fn probing_until_start(mut self) -> Self {
         self.probe = Some(Request::ProbeUntilStart);
         self
     }
 
-    /// Like [`probing_until_start`](Self::probing_until_start), until the response begins.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn probing_until_response(mut self) -> Self {
+    fn probing_until_response(mut self) -> Self {
         self.probe = Some(Request::ProbeUntilResponse);
         self
-    }
-
-    fn start_streaming_call(&self, argument: Bytes, form: Form) -> StreamingCall {
-        let (open, registry) = (Arc::clone(&self.open), &self.open.registry);
-        let call = registry.next_call_id();
-        // Register the pipe before the call, so that the event loop finds it when the first bytes
-        // arrive.
-        let end = Arc::new(PipeEnd::new(&registry.pipes, Flow::Call(call)));
-        let pending = registry.call(call, &self.state, argument, self.terms(form), None);
-        if let Some(probe) = self.probe {
-            registry.outbox.post(probe(call));
-        }
-        StreamingCall { call, pending, end, open }
     }
 }
 

@@ -18,7 +18,7 @@ use super::{
     client::read_barrier::{self, SyncError},
     member::{LocalMember, outbox::Message},
     retire::{RetireError, Retirement},
-    wait_conditions::{GroupFuture, When},
+    wait_conditions::{GroupFuture, GroupWhenExt, When},
 };
 use crate::sync::broadcast::Events;
 
@@ -57,33 +57,6 @@ impl Admin {
         self.member.published.current(|view| view.is_online())
     }
 
-    /// Returns true if the node was built `with_autopilot`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_autopilot(&self) -> bool {
-        self.member.has_autopilot()
-    }
-
-    /// Returns the node's monotonic time.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn now(&self) -> mosaik_proto::time::Instant {
-        self.member.background.now()
-    }
-
-    /// Resolves after `time`, which must be short, or once the member has closed.
-    #[doc(hidden)]
-    pub async fn pause(&self, time: Duration) {
-        select(pin!(self.member.background.sleep(time)), self.when().closed()).await;
-    }
-
-    /// Returns a number that this member has not returned before.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn next_serial(&self) -> u64 {
-        self.member.serials.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
-    }
-
     /// Subscribes to events such as a split brain or discarded writes. Use
     /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]
@@ -102,70 +75,6 @@ impl Admin {
     /// A group has only one voter until its first write. Cancel safe.
     pub fn redundant(&self) -> GroupFuture<()> {
         self.when().redundant()
-    }
-
-    /// Checks that all voters are reachable and that no member runs release 0.1.1 or older.
-    #[doc(hidden)]
-    pub fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
-        let group = *self.id();
-        self.request(move |request| Message::Fact(Fact::CheckUpgraded { group, request }))
-    }
-
-    /// Checks that all voters and connected members are known to have the abilities. Waits up to
-    /// [`limits::MEMBER_AWAY`] for the record of a voter that this node has not met yet.
-    #[doc(hidden)]
-    pub fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
-        const ATTEMPTS: u32 = 30;
-        let this = self.clone();
-        Box::pin(async move {
-            let group = *this.id();
-            let ask =
-                move |request| Message::Fact(Fact::CheckAbilities { group, request, abilities });
-            for _ in 0..ATTEMPTS {
-                match this.request(ask).await {
-                    Err(OperatorError::VersionUnknown(_)) => {}
-                    result => return result,
-                }
-                this.member.background.sleep(limits::MEMBER_AWAY / ATTEMPTS).await;
-            }
-            this.request(ask).await
-        })
-    }
-
-    /// Checks that no member lacked the abilities when this node last saw it.
-    #[doc(hidden)]
-    pub fn check_last_known(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
-        let group = *self.id();
-        self.request(move |request| {
-            Message::Fact(Fact::CheckLastKnown { group, request, abilities })
-        })
-    }
-
-    /// Returns true if a write of this node is pending. The writes of workers and locks do not count.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_pending_writes(&self) -> bool {
-        self.member.callers.commands.has_pending_writes()
-    }
-
-    /// Returns the scope for confirming a job that starts now. `queue` has created its worker.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn job_scope(&self, queue: &super::WriteScope) -> super::WriteScope {
-        queue.for_job(self.member.callers.commands.next_number())
-    }
-
-    /// Makes this member call the state machine's `upkeep` soon.
-    #[doc(hidden)]
-    pub fn request_upkeep(&self) {
-        self.member.request_upkeep();
-    }
-
-    /// Returns this node's wall time, for reports.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn wall_time(&self) -> UnixMillis {
-        self.member.clock.now().wall
     }
 
     /// Waits until this member has applied every write that was committed before the call, and
@@ -263,18 +172,6 @@ impl Admin {
         })
     }
 
-    /// Checks that this member may write, and that no member is known to lack support for deletion.
-    #[doc(hidden)]
-    pub fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
-        self.deletion(DeletionInput::Check)
-    }
-
-    /// Fails with [`OperatorError::NotOpen`] if the group's data is on nodes that have it closed.
-    #[doc(hidden)]
-    pub fn check_open(&self) -> GroupFuture<Result<(), OperatorError>> {
-        self.deletion(DeletionInput::CheckOpen)
-    }
-
     /// Removes an unreachable voter without waiting for `dead_voter_timeout`. Works on any member
     /// and needs a quorum. To remove a running member, call [`retire`](Self::retire) on it.
     ///
@@ -369,6 +266,127 @@ impl Admin {
             budget.proceed_if_stopping().await;
             answer.until(Option::take).await
         })
+    }
+}
+
+/// The internal methods of [`Admin`].
+pub trait AdminExt {
+    /// Returns true if the node was built `with_autopilot`.
+    #[must_use]
+    fn has_autopilot(&self) -> bool;
+
+    /// Returns the node's monotonic time.
+    #[must_use]
+    fn now(&self) -> mosaik_proto::time::Instant;
+
+    /// Resolves after `time`, which must be short, or once the member has closed.
+    fn pause(&self, time: Duration) -> impl Future<Output = ()>;
+
+    /// Returns a number that this member has not returned before.
+    #[must_use]
+    fn next_serial(&self) -> u64;
+
+    /// Checks that all voters are reachable and that no member runs release 0.1.1 or older.
+    fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>>;
+
+    /// Checks that all voters and connected members are known to have the abilities. Waits up to
+    /// [`limits::MEMBER_AWAY`] for the record of a voter that this node has not met yet.
+    fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>>;
+
+    /// Checks that no member lacked the abilities when this node last saw it.
+    fn check_last_known(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>>;
+
+    /// Returns true if a write of this node is pending. The writes of workers and locks do not count.
+    #[must_use]
+    fn has_pending_writes(&self) -> bool;
+
+    /// Returns the scope for confirming a job that starts now. `queue` has created its worker.
+    #[must_use]
+    fn job_scope(&self, queue: &super::WriteScope) -> super::WriteScope;
+
+    /// Makes this member call the state machine's `upkeep` soon.
+    fn request_upkeep(&self);
+
+    /// Returns this node's wall time, for reports.
+    #[must_use]
+    fn wall_time(&self) -> UnixMillis;
+
+    /// Checks that this member may write, and that no member is known to lack support for deletion.
+    fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>>;
+
+    /// Fails with [`OperatorError::NotOpen`] if the group's data is on nodes that have it closed.
+    fn check_open(&self) -> GroupFuture<Result<(), OperatorError>>;
+}
+
+impl AdminExt for Admin {
+    fn has_autopilot(&self) -> bool {
+        self.member.has_autopilot()
+    }
+
+    fn now(&self) -> mosaik_proto::time::Instant {
+        self.member.background.now()
+    }
+
+    async fn pause(&self, time: Duration) {
+        select(pin!(self.member.background.sleep(time)), self.when().closed()).await;
+    }
+
+    fn next_serial(&self) -> u64 {
+        self.member.serials.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
+    }
+
+    fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
+        let group = *self.id();
+        self.request(move |request| Message::Fact(Fact::CheckUpgraded { group, request }))
+    }
+
+    fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
+        const ATTEMPTS: u32 = 30;
+        let this = self.clone();
+        Box::pin(async move {
+            let group = *this.id();
+            let ask =
+                move |request| Message::Fact(Fact::CheckAbilities { group, request, abilities });
+            for _ in 0..ATTEMPTS {
+                match this.request(ask).await {
+                    Err(OperatorError::VersionUnknown(_)) => {}
+                    result => return result,
+                }
+                this.member.background.sleep(limits::MEMBER_AWAY / ATTEMPTS).await;
+            }
+            this.request(ask).await
+        })
+    }
+
+    fn check_last_known(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
+        let group = *self.id();
+        self.request(move |request| {
+            Message::Fact(Fact::CheckLastKnown { group, request, abilities })
+        })
+    }
+
+    fn has_pending_writes(&self) -> bool {
+        self.member.callers.commands.has_pending_writes()
+    }
+
+    fn job_scope(&self, queue: &super::WriteScope) -> super::WriteScope {
+        queue.for_job(self.member.callers.commands.next_number())
+    }
+
+    fn request_upkeep(&self) {
+        self.member.request_upkeep();
+    }
+
+    fn wall_time(&self) -> UnixMillis {
+        self.member.clock.now().wall
+    }
+
+    fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
+        self.deletion(DeletionInput::Check)
+    }
+
+    fn check_open(&self) -> GroupFuture<Result<(), OperatorError>> {
+        self.deletion(DeletionInput::CheckOpen)
     }
 }
 

@@ -10,10 +10,10 @@ use std::{
 
 use mosaik_proto::{
     Digest, PeerId,
-    collections::Housekeeping,
     discovery::PeerInfo,
     groups::{Blocked, ConsensusConfig, GroupConfig, GroupKey},
     ids::GroupId,
+    internal::Housekeeping,
     limits,
     raft::Founders,
     streams::Predicate,
@@ -46,27 +46,10 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// Returns a unique random value, with which state machines distinguish restarts of a member.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn draw(&self) -> Digest {
-        self.registry.draw()
-    }
-
     /// The admin handles of all groups, collections and stores that this node has open.
     #[must_use]
     pub fn admins(&self) -> Vec<Admin> {
         self.registry.members().into_iter().map(|member| Admin { member }).collect()
-    }
-
-    /// Returns true if a group has lost its quorum and none is online, as on a node that is cut off.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_cut_off(&self) -> bool {
-        let has_lost_quorum =
-            |group: &Admin| matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }));
-        let groups = self.admins();
-        groups.iter().any(has_lost_quorum) && !groups.iter().any(Admin::is_online)
     }
 
     /// Starts configuring this node's membership in the group with this key.
@@ -92,6 +75,30 @@ impl Groups {
             zone: None,
             log_bytes: self.registry.log_bytes.unwrap_or(default_log_bytes),
         }
+    }
+}
+
+/// The internal methods of [`Groups`].
+pub trait GroupsExt {
+    /// Returns a unique random value, with which state machines distinguish restarts of a member.
+    #[must_use]
+    fn draw(&self) -> Digest;
+
+    /// Returns true if a group has lost its quorum and none is online, as on a node that is cut off.
+    #[must_use]
+    fn is_cut_off(&self) -> bool;
+}
+
+impl GroupsExt for Groups {
+    fn draw(&self) -> Digest {
+        self.registry.draw()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        let has_lost_quorum =
+            |group: &Admin| matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }));
+        let groups = self.admins();
+        groups.iter().any(has_lost_quorum) && !groups.iter().any(Admin::is_online)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The client side of a group: this node's pending writes, reads and admin requests.
 
-pub(super) mod call;
+pub(crate) mod call;
 pub(super) mod command_queue;
 pub(super) mod encoding;
 pub(super) mod execute;
@@ -10,7 +10,7 @@ pub(super) mod read_barrier;
 pub(super) mod read_queue;
 mod unreported_failure;
 pub(crate) mod wake_batch;
-pub(super) mod write_options;
+pub(crate) mod write_options;
 pub(crate) mod write_scope;
 
 use std::{

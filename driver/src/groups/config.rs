@@ -4,11 +4,11 @@ use std::{any::TypeId, fmt, path::PathBuf, sync::Arc};
 
 use mosaik_proto::{
     Short,
-    collections::Housekeeping,
     discovery::SignedPeerEntry,
     groups::{ConsensusConfig, GroupKey, Schema},
     ids::GroupId,
     inspect::Topic,
+    internal::Housekeeping,
     raft::Founders,
     tickets::{Expiration, InvalidTicket, TicketValidator, validate_all},
 };

@@ -1,6 +1,6 @@
 //! The application's handle of a group.
 
-mod upgrade;
+pub(crate) mod upgrade;
 
 use std::{fmt, sync::Arc};
 
@@ -117,28 +117,6 @@ impl<M: StateMachine> Group<M> {
         let when = When::new(&member);
         let scope = member.callers.commands.scope.clone();
         Self { member, machine_lock, shared, when, access, scope }
-    }
-
-    /// Returns another handle, whose writes belong to this scope.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_scope(&self, scope: WriteScope) -> Self {
-        self.member.join(self.access);
-        Self {
-            member: Arc::clone(&self.member),
-            machine_lock: Arc::clone(&self.machine_lock),
-            shared: Arc::clone(&self.shared),
-            when: When::new(&self.member),
-            access: self.access,
-            scope,
-        }
-    }
-
-    /// Returns the scope of this handle's writes.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn scope(&self) -> &WriteScope {
-        &self.scope
     }
 
     fn writes(&self) -> bool {
@@ -261,61 +239,6 @@ impl<M: StateMachine> Group<M> {
     #[doc(alias = "propose", alias = "write")]
     pub fn execute(&self, command: M::Command) -> ExecuteFuture<M> {
         self.send(Until::Applied, command)
-    }
-
-    /// Like [`execute`](Self::execute), for the write of a collection.
-    #[doc(hidden)]
-    pub fn execute_with(
-        &self,
-        scope: &WriteScope,
-        command: M::Command,
-        options: WriteOptions,
-    ) -> ExecuteFuture<M> {
-        self.send_with(scope, Until::Applied, options, command)
-    }
-
-    /// Submits an internal command of a collection. Its failure is not reported to the application.
-    #[doc(hidden)]
-    pub fn execute_in_background(&self, command: &M::Command) {
-        let callers = &self.member.callers;
-        let encode = encoding::prepare(command, &callers.tracer);
-        if self.writes() && callers.commands.call(Until::Applied, encode).is_ok() {
-            self.member.out.notify();
-        }
-    }
-
-    /// Returns a guard for a write that a collection could not encode as a command.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite {
-        self.member.callers.commands.unsent(scope)
-    }
-
-    /// Lets the CLI delete the collections of a store by name.
-    #[doc(hidden)]
-    pub fn on_delete_collection(&self, delete: fn(Self, &str) -> GroupFuture<Result<(), String>>) {
-        let (member, shared) = (Arc::downgrade(&self.member), Arc::downgrade(&self.shared));
-        let machine_lock = Arc::clone(&self.machine_lock);
-        let _ = self.member.delete_collection.set(Box::new(move |name| {
-            let (member, shared) = member.upgrade().zip(shared.upgrade())?;
-            // The core refuses the writes of a member that is only a reader.
-            member.join(Access::Write);
-            Some(delete(Self::of(member, Arc::clone(&machine_lock), shared, Access::Write), name))
-        }));
-    }
-
-    /// Lets redundancy checks find the empty collections of a store that hide data of other types.
-    #[doc(hidden)]
-    pub fn on_find_hidden(&self, find: fn(&M) -> Vec<String>) {
-        let machine_lock = Arc::clone(&self.machine_lock);
-        let _ = self.member.find_hidden.set(Box::new(move || find(&machine_lock.read().machine)));
-    }
-
-    /// Lets a deletion of the group find the nodes that have locks or ephemeral entries in it.
-    #[doc(hidden)]
-    pub fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>) {
-        let machine_lock = Arc::clone(&self.machine_lock);
-        let _ = self.member.find_holders.set(Box::new(move || find(&machine_lock.read().machine)));
     }
 
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
@@ -570,6 +493,101 @@ impl<M: StateMachine> Group<M> {
         let closed = self.when.closed();
         drop(self);
         closed
+    }
+}
+
+/// The internal methods of [`Group`].
+pub trait GroupExt<M: StateMachine> {
+    /// Returns another handle, whose writes belong to this scope.
+    #[must_use]
+    fn with_scope(&self, scope: WriteScope) -> Self;
+
+    /// Returns the scope of this handle's writes.
+    #[must_use]
+    fn scope(&self) -> &WriteScope;
+
+    /// Like [`execute`](Self::execute), for the write of a collection.
+    fn execute_with(
+        &self,
+        scope: &WriteScope,
+        command: M::Command,
+        options: WriteOptions,
+    ) -> ExecuteFuture<M>;
+
+    /// Submits an internal command of a collection. Its failure is not reported to the application.
+    fn execute_in_background(&self, command: &M::Command);
+
+    /// Returns a guard for a write that a collection could not encode as a command.
+    #[must_use]
+    fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite;
+
+    /// Lets the CLI delete the collections of a store by name.
+    fn on_delete_collection(&self, delete: fn(Self, &str) -> GroupFuture<Result<(), String>>);
+
+    /// Lets redundancy checks find the empty collections of a store that hide data of other types.
+    fn on_find_hidden(&self, find: fn(&M) -> Vec<String>);
+
+    /// Lets a deletion of the group find the nodes that have locks or ephemeral entries in it.
+    fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>);
+}
+
+impl<M: StateMachine> GroupExt<M> for Group<M> {
+    fn with_scope(&self, scope: WriteScope) -> Self {
+        self.member.join(self.access);
+        Self {
+            member: Arc::clone(&self.member),
+            machine_lock: Arc::clone(&self.machine_lock),
+            shared: Arc::clone(&self.shared),
+            when: When::new(&self.member),
+            access: self.access,
+            scope,
+        }
+    }
+
+    fn scope(&self) -> &WriteScope {
+        &self.scope
+    }
+
+    fn execute_with(
+        &self,
+        scope: &WriteScope,
+        command: M::Command,
+        options: WriteOptions,
+    ) -> ExecuteFuture<M> {
+        self.send_with(scope, Until::Applied, options, command)
+    }
+
+    fn execute_in_background(&self, command: &M::Command) {
+        let callers = &self.member.callers;
+        let encode = encoding::prepare(command, &callers.tracer);
+        if self.writes() && callers.commands.call(Until::Applied, encode).is_ok() {
+            self.member.out.notify();
+        }
+    }
+
+    fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite {
+        self.member.callers.commands.unsent(scope)
+    }
+
+    fn on_delete_collection(&self, delete: fn(Self, &str) -> GroupFuture<Result<(), String>>) {
+        let (member, shared) = (Arc::downgrade(&self.member), Arc::downgrade(&self.shared));
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let _ = self.member.delete_collection.set(Box::new(move |name| {
+            let (member, shared) = member.upgrade().zip(shared.upgrade())?;
+            // The core refuses the writes of a member that is only a reader.
+            member.join(Access::Write);
+            Some(delete(Self::of(member, Arc::clone(&machine_lock), shared, Access::Write), name))
+        }));
+    }
+
+    fn on_find_hidden(&self, find: fn(&M) -> Vec<String>) {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let _ = self.member.find_hidden.set(Box::new(move || find(&machine_lock.read().machine)));
+    }
+
+    fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>) {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let _ = self.member.find_holders.set(Box::new(move || find(&machine_lock.read().machine)));
     }
 }
 

@@ -68,120 +68,6 @@ impl Here<'_> {
         self.probe_sessions(peer).0
     }
 
-    /// Like [`probe`](Self::probe), and also returns what the writer has announced.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>) {
-        let Environment { out, published, .. } = self.0;
-        let send = || out.fact(Fact::Probe { group: out.group, peer: *peer });
-        published.probes.probe(peer, self.now(), send)
-    }
-
-    /// Returns true if a quorum has answered this member at or after `at`. Otherwise the member asks
-    /// one, and calls `upkeep` when it has the answer.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_confirmed_since(&self, at: Instant) -> bool {
-        let jobs = Arc::clone(&self.0.jobs);
-        let upkeep = move || jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
-        self.0.renewal.is_confirmed_since(at, upkeep)
-    }
-
-    /// Makes a member that is offline call `upkeep` as soon as it is online.
-    #[doc(hidden)]
-    pub fn upkeep_when_online(&self) {
-        self.0.published.upkeep_when_online.store(true, Ordering::SeqCst);
-        if self.is_online() {
-            self.0.jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
-        }
-    }
-
-    /// Renews the member's session until the result is dropped.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn hold_session(&self) -> SessionHold {
-        self.0.renewal.hold()
-    }
-
-    /// Returns the period without a quorum that still protects TTL entries for longest.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn outage(&self) -> Option<Outage> {
-        self.0.published.outages.longest()
-    }
-
-    /// Returns true if this member may become the leader.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn can_vote(&self) -> bool {
-        self.0.published.view.read(|view| view.status.can_vote)
-    }
-
-    /// Returns the schedule for workers, if the node shuts down or retires.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn stopping(&self) -> Option<Stopping> {
-        self.0.drain.stopping()
-    }
-
-    /// Keeps a [stopping](Self::stopping) member in its group until the next `upkeep`.
-    #[doc(hidden)]
-    pub fn delay_stop(&self) {
-        self.1.delays_stop.store(true, Ordering::Relaxed);
-    }
-
-    /// Declares that only members with these abilities can read this state machine's log or snapshots.
-    #[doc(hidden)]
-    pub fn require(&self, abilities: Abilities) {
-        let required = &mut *lock(&self.1.abilities);
-        if !required.has(abilities) {
-            *required = required.and(abilities);
-            let group = self.0.out.group;
-            self.0.out.fact(Fact::RequireAbilities { group, abilities: *required });
-        }
-    }
-
-    /// Declares that releases 0.1.0 and 0.1.1 cannot read this state machine's log or snapshots.
-    #[doc(hidden)]
-    pub fn require_upgraded(&self) {
-        self.require(Abilities::LIFECYCLE);
-    }
-
-    /// Declares that only members which support deletion can apply this state machine's log.
-    #[doc(hidden)]
-    pub fn require_deletion(&self) {
-        self.require(Abilities::DELETION);
-    }
-
-    /// Declares that the command at `index` has deleted data, which must also leave the disk.
-    #[doc(hidden)]
-    pub fn erase_through(&self, index: Index) {
-        if self.0.snapshots.store.on_data_deleted(index) {
-            self.0.out.fact(Fact::DataDeleted { group: self.0.out.group });
-        }
-    }
-
-    /// Returns this node's wall time, for reports.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn wall_time(&self) -> UnixMillis {
-        self.0.clock.now().wall
-    }
-
-    /// Returns the name of the group, for logs.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.0.name
-    }
-
-    /// Creates the metrics of a job queue in this group.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn queue_metrics(&self) -> QueueMetrics {
-        QueueMetrics::named(Short(&self.0.network).to_string().into(), self.0.name.clone())
-    }
-
     /// Returns this node's id, or `None` while the member is still starting.
     #[must_use]
     pub fn peer(&self) -> Option<PeerId> {
@@ -195,6 +81,140 @@ impl Here<'_> {
             let status = &view.status;
             status.bonds.contains(peer) || status.seat.is_some_and(|seat| seat.peer == *peer)
         })
+    }
+}
+
+/// The internal methods of [`Here`].
+pub trait HereExt {
+    /// Like [`probe`](Self::probe), and also returns what the writer has announced.
+    #[must_use]
+    fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>);
+
+    /// Returns true if a quorum has answered this member at or after `at`. Otherwise the member asks
+    /// one, and calls `upkeep` when it has the answer.
+    #[must_use]
+    fn is_confirmed_since(&self, at: Instant) -> bool;
+
+    /// Makes a member that is offline call `upkeep` as soon as it is online.
+    fn upkeep_when_online(&self);
+
+    /// Renews the member's session until the result is dropped.
+    #[must_use]
+    fn hold_session(&self) -> SessionHold;
+
+    /// Returns the period without a quorum that still protects TTL entries for longest.
+    #[must_use]
+    fn outage(&self) -> Option<Outage>;
+
+    /// Returns true if this member may become the leader.
+    #[must_use]
+    fn can_vote(&self) -> bool;
+
+    /// Returns the schedule for workers, if the node shuts down or retires.
+    #[must_use]
+    fn stopping(&self) -> Option<Stopping>;
+
+    /// Keeps a [stopping](Self::stopping) member in its group until the next `upkeep`.
+    fn delay_stop(&self);
+
+    /// Declares that only members with these abilities can read this state machine's log or snapshots.
+    fn require(&self, abilities: Abilities);
+
+    /// Declares that releases 0.1.0 and 0.1.1 cannot read this state machine's log or snapshots.
+    fn require_upgraded(&self);
+
+    /// Declares that only members which support deletion can apply this state machine's log.
+    fn require_deletion(&self);
+
+    /// Declares that the command at `index` has deleted data, which must also leave the disk.
+    fn erase_through(&self, index: Index);
+
+    /// Returns this node's wall time, for reports.
+    #[must_use]
+    fn wall_time(&self) -> UnixMillis;
+
+    /// Returns the name of the group, for logs.
+    #[must_use]
+    fn name(&self) -> &str;
+
+    /// Creates the metrics of a job queue in this group.
+    #[must_use]
+    fn queue_metrics(&self) -> QueueMetrics;
+}
+
+impl HereExt for Here<'_> {
+    fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>) {
+        let Environment { out, published, .. } = self.0;
+        let send = || out.fact(Fact::Probe { group: out.group, peer: *peer });
+        published.probes.probe(peer, self.now(), send)
+    }
+
+    fn is_confirmed_since(&self, at: Instant) -> bool {
+        let jobs = Arc::clone(&self.0.jobs);
+        let upkeep = move || jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
+        self.0.renewal.is_confirmed_since(at, upkeep)
+    }
+
+    fn upkeep_when_online(&self) {
+        self.0.published.upkeep_when_online.store(true, Ordering::SeqCst);
+        if self.is_online() {
+            self.0.jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
+        }
+    }
+
+    fn hold_session(&self) -> SessionHold {
+        self.0.renewal.hold()
+    }
+
+    fn outage(&self) -> Option<Outage> {
+        self.0.published.outages.longest()
+    }
+
+    fn can_vote(&self) -> bool {
+        self.0.published.view.read(|view| view.status.can_vote)
+    }
+
+    fn stopping(&self) -> Option<Stopping> {
+        self.0.drain.stopping()
+    }
+
+    fn delay_stop(&self) {
+        self.1.delays_stop.store(true, Ordering::Relaxed);
+    }
+
+    fn require(&self, abilities: Abilities) {
+        let required = &mut *lock(&self.1.abilities);
+        if !required.has(abilities) {
+            *required = required.and(abilities);
+            let group = self.0.out.group;
+            self.0.out.fact(Fact::RequireAbilities { group, abilities: *required });
+        }
+    }
+
+    fn require_upgraded(&self) {
+        self.require(Abilities::LIFECYCLE);
+    }
+
+    fn require_deletion(&self) {
+        self.require(Abilities::DELETION);
+    }
+
+    fn erase_through(&self, index: Index) {
+        if self.0.snapshots.store.on_data_deleted(index) {
+            self.0.out.fact(Fact::DataDeleted { group: self.0.out.group });
+        }
+    }
+
+    fn wall_time(&self) -> UnixMillis {
+        self.0.clock.now().wall
+    }
+
+    fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    fn queue_metrics(&self) -> QueueMetrics {
+        QueueMetrics::named(Short(&self.0.network).to_string().into(), self.0.name.clone())
     }
 }
 

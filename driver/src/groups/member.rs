@@ -1,6 +1,6 @@
 //! This node's member of one group: the state that its handles share with the event loop.
 
-mod backup;
+pub(crate) mod backup;
 mod compaction;
 pub(super) mod handle_counts;
 pub(super) mod health_metrics;

@@ -7,7 +7,7 @@ use mosaik_proto::{
     Digest, NetworkId,
     groups::{Cursor, Index},
     ids::{GroupId, UniqueId},
-    invariants::Check,
+    internal::invariants::Check,
     limits,
     raft::Term,
 };

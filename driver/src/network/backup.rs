@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::Network;
+use super::{LocalNodeExt, Network, NetworkExt};
 use crate::{
     backup::{Error, Manifest, Saved, error::ErrorExt as _, save},
     groups::audit::{Eventual as _, Peers},

@@ -4,10 +4,10 @@ use std::{fmt, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
 
 use mosaik_proto::{
     NetworkId,
-    address::Address,
     crypto::SecretKey,
     discovery::{Location, PeerEntry},
     ids::Tag,
+    internal::address::Address,
     links::LinkLimits,
     reach::RelayMode,
     tickets::{Ticket, TicketValidator, Zone},

@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use mosaik_proto::{
     NetworkId,
-    address::Address,
     crypto::SecretKey,
     discovery::Location,
     groups::MemberOptions,
     ids::Tag,
+    internal::address::Address,
     limits,
     links::{LinkLimits, Policy},
     raft::Founders,
@@ -230,27 +230,6 @@ impl Config {
         self
     }
 
-    /// Turns off everything that would reach the real host of a simulated node: environment
-    /// variables, mDNS, port mapping, the DHT and the metrics endpoint.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn without_real_host(mut self) -> Self {
-        self.identity.inspection.get_or_insert_with(Inspection::nobody);
-        let sources = &mut self.peer_sources;
-        sources.mdns = false;
-        sources.books = sources.books.take().map(Books::without_lan);
-        sources.port_mapping = Some(false);
-        #[cfg(feature = "dht")]
-        {
-            sources.dht = None;
-        }
-        #[cfg(feature = "prometheus")]
-        {
-            self.prometheus = None;
-        }
-        self.without_env_secret()
-    }
-
     /// Finalizes the configuration: merges seeds and tags, and opens the data directory.
     pub(super) async fn finalize(mut self, background: &Background) -> Result<Self, Error> {
         let DiscoveryExtras { bootstrap, tags } = std::mem::take(&mut self.extras);
@@ -283,5 +262,32 @@ impl Config {
     pub fn or_tap(mut self, tap: Arc<dyn crate::shared::event_tap::Tap>) -> Self {
         self.tap.get_or_insert(tap);
         self
+    }
+}
+
+/// The internal methods of [`Config`].
+pub trait ConfigExt {
+    /// Turns off everything that would reach the real host of a simulated node: environment
+    /// variables, mDNS, port mapping, the DHT and the metrics endpoint.
+    #[must_use]
+    fn without_real_host(self) -> Self;
+}
+
+impl ConfigExt for Config {
+    fn without_real_host(mut self) -> Self {
+        self.identity.inspection.get_or_insert_with(Inspection::nobody);
+        let sources = &mut self.peer_sources;
+        sources.mdns = false;
+        sources.books = sources.books.take().map(Books::without_lan);
+        sources.port_mapping = Some(false);
+        #[cfg(feature = "dht")]
+        {
+            sources.dht = None;
+        }
+        #[cfg(feature = "prometheus")]
+        {
+            self.prometheus = None;
+        }
+        self.without_env_secret()
     }
 }

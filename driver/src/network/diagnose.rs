@@ -12,7 +12,7 @@ use mosaik_proto::{
     why::{Question, What, Why},
 };
 
-use super::Network;
+use super::{Network, NetworkExt};
 
 impl Network {
     /// Explains why the stream, function or group with this name is or is not connected to each

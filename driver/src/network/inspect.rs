@@ -16,5 +16,3 @@ pub(crate) mod settings;
 pub use mosaik_proto::inspect::*;
 
 pub use self::settings::{Inspection, ParseInspectionError};
-#[doc(hidden)]
-pub use crate::telemetry::id_names::declare;

@@ -58,13 +58,6 @@ impl Network {
         check(&self.groups.registry)
     }
 
-    /// Makes [`readiness`](Self::readiness) fail as in a shutdown, while the node keeps running for
-    /// the program's last requests.
-    #[doc(hidden)]
-    pub fn begin_draining(&self) {
-        self.groups.registry.shared.is_draining.change(|is_draining| *is_draining = true);
-    }
-
     /// Makes `/ready` at this address answer for the node, until it has stopped.
     pub(crate) fn serve_readiness(&self, addr: Option<SocketAddr>) {
         #[cfg(feature = "prometheus")]
@@ -73,6 +66,19 @@ impl Network {
             probes::add(addr, registry);
         }
         let _ = (self, addr);
+    }
+}
+
+/// The draining of a [`Network`] before its shutdown.
+pub trait NetworkDraining {
+    /// Makes [`readiness`](Self::readiness) fail as in a shutdown, while the node keeps running for
+    /// the program's last requests.
+    fn begin_draining(&self);
+}
+
+impl NetworkDraining for Network {
+    fn begin_draining(&self) {
+        self.groups.registry.shared.is_draining.change(|is_draining| *is_draining = true);
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{ids::ProducerId, node::NodeCore, time::Instant};
+use mosaik_proto::{ids::ProducerId, internal::NodeCoreQueues, node::NodeCore, time::Instant};
 
 use super::producer::shared_state::ProducerState;
 use crate::telemetry::{job_queues::QueueMetrics, metrics::NodeMetrics};

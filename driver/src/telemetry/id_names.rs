@@ -59,7 +59,6 @@ impl Drop for HeldName {
 }
 
 /// Converts a name to an id, and remembers the name for reports. Public for `function!`.
-#[doc(hidden)]
 pub fn declare(name: impl Into<Digest>) -> Digest {
     let (id, name) = Digest::named(name);
     if let Some(name) = name.filter(|name| name.len() <= NAME_BYTES) {

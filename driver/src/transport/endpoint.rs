@@ -9,10 +9,9 @@ use std::{
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
     PeerId,
-    address::Address,
     ids::Side,
+    internal::{Transports, address::Address},
     links::{DialError, LinkLimits},
-    reach::race::Transports,
     wire::CloseCode,
 };
 

@@ -8,12 +8,12 @@ pub(crate) mod config;
 mod congestion;
 mod connection_ids;
 mod crypto;
-mod direct;
+pub(crate) mod direct;
 mod handshake_limit;
 mod interfaces;
 mod loopback;
 mod mtu;
-mod packet_queue;
+pub(crate) mod packet_queue;
 pub(crate) mod queue_socket;
 mod relay_socket;
 mod route_check;
@@ -25,9 +25,11 @@ mod tls;
 #[doc(hidden)]
 pub mod udp;
 
+#[doc(hidden)]
+pub use self::direct::PolledTransport;
 pub(crate) use self::{
     bind_retry::wait_until_free,
-    direct::{LocalEndpoint, PolledDriver, System},
+    direct::{LinkHook, LocalEndpoint, PolledDriver, SimulatedHost, Sockets, System},
     mtu::QUEUED_MTU_MAX,
 };
 pub use self::{
@@ -40,9 +42,4 @@ pub use self::{
     mtu::MTU_MAX,
     tasks::{QuicLink, QuicRead, QuicTransport, QuicWrite},
     tls::ALPN,
-};
-#[doc(hidden)]
-pub use self::{
-    direct::{LinkHook, PolledTransport, SimulatedHost, Sockets},
-    packet_queue::PacketQueue,
 };

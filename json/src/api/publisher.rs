@@ -19,7 +19,7 @@ use mosaik_driver::{
 use mosaik_proto::{PeerId, tickets::Zone};
 
 use crate::{
-    audience::Audience,
+    audience::{Audience, AudienceExt},
     clock::lock,
     operations::Kind,
     resource::{Context, Directory, Resource, names::Names, not_open},

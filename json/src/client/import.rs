@@ -1,5 +1,7 @@
 //! [`Import`], a series of writes that continues on another node (JSON-37).
 
+use mosaik_driver::internal::GroupsExt;
+
 use super::{Client, new_request, write::Write};
 use crate::{
     error::Result,
@@ -16,10 +18,14 @@ pub struct Import {
     header: Option<BatchHeader>,
 }
 
-impl Client {
+/// The imports of a [`Client`].
+pub trait ClientImports {
     /// Begins an import with an operation that takes `entries` or `values`. It sends nothing yet.
-    #[doc(hidden)]
-    pub fn import(&self, name: &str, operation: &str) -> Import {
+    fn import(&self, name: &str, operation: &str) -> Import;
+}
+
+impl ClientImports for Client {
+    fn import(&self, name: &str, operation: &str) -> Import {
         let header = BatchHeader {
             operation: operation.into(),
             import: self.router.scope.network.groups().draw().to_string(),

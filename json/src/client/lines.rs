@@ -12,7 +12,7 @@ use futures::{
     Stream, StreamExt, future,
     stream::{self, BoxStream, Fuse},
 };
-use mosaik_driver::functions::Answers;
+use mosaik_driver::{functions::Answers, internal::CallerStreaming};
 use mosaik_proto::PeerId;
 
 use super::{
@@ -96,12 +96,18 @@ impl Lines {
         });
         Ok(Self { lines: lines.boxed().fuse(), version })
     }
+}
 
+/// The internal methods of [`Lines`].
+pub trait LinesExt {
     /// Returns the `since` with which a new watch continues after the lines that were read. It is `None`
     /// during a reset, for an eventual collection, and for other operations.
-    #[doc(hidden)]
     #[must_use]
-    pub fn version(&self) -> Option<u64> {
+    fn version(&self) -> Option<u64>;
+}
+
+impl LinesExt for Lines {
+    fn version(&self) -> Option<u64> {
         self.version.as_ref()?.get().filter(|version| *version != RESET)
     }
 }

@@ -18,6 +18,7 @@ use futures::{
 use mosaik_driver::{
     Datum,
     functions::{CallError, Caller, caller::Builder},
+    internal::CallerBuilderExt,
 };
 use mosaik_proto::{Digest, PeerId, functions::Ranking, tickets::Refusal, wire::CloseCode};
 

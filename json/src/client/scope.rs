@@ -11,7 +11,7 @@ use mosaik_proto::{
 };
 
 use crate::{
-    audience::Audience,
+    audience::{Audience, AudienceExt},
     error::{Error, ErrorKind},
 };
 

@@ -1,6 +1,9 @@
 //! Sends a write, and again where that cannot apply it twice (JSON-05, JSON-14).
 
-use mosaik_driver::functions::{CallError, Caller};
+use mosaik_driver::{
+    functions::{CallError, Caller},
+    internal::CallerStreaming,
+};
 use mosaik_proto::wire::CloseCode;
 
 use super::{

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use mosaik_collections::{
     Key, ReadError, Value,
     eventual::{self, Cell, Counter, Dot, Map, Set},
+    internal::{FeedKeys, FeedValues},
 };
 
 use super::{

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
-use mosaik_collections::{ClientClaim, ClientClaims, Exchange, Lock};
+use mosaik_collections::{
+    Exchange, Lock,
+    internal::{ClientClaim, ClientClaims, LockExt, Reopenable},
+};
 use mosaik_proto::PeerId;
 
 use super::{Line, Replica, Request, Resource, Response, Write, versioned, write_error};

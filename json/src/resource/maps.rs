@@ -5,6 +5,7 @@ use std::{convert::identity, time::Duration};
 use futures::{FutureExt, StreamExt, stream};
 use mosaik_collections::{
     Condition, Exchange, Key, Map, Set, Step, Transaction, Value, Version, VersionError, Versioned,
+    internal::{FeedSince, MapExt, MapVersions, SetExt, TransactionExt},
 };
 use mosaik_proto::{collections::Lease, groups::Index};
 
@@ -19,6 +20,7 @@ use super::{
 };
 use crate::{
     arguments::{Arguments, Json},
+    audience::AudienceExt,
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::{

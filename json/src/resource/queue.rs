@@ -5,7 +5,10 @@ mod steering;
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, StreamExt, lock::Mutex, stream};
-use mosaik_collections::{JobId, JobState, NewJob, Queue, Value};
+use mosaik_collections::{
+    JobId, JobState, NewJob, Queue, Value,
+    internal::{QueueExt, QueueScan, Reopenable},
+};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Delivery, Failure, Receipt},
     limits,

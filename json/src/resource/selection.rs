@@ -1,7 +1,7 @@
 //! The keys that a request concerns: all, one, or those with a prefix (JSON-20).
 
 use futures::FutureExt;
-use mosaik_collections::{KeySelection, ReadError, WriteFuture};
+use mosaik_collections::{ReadError, WriteFuture, internal::KeySelection};
 use mosaik_driver::Datum;
 
 use super::{Replica, Write, read_error, write_error};

@@ -4,6 +4,7 @@ use std::convert::identity;
 
 use mosaik_collections::{
     self as collections, Key, OrderedKey, PriorityQueue, ReadError, Taken, Value,
+    internal::FeedSince,
 };
 
 use super::{

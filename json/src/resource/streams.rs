@@ -18,6 +18,7 @@ use mosaik_driver::{
     Datum,
     functions::{CallError, Caller},
     groups::Groups,
+    internal::{CallerExt, GroupsExt},
     streams::{
         consumer::Consumer,
         producer::{self, Producer},

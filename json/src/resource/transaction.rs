@@ -6,7 +6,7 @@ mod participants;
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{FutureExt, future::BoxFuture};
-use mosaik_collections::{Batch, StoreTransaction};
+use mosaik_collections::{StoreTransaction, internal::Batch};
 use mosaik_proto::ids::GroupId;
 
 use super::{

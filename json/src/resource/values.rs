@@ -3,7 +3,10 @@
 use std::convert::identity;
 
 use futures::FutureExt;
-use mosaik_collections::{Cell, Counter, Once, Value};
+use mosaik_collections::{
+    Cell, Counter, Once, Value,
+    internal::{CellExt, FeedSince},
+};
 
 use super::{
     NO_VALUE, Replica, Request, Resource, Response, Write, collection, comparison, matched,

@@ -3,7 +3,10 @@
 use std::{future::ready, mem::take};
 
 use futures::StreamExt;
-use mosaik_collections::{Feed, FeedEvent, KeySelection, ReadError, Ticks, Version};
+use mosaik_collections::{
+    ReadError, Version,
+    internal::{Feed, FeedEvent, KeySelection, Ticks},
+};
 use mosaik_driver::Datum;
 use mosaik_proto::groups::Index;
 

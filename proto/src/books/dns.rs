@@ -3,6 +3,7 @@
 //! This core runs separately from the [`NodeCore`](crate::node::NodeCore). It decides when the name is
 //! resolved and when its addresses are probed; the driver does both.
 
+pub(crate) mod ext;
 mod sampler;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,10 @@ use alloc::{
 };
 use core::{net::SocketAddr, time::Duration};
 
-use self::sampler::{Doubt, HAIRPIN_WAIT, Probes, Sampler};
+use self::{
+    ext::SeedFinderExt,
+    sampler::{Doubt, HAIRPIN_WAIT, Probes, Sampler},
+};
 use crate::{
     core::{Core, Outbox},
     discovery::{EndpointAddr, NamedSeed, SeedAnswer},
@@ -171,22 +175,6 @@ impl SeedFinder {
             lookups: None,
             next_check: Instant::ZERO,
         }
-    }
-
-    /// Makes the finder look for several peers at one address (DISC-64), for which the driver must
-    /// execute [`Operation::IdentifyInNewFlow`].
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn with_new_flows(mut self) -> Self {
-        self.has_new_flows = true;
-        self
-    }
-
-    /// Returns an address of the seed with its transport.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn address(&self, addr: SocketAddr) -> Address {
-        if self.seed.name.contains(TCP_PREFIX) { Address::Tcp(addr) } else { Address::Udp(addr) }
     }
 
     /// Starts an attempt if one is due. Returns when to check again.

@@ -90,7 +90,6 @@ impl Expiry {
     }
 
     /// Returns what is left of a key's TTL by this member's timer, or `None` if it has no TTL.
-    #[doc(hidden)]
     #[must_use]
     pub fn remaining(&self, table: &Table, key: &[u8], now: Instant) -> Option<Duration> {
         self.timers.remaining(key, *table.leased(key)?, now)

@@ -4,7 +4,7 @@
 //! to an [`Expiry`], which ends the entries of a table of leases.
 
 mod command;
-mod follow_ups;
+pub(crate) mod follow_ups;
 mod growth;
 mod invariants;
 mod jobs;
@@ -29,7 +29,6 @@ pub use self::{
     command::{
         Answer, Command, Delivery, Failure, JobId, NewJob, Receipt, Refusal, Retries, WorkerId,
     },
-    follow_ups::Steps,
     reports::{Counts, Incident, JobState, Listed},
 };
 
@@ -273,21 +272,18 @@ impl Queue {
     }
 
     /// Returns the number of jobs and of leases, such as deduplication keys.
-    #[doc(hidden)]
     #[must_use]
     pub fn entry_count(&self) -> usize {
         self.jobs.len() + self.leases.table.len()
     }
 
     /// Returns the highest job id or delivery token that was assigned.
-    #[doc(hidden)]
     #[must_use]
     pub fn highest_id(&self) -> u64 {
         self.last_id.max(self.last_token)
     }
 
     /// Makes the next command assign no job id or token below `floor`.
-    #[doc(hidden)]
     pub const fn set_id_floor(&mut self, floor: u64) {
         self.floor = floor;
     }

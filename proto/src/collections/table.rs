@@ -310,7 +310,6 @@ impl Table {
     }
 
     /// The sessions that have ephemeral keys, in order. Each costs O(log n).
-    #[doc(hidden)]
     pub fn sessions(&self) -> impl Iterator<Item = Session> {
         let first = self.ephemeral.first().map(|(entry, ())| entry.0);
         core::iter::successors(first, |session| {

@@ -111,13 +111,6 @@ impl PeerEntry {
         &self.0.address
     }
 
-    /// Returns the addresses at which the peer may be dialled, those for UDP first.
-    #[doc(hidden)]
-    pub fn addresses(&self) -> impl Iterator<Item = Address> {
-        let udp = self.address().addrs.iter().copied().map(Address::Udp);
-        udp.chain(self.access().tcp.into_iter().map(Address::Tcp))
-    }
-
     /// Returns the tags that the peer advertises.
     #[must_use]
     pub fn tags(&self) -> &BTreeSet<Tag> {
@@ -195,38 +188,9 @@ impl PeerEntry {
         !self.0.functions.further_groups.is_empty()
     }
 
-    /// Counts the groups that [`groups`](Self::groups) cannot list, except the `known` ones.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn further_groups_besides(&self, known: impl IntoIterator<Item = GroupId>) -> usize {
-        self.0.functions.further_groups.count_besides(known.into_iter())
-    }
-
-    /// Returns the fingerprint of a group's key. A legacy or family id has none, nor has any group
-    /// of a full record.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn group_key(&self, group: &GroupId) -> Option<[u8; 11]> {
-        self.0.functions.group_key(group)
-    }
-
     /// GRP-90: returns true if the peer advertises a store under this id.
     pub(crate) fn stores(&self, id: &GroupId) -> bool {
         self.0.functions.stored_groups.contains(id)
-    }
-
-    /// Returns true if the peer's list of stores has this item.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn lists_store(&self, item: super::StoredGroup) -> bool {
-        self.stores(&item.id())
-    }
-
-    /// Counts the items in the peer's list of stores, except the `known` ones.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn stores_besides(&self, known: impl IntoIterator<Item = super::StoredGroup>) -> usize {
-        self.0.functions.stored_groups.count_besides(known.into_iter().map(super::StoredGroup::id))
     }
 
     /// Returns true if the peer advertises any store.
@@ -403,6 +367,52 @@ impl PeerEntry {
     #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
         self.id() == other.id() && self.update_version() > other.update_version()
+    }
+}
+
+/// The internal methods of [`PeerEntry`].
+pub trait PeerEntryExt {
+    /// Returns the addresses at which the peer may be dialled, those for UDP first.
+    fn addresses(&self) -> impl Iterator<Item = Address>;
+
+    /// Counts the groups that [`groups`](Self::groups) cannot list, except the `known` ones.
+    #[must_use]
+    fn further_groups_besides(&self, known: impl IntoIterator<Item = GroupId>) -> usize;
+
+    /// Returns the fingerprint of a group's key. A legacy or family id has none, nor has any group
+    /// of a full record.
+    #[must_use]
+    fn group_key(&self, group: &GroupId) -> Option<[u8; 11]>;
+
+    /// Returns true if the peer's list of stores has this item.
+    #[must_use]
+    fn lists_store(&self, item: super::StoredGroup) -> bool;
+
+    /// Counts the items in the peer's list of stores, except the `known` ones.
+    #[must_use]
+    fn stores_besides(&self, known: impl IntoIterator<Item = super::StoredGroup>) -> usize;
+}
+
+impl PeerEntryExt for PeerEntry {
+    fn addresses(&self) -> impl Iterator<Item = Address> {
+        let udp = self.address().addrs.iter().copied().map(Address::Udp);
+        udp.chain(self.access().tcp.into_iter().map(Address::Tcp))
+    }
+
+    fn further_groups_besides(&self, known: impl IntoIterator<Item = GroupId>) -> usize {
+        self.0.functions.further_groups.count_besides(known.into_iter())
+    }
+
+    fn group_key(&self, group: &GroupId) -> Option<[u8; 11]> {
+        self.0.functions.group_key(group)
+    }
+
+    fn lists_store(&self, item: super::StoredGroup) -> bool {
+        self.stores(&item.id())
+    }
+
+    fn stores_besides(&self, known: impl IntoIterator<Item = super::StoredGroup>) -> usize {
+        self.0.functions.stored_groups.count_besides(known.into_iter().map(super::StoredGroup::id))
     }
 }
 

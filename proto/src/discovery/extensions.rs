@@ -45,9 +45,9 @@ const STREAM_PREFIX: usize = 7;
 const TRACE: usize = 11;
 
 macro_rules! abilities {
-    ($($(#[$doc:meta])* $name:ident = $bit:literal,)*) => {
+    ($($(#[$doc:meta])* $visibility:vis $name:ident = $bit:literal,)*) => {
         impl Abilities {
-            $($(#[$doc])* pub const $name: Self = Self(1 << $bit);)*
+            $($(#[$doc])* $visibility const $name: Self = Self(1 << $bit);)*
 
             /// The protocol features that this version supports with any driver.
             pub const OURS: Self = Self($((1 << $bit))|*);
@@ -61,65 +61,61 @@ macro_rules! abilities {
 // advertise the matching feature. Bits are never reused.
 abilities! {
     /// Supports extension fields in peer records.
-    NOTES = 0,
+    pub NOTES = 0,
     /// Accepts the frame with a group member's heartbeat interval (RAFT-21).
-    HEARTBEATS = 1,
+    pub HEARTBEATS = 1,
     /// Understands split-brain decisions, in a group's log and from other leaders.
-    CONFLICTS = 2,
+    pub CONFLICTS = 2,
     /// Reports on stream channels which items it has received, and which it could not decode
     /// (STR-24, STR-25).
-    STREAM_WORDS = 3,
+    pub STREAM_WORDS = 3,
     /// Accepts frames with the sender's wall clock time (DISC-45).
-    CLOCKS = 4,
+    pub CLOCKS = 4,
     /// Understands the close codes for rejected tickets (TKT-04), and accepts zone-only
     /// advertisements (TKT-10).
-    TICKETS = 5,
+    pub TICKETS = 5,
     /// Supports consumer groups, in which each stream item goes to one worker (STR-30).
-    SHARED_STREAMS = 6,
+    pub SHARED_STREAMS = 6,
     /// Supports calls with streaming arguments and responses (FUN-08).
-    CALL_STREAMS = 7,
+    pub CALL_STREAMS = 7,
     /// Reads `SIGNAL` frames on bonds, and ranks lineages by voters and age (GRP-14, GRP-61 to GRP-63).
-    LIFECYCLE = 9,
+    pub LIFECYCLE = 9,
     /// Accepts workers that report when they start and release jobs (STR-34).
-    JOB_TRACKING = 10,
+    pub JOB_TRACKING = 10,
     /// Reads `OPTIONS` on calls, and knows the codes for evicted responses and keyed timeouts (FUN-09 to FUN-11).
-    CALL_OPTIONS = 11,
+    pub CALL_OPTIONS = 11,
     /// Reads `RESIZE` on stream channels, and accepts up to `FETCH_ASKS_MAX` snapshot requests (WIN-04, WIN-09).
-    WINDOWS = 12,
+    pub WINDOWS = 12,
     /// Accepts the channels of eventual collections (EVT-30).
-    EVENTUAL = 13,
+    pub EVENTUAL = 13,
     /// Announces and pulls items, compares digests, follows redirects and forwards alarms (DISC-23).
-    GOSSIP = 14,
+    pub GOSSIP = 14,
     /// Says on bonds whether it is usable as a voter, and answers redundancy checks (GRP-72, GRP-73).
-    HEALTH = 15,
+    pub HEALTH = 15,
     /// Sends and reads the frames that tell a consumer which items it will not get (STR-41, STR-44).
-    STREAM_ENDS = 17,
+    pub STREAM_ENDS = 17,
     /// Reads the frames of eventual collections for flags, resumed catch-ups and syncs (EVT-19, EVT-22 to EVT-24).
-    EVENTUAL_RESUME = 18,
+    pub EVENTUAL_RESUME = 18,
     /// Reads `DENIED`, which ends a call that has started because one side lost access (FUN-21).
-    CALL_DENIALS = 20,
+    pub CALL_DENIALS = 20,
     /// Appends a snapshot marker when a member of its group asks for one (GRP-110).
-    COMPACTION = 23,
+    pub COMPACTION = 23,
     /// Applies the job queues and logs of a store (QUE-20).
-    QUEUES = 25,
+    pub QUEUES = 25,
     /// Continues offsets and job ids above those of a store's deleted collections (COL-32).
     #[doc(hidden)]
-    ID_FLOOR = 29,
+    pub ID_FLOOR = 29,
     /// Reads the state of a member's sessions, honours their timeouts, and applies the gated commands
     /// of queues (COL-18, COL-19, QUE-23).
-    SESSIONS = 31,
+    pub SESSIONS = 31,
     /// Echoes the trial of a new path, and finishes calls on the link that it replaces (LINK-40, LINK-41).
-    #[doc(hidden)]
-    TRIALS = 40,
+    pub(crate) TRIALS = 40,
     /// Reads the details of a group member's announcement, and proofs of death (GRP-138, GRP-140).
-    #[doc(hidden)]
-    MEMBER_DETAILS = 42,
+    pub(crate) MEMBER_DETAILS = 42,
     /// Withholds the items of a stream that a peer was excluded from (STR-48, STR-50).
-    #[doc(hidden)]
-    STREAM_EXCLUSION = 45,
+    pub(crate) STREAM_EXCLUSION = 45,
     /// Reads how much memory a member of a group or eventual collection has left (MEM-04).
-    #[doc(hidden)]
-    MEMORY_ROOM = 50,
+    pub(crate) MEMORY_ROOM = 50,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.
@@ -138,13 +134,11 @@ impl Abilities {
 
     /// The node's data directory was restored from a backup, which may lack groups that existed
     /// (STORE-72). Only the driver of such a node advertises it.
-    #[doc(hidden)]
-    pub const RESTORED: Self = Self(1 << 33);
+    pub(crate) const RESTORED: Self = Self(1 << 33);
 
     /// The node has a data directory, so it may store groups that a backup of another lacks (STORE-94).
     /// Only the driver of such a node advertises it.
-    #[doc(hidden)]
-    pub const DATA_DIR: Self = Self(1 << 34);
+    pub(crate) const DATA_DIR: Self = Self(1 << 34);
 
     /// No optional features, as in the first release.
     pub const NONE: Self = Self(0);
@@ -159,13 +153,11 @@ impl Abilities {
 
     /// Reads tombstones that say where the deleted log ended, and index floors (GRP-129, GRP-131).
     /// The driver adds it together with [`DELETION`](Self::DELETION).
-    #[doc(hidden)]
-    pub const LOG_ENDS: Self = Self(1 << 28);
+    pub(crate) const LOG_ENDS: Self = Self(1 << 28);
 
     /// Accounts for every closed store in its record (GRP-90). The driver adds it to
     /// [`OURS`](Self::OURS).
-    #[doc(hidden)]
-    pub const STORE_LIST: Self = Self(1 << 30);
+    pub(crate) const STORE_LIST: Self = Self(1 << 30);
 
     /// Returns true if all features in `others` are set.
     #[must_use]

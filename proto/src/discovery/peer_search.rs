@@ -8,6 +8,7 @@ use core::net::SocketAddr;
 use super::{
     Catalog, Config, Output,
     context::Cx,
+    entry::PeerEntryExt,
     liveness::Liveness,
     seeds::{Contact, MissingSeeds, NamedSeed, Seeds},
     timer::Timer,

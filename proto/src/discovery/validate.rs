@@ -14,7 +14,6 @@ use crate::{
 };
 
 /// Checks a record's signature, like [`UnverifiedEntry::verify`].
-#[doc(hidden)]
 pub type Verifier = fn(UnverifiedEntry) -> Option<SignedPeerEntry>;
 
 /// A peer record that has yet to be validated for the catalog.

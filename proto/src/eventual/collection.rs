@@ -112,13 +112,6 @@ impl Collection {
         &self.replica.state
     }
 
-    /// MEM-04: returns the least memory that a neighbour has left, if any has a limit.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn neighbours_memory(&self) -> Option<MemberRoom> {
-        self.neighbour_memory.room(&self.channels)
-    }
-
     pub(super) fn on_input(&mut self, input: Input, cx: &mut Cx<'_>) {
         let store = self.replica.store.as_mut().filter(|_| self.phase != Phase::Loading);
         match (input, store) {
@@ -328,5 +321,18 @@ impl Collection {
 
     fn neighbours(&self) -> impl Iterator<Item = &Channel> {
         self.channels.values().map(|channel| &**channel).filter(|channel| channel.is_ready())
+    }
+}
+
+/// The internal methods of [`Collection`].
+pub trait EventualCollectionExt {
+    /// MEM-04: returns the least memory that a neighbour has left, if any has a limit.
+    #[must_use]
+    fn neighbours_memory(&self) -> Option<MemberRoom>;
+}
+
+impl EventualCollectionExt for Collection {
+    fn neighbours_memory(&self) -> Option<MemberRoom> {
+        self.neighbour_memory.room(&self.channels)
     }
 }

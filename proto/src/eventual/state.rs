@@ -2,8 +2,8 @@
 
 mod catch_up;
 mod invariants;
-mod moving_snapshot;
-mod recycle;
+pub(crate) mod moving_snapshot;
+pub(crate) mod recycle;
 mod write;
 
 use alloc::{sync::Arc, vec::Vec};
@@ -15,7 +15,6 @@ use core::{
 pub(super) use self::write::Author;
 pub use self::{
     catch_up::Parts,
-    moving_snapshot::MovingSnapshot,
     write::{Write, WriteError, Written},
 };
 use super::{

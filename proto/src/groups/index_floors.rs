@@ -6,7 +6,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use super::DeletionClaim;
+use super::{DeletionClaim, tombstone::DeletionClaimExt};
 use crate::{ids::PeerId, limits, time::UnixMillis};
 
 /// The highest floor that is taken from a peer outside the group. It leaves room for later gaps.

@@ -127,11 +127,17 @@ impl Mismatch<'_> {
              data is unchanged; deploy a compatible type, or migrate to a new collection"
         )
     }
+}
 
+/// The internal methods of [`Mismatch`].
+pub trait MismatchExt {
     /// Returns true if the text of a failure comes from [`explain`](Self::explain).
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_explanation(text: &str) -> bool {
+    fn is_explanation(text: &str) -> bool;
+}
+
+impl MismatchExt for Mismatch<'_> {
+    fn is_explanation(text: &str) -> bool {
         text.starts_with(INCOMPATIBLE)
     }
 }

@@ -46,19 +46,25 @@ impl Tombstone {
         Self { key, ids, lineage, at, end: None }
     }
 
-    /// Adopts the end of the log from a claim about the same deletion.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_end_of(self, claim: &DeletionClaim, was_voter: Option<bool>) -> Self {
-        let own = |end: LogEnd| LogEnd { was_voter: was_voter.unwrap_or(end.was_voter), ..end };
-        Self { end: claim.end.map(own), ..self }
-    }
-
     /// Returns the form in which the tombstone is sent.
     #[must_use]
     pub fn claim(&self) -> DeletionClaim {
         let (tag, token) = (DeletionClaim::tag_of(&self.key), token(&self.key, self.lineage));
         DeletionClaim { tag, token, at: self.at, end: self.end }
+    }
+}
+
+/// The internal methods of [`Tombstone`].
+pub trait TombstoneExt {
+    /// Adopts the end of the log from a claim about the same deletion.
+    #[must_use]
+    fn with_end_of(self, claim: &DeletionClaim, was_voter: Option<bool>) -> Self;
+}
+
+impl TombstoneExt for Tombstone {
+    fn with_end_of(self, claim: &DeletionClaim, was_voter: Option<bool>) -> Self {
+        let own = |end: LogEnd| LogEnd { was_voter: was_voter.unwrap_or(end.was_voter), ..end };
+        Self { end: claim.end.map(own), ..self }
     }
 }
 
@@ -91,45 +97,6 @@ impl DeletionClaim {
         self.token != NO_TOKEN
     }
 
-    /// Returns the highest index that the deleted group may have used. Without the end of its log,
-    /// that follows from the time, as indexes never pass the clock in microseconds (STORE-27).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn floor(&self) -> u64 {
-        let by_time = self.at.0.saturating_add(1).saturating_mul(1_000);
-        let floor = self.end.map_or(by_time, |end| end.last);
-        floor.min(limits::RESTORE_INDEX)
-    }
-
-    /// Returns what identifies the claim in storage: its tag and its token.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn id(&self) -> ([u8; 8], [u8; 16]) {
-        (self.tag, self.token)
-    }
-
-    /// Returns the time of the deletion.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn time(&self) -> UnixMillis {
-        self.at
-    }
-
-    /// Encodes the claim with the end of its log, in at most 56 bytes.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        wire::encode(&(*self, self.end))
-    }
-
-    /// Decodes the result of [`encode`](Self::encode), which padding may follow.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let ((claim, end), _) = wire::decode_first::<FullClaim>(bytes).ok()?;
-        Some(Self { end, ..claim })
-    }
-
     /// Returns the [`tag`](Self::tag) of the claims about groups whose [`Tombstone::key`] is `key`.
     #[must_use]
     pub fn tag_of(key: &UniqueId) -> [u8; 8] {
@@ -148,6 +115,55 @@ impl DeletionClaim {
         // Hashes are compared in constant time.
         let right = blake3::hash(&token(key, lineage)) == blake3::hash(&self.token);
         right.then_some(self.at)
+    }
+}
+
+/// The internal methods of [`DeletionClaim`].
+pub trait DeletionClaimExt: Sized {
+    /// Returns the highest index that the deleted group may have used. Without the end of its log,
+    /// that follows from the time, as indexes never pass the clock in microseconds (STORE-27).
+    #[must_use]
+    fn floor(&self) -> u64;
+
+    /// Returns what identifies the claim in storage: its tag and its token.
+    #[must_use]
+    fn id(&self) -> ([u8; 8], [u8; 16]);
+
+    /// Returns the time of the deletion.
+    #[must_use]
+    fn time(&self) -> UnixMillis;
+
+    /// Encodes the claim with the end of its log, in at most 56 bytes.
+    #[must_use]
+    fn encode(&self) -> Bytes;
+
+    /// Decodes the result of [`encode`](Self::encode), which padding may follow.
+    #[must_use]
+    fn decode(bytes: &[u8]) -> Option<Self>;
+}
+
+impl DeletionClaimExt for DeletionClaim {
+    fn floor(&self) -> u64 {
+        let by_time = self.at.0.saturating_add(1).saturating_mul(1_000);
+        let floor = self.end.map_or(by_time, |end| end.last);
+        floor.min(limits::RESTORE_INDEX)
+    }
+
+    fn id(&self) -> ([u8; 8], [u8; 16]) {
+        (self.tag, self.token)
+    }
+
+    fn time(&self) -> UnixMillis {
+        self.at
+    }
+
+    fn encode(&self) -> Bytes {
+        wire::encode(&(*self, self.end))
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let ((claim, end), _) = wire::decode_first::<FullClaim>(bytes).ok()?;
+        Some(Self { end, ..claim })
     }
 }
 

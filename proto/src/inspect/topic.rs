@@ -185,11 +185,15 @@ impl Topic {
     }
 }
 
-impl Collection {
+/// The internal methods of [`Collection`].
+pub trait InspectCollectionExt {
     /// Describes the collection with this id. `path` is its type.
-    #[doc(hidden)]
     #[must_use]
-    pub fn new(id: Digest, name: Option<String>, path: &str) -> Self {
+    fn new(id: Digest, name: Option<String>, path: &str) -> Self;
+}
+
+impl InspectCollectionExt for Collection {
+    fn new(id: Digest, name: Option<String>, path: &str) -> Self {
         Self { key: GroupKey::from_secret(id).trace(), name, type_name: TypeMark::name_of(path) }
     }
 }

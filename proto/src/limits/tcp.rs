@@ -14,7 +14,6 @@ pub(crate) const TCP_AFTER: Duration = Duration::from_millis(750);
 /// timeout of a link, so that the link continues on a new connection.
 pub const TCP_SILENCE: Duration = PING_INTERVAL.saturating_mul(2);
 /// The interval at which TCP connections are checked for expiry.
-#[doc(hidden)]
 pub const TCP_CHECK: Duration = Duration::from_millis(250);
 /// How long a response may take, beyond its round trips, before a spare connection is dialled. The
 /// shortest wait lets a link recover before a follower gives up its leader (GRP-61).
@@ -68,7 +67,6 @@ pub const BULK_RECORD: usize = 112 * 1024;
 /// The unacknowledged bytes of records from which a link sends no further ones.
 pub const BULK_WINDOW: usize = 2 * 1024 * 1024;
 /// The bytes of buffers that a connection for receiving keeps for reuse.
-#[doc(hidden)]
 pub const BULK_RECEIVE_BUFFERS: usize = 2 * BULK_WINDOW;
 /// A node's senders may take one of this many shares of its memory budget, and its receivers another.
 pub(crate) const BULK_BUDGET_SHARES: u64 = 8;

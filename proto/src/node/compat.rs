@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::{
-    ids::ProducerId,
-    inspect::{JobQueue, Report, Topic},
+    inspect::{Report, Topic},
     support::compat::forward_views,
 };
 
@@ -35,12 +34,6 @@ impl Node {
         self
     }
 
-    /// See [`NodeCore::with_verifier`].
-    #[must_use]
-    pub fn with_verifier(self, verify: discovery::Verifier) -> Self {
-        Self { core: self.core.with_verifier(verify), ..self }
-    }
-
     /// Handles an event, and returns all outputs, as [`NodeCore`] does.
     pub fn step(&mut self, now: Now, event: Event, out: &mut Outbox<Output>) {
         self.core.handle(now, event, out);
@@ -60,11 +53,8 @@ impl Node {
         [] inspect(now: Now) -> Report;
         [] inspect_topic(now: Now, topic: &mut Topic);
         [] is_missing_member(peer: &PeerId) -> bool;
-        [] job_queues(now: Instant, producer: ProducerId, unoffered: u64) -> Vec<JobQueue>;
-        [] last_addresses(peer: &PeerId) -> Vec<Address>;
         [] members() -> impl Iterator<Item = EndpointAddr>;
         [] memory_reserved() -> u64;
-        [] transports(peer: &PeerId) -> reach::race::Transports;
         [] why(now: Now, question: &Question) -> Why;
     }
 }

@@ -43,13 +43,6 @@ impl NodeCore {
         }
     }
 
-    /// Returns the status of each consumer group of a producer, whose host has `unoffered` more items.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn job_queues(&self, now: Instant, producer: ProducerId, unoffered: u64) -> Vec<JobQueue> {
-        self.streams.job_queues(now, producer, unoffered)
-    }
-
     /// Adds the peers, problems and counters that the cores know to a report's entry for a stream,
     /// function or group.
     pub fn inspect_topic(&self, now: Now, topic: &mut Topic) {
@@ -85,5 +78,18 @@ impl NodeCore {
         // Refusals are remembered for longer than their peers are there.
         let present = findings.iter().filter(|found| catalog.get(&found.peer).is_some());
         topic.obstacles.extend(present.filter_map(Obstacle::of));
+    }
+}
+
+/// The status of a [`NodeCore`]'s job queues.
+pub trait NodeCoreQueues {
+    /// Returns the status of each consumer group of a producer, whose host has `unoffered` more items.
+    #[must_use]
+    fn job_queues(&self, now: Instant, producer: ProducerId, unoffered: u64) -> Vec<JobQueue>;
+}
+
+impl NodeCoreQueues for NodeCore {
+    fn job_queues(&self, now: Instant, producer: ProducerId, unoffered: u64) -> Vec<JobQueue> {
+        self.streams.job_queues(now, producer, unoffered)
     }
 }

@@ -5,6 +5,8 @@
 //! receives would send none before its next keep-alive, so it sends a ping when steady traffic
 //! stops.
 
+pub(crate) mod ext;
+
 use core::time::Duration;
 
 use crate::time::Instant;
@@ -25,14 +27,6 @@ pub struct Flow {
 }
 
 impl Flow {
-    /// Tracks a link over TCP, whose connection may be dropped silently (TCP-22). It waits longer,
-    /// so that the probes which an idle leader receives count as traffic that has not stopped.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn over_tcp() -> Self {
-        Self { is_over_tcp: true, ..Self::default() }
-    }
-
     /// Records that data arrived. Returns when to call [`on_time`](Self::on_time) if the traffic
     /// has just become steady.
     pub fn arrived(&mut self, now: Instant) -> Option<Instant> {

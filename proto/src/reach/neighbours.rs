@@ -9,8 +9,8 @@ use super::{
     events::{Counter, Output, Report, Route},
     frames,
     path_choice::Loss,
-    race::Transports,
     status::Way,
+    transports::Transports,
 };
 use crate::{
     discovery::{Abilities, Access, PeerEntry},

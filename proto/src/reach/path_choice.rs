@@ -9,8 +9,8 @@ use super::{
     context::{Cx, Timer},
     events::{Config, Output, Report},
     frames,
-    race::Transports,
     status::{RelayMode, Way},
+    transports::Transports,
 };
 use crate::{
     discovery::Abilities,

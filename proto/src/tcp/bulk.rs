@@ -18,7 +18,6 @@
 //! Each direction has its own TCP connection, for which the sender listens. The node's
 //! `admission` core decides which links get one.
 
-#[doc(hidden)]
 pub mod admission;
 mod channel_kind;
 mod frames;

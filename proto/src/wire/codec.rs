@@ -36,7 +36,6 @@ pub fn encode_into<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u8>) {
 ///
 /// # Panics
 /// As [`encode`].
-#[doc(hidden)]
 #[must_use]
 pub fn encoded_len<T: Serialize + ?Sized>(value: &T) -> usize {
     postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())

@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use mosaik_proto::{
     Core as _,
+    internal::Placement,
     raft::{
-        Action, Append, Config, Fault, Input, Kind, LogIndex, Message, Origin, Placement, Position,
-        RaftCore, Refused, Role, Run, Seat, SeatId, Snapshot, Stored, Term, sole,
+        Action, Append, Config, Fault, Input, Kind, LogIndex, Message, Origin, Position, RaftCore,
+        Refused, Role, Run, Seat, SeatId, Snapshot, Stored, Term, sole,
     },
     rng::Rng,
     streams::item,

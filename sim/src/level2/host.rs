@@ -12,7 +12,10 @@ use std::{
 };
 
 use mosaik_driver::{
-    Config, Error, Launch, Network as Running, quic::start_simulated, runtime::Timer, start,
+    Config, Error, Launch, Network as Running,
+    internal::{ConfigExt, start_simulated},
+    runtime::Timer,
+    start,
 };
 use mosaik_proto::{
     NetworkId, PeerId,

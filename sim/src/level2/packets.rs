@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mosaik_driver::quic::PacketQueue;
+use mosaik_driver::internal::PacketQueue;
 use mosaik_proto::{rng::Rng, time::Instant};
 
 use super::{binding::Bindings, nat::NatBox, quic_links::NodeLinks, udp_limit::Firewall};

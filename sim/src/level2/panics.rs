@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use mosaik_driver::PanicScope;
+use mosaik_driver::internal::PanicScope;
 
 use crate::{failure::Failure, net::HostId};
 

@@ -7,7 +7,7 @@ use std::{
     task::Waker,
 };
 
-use mosaik_driver::quic::{LinkHook, SimulatedHost};
+use mosaik_driver::internal::{LinkHook, SimulatedHost};
 use mosaik_proto::PeerId;
 use quinn::AsyncUdpSocket;
 

@@ -6,7 +6,7 @@ use std::{
     task::Waker,
 };
 
-use mosaik_driver::quic::LinkHook;
+use mosaik_driver::internal::LinkHook;
 use mosaik_proto::{PeerId, ids::LinkId};
 
 /// The QUIC links of one node, which its event loop shares with the world.

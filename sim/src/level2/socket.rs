@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mosaik_driver::quic::PacketQueue;
+use mosaik_driver::internal::PacketQueue;
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit},

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_driver::runtime::ready_queue::{Ready, TaskId, Wakeup};
+use mosaik_driver::internal::ready_queue::{Ready, TaskId, Wakeup};
 use mosaik_proto::{Digest, crypto::SecretKey, rng::Rng, time::Instant};
 
 use super::{

@@ -3,7 +3,7 @@
 //! A cgroup's own figure for its use includes the page cache and the kernel's caches, which fill any
 //! limit and are given up on demand. Only anonymous, shared and locked memory is counted here.
 
-use mosaik_proto::admission::Usage;
+use mosaik_proto::internal::admission::Usage;
 
 /// Version 1 writes a number near the maximum for a limit that is not set.
 const UNLIMITED: u64 = 1 << 60;

@@ -1,7 +1,7 @@
 //! Finds the memory limit that is closest to being reached (MEM-01).
 
 use mosaik_host::internal::{fs, simulation};
-use mosaik_proto::admission::Usage;
+use mosaik_proto::internal::admission::Usage;
 
 use super::cgroup::{Cgroup, field};
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use metrics::Counter;
 use mosaik_host::internal::watch::lock;
 use mosaik_proto::{
-    admission::{Account, Footprint, NodeRoom},
     groups::Rejection,
+    internal::admission::{Account, Footprint, NodeRoom},
 };
 
 use super::Space;

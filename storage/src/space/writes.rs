@@ -3,9 +3,11 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use mosaik_proto::{
-    admission::{Account, Demand},
-    compaction::Effect,
     groups::Rejection,
+    internal::{
+        admission::{Account, Demand},
+        compaction::Effect,
+    },
 };
 
 use super::Space;

@@ -1,6 +1,6 @@
 //! The invariants of the write-ahead log. The check reads no file, so it cannot change a run.
 
-use mosaik_proto::invariants::{Check, Invariants};
+use mosaik_proto::internal::invariants::{Check, Invariants};
 
 use super::Wal;
 use crate::active_segment::{Active, Open};

@@ -2,12 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
-    Core as _, Outbox, limits,
-    tcp::{
+    Core as _, Outbox,
+    internal::tcp::{
         PacketReader,
         bulk::{BulkCore, Event, Operation},
         write_packet,
     },
+    limits,
     time::Instant,
 };
 

@@ -1,6 +1,6 @@
 //! The schemas of results, and of the lines of streams, as `docs/spec/json.md` states them.
 
-use mosaik::json::{Kind, Verb};
+use mosaik::json::{Kind, internal::Verb};
 use serde_json::{Map, Value, json};
 
 /// Each schema with its fields, as `name:type`, or `name?:type` if it is optional. A type is one of

@@ -14,10 +14,10 @@ use futures_util::{StreamExt as _, stream};
 use mainline::SigningKey;
 use mosaik_proto::{
     PeerId,
-    address::Address,
     books::dht::{Event, Operation, Record, info_hash, may_try},
     crypto::SecretKey,
     discovery::EndpointAddr,
+    internal::address::Address,
     limits,
 };
 

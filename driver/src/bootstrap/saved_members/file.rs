@@ -10,7 +10,7 @@ use std::{
 };
 
 use mosaik_host::internal::fs::File;
-use mosaik_proto::{PeerId, address::Address, limits};
+use mosaik_proto::{PeerId, internal::address::Address, limits};
 use mosaik_storage::internal::kept_files;
 
 /// The maximum number of bytes read from the file.

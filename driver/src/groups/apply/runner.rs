@@ -12,7 +12,7 @@ use mosaik_proto::{
     Digest, NetworkId,
     groups::{Applying, Cursor, FrozenHead, Index, Input, InstallFault},
     ids::GroupId,
-    invariants::Pace,
+    internal::invariants::Pace,
     limits,
     raft::{LogIndex, Snapshot, Term},
     streams::item,

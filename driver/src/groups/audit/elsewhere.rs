@@ -10,8 +10,9 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    discovery::{Abilities, PeerEntry, StoredGroup},
+    discovery::{PeerEntry, StoredGroup},
     ids::GroupId,
+    internal::{PeerEntryExt, abilities},
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +53,7 @@ impl Audit<'_> {
     pub(crate) fn elsewhere(&self, peers: Peers) -> BTreeMap<PeerId, Elsewhere> {
         let (own, voters) = (self.own(), self.voters());
         let is_covered = |peer: &&PeerEntry| {
-            let has_data = peers == Peers::WithData && peer.abilities().has(Abilities::DATA_DIR);
+            let has_data = peers == Peers::WithData && peer.abilities().has(abilities::DATA_DIR);
             peer.id() != self.registry.shared.me && (has_data || voters.contains(&peer.id()))
         };
         let catalog = self.registry.shared.catalog();

@@ -10,9 +10,9 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
-    admission::Demand,
     groups::{Index, Outcome, Rejection},
     ids::GroupId,
+    internal::admission::Demand,
     limits,
     streams::item,
     time::Instant,

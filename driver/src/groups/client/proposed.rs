@@ -1,6 +1,6 @@
 //! Describes commands to the admission of writes.
 
-use mosaik_proto::{admission::Demand, compaction::Effect};
+use mosaik_proto::internal::{admission::Demand, compaction::Effect};
 use mosaik_storage::internal::Proposed;
 
 use super::command_queue::CommandQueue;

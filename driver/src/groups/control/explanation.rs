@@ -1,8 +1,8 @@
 //! Tells an operator why a member is offline, or why it is online but needs attention.
 
 use mosaik_proto::{
-    admission::Account,
     groups::{Blocked, Status},
+    internal::admission::Account,
     raft::Role,
 };
 use mosaik_storage::internal::NEARLY_FULL_BYTES;

@@ -7,6 +7,7 @@ use mosaik_proto::{
     PeerId,
     ids::GroupId,
     inspect::{Membership, Role, Topic},
+    internal::PeerEntryExt,
     limits,
     time::Now,
 };

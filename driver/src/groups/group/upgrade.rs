@@ -8,7 +8,7 @@ use mosaik_proto::{discovery::Abilities, groups::Index};
 use super::Group;
 use crate::{
     groups::{
-        admin::Admin,
+        admin::{Admin, AdminExt},
         client::{command_queue::Until, encoding},
         state_machine::StateMachine,
         wait_conditions::GroupFuture,
@@ -19,14 +19,23 @@ use crate::{
 /// The time for which an attempt waits for its command, and the time between two attempts.
 const RETRY: Duration = Duration::from_secs(5);
 
-impl<M: StateMachine> Group<M> {
+/// The automatic upgrade of a [`Group`].
+pub trait GroupUpgrade<M: StateMachine> {
     /// With the autopilot preset, sends an idempotent command in the background until `is_done`
     /// holds. It waits until the group has other commands, and all members have the abilities.
     /// A member has one such upgrade, which does not keep it in the group.
     ///
     /// The future resolves after the first attempt, or when the member is offline. It may be dropped.
-    #[doc(hidden)]
-    pub fn upgrade_automatically(
+    fn upgrade_automatically(
+        &self,
+        abilities: Abilities,
+        command: fn() -> M::Command,
+        is_done: fn(&M) -> bool,
+    ) -> GroupFuture<()>;
+}
+
+impl<M: StateMachine> GroupUpgrade<M> for Group<M> {
+    fn upgrade_automatically(
         &self,
         abilities: Abilities,
         command: fn() -> M::Command,

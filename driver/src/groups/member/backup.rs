@@ -4,9 +4,9 @@ use std::{pin::pin, sync::Arc};
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{
-    admission::Account,
     groups::{Index, Notice, Output},
     ids::GroupId,
+    internal::admission::Account,
     limits,
 };
 
@@ -37,12 +37,16 @@ impl LocalMember {
     }
 }
 
-impl Admin {
+/// What an [`Admin`] knows of its group's restores.
+pub trait AdminRestore {
     /// Returns two log indexes for watchers of collections. Indexes below the first may precede a
     /// restore, and indexes above the second may have been used twice.
-    #[doc(hidden)]
     #[must_use]
-    pub fn restore_marks(&self) -> (Index, Option<Index>) {
+    fn restore_marks(&self) -> (Index, Option<Index>);
+}
+
+impl AdminRestore for Admin {
+    fn restore_marks(&self) -> (Index, Option<Index>) {
         self.member.store.restore_marks()
     }
 }

@@ -4,8 +4,8 @@ use std::pin::pin;
 
 use futures_util::future::{Either, select};
 use mosaik_proto::{
-    admission::Account,
     groups::{Fact, OperatorError},
+    internal::admission::Account,
     raft::Position,
 };
 use mosaik_storage::internal::Space;

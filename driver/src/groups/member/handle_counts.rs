@@ -1,6 +1,6 @@
 //! Counts a group's handles on this node. They decide whether the member votes, writes and stays.
 
-use mosaik_proto::{collections::Housekeeping, groups::MemberOptions};
+use mosaik_proto::{groups::MemberOptions, internal::Housekeeping};
 
 /// The access level of a handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

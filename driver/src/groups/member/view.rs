@@ -11,6 +11,7 @@ use std::{
 
 use mosaik_proto::{
     groups::{Blocked, Cursor, GroupConfig, Index, Mismatch, Notice, Status, StoreFault},
+    internal::MismatchExt,
     limits,
     raft::{Role, Term},
     time::Instant,

@@ -11,10 +11,9 @@ use std::{
 use mosaik_host::internal::fs;
 use mosaik_proto::{
     PeerId,
-    groups::{
-        DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone, WriteHistory,
-    },
+    groups::{DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone},
     ids::{GroupId, UniqueId},
+    internal::{DeletionClaimExt, TombstoneExt, WriteHistory},
     limits,
 };
 use mosaik_storage::internal::{Directory, Scan};

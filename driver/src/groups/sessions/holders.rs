@@ -15,36 +15,11 @@ use mosaik_proto::{
 };
 
 use crate::{
-    groups::{Admin, GroupFuture},
+    groups::{Admin, GroupFuture, admin::AdminExt},
     sync::{broadcast::Events, oneshot},
 };
 
 impl Admin {
-    /// Waits until all `holders` have just responded, for up to
-    /// [`HOLDER_WAIT`](mosaik_proto::limits::HOLDER_WAIT). The leader meanwhile ends the sessions of
-    /// those that do not.
-    #[doc(hidden)]
-    pub async fn wait_for_holders(&self, holders: impl Fn() -> Vec<PeerId>) {
-        let clock = &self.member.clock;
-        let mut wait = HolderWait::new(self.member.me, clock.mono());
-        let mut input = holder_wait::Input::Timeout;
-        loop {
-            input = match step_once(&mut wait, clock.mono(), input) {
-                Some(holder_wait::Output::ListHolders) => holder_wait::Input::Holders(holders()),
-                Some(holder_wait::Output::Ping(peers)) => {
-                    let ping = |peer| self.deletion(move |id| DeletionInput::Ping(id, peer));
-                    holder_wait::Input::Pinged(join_all(peers.into_iter().map(ping)).await)
-                }
-                Some(holder_wait::Output::Done) => return,
-                None => {
-                    let deadline = wait.deadline().expect("a step without an output pauses");
-                    self.member.background.sleep(deadline.since(clock.mono())).await;
-                    holder_wait::Input::Timeout
-                }
-            };
-        }
-    }
-
     /// Requests the deletion of the group, after the wait for its holders if it has any.
     pub(in crate::groups) fn request_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
         let holders = self.holders();
@@ -91,6 +66,37 @@ impl Admin {
 
     fn holders(&self) -> Vec<PeerId> {
         self.member.find_holders.get().map(|find| find()).unwrap_or_default()
+    }
+}
+
+/// The wait of an [`Admin`] before a deletion.
+pub trait AdminHolders {
+    /// Waits until all `holders` have just responded, for up to
+    /// [`HOLDER_WAIT`](mosaik_proto::limits::HOLDER_WAIT). The leader meanwhile ends the sessions of
+    /// those that do not.
+    fn wait_for_holders(&self, holders: impl Fn() -> Vec<PeerId>) -> impl Future<Output = ()>;
+}
+
+impl AdminHolders for Admin {
+    async fn wait_for_holders(&self, holders: impl Fn() -> Vec<PeerId>) {
+        let clock = &self.member.clock;
+        let mut wait = HolderWait::new(self.member.me, clock.mono());
+        let mut input = holder_wait::Input::Timeout;
+        loop {
+            input = match step_once(&mut wait, clock.mono(), input) {
+                Some(holder_wait::Output::ListHolders) => holder_wait::Input::Holders(holders()),
+                Some(holder_wait::Output::Ping(peers)) => {
+                    let ping = |peer| self.deletion(move |id| DeletionInput::Ping(id, peer));
+                    holder_wait::Input::Pinged(join_all(peers.into_iter().map(ping)).await)
+                }
+                Some(holder_wait::Output::Done) => return,
+                None => {
+                    let deadline = wait.deadline().expect("a step without an output pauses");
+                    self.member.background.sleep(deadline.since(clock.mono())).await;
+                    holder_wait::Input::Timeout
+                }
+            };
+        }
     }
 }
 

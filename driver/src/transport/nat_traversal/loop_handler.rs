@@ -9,6 +9,7 @@ use std::{
 };
 
 use mosaik_proto::{
+    internal::ReachConfigExt,
     limits,
     node::Event,
     reach::{Advert, Config, Reachability, Report, Request},

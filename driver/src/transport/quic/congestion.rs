@@ -146,6 +146,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::groups::admin::AdminExt;
 
     #[test]
     fn only_losses_on_the_current_path_reduce_the_window() {

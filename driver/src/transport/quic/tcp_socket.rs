@@ -22,7 +22,7 @@ use std::{
 use bytes::BytesMut;
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
-    tcp::{
+    internal::tcp::{
         expiry,
         segments::{Event, Segments},
         watchdog::WatchdogAction,

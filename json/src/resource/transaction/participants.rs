@@ -2,8 +2,12 @@
 
 use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{
-    self as collections, Batch, Cell, ClientClaim, ClientClaims, Condition, Counter, Key, Log, Map,
-    OrderedKey, PriorityQueue, Queue, Set, Step, StoreTransaction, Transactional, Value, Version,
+    self as collections, Cell, Condition, Counter, Key, Log, Map, OrderedKey, PriorityQueue, Queue,
+    Set, Step, StoreTransaction, Transactional, Value, Version,
+    internal::{
+        Batch, ClientClaim, ClientClaims, InStore, MapExt, SetExt, StoreTransactionExt,
+        TransactionReceipts,
+    },
 };
 use mosaik_proto::{groups::Index, ids::GroupId};
 

@@ -1,6 +1,6 @@
 use alloc::{collections::VecDeque, vec};
 
-use super::*;
+use super::{ext::SeedFinderExt, *};
 
 const SEED: PeerId = PeerId::from_bytes([1; 32]);
 

@@ -8,7 +8,6 @@ use crate::{
 
 impl Expiry {
     /// Panics unless every TTL in `table` has a timer, or gets one from the next polls.
-    #[doc(hidden)]
     pub fn check_invariants(&self, table: &Table, check: &Check) {
         self.timers.check_invariants(check);
         if !self.written.is_empty() || self.timers.is_scanning() {

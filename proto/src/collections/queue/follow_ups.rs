@@ -13,7 +13,6 @@ use super::{
 };
 
 /// The steps for one queue in a branch of a transaction.
-#[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Steps<'a> {
@@ -123,8 +122,7 @@ impl<'a> Steps<'a> {
 impl Queue {
     /// QUE-41: raises the limit in the pushes of a write that confirms at least as much as it pushes,
     /// so that a queue of any size takes it. Returns true if a command has changed.
-    #[doc(hidden)]
-    pub fn raise_limits(&self, commands: &mut [Command]) -> bool {
+    pub(crate) fn raise_limits(&self, commands: &mut [Command]) -> bool {
         let pushed: u64 = pushed(commands).map(size).sum();
         if pushed > self.removed(commands).sum() {
             return false;

@@ -16,7 +16,6 @@ const AHEAD_PARTS: usize = 128;
 ///
 /// The first delta covers the dots of the first state, and calls those dead that a later state has
 /// lost before they were reached. A second delta has the other removals, and the later writes.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct MovingSnapshot {
     parts: Parts,

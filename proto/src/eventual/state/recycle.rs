@@ -9,13 +9,6 @@ use crate::{
 };
 
 impl State {
-    /// Estimates the memory that is kept for the next copies.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn spare_bytes(&self) -> u64 {
-        self.spare.bytes() + self.content.spare.bytes()
-    }
-
     /// Drops an earlier clone, and keeps the leaves that only it has.
     pub(in crate::eventual) fn recycle(&mut self, old: Self) {
         self.spare.collect(old.live, &self.live);
@@ -34,5 +27,18 @@ impl State {
     pub(super) fn live_mut(&mut self, dot: Dot) -> &mut Tree<Dot, Blob> {
         self.spare.unshare(&mut self.live, &dot);
         &mut self.live
+    }
+}
+
+/// The internal methods of [`State`].
+pub trait EventualStateExt {
+    /// Estimates the memory that is kept for the next copies.
+    #[must_use]
+    fn spare_bytes(&self) -> u64;
+}
+
+impl EventualStateExt for State {
+    fn spare_bytes(&self) -> u64 {
+        self.spare.bytes() + self.content.spare.bytes()
     }
 }

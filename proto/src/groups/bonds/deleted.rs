@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     authorization::Stage,
-    groups::{DeletionClaim, Report, Tombstone, context::Cx},
+    groups::{DeletionClaim, Report, Tombstone, context::Cx, tombstone::DeletionClaimExt},
     ids::{PeerId, UniqueId},
     limits,
     raft::Lineage,

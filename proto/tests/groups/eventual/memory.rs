@@ -1,9 +1,12 @@
 //! Replicas with little memory.
 
 use mosaik_proto::{
-    admission::{MemberRoom, MemoryRoom},
     collections::Blob,
-    eventual::{Input, Loader, MovingSnapshot, ReplicaId, State, Write},
+    eventual::{Input, Loader, ReplicaId, State, Write},
+    internal::{
+        EventualCollectionExt, EventualStateExt, MovingSnapshot,
+        admission::{MemberRoom, MemoryRoom},
+    },
     rng::Rng,
     time::UnixMillis,
 };

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use mosaik_proto::{
     ids::{ChannelId, LinkId, Side},
+    internal::FlowExt,
     links::{DownReason, KeepAlive},
     node::Event,
     reach::{Request, Route, flow::Flow},

@@ -18,15 +18,16 @@ use std::{
 use mosaik_proto::{
     Core as _, Outbox,
     ids::{ChannelId, LinkId},
-    invariants::{Check, Invariants},
+    internal::{
+        invariants::{Check, Invariants},
+        tcp::bulk::{
+            BulkCore, Event, Operation, Reason,
+            admission::{Admission, Invitation, Request},
+        },
+    },
     node::Event as NodeEvent,
     reach,
-    tcp::bulk::{
-        BulkCore, Event, Operation, Reason,
-        admission::{Admission, Invitation, Request},
-    },
-    time::Instant,
-    time::TimerQueue,
+    time::{Instant, TimerQueue},
     wire::CloseCode,
 };
 

@@ -9,9 +9,12 @@ use std::{
 use mosaik_proto::{
     PeerId,
     ids::LinkId,
-    invariants::{Check, Invariants},
+    internal::{
+        Transports,
+        invariants::{Check, Invariants},
+    },
     links::DialError,
-    reach::race::{Pace, Race, Transports},
+    reach::race::{Pace, Race},
     time::{Instant, TimerQueue},
     wire::CloseCode,
 };

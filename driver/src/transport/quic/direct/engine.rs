@@ -47,8 +47,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
     ids::LinkId,
-    links::RttReport,
-    tcp::watchdog,
+    internal::{RttReport, tcp::watchdog},
     time::{Instant, TimerQueue},
     wire::CloseCode,
 };

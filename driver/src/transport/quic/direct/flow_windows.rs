@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use mosaik_proto::{
     ids::LinkId,
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
     limits,
     time::Instant,
 };

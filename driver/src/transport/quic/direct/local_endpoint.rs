@@ -12,10 +12,10 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    address::Address,
     crypto::SecretKey,
+    internal::{Transports, address::Address},
     links::{DialError, LinkLimits},
-    reach::{Route, race::Transports},
+    reach::Route,
 };
 use quinn::{AsyncUdpSocket as _, ClientConfig, ServerConfig};
 

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use mosaik_proto::invariants::{Check, Invariants};
+use mosaik_proto::internal::invariants::{Check, Invariants};
 use quinn::StreamId;
 use quinn_proto::Connection;
 

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use mosaik_proto::{PeerId, address::Address};
+use mosaik_proto::{PeerId, internal::address::Address};
 
 use super::flow_id::FlowId;
 

@@ -2,8 +2,8 @@
 
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
+    internal::tcp::bulk,
     node::Event,
-    tcp::bulk,
 };
 use quinn::VarInt;
 use quinn_proto::Connection;

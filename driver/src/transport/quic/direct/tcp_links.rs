@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 use mosaik_proto::{
+    internal::tcp::watchdog::{Event, WatchdogAction},
     limits::TCP_CHECK,
-    tcp::watchdog::{Event, WatchdogAction},
     time::Instant,
 };
 

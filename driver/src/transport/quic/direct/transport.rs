@@ -10,8 +10,8 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    address::Address,
     crypto::SecretKey,
+    internal::address::Address,
     links::{DialError, LinkLimits},
     wire::CloseCode,
 };

@@ -8,7 +8,7 @@ use std::{
 use bytes::{Buf as _, BytesMut};
 use mosaik_proto::{
     ids::Side,
-    tcp::{
+    internal::tcp::{
         PacketReader,
         expiry::{Close, Event, Expiry},
         segments::{self, Handshake, Progress},

@@ -1,12 +1,12 @@
 //! Dials connections with the segment size that [`Segments`] has chosen, and tells it how they fare.
 //!
-//! [`Segments`]: mosaik_proto::tcp::segments::Segments
+//! [`Segments`]: mosaik_proto::internal::tcp::segments::Segments
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use mosaik_proto::{
     Core as _, Outbox,
-    tcp::segments::{Decision, Event, Handshake},
+    internal::tcp::segments::{Decision, Event, Handshake},
     time::Instant,
 };
 

@@ -5,10 +5,12 @@ use std::{collections::VecDeque, net::SocketAddr};
 use mosaik_proto::{
     Core as _, Outbox,
     ids::{LinkId, Side},
-    invariants::{Check, Invariants as _},
-    tcp::bulk::{
-        BulkCore, Event,
-        admission::{Decision, Invitation, Path, Request},
+    internal::{
+        invariants::{Check, Invariants as _},
+        tcp::bulk::{
+            BulkCore, Event,
+            admission::{Decision, Invitation, Path, Request},
+        },
     },
 };
 use quinn::{Dir, VarInt};

@@ -5,9 +5,9 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
+    internal::tcp::bulk::{ChannelKind, Event, Position},
     limits,
     node::Event as NodeEvent,
-    tcp::bulk::{ChannelKind, Event, Position},
     time::Instant,
     wire::{CloseCode, Head},
 };

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use mosaik_proto::{ids::Side, limits, tcp::bulk::RECORD_HEAD};
+use mosaik_proto::{ids::Side, internal::tcp::bulk::RECORD_HEAD, limits};
 use quinn_proto::Connection;
 use rustls::quic::{PacketKey, Suite, Version};
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use mosaik_proto::{ids::LinkId, tcp::bulk::Event, wire::CloseCode};
+use mosaik_proto::{ids::LinkId, internal::tcp::bulk::Event, wire::CloseCode};
 use quinn::{Dir, StreamId};
 
 use crate::transport::quic::direct::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use mosaik_proto::tcp::bulk::Record;
+use mosaik_proto::internal::tcp::bulk::Record;
 
 use super::cipher::{self, Secret, TOKEN};
 use crate::runtime::{

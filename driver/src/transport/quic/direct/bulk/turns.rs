@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use mosaik_proto::{tcp::bulk::ChannelKind, time::Instant};
+use mosaik_proto::{internal::tcp::bulk::ChannelKind, time::Instant};
 
 /// The bytes of a turn while the node also sends small messages.
 const SHORT_TURN_BYTES: usize = 60 * 1024;

@@ -4,8 +4,11 @@ use std::time::{Duration, Instant as StdInstant};
 
 use bytes::Bytes;
 use mosaik_proto::{
-    links::{KeepAliveAction, KeepAliveTimer, RttMonitor, RttReport},
-    tcp::watchdog::{self, Watchdog},
+    internal::{
+        RttMonitor, RttReport,
+        tcp::watchdog::{self, Watchdog},
+    },
+    links::{KeepAliveAction, KeepAliveTimer},
     time::Instant,
 };
 use quinn::VarInt;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use mosaik_proto::{
     ids::LinkId,
-    invariants::{Check, Invariants},
+    internal::invariants::{Check, Invariants},
 };
 
 use super::Engine;

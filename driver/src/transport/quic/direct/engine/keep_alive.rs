@@ -1,6 +1,6 @@
 //! Passes the node's keep-alive modes to the connections' timers, and reports their silences.
 
-use mosaik_proto::{ids::LinkId, links::KeepAlive, tcp::watchdog, time::Instant};
+use mosaik_proto::{ids::LinkId, internal::tcp::watchdog, links::KeepAlive, time::Instant};
 
 use super::Engine;
 

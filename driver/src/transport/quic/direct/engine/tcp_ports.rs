@@ -8,7 +8,7 @@ use std::{
 
 use mosaik_proto::{
     ids::LinkId,
-    tcp::watchdog::{Event, Watchdog, WatchdogAction},
+    internal::tcp::watchdog::{Event, Watchdog, WatchdogAction},
     time::Instant,
 };
 use quinn::udp::RecvMeta;

@@ -19,6 +19,7 @@ use quinn::{
 use quinn_proto::Event;
 
 use crate::{
+    groups::admin::AdminExt,
     sync::watch::lock,
     transport::quic::{
         CongestionControl,

@@ -1,0 +1,13 @@
+//! What the other mosaik crates use, and programs do not. Not a stable API.
+
+pub use crate::{
+    audience::AudienceExt,
+    client::{
+        ClientExt,
+        import::{ClientImports, Import},
+        lines::LinesExt,
+        scope::members_are_limited,
+    },
+    operations::{Class, Verb},
+    wire::MAX_BATCH_BYTES,
+};
