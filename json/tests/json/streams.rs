@@ -115,6 +115,9 @@ fn two_names_for_the_stream_of_one_type_are_refused() {
         assert!(matches!(refused, Err(ServeError::SameStream(..))));
         let named = with_both(&|name| streams.producer().with_stream_id(name).build().unwrap());
         assert!(named.is_ok());
+        let apart =
+            ["one", "same"].map(|name| service.api().with(name, streams.produce::<f64>()).serve());
+        assert!(apart.iter().all(Result::is_ok));
     });
 }
 
