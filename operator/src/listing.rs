@@ -12,7 +12,7 @@ use super::{
     format::{self, title},
     redundancy,
     session::Session,
-    target::Target,
+    target::{Target, is_stored},
 };
 
 /// A state of the open groups that [`groups`] can wait for.
@@ -41,7 +41,7 @@ pub async fn members(console: &dyn Console, target: &Target) -> Result<Listing, 
     // Only the file still has a member that is lost.
     let mut addresses = session.on_disk(|target| Ok(saved_members::addresses(&target.dir))).await?;
     addresses.extend(advertised.into_iter().filter(|(_, addresses)| !addresses.is_empty()));
-    Ok(Listing { groups, addresses })
+    Ok(Listing { groups: with_damage(&session, groups).await?, addresses })
 }
 
 /// Returns the selected groups with their members, whether they are open or only on disk.
@@ -56,7 +56,7 @@ pub async fn groups(
     let session = Session { console, target };
     warn_if_unfinished(&session).await?;
     let (groups, late) = match goal {
-        None => return session.all().await,
+        None => return with_damage(&session, session.all().await?).await,
         Some(Goal::Online) => {
             let groups = session.wait("the groups to come online", GroupState::is_online).await?;
             let late = groups.iter().filter(|group| !group.is_online()).map(title).collect();
@@ -68,6 +68,20 @@ pub async fn groups(
         return Ok(groups);
     }
     Err(Failure::TimedOut { groups, late: format::list(late) })
+}
+
+/// ADM-16: marks the stores whose snapshot is corrupt, which reading their logs does not show.
+async fn with_damage(
+    session: &Session<'_>,
+    mut groups: Vec<GroupState>,
+) -> Result<Vec<GroupState>, Failure> {
+    for group in &mut groups {
+        if is_stored(group) && group.blocked.is_none() {
+            let id = group.id;
+            group.blocked = session.on_disk(move |target| Ok(target.damage(id))).await?;
+        }
+    }
+    Ok(groups)
 }
 
 /// STORE-91: explains why groups may be missing, or why the node does not start.

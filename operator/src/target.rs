@@ -6,7 +6,7 @@ use mosaik_driver::{
     backup::{self, GroupInfo},
     groups::control::{Condition, GroupState, MemberState},
     internal::{
-        backup::{ErrorExt as _, describe},
+        backup::{ErrorExt as _, describe, describe_intact},
         closed_store,
         data_dir::{About, Unfinished},
         tombstone_file,
@@ -90,6 +90,14 @@ impl Target {
     pub(super) fn read(&self, group: &GroupState) -> Fallible<Option<GroupState>> {
         let path = self.dir.join(group.id.to_string());
         Ok(describe(group.id, &path)?.as_ref().map(closed))
+    }
+
+    /// Checks all files of a group, and describes their damage.
+    pub(super) fn damage(&self, id: GroupId) -> Option<String> {
+        let path = self.dir.join(id.to_string());
+        let check = || describe_intact(id, &path).err().map(|error| error.to_string());
+        // The files of an open eventual collection can change during a check, and then look corrupt.
+        check().filter(|damage| check().as_ref() == Some(damage))
     }
 
     /// Returns true if the node has taken part in the deletion of a group.

@@ -1,6 +1,9 @@
 //! `groups` and `members` on a data directory with a corrupt store (ADM-16).
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use mosaik::{Network, collections::Map};
 use mosaik_testkit::soon;
@@ -17,7 +20,7 @@ async fn start(host: &Host) -> Network {
 }
 
 /// Writes the maps `intact` and `victim`, stops the node, and returns the store of the latter.
-async fn write_stores(host: &Host) -> PathBuf {
+async fn write_stores(host: &Host, compacts: bool) -> PathBuf {
     let node = start(host).await;
     let [intact, victim] = ["intact", "victim"].map(|name| Map::<u8, String>::new(&node, name));
     for map in [&intact, &victim] {
@@ -26,16 +29,22 @@ async fn write_stores(host: &Host) -> PathBuf {
             soon(map.insert(key, "x".repeat(1_000))).await.expect("written");
         }
     }
+    if compacts {
+        soon(victim.compact()).await.expect("a snapshot");
+    }
     let store = host.0.join("a").join(victim.group_id().to_string());
     soon(node.shutdown()).await;
     store
 }
 
+fn files(store: &Path, extension: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(store).expect("a store").flatten().map(|entry| entry.path());
+    paths.filter(|path| path.extension().is_some_and(|it| it == extension)).collect()
+}
+
 /// Flips a bit halfway between `start` and the last used byte of the file with this extension.
-fn corrupt(store: PathBuf, extension: &str, start: usize) {
-    let mut files = fs::read_dir(store).expect("a store").flatten().map(|entry| entry.path());
-    let file = files.find(|path| path.extension().is_some_and(|it| it == extension));
-    let file = file.expect("such a file");
+fn corrupt(store: &Path, extension: &str, start: usize) {
+    let file = files(store, extension).pop().expect("such a file");
     let mut bytes = fs::read(&file).expect("a file");
     let end = bytes.iter().rposition(|byte| *byte != 0).expect("content");
     bytes[start.midpoint(end)] ^= 1;
@@ -61,7 +70,7 @@ async fn assert_reported(host: &Host, words: &str) {
 #[tokio::test]
 async fn adm_16_a_corrupt_log_is_listed_and_fails_the_command() {
     let host = Host::new();
-    corrupt(write_stores(&host).await, "wal", LOG_HEADER);
+    corrupt(&write_stores(&host, false).await, "wal", LOG_HEADER);
     for words in ["groups a", "members a"] {
         assert_reported(&host, words).await;
     }
@@ -73,4 +82,17 @@ async fn adm_16_a_corrupt_log_is_listed_and_fails_the_command() {
     for words in ["groups a", "members a", "groups a --wait online"] {
         assert_reported(&host, words).await;
     }
+}
+
+#[tokio::test]
+async fn adm_16_a_corrupt_snapshot_or_a_missing_log_fails_the_command() {
+    let host = Host::new();
+    let store = write_stores(&host, true).await;
+    corrupt(&store, "snap", 0);
+    assert_reported(&host, "groups a").await;
+
+    for log in files(&store, "wal") {
+        fs::remove_file(log).expect("removed");
+    }
+    assert_reported(&host, "groups a").await;
 }
