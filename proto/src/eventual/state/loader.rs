@@ -16,7 +16,11 @@ pub struct Loader {
     reader: PartReader,
     /// True if the last part did not end its delta.
     is_truncated: bool,
-    catch_up: Option<Unfinished>,
+    /// The writes that the latest catch-up needs, once one has begun.
+    needed: Option<Vector>,
+    /// The state of that catch-up, while it has writes that `state` lacks. It gets its own copy of
+    /// each later value, so it must not outlive them.
+    staged: Option<State>,
 }
 
 impl Loader {
@@ -27,24 +31,29 @@ impl Loader {
     pub fn feed(&mut self, chunk: &[u8]) -> Result<(), DeltaError> {
         self.reader.read(chunk, |part| {
             let recorder = &mut Recorder::default();
-            match (part.checkpoint, &mut self.catch_up) {
-                (None, catch_up) => {
+            match (part.checkpoint, &mut self.needed) {
+                (None, _) => {
                     self.is_truncated = !part.last;
                     self.state.merge_part(part, recorder)?;
-                    catch_up.iter_mut().for_each(|it| it.state.apply(part, recorder));
+                    let seen = self.state.content.seen();
+                    self.staged.take_if(|staged| seen.covers(staged.content.seen()));
+                    if let Some(staged) = &mut self.staged {
+                        staged.apply(part, recorder);
+                    }
                     Ok(())
                 }
-                (Some(Checkpoint::Begin), catch_up) => {
-                    let (state, needed) = (self.state.clone(), Vector::default());
-                    *catch_up = Some(Unfinished { state, needed });
+                (Some(Checkpoint::Begin), needed) => {
+                    *needed = Some(Vector::default());
+                    self.staged = None;
                     Ok(())
                 }
-                (Some(Checkpoint::Needs), Some(catch_up)) => part.facts(|fact| {
-                    catch_up.needed.raise(fact.span().1);
+                (Some(Checkpoint::Needs), Some(needed)) => part.facts(|fact| {
+                    needed.raise(fact.span().1);
                     Ok(())
                 }),
-                (Some(Checkpoint::Entries), Some(catch_up)) => {
-                    catch_up.state.merge_part(Part { checkpoint: None, ..part }, recorder)
+                (Some(Checkpoint::Entries), Some(_)) => {
+                    let staged = self.staged.get_or_insert_with(|| self.state.clone());
+                    staged.merge_part(Part { checkpoint: None, ..part }, recorder)
                 }
                 (Some(_), None) => Err(DeltaError::Malformed),
             }
@@ -56,7 +65,9 @@ impl Loader {
     /// # Errors
     /// Fails if the bytes ended in the middle of a delta.
     pub fn finish(mut self) -> Result<State, DeltaError> {
-        self.state.unfinished = self.catch_up.map(Arc::new);
+        let catch_up = self.staged.zip(self.needed);
+        self.state.unfinished =
+            catch_up.map(|(state, needed)| Arc::new(Unfinished { state, needed }));
         if self.is_truncated || !self.reader.is_empty() {
             return Err(DeltaError::Truncated);
         }
