@@ -106,6 +106,43 @@ fn mem_10_a_slow_snapshot_does_not_keep_the_old_tree() {
 
 /// The node is real, because a simulated volume is part of the heap.
 #[tokio::test(flavor = "multi_thread")]
+async fn mem_07_a_start_does_not_hold_the_log_beside_the_content() {
+    const VALUES: u32 = 24;
+
+    if !in_own_process(module_path!(), "mem_07_a_start_does_not_hold_the_log_beside_the_content") {
+        return;
+    }
+    let dir = TempDir::new();
+    let network = NetworkId::random();
+    let open = async || {
+        let node = mosaik::Network::builder(network)
+            .with_discovery(no_auto_bootstrap())
+            .with_data_dir(dir.path());
+        let node = soon(node.build()).await.expect("a node");
+        let map = eventual::Map::<u32, Bytes>::new(&node, "cache");
+        soon(map.when().online()).await;
+        (node, map)
+    };
+    let (node, map) = open().await;
+    // The last round is in the log, which is just short of its next snapshot.
+    for keys in [0..VALUES, 1..VALUES] {
+        soon(map.compact()).await.expect("compacted");
+        for key in keys {
+            soon(map.insert(key, Bytes::from(vec![7; MIB]))).await.expect("stored");
+        }
+    }
+    drop(map);
+    soon(node.shutdown()).await;
+
+    memory::reset_peak();
+    let (_node, map) = open().await;
+    assert_eq!(map.len() as u32, VALUES);
+    let Memory { heap, peak, .. } = Memory::now();
+    assert!(peak - heap < 12 * MIB, "{} bytes were held beside the content", peak - heap);
+}
+
+/// The node is real, because a simulated volume is part of the heap.
+#[tokio::test(flavor = "multi_thread")]
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 async fn mem_11_logs_leave_the_room_to_a_small_content() {
     use mosaik::collections::Queue;

@@ -13,7 +13,7 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::{Directory, Scan};
 
-use super::eventual_log;
+use super::eventual_log::Replay;
 use crate::storage::StoreError;
 
 /// The name of the file in a store. Stores that only older versions have opened lack it.
@@ -81,9 +81,11 @@ pub(crate) fn complete(path: &Path) -> Result<Option<Vec<PeerId>>, StoreError> {
         return Ok(None);
     }
     let Some(mut scan) = Scan::open(&Directory::read_only(path))? else { return Ok(None) };
-    let runs: Vec<_> =
-        std::iter::from_fn(|| scan.next_run().transpose()).collect::<Result<_, _>>()?;
-    let state = eventual_log::read(scan.snapshot.as_deref(), &runs)?;
+    let mut replay = Replay::new(scan.snapshot.as_deref())?;
+    while let Some(run) = scan.next_run()? {
+        replay.merge(&run, None)?;
+    }
+    let (state, _) = replay.finish()?;
     let Copies(mut copies) = Copies::load(path);
     copies.retain(|(_, has)| has.covers(state.content().seen()));
     Ok(Some(copies.into_iter().map(|(peer, _)| peer).collect()))

@@ -21,9 +21,9 @@ use mosaik_proto::{
 use mosaik_storage::internal::{Background, Request, StoreThreadExt as _};
 
 use crate::{
-    data_dir::eventual_log::{LINEAGE, TERM, read},
+    data_dir::eventual_log::{LINEAGE, Replay, TERM, WINDOW_BYTES},
     repair::{self, OpenStore, Registration, Rewritten},
-    storage::{Loaded, LogStore, Report, SnapshotReader, StoreError, StoreThread, Task},
+    storage::{Loaded, LogReader, LogStore, Report, SnapshotReader, StoreError, StoreThread, Task},
     sync::watch::{Watched, lock},
 };
 
@@ -54,6 +54,7 @@ pub(super) struct Store {
     state: Mutex<State>,
     progress: Watched<Progress>,
     registration: Option<Registration>,
+    reader: Option<LogReader>,
 }
 
 #[derive(Default)]
@@ -105,7 +106,7 @@ impl Store {
     /// Opens and loads a store on a blocking thread, on which `report` is called.
     pub(super) fn start(
         title: String,
-        log: Box<dyn LogStore>,
+        mut log: Box<dyn LogStore>,
         registration: Option<Registration>,
         background: &Background,
         report: impl Fn(Event) + Send + Sync + 'static,
@@ -117,6 +118,7 @@ impl Store {
             state: Mutex::default(),
             progress: Watched::default(),
             registration,
+            reader: log.log_reader(WINDOW_BYTES),
         });
         // Lock first, because a report may arrive at once and needs the thread's handle.
         let (mut state, store) = (lock(&this.state), Arc::clone(&this));
@@ -279,11 +281,12 @@ impl Store {
             Phase::Loading(runs) => runs.clone(),
             _ => return,
         };
-        match read(snapshot.as_deref(), &runs) {
-            Ok(state) => {
+        match self.read(snapshot.as_deref(), &runs) {
+            Ok((state, logged)) => {
                 lock(&self.state).phase = Phase::Appending;
                 self.recover();
-                let logged: u64 = runs.iter().map(|run| run.data.len() as u64).sum();
+                // Replaying the log has freed the values that it overwrites.
+                mosaik_host::internal::allocator::record_turnover(logged);
                 let stored = snapshot.map_or(0, |snapshot| snapshot.bytes());
                 let log_bytes = logged + stored.saturating_sub(state.content().encoded_bytes());
                 (self.report)(Event::Input(Input::Loaded { state, log_bytes }));
@@ -297,6 +300,19 @@ impl Store {
                 self.retry(|this| lock(&this.state).send(Task::OpenSnapshot));
             }
         }
+    }
+
+    /// Returns the stored state, and the bytes of its records.
+    fn read(
+        &self,
+        snapshot: Option<&dyn SnapshotReader>,
+        runs: &[Run],
+    ) -> Result<(eventual::State, u64), StoreError> {
+        let mut replay = Replay::new(snapshot)?;
+        for run in runs {
+            replay.merge(run, self.reader.as_ref())?;
+        }
+        replay.finish()
     }
 
     fn on_persisted(&self, ticket: u64) {

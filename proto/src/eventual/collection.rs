@@ -151,9 +151,6 @@ impl Collection {
         let staged = staged.saturating_sub(self.content().bytes());
         self.memory =
             room.map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
-        if let Some(store) = &mut self.replica.store {
-            store.set_memory_room(room.map(|it| it.room));
-        }
     }
 
     fn on_write(&mut self, writes: Vec<Write>, cx: &mut Cx<'_>) {

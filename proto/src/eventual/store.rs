@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use bytes::Bytes;
 
 use super::{events::Report, state::State};
-use crate::{admission::MemoryRoom, compaction::Garbage, limits, time::Instant};
+use crate::{compaction::Garbage, limits, time::Instant};
 
 /// Tracks a replica's log records and snapshots until they are synced (EVT-20, EVT-21).
 #[derive(Debug)]
@@ -29,8 +29,6 @@ pub(super) struct Store {
     /// The ticket of the snapshot that is being written.
     snapshot: Option<u64>,
     snapshot_after: u64,
-    /// The memory that is left for the log, which a start reads at once (MEM-07).
-    memory_room: u64,
     pub(super) garbage: Garbage,
     /// True if the application has asked for a snapshot.
     pub(super) requested: bool,
@@ -67,14 +65,9 @@ impl Store {
             logged: 0,
             snapshot: None,
             snapshot_after,
-            memory_room: u64::MAX,
             garbage: Garbage::default(),
             requested: false,
         }
-    }
-
-    pub(super) fn set_memory_room(&mut self, room: Option<MemoryRoom>) {
-        self.memory_room = room.map_or(u64::MAX, |room| room.rewrites);
     }
 
     pub(super) const fn ticket(&self) -> u64 {
@@ -145,12 +138,10 @@ impl Store {
         self.garbage.set_live(live);
         // EVT-44
         let wasteful = self.garbage.poll(now, 1, true) && staged == 0;
-        let least = (content / 32).max(limits::GARBAGE_LEAST_BYTES);
-        let is_unreadable = self.logged > self.memory_room.max(least) && staged == 0;
         let due = match self.mode {
             // No record is written after a snapshot that fails.
             Mode::Logging if !self.garbage.fits() => false,
-            Mode::Logging if self.requested || wasteful || is_unreadable => true,
+            Mode::Logging if self.requested || wasteful => true,
             Mode::Logging if closing => staged == 0 && self.logged > 2 * content + 4_096,
             Mode::Logging => self.logged > content.max(self.snapshot_after),
             Mode::Behind => closing || self.pending.is_empty(),

@@ -247,21 +247,3 @@ fn a_full_member_catches_up_with_a_snapshot_of_other_data() {
     nodes.wait(behind.when().reaches(writer.version()));
     assert!(behind.keys().eq(writer.keys()) && behind.contains_key(&(3 * count)));
 }
-
-/// MEM-07
-#[test]
-fn the_log_of_a_full_eventual_collection_fits_in_the_memory_that_is_left() {
-    let mut nodes = modelled(1);
-    let (host, node) = start(&mut nodes, Role::Server, Some(LIMIT));
-    let map = eventual::Map::<u32, Bytes>::new(&node, "cache");
-    let count = fill(&mut nodes, |key| map.insert(key, value(100 * KB)));
-    let volume = nodes.world().volume(host);
-    for key in 0..2 * count {
-        nodes.wait(map.insert(key % count, value(100 * KB))).expect("it does not grow");
-        pass(&mut nodes, 1);
-        let logs =
-            volume.files().into_iter().filter(|path| path.to_string_lossy().ends_with(".wal"));
-        let logged: usize = logs.map(|path| volume.read(&path).expect("a file").len()).sum();
-        assert!((1..3_000 * KB).contains(&logged), "{logged}");
-    }
-}
