@@ -74,3 +74,35 @@ impl Loader {
         Ok(self.state)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        eventual::{ReplicaId, Write, delta::Encoder},
+        time::UnixMillis,
+    };
+
+    #[test]
+    fn mem_07_a_catch_up_ends_when_the_records_overtake_it() {
+        let mut source = State::default();
+        let [first, second] = ["first", "second"].map(|key| {
+            let write = Write::Insert(key.into(), "value".into());
+            source.write(ReplicaId::from_bytes([1; 16]), UnixMillis(1), write).unwrap().1.0
+        });
+        let mut begin = Encoder::default();
+        begin.end_part(true);
+        let mut loader = Loader::default();
+        loader.feed(&Checkpoint::Begin.mark(&begin.into_bytes())).unwrap();
+        loader.feed(&Checkpoint::Entries.mark(&first)).unwrap();
+        assert!(loader.staged.is_some());
+        loader.feed(&first).unwrap();
+        assert!(loader.staged.is_none());
+
+        // A catch-up that has a source continues without a new beginning.
+        loader.feed(&Checkpoint::Entries.mark(&second)).unwrap();
+        let loaded = loader.finish().unwrap();
+        assert_eq!(loaded.content().len(), 1);
+        assert_eq!(loaded.unfinished.unwrap().state.content(), source.content());
+    }
+}
