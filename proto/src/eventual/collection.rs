@@ -263,7 +263,7 @@ impl Collection {
         }
         self.send(cx);
         self.pull(cx);
-        self.neighbour_memory.update(self.replica.state.content(), &self.channels);
+        self.neighbour_memory.update(self.replica.state.content(), &self.channels, &self.members);
         self.channels.values_mut().for_each(|it| it.sender.count_into(&mut self.counters));
         let closed = self.close_by.is_some_and(|by| {
             by <= cx.now() || self.phase != Phase::Running || self.has_handed_over(cx)

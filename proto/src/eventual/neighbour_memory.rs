@@ -1,7 +1,10 @@
 //! The memory that a replica's neighbours have left for its writes (MEM-04).
 
-use super::{Content, channel::Channels, vector::Vector};
-use crate::admission::MemberRoom;
+use super::{Content, channel::Channels, members::Members, vector::Vector};
+use crate::{
+    admission::{MemberRoom, MemoryRoom},
+    ids::PeerId,
+};
 
 /// Remembers removals until the neighbours have merged them.
 ///
@@ -13,11 +16,13 @@ pub(super) struct NeighbourMemory {
     content: u64,
     /// The smallest size that a neighbour has yet to reach, and the writes that led to it.
     low: Option<(u64, Vector)>,
+    /// The neighbour with the least capacity when one with a limit was last connected.
+    fullest: Option<(PeerId, u64)>,
 }
 
 impl NeighbourMemory {
     /// Follows the content and the neighbours, at the end of a step.
-    pub(super) fn update(&mut self, content: &Content, channels: &Channels) {
+    pub(super) fn update(&mut self, content: &Content, channels: &Channels, members: &Members) {
         let limited = || channels.values().filter(|channel| channel.memory.is_some());
         self.low.take_if(|(_, writes)| limited().all(|channel| channel.has.covers(writes)));
         let before = core::mem::replace(&mut self.content, content.bytes());
@@ -25,6 +30,11 @@ impl NeighbourMemory {
         if self.content < lowest && limited().next().is_some() {
             self.low = Some((self.content, content.seen().clone()));
         }
+        self.fullest.take_if(|(peer, _)| {
+            !members.knows(peer) || channels.get(peer).is_some_and(|channel| channel.is_ready())
+        });
+        let capacities = limited().filter_map(|it| Some((it.peer, it.memory?.capacity)));
+        self.fullest = capacities.min_by_key(|(_, capacity)| *capacity).or(self.fullest);
     }
 
     /// Returns the least room of a neighbour, if any has a limit.
@@ -36,6 +46,9 @@ impl NeighbourMemory {
             }
             Some(theirs)
         });
-        rooms.reduce(MemberRoom::least)
+        // A neighbour that is not connected will have to take the content, but not each write.
+        let room = MemoryRoom { growth: u64::MAX, rewrites: u64::MAX };
+        let lost = self.fullest.map(|(_, capacity)| MemberRoom { room, capacity });
+        rooms.reduce(MemberRoom::least).or(lost)
     }
 }
