@@ -28,6 +28,11 @@ impl Blob {
         Self(Repr::Short(0, [0; SHORT]))
     }
 
+    /// Returns true if the bytes need no allocation.
+    pub(crate) const fn is_inline(&self) -> bool {
+        matches!(self.0, Repr::Short(..))
+    }
+
     /// Returns true if a clone refers to the same allocation.
     pub(super) fn is_shared(&self) -> bool {
         matches!(&self.0, Repr::Long(bytes) if Arc::strong_count(bytes) > 1)

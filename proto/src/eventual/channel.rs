@@ -259,6 +259,7 @@ impl Channel {
                 }
                 (Phase::Vector | Phase::Ready, frames::MEMORY) => {
                     self.memory = wire::decode(payload).map_err(violation)?;
+                    self.sender.is_limited = self.memory.is_some();
                 }
                 (Phase::Ready, frames::RESUME) => self.on_resume(payload)?,
                 (Phase::Ready, frames::CATCH_UP) => self.on_catch_up(payload, host, cx)?,

@@ -162,6 +162,24 @@ impl Replica {
         true
     }
 
+    /// MEM-12: removes entries that the staged catch-up replaces, if it exceeds `room` bytes.
+    ///
+    /// This has to be a write. An entry that died without a dot would be missing from the effects of
+    /// the write that removed it, and so stay on the replicas that get that from this tail.
+    pub(super) fn make_room(&mut self, room: u64, cx: &mut Cx<'_>) {
+        let Some(staged) = &mut self.staged else { return };
+        let displaced = staged.displaced(&self.state, room);
+        if displaced.is_empty() {
+            return;
+        }
+        let writer = self.writer(cx);
+        let touched = self.feed.as_mut().map(|feed| &mut feed.touched);
+        let recorder = &mut Recorder { effects: Some(&mut self.effects), touched };
+        if self.state.remove_entries(writer, displaced, recorder).is_ok() {
+            self.end_delta();
+        }
+    }
+
     fn new_transfer(&mut self) -> Transfer {
         Transfer::new(self.state.successor(), Some(Effects::default()), self.epoch)
     }

@@ -49,6 +49,8 @@ pub(super) struct Sender {
     catch_up: Option<(Parts, u64)>,
     /// True if the peer reads `FLAGS`, and resumes catch-ups.
     pub(super) upgraded: bool,
+    /// True if the peer has a memory limit.
+    pub(super) is_limited: bool,
     /// The rows of the peer's staged catch-up, for its next pull.
     pub(super) staged: Option<Vector>,
     /// Set while the catch-up has yet to be introduced; true if it continues a staged one.
@@ -75,6 +77,7 @@ impl Sender {
             answering: None,
             catch_up: None,
             upgraded,
+            is_limited: false,
             staged: None,
             introduction: None,
             has_answered: false,
@@ -269,7 +272,12 @@ impl Sender {
             self.counters.catch_ups += 1;
             let (mut known, staged) = (self.theirs.clone(), self.staged.take());
             staged.iter().flat_map(Vector::iter).for_each(|dot| known.raise(dot));
-            self.catch_up = Some((state.parts_since(known), tail.end()));
+            let parts = if self.is_limited {
+                state.removals_and_additions_since(known)
+            } else {
+                state.parts_since(known)
+            };
+            self.catch_up = Some((parts, tail.end()));
             self.introduction = self.upgraded.then_some(staged.is_some());
         }
     }

@@ -23,11 +23,13 @@ pub(super) struct Transfer {
     pub(super) cost: u64,
     /// The cost of the parts that had no new write.
     pub(super) redundant: u64,
+    /// The cost of the other parts.
+    pub(super) added: u64,
 }
 
 impl Transfer {
     pub(super) fn new(state: State, effects: Option<Effects>, epoch: u64) -> Self {
-        Self { state, effects, touched: Touched::default(), epoch, cost: 0, redundant: 0 }
+        Self { state, effects, touched: Touched::default(), epoch, cost: 0, redundant: 0, added: 0 }
     }
 
     /// Merges the next part, unless the delta would cost more than `room` or only repeats itself.
@@ -51,6 +53,7 @@ impl Transfer {
         self.effects.take_if(|effects| effects.encoder.len() > limits::EVENTUAL_EFFECTS_BYTES);
         let content = self.state.content();
         if content.seen().fingerprint() != before {
+            self.added += cost;
             return Ok(());
         }
         // A correct delta lists the gaps between all entries, and may repeat what is shown.

@@ -28,12 +28,18 @@ impl State {
     }
 
     pub(in crate::eventual) fn parts_since(&self, theirs: Vector) -> Parts {
-        Parts { state: self.clone(), theirs, lists_old_gaps: true, row: Some(0), counter: 0 }
+        Parts { state: self.clone(), theirs, pass: Pass::All, row: Some(0), counter: 0 }
     }
 
     /// Like [`parts_since`](Self::parts_since), but says nothing about the dots in `known`.
     pub(in crate::eventual) fn additions_since(&self, known: Vector) -> Parts {
-        Parts { lists_old_gaps: false, ..self.parts_since(known) }
+        Parts { pass: Pass::Additions, ..self.parts_since(known) }
+    }
+
+    /// Like [`parts_since`](Self::parts_since), but begins with all removals of the dots in `known`,
+    /// so that the peer can free their memory before it needs it (MEM-12).
+    pub(in crate::eventual) fn removals_and_additions_since(&self, known: Vector) -> Parts {
+        Parts { pass: Pass::Removals, ..self.parts_since(known) }
     }
 }
 
@@ -43,11 +49,21 @@ impl State {
 pub struct Parts {
     state: State,
     theirs: Vector,
-    lists_old_gaps: bool,
+    pass: Pass,
     /// The current row of the vector, or `None` after the last part.
     row: Option<usize>,
     /// The last dot of that row that has been examined.
     counter: u64,
+}
+
+/// The dots of each row that are being encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pass {
+    All,
+    /// Those that the peer has seen. The additions follow.
+    Removals,
+    /// Those that it has not seen.
+    Additions,
 }
 
 impl Parts {
@@ -69,10 +85,12 @@ impl Parts {
             examined += 1;
             examined > limits::EVENTUAL_PART_ENTRIES || encoder.len() >= limits::EVENTUAL_PART
         };
-        while let Some(top) = content.seen.row(*row) {
+        while let Some(mut top) = content.seen.row(*row) {
             let (replica, known) = (top.replica, self.theirs.get(top.replica));
-            if !self.lists_old_gaps {
-                self.counter = self.counter.max(known.min(top.counter));
+            match self.pass {
+                Pass::All => {}
+                Pass::Removals => top.counter = known.min(top.counter),
+                Pass::Additions => self.counter = self.counter.max(known.min(top.counter)),
             }
             // EVT-13: all gaps are dead, also those below `known`: the peer may still hold them.
             let gap = |after: u64, last: u64, encoder: &mut Encoder| {
@@ -107,7 +125,12 @@ impl Iterator for Parts {
 
     fn next(&mut self) -> Option<Bytes> {
         let (mut row, mut encoder) = (self.row?, Encoder::default());
-        let last = self.fill(&mut row, &mut encoder);
+        let mut last = self.fill(&mut row, &mut encoder);
+        if last && self.pass == Pass::Removals {
+            self.pass = Pass::Additions;
+            row = 0;
+            last = self.fill(&mut row, &mut encoder);
+        }
         self.row = (!last).then_some(row);
         encoder.end_part(last);
         Some(encoder.into_bytes())

@@ -172,12 +172,7 @@ impl State {
         write: Write,
         recorder: &mut Recorder<'_>,
     ) -> Result<Written, WriteError> {
-        let seen = &self.content.seen;
-        let next = author.replica.dot(seen.get(author.replica) + 1);
-        let crowded = next.counter == 1 && seen.len() >= limits::EVENTUAL_REPLICAS;
-        if crowded || next.counter > COUNTER_MAX / 2 {
-            return Err(WriteError::TooManyReplicas);
-        }
+        let next = self.next_dot(author.replica)?;
         let written = match write {
             Write::Replace(key, _) if self.content.get(&key).is_none() => {
                 return Err(WriteError::NotFound);
@@ -208,6 +203,36 @@ impl State {
         self.content.seen.raise(written.dot);
         recorder.raised(written.dot);
         Ok(written)
+    }
+
+    /// Removes these entries as a write of `replica`. Concurrent values of their keys stay.
+    pub(in crate::eventual) fn remove_entries(
+        &mut self,
+        replica: ReplicaId,
+        mut dead: Vec<Dot>,
+        recorder: &mut Recorder<'_>,
+    ) -> Result<(), WriteError> {
+        let own = self.next_dot(replica)?;
+        dead.push(own);
+        dead.sort_unstable();
+        for dot in dead {
+            let key = self.live_mut(dot).remove(&dot);
+            self.discard(key.map(|key| (dot, key)), recorder);
+            recorder.fact(Fact::dead(dot));
+        }
+        self.content.seen.raise(own);
+        recorder.raised(own);
+        Ok(())
+    }
+
+    fn next_dot(&self, replica: ReplicaId) -> Result<Dot, WriteError> {
+        let seen = &self.content.seen;
+        let next = replica.dot(seen.get(replica) + 1);
+        let crowded = next.counter == 1 && seen.len() >= limits::EVENTUAL_REPLICAS;
+        if crowded || next.counter > COUNTER_MAX / 2 {
+            return Err(WriteError::TooManyReplicas);
+        }
+        Ok(next)
     }
 
     fn insert(

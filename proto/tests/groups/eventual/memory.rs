@@ -172,3 +172,78 @@ fn mem_11_the_tail_shrinks_with_the_room() {
         assert_eq!(cluster.status(0).counters.catch_ups, catch_ups);
     }
 }
+
+/// Returns a durable replica 1 with room for this many bytes, which was away while a new process of
+/// replica 0 replaced all 100 values of 100 kB.
+fn away_during_replacement(seed: u64, room: u64) -> Cluster {
+    let mut cluster = Cluster::new(seed, vec![config(true); 3]);
+    let write_all = |cluster: &mut Cluster, size| {
+        for key in 0..100 {
+            cluster.write(0, large(key, size));
+            cluster.sync(0);
+        }
+    };
+    write_all(&mut cluster, 100_000);
+    for other in [1, 2] {
+        cluster.link(0, other);
+        cluster.run(SECOND);
+        cluster.sync(other);
+    }
+    let disk = cluster.hosts[0].disk.clone();
+    cluster.restart(0, disk);
+    write_all(&mut cluster, 100_001);
+    set_room(&mut cluster, 1, room);
+    cluster.link(0, 1);
+    cluster
+}
+
+fn old_values(cluster: &Cluster) -> u64 {
+    cluster.content(1).iter().filter(|(_, value)| value.len() == 100_000).count() as u64
+}
+
+#[test]
+fn mem_12_a_catch_up_displaces_only_what_does_not_fit_beside_it() {
+    // The order of the two writers' rows depends on the seed.
+    for seed in seeds::selected(4) {
+        for (room, values) in [(MIB, 105..=113), (20 * MIB, 195..=200)] {
+            let mut cluster = away_during_replacement(seed, room);
+            let before = cluster.status(1).counters.bytes_received;
+            let mut peak = 0;
+            while cluster.status(1).catch_up.is_some() || old_values(&cluster) == 100 {
+                if cluster.deliver(|_| true).is_none() {
+                    cluster.wait(SECOND / 1_000);
+                }
+                let new = (cluster.status(1).counters.bytes_received - before) / 100_000;
+                peak = peak.max(old_values(&cluster) + new);
+            }
+            assert!(values.contains(&peak), "seed {seed}: {peak} values in {room} bytes of room");
+            cluster.link(1, 2);
+            cluster.settle();
+            assert_eq!((cluster.content(1).len(), old_values(&cluster)), (100, 0));
+        }
+    }
+}
+
+#[test]
+fn mem_12_replicas_converge_after_a_displacing_catch_up_is_interrupted() {
+    for seed in seeds::selected(4) {
+        let mut cluster = away_during_replacement(seed, 0);
+        while old_values(&cluster) > 50 {
+            if cluster.deliver(|_| true).is_none() {
+                cluster.wait(SECOND / 1_000);
+            }
+        }
+        cluster.cut(0, 1);
+        cluster.link(1, 2);
+        cluster.run(SECOND);
+        assert_eq!(cluster.content(2), cluster.content(1), "the removals are a write");
+
+        let disk = cluster.hosts[1].disk.clone();
+        cluster.restart(1, disk);
+        assert!(old_values(&cluster) <= 50, "seed {seed}: a start loads the displaced values");
+        cluster.link(0, 1);
+        cluster.link(1, 2);
+        cluster.settle();
+        assert_eq!((cluster.content(2).len(), old_values(&cluster)), (100, 0));
+    }
+}
