@@ -250,8 +250,8 @@ fn none_is_killed_and_nothing_is_lost(kind: &str, least: usize) {
         members.iter_mut().for_each(|member| member.await_content(&writer.keys));
         runtime.block_on(writer.drain());
     }
-    if kind == "durable" {
-        // MEM-06: a member with a full state fetches the snapshot of another.
+    if kind != "diskless" {
+        // MEM-06, MEM-12: a member with a full state catches up with an entirely different one.
         runtime.block_on(writer.fill(LARGE));
         members[0].await_content(&writer.keys);
         members[0].kill();
