@@ -20,7 +20,7 @@ use crate::SECOND;
 
 const MIB: u64 = 1 << 20;
 
-fn set_room(cluster: &mut Cluster, at: usize, growth: u64) {
+pub(super) fn set_room(cluster: &mut Cluster, at: usize, growth: u64) {
     let capacity = cluster.content(at).bytes() + growth;
     let room = MemoryRoom { growth, rewrites: growth };
     cluster.input(at, Input::Memory(Some(MemberRoom { room, capacity })));

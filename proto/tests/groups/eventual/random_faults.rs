@@ -10,6 +10,7 @@ use mosaik_proto::{
 
 use super::{
     cluster::{Cluster, Disk, config},
+    memory::set_room,
     oracle::Oracle,
 };
 
@@ -18,6 +19,8 @@ mosaik_testkit::seeded_tests! {
     /// EVT-01 to EVT-04, EVT-10 to EVT-13, EVT-20: after every step, a replica holds what the
     /// oracle says. In the end all are equal, have every write that any had, and fall silent.
     maps_converge_in_causal_order: maps;
+    /// MEM-12: maps without room for any catch-up become equal too, and report all their changes.
+    displacing_maps_converge: displacing_maps;
     /// EVT-09: all replicas of a list agree on its order, which keeps the order of each writer's view.
     lists_converge_and_keep_their_order: lists;
     /// The sum of a counter is that of all additions which survived.
@@ -71,6 +74,8 @@ fn run<T>(
         }
         assert_eq!(cluster.status(at).problem, None);
     }
+    // A replica without room could make further writes.
+    (0..count).for_each(|at| cluster.input(at, Input::Memory(None)));
     let all: Vector = (0..count).flat_map(|at| cluster.content(at).seen().iter()).collect();
     (1..count).for_each(|at| cluster.link(at - 1, at));
     cluster.settle();
@@ -99,12 +104,25 @@ fn maps(seed: u64) {
                 Write::Insert(key, value)
             }
         };
+        // A replica with a limit is sent its catch-ups in another order.
+        if at % 2 == 1 {
+            set_room(cluster, at, 1 << 30);
+        }
         let past = cluster.content(at).seen().clone();
         oracle.record(past, write.clone(), cluster.write(at, write));
     };
     run(seed, &mut Oracle::default(), write, |oracle, cluster, at| {
         oracle.check(cluster.content(at))
     });
+}
+
+fn displacing_maps(seed: u64) {
+    let write = |(): &mut (), cluster: &mut Cluster, at| {
+        (0..cluster.hosts.len()).for_each(|at| set_room(cluster, at, 0));
+        let key = cluster.rng.below(8);
+        cluster.write(at, super::large(key, 50_000));
+    };
+    run(seed, &mut (), write, |(), _, _| ());
 }
 
 fn lists(seed: u64) {
