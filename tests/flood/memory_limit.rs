@@ -229,14 +229,17 @@ fn none_is_killed_and_nothing_is_lost(kind: &str, least: usize) {
     let data = Data::open(&node, kind, CollectionConfig::default().non_voting());
     runtime.block_on(long_run(data.ready()));
     let mut writer = Writer { data, next: AtomicU64::new(0), keys: Vec::new() };
-
-    for (entries, memory) in [(SMALL, 300), (LARGE, LARGE.0)] {
+    let fill = |writer: &mut Writer, entries, memory| {
         // After a drain, the old snapshot and freed memory take a moment to be given back.
         let mut count = 0;
         blocking::eventually(|| {
             count += runtime.block_on(writer.fill(entries));
             count * memory > least
         });
+    };
+
+    for (entries, memory) in [(SMALL, 300), (LARGE, LARGE.0)] {
+        fill(&mut writer, entries, memory);
         // Each member restarts, and then the first is replaced.
         for step in 0..4 {
             members.iter_mut().for_each(|member| member.await_content(&writer.keys));
@@ -252,12 +255,12 @@ fn none_is_killed_and_nothing_is_lost(kind: &str, least: usize) {
     }
     if kind != "diskless" {
         // MEM-06, MEM-12: a member with a full state catches up with an entirely different one.
-        runtime.block_on(writer.fill(LARGE));
+        fill(&mut writer, LARGE, LARGE.0);
         members[0].await_content(&writer.keys);
         members[0].kill();
         for _ in 0..3 {
             runtime.block_on(writer.drain());
-            runtime.block_on(writer.fill(LARGE));
+            fill(&mut writer, LARGE, LARGE.0);
         }
         members[0].restart();
     }
