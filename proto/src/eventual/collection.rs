@@ -157,6 +157,7 @@ impl Collection {
         let staged = staged.saturating_sub(self.content().bytes());
         self.memory =
             room.map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
+        self.replica.is_limited = room.is_some();
     }
 
     fn on_write(&mut self, writes: Vec<Write>, cx: &mut Cx<'_>) {

@@ -210,6 +210,7 @@ impl Content {
 
     /// MEM-09: drops an earlier clone, and keeps its memory for the copies that the next writes make.
     pub(super) fn recycle(&mut self, old: Self) {
+        self.spare.append(old.spare);
         self.spare.collect(old.keys, &self.keys);
     }
 

@@ -27,6 +27,8 @@ pub(super) struct Replica {
     pub(super) staged: Option<Staged>,
     /// How often the state has changed without effects.
     pub(super) epoch: u64,
+    /// True if this node has a memory limit.
+    pub(super) is_limited: bool,
     /// The id for local writes, and how far the wall clock was ahead of the monotonic one at the
     /// latest. Drawn at the first write.
     writer: Option<(ReplicaId, i128)>,
@@ -44,6 +46,7 @@ impl Replica {
             feed: None,
             staged: None,
             epoch: 0,
+            is_limited: false,
             writer: None,
             effects: Effects::default(),
             warned: false,
@@ -150,6 +153,7 @@ impl Replica {
         now: Instant,
     ) -> bool {
         if !resumed && self.staged.as_ref().is_none_or(|staged| staged.source().is_none()) {
+            self.discard_paused_catch_up();
             let transfer = self.new_transfer();
             self.staged.insert(Staged::new(transfer, now)).assign(peer);
         }
@@ -177,6 +181,19 @@ impl Replica {
         let recorder = &mut Recorder { effects: Some(&mut self.effects), touched };
         if self.state.remove_entries(writer, displaced, recorder).is_ok() {
             self.end_delta();
+        }
+    }
+
+    /// MEM-09: drops an unfinished delta, and keeps the leaves that it has copied for the next one.
+    pub(super) fn discard(&mut self, transfer: Transfer) {
+        if self.is_limited {
+            self.state.recycle(transfer.state);
+        }
+    }
+
+    pub(super) fn discard_paused_catch_up(&mut self) {
+        if let Some(paused) = self.staged.take_if(|staged| staged.source().is_none()) {
+            self.discard(paused.transfer);
         }
     }
 
@@ -226,7 +243,9 @@ impl Replica {
     /// Drops a paused catch-up that has nothing new.
     pub(super) fn drop_obsolete_catch_up(&mut self) {
         let seen = self.state.content().seen();
-        self.staged.take_if(|staged| staged.source().is_none() && seen.covers(staged.seen()));
+        if self.staged.as_ref().is_some_and(|it| it.source().is_none() && seen.covers(it.seen())) {
+            self.discard_paused_catch_up();
+        }
     }
 
     fn end_delta(&mut self) {

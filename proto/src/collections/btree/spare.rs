@@ -31,6 +31,11 @@ impl<K: Ord + Clone, V: Clone> SpareLeaves<K, V> {
         self.0.truncate(2 * current.len / WIDTH);
     }
 
+    /// Takes the leaves of a clone that is being discarded.
+    pub(crate) fn append(&mut self, mut other: Self) {
+        self.0.append(&mut other.0);
+    }
+
     /// Estimates the memory of the leaves.
     pub(crate) const fn bytes(&self) -> u64 {
         (self.0.len() * WIDTH * size_of::<(K, V)>()) as u64

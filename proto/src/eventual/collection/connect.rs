@@ -224,8 +224,11 @@ impl Collection {
 
     /// Drops a channel, and closes it with `code` unless it has already ended.
     pub(super) fn end_channel(&mut self, peer: &PeerId, code: Option<CloseCode>, cx: &mut Cx<'_>) {
-        let Some(channel) = self.channels.remove(peer) else { return };
+        let Some(mut channel) = self.channels.remove(peer) else { return };
         code.into_iter().for_each(|code| cx.close(channel.sender.channel, code));
+        if let Some(transfer) = channel.transfer.take() {
+            self.replica.discard(transfer);
+        }
         self.replica.staged.iter_mut().for_each(|staged| staged.pause(*peer, cx.now()));
         if channel.says(Flags::DURABLE) {
             channel.has.iter().for_each(|dot| self.on_disks.raise(dot));

@@ -11,6 +11,7 @@ use crate::{
 impl State {
     /// Drops an earlier clone, and keeps the leaves that only it has.
     pub(in crate::eventual) fn recycle(&mut self, old: Self) {
+        self.spare.append(old.spare);
         self.spare.collect(old.live, &self.live);
         self.content.recycle(old.content);
     }

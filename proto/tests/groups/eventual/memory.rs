@@ -122,6 +122,35 @@ fn mem_09_a_long_delta_reuses_a_whole_copy_of_the_tree() {
     assert!(spare / 2 < left && left < spare, "{left} of {spare} bytes");
 }
 
+/// Returns full replicas of 16,000 small entries, of which the last has no room for two clones.
+fn full_replicas(count: usize) -> Cluster {
+    let mut cluster = Cluster::connected(vec![config(false); count]);
+    overwrite(&mut cluster, 0);
+    cluster.run(SECOND);
+    set_room(&mut cluster, count - 1, 0);
+    cluster
+}
+
+/// Writes a delta of several parts, which changes every leaf.
+fn overwrite(cluster: &mut Cluster, at: usize) {
+    let entry = |key: u32| (key.to_string().as_str().into(), Blob::from(&[at as u8; 20][..]));
+    cluster.write(at, Write::Extend((0..16_000).map(entry).collect()));
+}
+
+#[test]
+fn mem_09_an_interrupted_delta_leaves_its_copy_of_the_tree_to_the_next() {
+    let mut cluster = full_replicas(2);
+    let before = cluster.status(1).counters.bytes_received;
+    overwrite(&mut cluster, 0);
+    while cluster.status(1).counters.bytes_received < before + 2 * 65_600 {
+        cluster.deliver(|_| true).unwrap();
+    }
+    assert_ne!(cluster.content(1), cluster.content(0));
+    assert_eq!(state(&cluster, 1).spare_bytes(), 0);
+    cluster.cut(0, 1);
+    assert!(state(&cluster, 1).spare_bytes() > 100_000);
+}
+
 #[test]
 fn mem_10_a_snapshot_that_moves_loads_as_one_of_the_states() {
     for seed in seeds::selected(20) {
