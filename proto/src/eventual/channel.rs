@@ -101,6 +101,17 @@ pub(super) struct Host<'a> {
     pub(super) counters: &'a mut Counters,
     /// The memory that an unfinished delta of this channel may take.
     pub(super) room: u64,
+    pub(super) clone_room: CloneRoom,
+}
+
+/// The memory for the clone of the state into which a long delta is merged (MEM-13).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CloneRoom {
+    Ample,
+    /// One clone fits, in place of that of a paused catch-up.
+    Last,
+    /// Another channel has the only clone that fits.
+    Taken,
 }
 
 impl Channel {
@@ -352,10 +363,13 @@ impl Channel {
         host: &mut Host<'_>,
         cx: &Cx<'_>,
     ) -> Result<(), Fault> {
-        let resumed = wire::decode(payload).map_err(violation)?;
+        let resumed: bool = wire::decode(payload).map_err(violation)?;
         let in_delta = self.is_staging || self.transfer.is_some() || !self.parts.is_empty();
         if self.pull.is_none() || in_delta {
             return Err(violation("it began a catch-up out of order"));
+        }
+        if !resumed && host.clone_room == CloneRoom::Taken {
+            return Err(CloseCode::CANCELLED.into());
         }
         self.is_staging = host.replica.stage(self.peer, &self.has, resumed, cx.now());
         if resumed && !self.is_staging {
@@ -370,7 +384,18 @@ impl Channel {
         if is_outdated || self.is_staging && !self.is_source(host.replica) {
             return Err(CloseCode::CANCELLED.into());
         }
+        let mut is_cancelled = false;
         self.parts.read(payload, |part| {
+            if !part.last && !self.is_staging && self.transfer.is_none() {
+                match host.clone_room {
+                    CloneRoom::Ample => {}
+                    CloneRoom::Last => host.replica.discard_paused_catch_up(),
+                    CloneRoom::Taken => is_cancelled = true,
+                }
+            }
+            if is_cancelled {
+                return Ok(());
+            }
             let row = |dot| {
                 self.has.raise(dot);
                 self.sender.theirs.raise(dot);
@@ -384,6 +409,9 @@ impl Channel {
             host.counters.merges += u64::from(part.last);
             Ok(())
         })?;
+        if is_cancelled {
+            return Err(CloseCode::CANCELLED.into());
+        }
         self.check_rows()
     }
 

@@ -5,6 +5,7 @@ mod diagnostics;
 mod hand_over;
 mod invariants;
 mod pull;
+mod unfinished;
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -179,12 +180,14 @@ impl Collection {
 
     pub(super) fn on_data(&mut self, peer: PeerId, chunk: Bytes, cx: &mut Cx<'_>) {
         let room = self.room_for(&peer);
+        let clone_room = self.clone_room(&peer);
         let Some(channel) = self.channels.get_mut(&peer) else { return };
         let host = &mut Host {
             config: &self.config,
             replica: &mut self.replica,
             counters: &mut self.counters,
             room,
+            clone_room,
         };
         let (was_ready, flags) = (channel.is_ready(), channel.flags);
         if let Err(fault) = channel.on_data(chunk, host, cx) {
@@ -206,19 +209,6 @@ impl Collection {
                 tracing::error!(collection = %Short(cx.id), "{text}");
             }
         }
-    }
-
-    /// EVT-18: returns the memory that a peer's unfinished delta may take. The largest has no limit,
-    /// or a replica could never get a content that has outgrown `max_bytes`.
-    fn room_for(&self, peer: &PeerId) -> u64 {
-        let cost = |channel: &Channel| channel.transfer.as_ref().map_or(0, |it| it.cost);
-        let others = || self.channels.values().filter(|it| it.peer != *peer).map(|it| cost(it));
-        if others().max() <= self.channels.get(peer).map(|it| cost(it)) {
-            return u64::MAX;
-        }
-        let limit = self.config.max_bytes.saturating_mul(2).max(limits::EVENTUAL_UNFINISHED_MIN);
-        // The largest does not count, so that the others can make progress beside it.
-        limit.saturating_sub(others().sum::<u64>() - others().max().unwrap_or(0))
     }
 
     pub(super) fn on_drained(&mut self, peer: &PeerId, bytes: u32) {

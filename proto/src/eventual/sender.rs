@@ -119,6 +119,12 @@ impl Sender {
         self.answering.is_some()
     }
 
+    /// Returns true if a catch-up is read from a state that is older than the one that has `seen`.
+    pub(super) fn keeps_state_before(&self, seen: &Vector) -> bool {
+        let is_older = |parts: &Parts| parts.seen().fingerprint() != seen.fingerprint();
+        self.catch_up.as_ref().is_some_and(|(parts, _)| is_older(parts))
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         earliest([self.announcement(), self.resume_at])
     }

@@ -66,6 +66,10 @@ impl Collection {
                 Some(Pull { at, peer, missing })
             });
         let pull = pulls.min_by_key(|pull| pull.at)?;
+        // MEM-13: the answer would probably repeat the delta that is arriving, and be cancelled.
+        if self.channels.values().any(|it| it.transfer.is_some()) && self.is_short_of_memory() {
+            return None;
+        }
         // All unanswered pulls must have stalled.
         let stalls = self.channels.values().filter_map(|channel| Some(channel.pull?.1));
         Some(Pull { at: stalls.fold(pull.at, Instant::max), ..pull })

@@ -9,6 +9,7 @@ use mosaik_proto::{
     },
     rng::Rng,
     time::UnixMillis,
+    wire::CloseCode,
 };
 use mosaik_testkit::seeds;
 
@@ -274,5 +275,18 @@ fn mem_12_replicas_converge_after_a_displacing_catch_up_is_interrupted() {
         cluster.link(1, 2);
         cluster.settle();
         assert_eq!((cluster.content(2).len(), old_values(&cluster)), (100, 0));
+    }
+}
+
+#[test]
+fn mem_13_a_full_replica_merges_one_long_delta_at_a_time() {
+    for (room, cancels) in [(0, true), (64 * MIB, false)] {
+        let mut cluster = full_replicas(3);
+        set_room(&mut cluster, 2, room);
+        overwrite(&mut cluster, 0);
+        overwrite(&mut cluster, 1);
+        while cluster.deliver(|to| to == 2).is_some() {}
+        assert_eq!(cluster.hosts[2].closed.contains(&CloseCode::CANCELLED), cancels);
+        cluster.settle();
     }
 }
