@@ -34,7 +34,7 @@ impl Blob {
     }
 
     /// Returns true if a clone refers to the same allocation.
-    pub(super) fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         matches!(&self.0, Repr::Long(bytes) if Arc::strong_count(bytes) > 1)
     }
 }

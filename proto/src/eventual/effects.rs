@@ -57,6 +57,17 @@ impl Touched {
         self.0.len() > 2 * limits::JOURNAL_CHANGES
     }
 
+    pub(super) const fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Releases the previous values of the keys from `start` on, until [`rebase`](Self::rebase).
+    pub(super) fn release_values(&mut self, start: usize) {
+        for (_, before) in &mut self.0[start..] {
+            *before = None;
+        }
+    }
+
     /// Takes the previous values from `content`, which watchers saw last.
     pub(super) fn rebase(&mut self, content: &Content) {
         for (key, before) in &mut self.0 {

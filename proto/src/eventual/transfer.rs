@@ -16,6 +16,7 @@ pub(super) struct Transfer {
     pub(super) state: State,
     /// `None` if they are too large to keep beside the state, or were made by an earlier process.
     pub(super) effects: Option<Effects>,
+    /// The keys alone, because their previous values may have to be freed (MEM-12).
     pub(super) touched: Touched,
     /// The replica's epoch when the clone was taken. It misses changes of a later one.
     pub(super) epoch: u64,
@@ -48,8 +49,11 @@ impl Transfer {
             return Err(DeltaError::TooLarge { size: self.cost, limit: room });
         }
         let before = self.state.content().seen().fingerprint();
-        let (effects, touched) = (self.effects.as_mut(), Some(&mut self.touched));
-        self.state.apply(part, &mut Recorder { effects, touched });
+        let known_keys = self.touched.len();
+        let recorder =
+            &mut Recorder { effects: self.effects.as_mut(), touched: Some(&mut self.touched) };
+        self.state.apply(part, recorder);
+        self.touched.release_values(known_keys);
         self.effects.take_if(|effects| effects.encoder.len() > limits::EVENTUAL_EFFECTS_BYTES);
         let content = self.state.content();
         if content.seen().fingerprint() != before {
@@ -68,6 +72,7 @@ impl Transfer {
 
     /// Applies effects that the original state has had since the transfer started.
     pub(super) fn absorb(&mut self, mut batch: &[u8]) {
+        let known_keys = self.touched.len();
         let recorder = &mut Recorder { effects: None, touched: Some(&mut self.touched) };
         while let Ok(part) = Part::split(&mut batch) {
             self.state.apply(part, recorder);
@@ -79,5 +84,32 @@ impl Transfer {
                 Ok(())
             });
         }
+        self.touched.release_values(known_keys);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        collections::Blob,
+        eventual::{ReplicaId, Write},
+        time::UnixMillis,
+    };
+
+    #[test]
+    fn mem_12_a_transfer_keeps_no_value_that_it_has_removed() {
+        let value = Blob::from(&[7; 100][..]);
+        let write = |state: &mut State, write| {
+            state.write(ReplicaId::from_bytes([1; 16]), UnixMillis(1), write).unwrap().1.0
+        };
+        let mut state = State::default();
+        write(&mut state, Write::Insert("key".into(), value.clone()));
+        let mut transfer = Transfer::new(state.clone(), None, 0);
+        let removal = write(&mut state, Write::Remove("key".into()));
+        assert!(value.is_shared());
+        let part = Part::split(&mut &removal[..]).unwrap();
+        transfer.merge(part, state.content(), u64::MAX, |_| ()).unwrap();
+        assert!(!value.is_shared());
     }
 }

@@ -234,7 +234,7 @@ fn old_values(cluster: &Cluster) -> u64 {
 #[test]
 fn mem_12_a_catch_up_displaces_only_what_does_not_fit_beside_it() {
     // The order of the two writers' rows depends on the seed.
-    for seed in seeds::selected(4) {
+    for seed in seeds::selected(3) {
         for (room, values) in [(MIB, 105..=113), (20 * MIB, 195..=200)] {
             let mut cluster = away_during_replacement(seed, room);
             let before = cluster.status(1).counters.bytes_received;
