@@ -28,11 +28,6 @@ impl Blob {
         Self(Repr::Short(0, [0; SHORT]))
     }
 
-    /// Returns true if the bytes need no allocation.
-    pub(crate) const fn is_inline(&self) -> bool {
-        matches!(self.0, Repr::Short(..))
-    }
-
     /// Returns true if a clone refers to the same allocation.
     pub(crate) fn is_shared(&self) -> bool {
         matches!(&self.0, Repr::Long(bytes) if Arc::strong_count(bytes) > 1)

@@ -10,6 +10,10 @@ use crate::eventual::{content::cost, vector::Dot};
 const FREED_PER_MISSING: u64 = 2;
 /// The entries that one step examines.
 const STEP_ENTRIES: usize = 64 * 1024;
+/// The entries that one step removes. Each may copy a leaf that readers still hold (MEM-09).
+const STEP_REMOVALS: usize = 4_096;
+/// The bytes that a catch-up may always add, because the margin has them.
+const LEAST_ROOM_BYTES: u64 = 1024 * 1024;
 
 /// Selects the entries of the shown state that a staged catch-up has removed.
 #[derive(Debug, Default)]
@@ -43,19 +47,18 @@ impl Displacement {
         room: u64,
     ) -> Vec<Dot> {
         debug_assert!(staged.content.seen().covers(shown.content.seen()));
-        let due = (added - self.measured).saturating_sub(room) * FREED_PER_MISSING;
+        let missing = (added - self.measured).saturating_sub(room.max(LEAST_ROOM_BYTES));
+        let due = missing * FREED_PER_MISSING;
         let mut selected = Vec::new();
         let start = self.cursor;
         let rest = shown.live.range(start.as_ref().map_or(Unbounded, Excluded), Unbounded);
         for (dot, key) in rest.take(STEP_ENTRIES) {
-            if self.freed >= due {
+            if self.freed >= due || selected.len() == STEP_REMOVALS {
                 break;
             }
             self.cursor = Some(*dot);
-            // An entry that is only in the tree takes the room that MEM-02 reserves for a copy.
             if staged.live.get(dot).is_none()
                 && let Some(entry) = shown.content.conflicts(key).iter().find(|it| it.dot == *dot)
-                && !(key.is_inline() && entry.value.is_inline())
             {
                 self.freed += cost(key, &entry.value);
                 selected.push(*dot);

@@ -120,7 +120,7 @@ fn displacing_maps(seed: u64) {
     let write = |(): &mut (), cluster: &mut Cluster, at| {
         (0..cluster.hosts.len()).for_each(|at| set_room(cluster, at, 0));
         let key = cluster.rng.below(8);
-        cluster.write(at, super::large(key, 50_000));
+        cluster.write(at, super::large(key, 400_000));
     };
     run(seed, &mut (), write, |(), _, _| ());
 }
