@@ -318,10 +318,10 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// # Examples
     /// ```
     /// # use mosaik_collections::*;
-    /// # async fn example(sessions: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(logins: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
     /// use std::time::Duration;
     ///
-    /// sessions.insert_for(7, "alice".into(), Duration::from_secs(1800)).await?;
+    /// logins.insert_for(7, "alice".into(), Duration::from_secs(1800)).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -378,9 +378,9 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// # Examples
     /// ```
     /// # use mosaik_collections::*;
-    /// # async fn example(sessions: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
-    /// if !sessions.touch(&7).await?.matched() {
-    ///     println!("the session has expired");
+    /// # async fn example(logins: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// if !logins.touch(&7).await?.matched() {
+    ///     println!("the login has expired");
     /// }
     /// # Ok(())
     /// # }
@@ -433,8 +433,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// # Examples
     /// ```
     /// # use mosaik_collections::*;
-    /// # async fn example(sessions: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
-    /// sessions.remove(&7).await?;
+    /// # async fn example(logins: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// logins.remove(&7).await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -11,13 +11,13 @@
 //!             └ LocalMember
 //!               ├ Bonds       member authentication, announcements, channels
 //!               ├ Cluster     bootstrap, joining, split brain; the Raft instance
-//!               ├ Commands    sessions, proposals, deduplication, linearizable reads
+//!               ├ Commands    client ids, proposals, deduplication, linearizable reads
 //!               └ Snapshots   taking, serving and fetching snapshots; state checksums
 //! ```
 //!
 //! `member.rs` steps these parts together, and `group.rs` lists what builds on them. Three terms recur:
 //!
-//! - A *bond* is an authenticated session between two members of a group.
+//! - A *bond* is an authenticated channel between two members of a group.
 //! - A *lineage* is the id of one Raft cluster and its log. Members that bootstrap separately
 //!   create different lineages of the same group.
 //! - A [`Seat`](crate::raft::Seat) is a replica id: a peer together with one instance of its

@@ -37,7 +37,7 @@ pub(crate) fn wants_spans(peer: Option<&PeerEntry>) -> bool {
     peer.is_some_and(|peer| peer.abilities().has(Abilities::SPANS))
 }
 
-/// The latest [`limits::SPANS_KEPT`] spans, keyed by a sequence (a subscription or session) and a
+/// The latest [`limits::SPANS_KEPT`] spans, keyed by a sequence (a subscription or client) and a
 /// number within it.
 #[derive(Debug, Default)]
 pub struct SpanTable {

@@ -1,4 +1,4 @@
-//! Bonds, the authenticated sessions between group members: handshake, announcements and channels.
+//! Bonds, the authenticated channels between group members: handshake, announcements and requests.
 
 mod admission;
 mod bond;
@@ -83,7 +83,7 @@ struct Peer {
     record: Option<PeerEntry>,
 }
 
-/// The authenticated sessions with the other members of one group.
+/// The bonds with the other members of one group.
 #[derive(Debug)]
 pub(super) struct Bonds {
     group: GroupId,

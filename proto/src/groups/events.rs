@@ -354,8 +354,8 @@ pub struct Applying {
     pub count: u32,
     /// The length-prefixed commands, or nothing if `void` is set.
     pub data: Bytes,
-    /// True if the commands consume indexes but are not applied, because their session had ended or
-    /// they were abandoned.
+    /// True if the commands consume indexes but are not applied, because their client id had
+    /// expired or they were abandoned.
     pub void: bool,
 }
 

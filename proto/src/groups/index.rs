@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::raft::Term;
 
 /// The position of a command among all commands of a group, starting at 1. No-op, membership and
-/// session entries are not counted.
+/// client registration entries are not counted.
 #[doc(alias = "log index")]
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Index(pub u64);

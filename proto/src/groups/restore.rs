@@ -1,6 +1,6 @@
 //! Rewrites a stored log into the log of a new single-voter cluster (STORE-26, STORE-27).
 //!
-//! Entries keep their log indexes and commands keep their command indexes, because sessions and
+//! Entries keep their log indexes and commands keep their command indexes, because client ids and
 //! leases refer to both. Only commands that follow the restore get much higher indexes.
 
 use bytes::Bytes;
@@ -58,7 +58,7 @@ impl Restore {
     }
 
     /// Converts the snapshot's [header](super::head_length), or returns `None` if it is malformed.
-    /// Sessions are kept until the end of the old log, whose commands would otherwise be skipped.
+    /// Client ids are kept until the end of the old log, whose commands would otherwise be skipped.
     #[must_use]
     pub fn head(&self, old: &Bytes) -> Option<Bytes> {
         let (_, sessions) = header::decode(old)?;

@@ -71,7 +71,7 @@ pub(crate) const LOG_PAGE_BYTES: u64 = 1024 * 1024;
 pub(crate) const LOG_PAGES: usize = 4;
 /// The pause after a failed read of the log.
 pub(crate) const LOG_READ_RETRY: Duration = Duration::from_secs(1);
-/// The maximum size in bytes of a snapshot's header, which holds the session table.
+/// The maximum size in bytes of a snapshot's header, which holds the deduplication table.
 pub const SNAPSHOT_HEAD_BYTES: usize = 64 * 1024 * 1024;
 /// The default bytes of a snapshot that may be requested but not yet stored. This fills a path of 1
 /// Gbit/s and 30 ms.
@@ -219,17 +219,17 @@ pub const COMMANDS_BYTES: u64 = 16 * 1024 * 1024;
 pub const COMMANDS_QUEUED_BYTES: u64 = 512 * 1024 * 1024;
 /// How long commands may be batched before sending, while they are fewer than those in flight.
 pub const COMMANDS_HOLD: Duration = Duration::from_millis(1);
-/// The commands per session whose log indexes are remembered. It also bounds the span from the
+/// The commands per client id whose log indexes are remembered. It also bounds the span from the
 /// oldest unresolved command to the last one sent.
 pub const SESSION_WINDOW: u64 = COMMANDS_IN_FLIGHT;
-/// The ranges of log indexes that a session remembers. A member that skips older commands by a
+/// The ranges of log indexes remembered per client id. A member that skips older commands by a
 /// snapshot cannot report their outcome.
 pub const SESSION_RANGES: usize = 1_024;
-/// The number of log entries after which an unused client session expires.
+/// The number of log entries after which an unused client id expires.
 pub const SESSION_IDLE: u64 = 4_000_000;
-/// The maximum client sessions per cluster. The least recently used one is evicted.
+/// The maximum client ids per cluster. The least recently used one is evicted.
 pub const SESSIONS: usize = 4_096;
-/// The maximum client sessions per peer, which opens a new one after each restart.
+/// The maximum client ids per peer, which registers a new one after each restart.
 pub const SESSIONS_PER_PEER: usize = 16;
 /// How long a member waits before it asks a leader again that refused its commands.
 pub const COMMAND_RETRY: Duration = Duration::from_millis(50);

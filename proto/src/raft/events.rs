@@ -80,15 +80,15 @@ pub enum Kind {
     Control,
 }
 
-/// The client session and sequence number of a run's first command, which the host uses for
+/// The client id and sequence number of a run's first command, which the host uses for
 /// deduplication. Raft only carries it, and adjusts it when it splits a run.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Origin {
-    /// The session id, which is the index of the entry that opened it; 0 means none.
+    /// The client id, which is the index of the entry that registered it; 0 means none.
     pub session: u64,
-    /// The number of the run's first command in the session.
+    /// The number of the run's first command among those of its client.
     pub number: u64,
 }
 
@@ -103,7 +103,7 @@ pub struct Run {
     pub count: u32,
     /// The kind of the entries.
     pub kind: Kind,
-    /// The session and number of the first command.
+    /// The client id and sequence number of the first command.
     pub origin: Origin,
     /// The content of the entries.
     pub data: Bytes,

@@ -267,7 +267,7 @@ impl Log {
 const NO_ORIGIN: Origin = Origin { session: 0, number: 0 };
 
 impl Origin {
-    /// The session of control entries that a restore appends. Their number is a count of skipped
+    /// The client id of control entries that a restore appends. Their number is a count of skipped
     /// command indexes (STORE-27).
     pub(crate) const RESTORE: u64 = 1 << 61;
 
@@ -276,7 +276,7 @@ impl Origin {
         Self { session: Self::RESTORE, number: count }
     }
 
-    /// Returns the origin of the command that comes `count` commands later in the same session.
+    /// Returns the origin of the command that comes `count` commands later from the same client.
     #[must_use]
     pub const fn behind(self, count: u32) -> Self {
         Self { number: self.number.wrapping_add(count as u64), ..self }

@@ -108,7 +108,7 @@ codes! {
     GROUP_TOO_LARGE = 30413;
     /// A member did not respond in time, or does not read what is sent to it.
     GROUP_TIMEOUT = 30408;
-    /// A newer channel already carries the session between these two members.
+    /// A newer channel already carries the bond between these two members.
     GROUP_ALREADY_BONDED = 30429;
 }
 

@@ -1,4 +1,4 @@
-//! The state of the bond (authenticated session) with one member, including its channels.
+//! The state of the bond with one member, including its channels.
 
 use alloc::string::String;
 use core::time::Duration;
@@ -108,7 +108,7 @@ pub(super) struct AnnouncementCounts {
     pub(super) moved: u32,
 }
 
-/// An authenticated session with one member, established or still in its handshake.
+/// The bond with one member, established or still in its handshake.
 #[derive(Debug)]
 pub(in crate::groups) struct Bond {
     pub(super) phase: Phase,
