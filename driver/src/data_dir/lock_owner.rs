@@ -174,7 +174,9 @@ mod sys {
 
     /// Returns the start time of a process in clock ticks since boot; `None` if it is not running.
     pub(super) fn started(process: u32) -> Option<String> {
-        let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+        // The main thread has the same state and start time. In `/proc/PID/stat`, QEMU's user mode
+        // shows a process another start time than other processes see.
+        let stat = fs::read_to_string(format!("/proc/{process}/task/{process}/stat")).ok()?;
         // The name in the second field may hold anything, parentheses too.
         let mut fields = stat.get(stat.rfind(')')? + 1..)?.split_ascii_whitespace();
         let state = fields.next()?;
