@@ -67,7 +67,7 @@ use self::{
     runbook::Backup,
 };
 pub(crate) use self::{builder::seeded, plan::includes, shared::lock};
-use crate::{failure::Failure, level2::World, net::HostId};
+use crate::{executor::World, failure::Failure, net::HostId};
 
 /// A service on simulated hosts.
 ///

@@ -5,8 +5,8 @@
 //! A [`World`] is a single-threaded executor that uses the seed to choose which ready task to poll.
 //! When no task is ready, time advances to the next packet, timer or fault. [`SimRuntime`] and
 //! [`SimTransport`] replace the async runtime and QUIC, so `mosaik-driver` and everything built on
-//! it run unmodified. The network, clocks, faults and checkers are those of level 1 ([`net`],
-//! [`Clock`], [`Fault`], [`checkers`](crate::checkers)), except that each direction of a channel
+//! it run unmodified. The network, clocks, faults and checkers are those of level 1 ([`net`](crate::net),
+//! [`Clock`](crate::Clock), [`Fault`], [`checkers`](crate::checkers)), except that each direction of a channel
 //! closes separately and flow-control credit is returned when bytes are read.
 //!
 //! [`World::spawn_node`] adds a host and its program, an `async` function of a [`Host`] that runs
@@ -50,92 +50,20 @@
 //! # }
 //! ```
 
-mod binding;
-mod carrier;
-mod carrier_setup;
-mod channel;
-mod checked_streams;
-mod collections;
-mod disk;
-mod dns;
-mod endings;
-mod faults;
-mod file_contents;
-mod file_system;
-mod functions;
-mod groups;
-mod harness;
-mod host;
-mod item;
-mod launch_hook;
-mod lifecycle;
-mod nat;
-mod observer;
-mod orders;
-mod packets;
-mod panics;
-mod process;
-mod proxy;
-mod quic_host;
-mod quic_links;
-mod resources;
-mod runtime;
-mod scenario;
-mod setup;
-mod shared_state;
-mod signals;
-mod socket;
-mod stream_program;
-mod system;
-mod tcp;
-mod tcp_sockets;
-mod timer;
-mod tokio_runtime;
-mod tokio_runtimes;
-mod transport;
-mod transport_state;
-mod udp_limit;
-mod volume;
-mod workers;
-mod world;
-
 #[doc(hidden)]
-pub use self::carrier::Carrier;
-pub use self::{
-    channel::{SimRead, SimWrite},
-    collections::{Collections, CollectionsReport},
-    disk::SimDisk,
-    endings::{Ending, Endings, EndingsReport},
-    functions::{CallCounts, CallCut, Functions, FunctionsReport},
-    groups::{Groups, GroupsReport},
-    harness::SimHarness,
-    host::{Host, Network, NetworkBuilder, Sim},
-    item::Item,
-    lifecycle::{Lifecycle, LifecycleReport, Step},
-    orders::{Orders, OrdersReport},
-    packets::{Bottleneck, Paths},
-    runtime::SimRuntime,
-    scenario::{Report, Scenario},
-    tcp::TcpFault,
-    timer::SimTimer,
-    transport::{SimLink, SimTransport},
-    udp_limit::UdpLimit,
-    volume::{Volume, VolumeSnapshot},
-    workers::{Workers, WorkersReport},
-    world::World,
+pub use crate::executor::Carrier;
+pub use crate::{
+    executor::{
+        Bottleneck, Host, Item, Network, NetworkBuilder, Options, Paths, Sim, SimDisk, SimHarness,
+        SimLink, SimRead, SimRuntime, SimTimer, SimTransport, SimWrite, TcpFault, UdpLimit, Volume,
+        VolumeSnapshot, World,
+    },
+    failure::Failure,
+    net::HostId,
+    presets::{
+        CallCounts, CallCut, Collections, CollectionsReport, Ending, Endings, EndingsReport,
+        Functions, FunctionsReport, Groups, GroupsReport, Lifecycle, LifecycleReport, Orders,
+        OrdersReport, Report, Scenario, Step, Workers, WorkersReport,
+    },
+    world::Fault,
 };
-use crate::{clock::Clock, net};
-pub use crate::{failure::Failure, net::HostId, world::Fault};
-
-/// The options of a world.
-#[derive(Clone, Debug, Default)]
-pub struct Options {
-    /// The options of the network.
-    pub net: net::Options,
-    /// The clocks of the first hosts. Any further hosts have accurate clocks.
-    pub clocks: Vec<Clock>,
-    /// Every item carries a [`Stamp`](crate::checkers::order::Stamp), so order and credit are checked.
-    pub stamped: bool,
-    /// Print every line of the trace to stderr.
-    pub trace: bool,
-}

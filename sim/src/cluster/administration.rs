@@ -10,7 +10,7 @@ use mosaik_proto::{
 };
 
 use super::role::Role;
-use crate::level2::Host;
+use crate::executor::Host;
 
 /// Accepts every ticket of its class. Signatures would only cost processor time.
 struct AdministratorTickets;

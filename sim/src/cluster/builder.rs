@@ -21,8 +21,8 @@ use super::{
     workload::{Slot, State, Workload},
 };
 use crate::{
+    executor::{Host, NetworkBuilder, Options, Paths, World},
     failure::Failure,
-    level2::{Host, NetworkBuilder, Options, Paths, World},
 };
 
 /// Configures a [`Cluster`].

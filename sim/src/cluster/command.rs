@@ -20,7 +20,7 @@ use mosaik_operator::internal::{
 use mosaik_proto::{PeerId, rng::Rng, streams::Predicate, time::Instant};
 
 use super::{settings::DATA_DIR, shared::lock, workload::Collection};
-use crate::level2::Host;
+use crate::executor::Host;
 
 /// The `--timeout` of every command.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);

@@ -24,8 +24,8 @@ use super::{
     workload::{Slot, State},
 };
 use crate::{
+    executor::{UdpLimit, World},
     failure::Failure,
-    level2::{UdpLimit, World},
     net::HostId,
 };
 

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     disk::DiskError,
-    level2::World,
+    executor::World,
     net::HostId,
     swarm::{both_ways, one_way},
     world::{DiskFault, Fault},

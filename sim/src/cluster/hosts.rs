@@ -24,7 +24,7 @@ use super::{
     workload::{Slot, State},
     zone::renew_ticket,
 };
-use crate::{level2::World, net::HostId, world::Fault};
+use crate::{executor::World, net::HostId, world::Fault};
 
 /// The time after which the supervisor restarts a process that has exited.
 const RESTART_DELAY: Duration = Duration::from_millis(500);

@@ -11,7 +11,7 @@ use super::{
     journal::Event,
     ledger::{Excuse, Rule, Violation},
 };
-use crate::{level2::World, net::HostId};
+use crate::{executor::World, net::HostId};
 
 /// The time in which the last operations end.
 const SETTLE: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use super::{
     environment::{Factor, Factors},
     settings::{SEED_NAME, Settings},
 };
-use crate::{level2::World, net::HostId};
+use crate::{executor::World, net::HostId};
 
 #[derive(Debug, Default)]
 pub(super) struct Members {

@@ -19,7 +19,7 @@ use super::{
     shared::{Shared, lock},
     zone::zone,
 };
-use crate::{clock::millis, level2::Host};
+use crate::{clock::millis, executor::Host};
 
 /// The age of the writes that a replica has while it is online (`docs/reference/signals.md`).
 pub(super) const ONLINE_LAG: Duration = Duration::from_secs(10);

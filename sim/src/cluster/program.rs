@@ -4,7 +4,7 @@ use std::{fmt, rc::Rc};
 
 use futures_util::future::BoxFuture;
 
-use crate::level2::{Host, NetworkBuilder};
+use crate::executor::{Host, NetworkBuilder};
 
 /// The `main` function of a process. An error is its message.
 pub(super) type Program =

@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::{AbortHandle, abortable};
 
 use super::shared::lock;
-use crate::level2::Host;
+use crate::executor::Host;
 
 /// Owns the tasks of one run of a workload, and aborts them when it is dropped.
 #[derive(Default)]

@@ -26,7 +26,7 @@ use super::{
     stale_read::diagnose,
 };
 use crate::{
-    level2::{Host, NetworkBuilder, Options, World},
+    executor::{Host, NetworkBuilder, Options, World},
     net::HostId,
     swarm::both_ways,
     world::Fault,

@@ -10,7 +10,7 @@ use super::{
     role::Role,
 };
 use crate::{
-    level2::{Host, NetworkBuilder, World},
+    executor::{Host, NetworkBuilder, World},
     net::HostId,
 };
 

@@ -12,7 +12,7 @@ use mosaik_proto::{
 };
 
 use super::shared::Shared;
-use crate::{clock::millis, level2::Host};
+use crate::{clock::millis, executor::Host};
 
 const LIFETIME_MS: u64 = 45_000;
 const RENEWAL_SECONDS: u32 = 15;

@@ -26,7 +26,7 @@ use crate::{
         role::Role,
         shared::lock,
     },
-    level2::{Options, World},
+    executor::{Options, World},
     net::HostId,
     world::Fault,
 };

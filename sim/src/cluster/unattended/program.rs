@@ -8,7 +8,7 @@ use mosaik_driver::{Error, book::Books};
 use super::setup::{Setup, secs};
 use crate::{
     cluster::shared::lock,
-    level2::{Host, NetworkBuilder},
+    executor::{Host, NetworkBuilder},
 };
 
 const MAP: &str = "items";

@@ -15,7 +15,7 @@ use crate::{
             setup::{pick, secs, some_of},
         },
     },
-    level2::Bottleneck,
+    executor::Bottleneck,
     net::HostId,
     slowdown::Slowdown,
 };
