@@ -26,6 +26,7 @@ mod members;
 mod node;
 mod operator;
 mod plan;
+mod processes;
 mod program;
 mod report;
 mod role;
@@ -66,7 +67,7 @@ use self::{
     operator::Operator,
     runbook::Backup,
 };
-pub(crate) use self::{builder::seeded, plan::includes, shared::lock};
+pub(crate) use self::{builder::seeded, plan::includes, processes::Processes, shared::lock};
 use crate::{executor::World, failure::Failure, net::HostId};
 
 /// A service on simulated hosts.

@@ -1,0 +1,36 @@
+//! The state that a workload has in each running process.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, Weak},
+};
+
+use super::{node::Node, shared::lock, workload::CheckError};
+use crate::net::HostId;
+
+/// Lets checks reach the handles of running processes, without keeping them alive.
+#[derive(Debug)]
+pub(crate) struct Processes<T>(Mutex<BTreeMap<HostId, Weak<T>>>);
+
+impl<T> Processes<T> {
+    pub(crate) const fn new() -> Self {
+        Self(Mutex::new(BTreeMap::new()))
+    }
+
+    /// Lists `state` until the result is dropped.
+    pub(crate) fn add(&self, node: &Node, state: T) -> Arc<T> {
+        let state = Arc::new(state);
+        lock(&self.0).insert(node.host().id(), Arc::downgrade(&state));
+        state
+    }
+
+    pub(crate) fn of(&self, node: &Node) -> Result<Arc<T>, CheckError> {
+        let state = lock(&self.0).get(&node.host().id()).and_then(Weak::upgrade);
+        state.ok_or_else(|| "the workload has ended".into())
+    }
+
+    pub(crate) fn all(&self) -> Vec<(HostId, Arc<T>)> {
+        let states = lock(&self.0);
+        states.iter().filter_map(|(host, state)| Some((*host, state.upgrade()?))).collect()
+    }
+}
