@@ -5,6 +5,7 @@ mod binding;
 mod carrier;
 mod carrier_setup;
 mod channel;
+mod device;
 mod disk;
 mod dns;
 mod faults;

@@ -6,7 +6,7 @@ use std::{
     future::{Future, poll_fn},
     io,
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::Poll,
     time::Duration,
 };
@@ -27,7 +27,6 @@ use mosaik_proto::{
 use tokio::runtime::Handle;
 
 use super::{
-    disk::{Directory, SimDisk},
     observer::Recorder,
     quic_host::QuicHost,
     runtime::SimRuntime,
@@ -238,19 +237,6 @@ impl Host {
     pub(crate) fn spawned_tasks(&self) -> usize {
         let on_tokio = Handle::try_current().map_or(0, |tokio| tokio.metrics().num_alive_tasks());
         on_tokio + self.kernel.read(|state| state.hosts[self.id.0].spawned_tasks)
-    }
-
-    /// A directory on the disk of this host, for the store of a group:
-    /// `with_log_storage(Wal::on(Box::new(host.disk("group"))))`.
-    #[must_use]
-    pub fn disk(&self, name: &str) -> SimDisk {
-        self.kernel.with(|state| {
-            let rng = state.rng.fork(&format!("disk {} {name}", self.id));
-            let host = &mut state.hosts[self.id.0];
-            let directory = host.disks.entry(name.to_owned());
-            let directory = directory.or_insert_with(|| Arc::new(Mutex::new(Directory::new(rng))));
-            SimDisk::open(directory, &host.device)
-        })
     }
 
     /// Random numbers of this host. The same label gives the same numbers.

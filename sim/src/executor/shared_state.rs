@@ -21,7 +21,7 @@ use mosaik_proto::{
 
 use super::{
     Options,
-    disk::{Device, Directory},
+    device::Device,
     dns::Dns,
     packets::{DEFAULT_PORT, Datagram, Packets},
     signals::Oracles,
@@ -131,8 +131,6 @@ pub(super) struct HostState {
     pub(super) port: Option<Port>,
     /// Tasks that wait for `leaving`.
     pub(super) wakers: Vec<Waker>,
-    /// Directories, by their names.
-    pub(super) disks: BTreeMap<String, Arc<Mutex<Directory>>>,
     pub(super) device: Device,
     pub(super) system: System,
 }
@@ -261,7 +259,6 @@ impl Kernel {
                 launch_hook: None,
                 port: None,
                 wakers: Vec::new(),
-                disks: BTreeMap::new(),
                 device: Device::default(),
                 system: System::new(state.rng.fork(&format!("volume {number}"))),
             });
@@ -414,9 +411,7 @@ impl State {
 
     /// Simulates a crash of a host: drops its connections, sockets and unsynced disk writes.
     pub(super) fn unplug(&mut self, host: HostId) {
-        for directory in self.hosts[host.0].disks.values() {
-            directory.lock().unwrap_or_else(PoisonError::into_inner).lose();
-        }
+        self.hosts[host.0].system.disks.lock().unwrap_or_else(PoisonError::into_inner).lose_power();
         self.net.die(self.now, host);
         if let Some(oracles) = &mut self.oracles {
             oracles.signals.ended(self.now, host);

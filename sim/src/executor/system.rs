@@ -19,6 +19,8 @@ use super::file_system::FileSystem;
 /// The operating system of one host.
 pub(super) struct System {
     pub(super) files: Arc<Mutex<FileSystem>>,
+    /// The file system of [`Host::disk`](super::Host::disk).
+    pub(super) disks: Arc<Mutex<FileSystem>>,
     /// False while the host's processes use the real files, wall clock and entropy, on which a
     /// program that has no data directory may rely.
     is_simulated: Arc<AtomicBool>,
@@ -46,6 +48,7 @@ struct Bound {
 impl System {
     pub(super) fn new(rng: Rng) -> Self {
         Self {
+            disks: Arc::new(Mutex::new(FileSystem::new(rng.fork("disks")))),
             files: Arc::new(Mutex::new(FileSystem::new(rng))),
             is_simulated: Arc::default(),
             program: None,
@@ -77,6 +80,12 @@ impl System {
         self.last_process
     }
 
+    /// Returns the process of the host's program, or a new one if that does not run.
+    pub(super) fn program_or_new(&mut self) -> u32 {
+        let program = self.program.as_ref().map(|program| program.system.process_id());
+        program.filter(|process| self.is_running(*process)).unwrap_or_else(|| self.start())
+    }
+
     pub(super) fn handle(&self, system: Arc<dyn simulation::System>) -> ProcessHandle {
         ProcessHandle { system, is_simulated: Arc::clone(&self.is_simulated) }
     }
@@ -103,7 +112,9 @@ impl System {
 
     pub(super) fn end(&mut self, process: u32) {
         self.running.remove(&process);
-        self.files.lock().unwrap_or_else(PoisonError::into_inner).close_files_of(process);
+        for files in [&self.files, &self.disks] {
+            files.lock().unwrap_or_else(PoisonError::into_inner).close_files_of(process);
+        }
     }
 }
 

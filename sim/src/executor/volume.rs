@@ -39,6 +39,12 @@ impl Volume {
         Self { kernel: kernel.clone(), host, files }
     }
 
+    /// Returns the second volume of a host, which only [`Host::disk`](super::Host::disk) uses.
+    pub(super) fn of_disks(kernel: &Kernel, host: HostId) -> Self {
+        let files = kernel.read(|state| Arc::clone(&state.hosts[host.0].system.disks));
+        Self { kernel: kernel.clone(), host, files }
+    }
+
     /// Limits the size in bytes; at first there is no limit. An operation that needs more space fails
     /// with [`io::ErrorKind::StorageFull`]. A limit below [`used`](Self::used) removes nothing.
     pub fn set_capacity(&self, bytes: Option<u64>) {
@@ -94,13 +100,8 @@ impl Volume {
     pub fn write(&self, path: impl AsRef<Path>, bytes: impl AsRef<[u8]>) -> io::Result<()> {
         let path = Path::new("/").join(path);
         let bytes = bytes.as_ref();
+        self.create_directories(path.parent().unwrap_or(&path))?;
         let mut files = self.lock();
-        let directories: Vec<_> = path.ancestors().skip(1).collect();
-        for directory in directories.iter().rev() {
-            if files.find(directory).is_err() {
-                files.create_dir(directory, 0o755)?;
-            }
-        }
         let file = files.open(&path, OpenOptions::new().write(true).create(true).mode(0o600))?;
         files.set_len(file, bytes.len() as u64)?;
         files.write_at(file, bytes, 0)?;
@@ -125,6 +126,19 @@ impl Volume {
         }
         found.sort();
         found
+    }
+
+    /// Creates the missing directories of an absolute path, and syncs their names.
+    pub(super) fn create_directories(&self, path: &Path) -> io::Result<()> {
+        let Some(parent) = path.parent() else { return Ok(()) };
+        self.create_directories(parent)?;
+        let mut files = self.lock();
+        if files.find(path).is_err() {
+            files.create_dir(path, 0o755)?;
+            let parent = files.find(parent)?;
+            files.sync(parent)?;
+        }
+        Ok(())
     }
 
     /// Locks the file system for one operation that cannot meet a disk fault.

@@ -21,7 +21,6 @@ use mosaik_proto::{Digest, crypto::SecretKey, rng::Rng, time::Instant};
 
 use super::{
     Options,
-    disk::Directory,
     host::Host,
     nat::NatBox,
     packets::{Bottleneck, Packets, Paths},
@@ -213,13 +212,11 @@ impl World {
     /// Gives a stopped host a new key and empty directories. It keeps its address.
     pub(crate) fn reinstall(&self, id: HostId) {
         Volume::of(&self.kernel, id).wipe();
+        Volume::of_disks(&self.kernel, id).wipe();
         self.kernel.with(|state| {
             let host = &mut state.hosts[id.0];
             let mut rng = state.rng.fork(&format!("reinstall {id} {}", host.boots));
             host.key = SecretKey::from(rng.bytes());
-            for (name, disk) in &mut host.disks {
-                *disk = Arc::new(Mutex::new(Directory::new(rng.fork(name))));
-            }
         });
     }
 
