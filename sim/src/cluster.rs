@@ -26,6 +26,7 @@ mod members;
 mod node;
 mod operator;
 mod plan;
+mod preset;
 mod processes;
 mod program;
 mod report;
@@ -67,7 +68,9 @@ use self::{
     operator::Operator,
     runbook::Backup,
 };
-pub(crate) use self::{builder::seeded, plan::includes, processes::Processes, shared::lock};
+pub(crate) use self::{
+    builder::seeded, plan::includes, preset::Load, processes::Processes, shared::lock,
+};
 use crate::{executor::World, failure::Failure, net::HostId};
 
 /// A service on simulated hosts.

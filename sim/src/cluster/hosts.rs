@@ -27,7 +27,7 @@ use super::{
 use crate::{executor::World, net::HostId, world::Fault};
 
 /// The time after which the supervisor restarts a process that has exited.
-const RESTART_DELAY: Duration = Duration::from_millis(500);
+pub(super) const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// The time after which a process that was asked to stop is killed, as in Kubernetes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -84,6 +84,20 @@ impl Hosts {
 
     /// Adds a host whose process is not started yet.
     pub(super) fn add(&mut self, world: &mut World, role: Role, program: Program) -> HostId {
+        let host = self.add_behind_nat(world, role, program);
+        if world.speaks_quic() {
+            world.place(host, world.host(host).addr().ip(), None);
+        }
+        host
+    }
+
+    /// Like [`add`](Self::add), but the host stays behind the world's default NAT.
+    pub(super) fn add_behind_nat(
+        &mut self,
+        world: &mut World,
+        role: Role,
+        program: Program,
+    ) -> HostId {
         let machine = Machine {
             role,
             goal: Goal::Stop { kill_at: world.now() },
@@ -134,9 +148,6 @@ impl Hosts {
                 drop(process);
             }
         });
-        if world.speaks_quic() {
-            world.place(host, world.host(host).addr().ip(), None);
-        }
         self.machines.insert(host, machine);
         host
     }

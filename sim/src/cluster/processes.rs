@@ -24,13 +24,34 @@ impl<T> Processes<T> {
         state
     }
 
+    pub(crate) fn get(&self, host: HostId) -> Option<Arc<T>> {
+        lock(&self.0).get(&host).and_then(Weak::upgrade)
+    }
+
     pub(crate) fn of(&self, node: &Node) -> Result<Arc<T>, CheckError> {
-        let state = lock(&self.0).get(&node.host().id()).and_then(Weak::upgrade);
-        state.ok_or_else(|| "the workload has ended".into())
+        self.get(node.host().id()).ok_or_else(|| "the workload has ended".into())
+    }
+
+    /// Succeeds if each of these hosts has a process for which `holds` does.
+    pub(crate) fn check_all(
+        &self,
+        mut hosts: impl Iterator<Item = HostId>,
+        holds: impl Fn(&T) -> Result<(), String>,
+    ) -> Result<(), String> {
+        hosts.try_for_each(|host| {
+            let state = self.get(host).ok_or_else(|| format!("{host} has no handles"))?;
+            holds(&state).map_err(|what| format!("{host} {what}"))
+        })
     }
 
     pub(crate) fn all(&self) -> Vec<(HostId, Arc<T>)> {
         let states = lock(&self.0);
         states.iter().filter_map(|(host, state)| Some((*host, state.upgrade()?))).collect()
+    }
+}
+
+impl<T> Default for Processes<T> {
+    fn default() -> Self {
+        Self::new()
     }
 }

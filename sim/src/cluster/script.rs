@@ -189,6 +189,18 @@ impl Cluster {
     /// Like [`wait`](Self::wait), but returns `None` if the future is still pending after `time`.
     #[track_caller]
     pub fn within<F: IntoFuture>(&mut self, time: Duration, future: F) -> Option<F::Output> {
+        match self.try_within(time, future) {
+            Ok(output) => output,
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+
+    /// Like [`within`](Self::within), but returns a broken promise.
+    pub(crate) fn try_within<F: IntoFuture>(
+        &mut self,
+        time: Duration,
+        future: F,
+    ) -> Flow<Option<F::Output>> {
         let limit = self.now() + time;
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(Arc::clone(&woken));
@@ -199,14 +211,13 @@ impl Cluster {
             woken.0.store(false, Relaxed);
             let poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
             if let Poll::Ready(output) = self.world().enter_test(poll) {
-                self.require(self.deployment.world.result());
-                return Some(output);
+                self.proceed(|deployment, _| deployment.world.result())?;
+                return Ok(Some(output));
             }
             let until = limit.min(self.now() + interval);
-            let flow = self.deployment.run_until_set(until, &woken.0);
-            self.require(flow);
+            self.proceed(|deployment, _| deployment.run_until_set(until, &woken.0))?;
             if !woken.0.load(Relaxed) && self.now() >= limit {
-                return None;
+                return Ok(None);
             }
         }
     }

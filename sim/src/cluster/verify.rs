@@ -206,7 +206,7 @@ fn stuck(deployment: &Deployment, hosts: &[HostId], since: Instant) -> Vec<(usiz
     stuck
 }
 
-fn run_checks(deployment: &mut Deployment) -> Flow {
+pub(super) fn run_checks(deployment: &mut Deployment) -> Flow {
     let scope = Scope::default();
     let pending = Arc::new(Mutex::new(BTreeSet::new()));
     for workload in deployment.workloads_in(&[State::Open]) {

@@ -16,6 +16,10 @@ impl Host {
         self.kernel.read(|state| state.packets.is_some())
     }
 
+    pub(crate) fn has_had_disk_errors(&self) -> bool {
+        self.kernel.read(|state| state.hosts[self.id.0].device.has_failed)
+    }
+
     /// Returns how far the core of `consumer` has received the items of a producer.
     pub(crate) fn items_received(&self, consumer: PeerId, producer: u64) -> u64 {
         self.kernel.read(|state| {

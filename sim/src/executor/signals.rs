@@ -107,19 +107,23 @@ impl World {
         self.kernel().with(|state| state.oracles = Some(Oracles::default()));
     }
 
+    /// Succeeds once the signals of a healthy group have fired on every host from `since` on, which
+    /// stops the watchers.
+    pub(crate) fn have_signals_fired(&self, since: Instant) -> Result<(), String> {
+        let hosts = self.hosts();
+        self.kernel().with(|state| {
+            let oracles = state.oracles.as_mut().ok_or("signals are not checked")?;
+            let mut all = hosts.flat_map(|host| Signal::LIVE.map(|it| (host, it)));
+            let silent = all.find(|it| oracles.fired.get(it).is_none_or(|at| *at < since));
+            oracles.over = silent.is_none();
+            silent.map_or(Ok(()), |(host, it)| Err(format!("{it:?} does not fire on {host}")))
+        })
+    }
+
     /// Runs until the signals of a healthy group have fired on every host, then stops the watchers.
     pub(crate) fn await_signals(&mut self, timeout: Duration) -> Result<(), Failure> {
-        let (since, hosts) = (self.now(), self.hosts().collect::<Vec<_>>());
-        self.run_until_holds(since + timeout, |world| {
-            world.kernel().with(|state| {
-                let oracles = state.oracles.as_mut().ok_or("signals are not checked")?;
-                let mut all = hosts.iter().flat_map(|host| Signal::LIVE.map(|it| (*host, it)));
-                let silent = all.find(|it| oracles.fired.get(it).is_none_or(|at| *at < since));
-                oracles.over = silent.is_none();
-                silent.map_or(Ok(()), |(host, it)| Err(format!("{it:?} does not fire on {host}")))
-            })
-        })?;
-        Ok(())
+        let since = self.now();
+        self.run_until_holds(since + timeout, |world| world.have_signals_fired(since)).map(drop)
     }
 }
 
