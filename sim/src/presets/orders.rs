@@ -8,6 +8,7 @@ mod history;
 mod locking;
 mod program;
 mod readers;
+mod replica;
 mod shop;
 mod workload;
 
@@ -15,11 +16,17 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use mosaik_proto::{Digest, rng::Rng, time::Instant};
 
-use self::{final_checks::TIMEOUT, program::VOTERS, shop::Shared};
+use self::{
+    final_checks::TIMEOUT,
+    program::{VOTERS, configure},
+    shop::{Pipeline, Shop},
+};
+use super::settings::draw_options;
 use crate::{
-    executor::{Options, World},
+    cluster::{Cluster, Role},
+    executor::World,
     failure::Failure,
-    net::{self, HostId},
+    net::HostId,
     scenario::generator,
     swarm::{Swarm, millis},
     world::Fault,
@@ -90,68 +97,69 @@ impl Orders {
     /// Fails if a guarantee of the queue, the log or the lock is violated, or work is left undone.
     pub fn run(&self) -> Result<OrdersReport, Failure> {
         let mut rng = generator(self.seed).fork("order faults");
-        let net = net::Options::random(&mut rng, 300_000);
-        let options = Options { net, trace: self.trace, ..Options::default() };
-        let mut world = World::with_options(self.seed, options);
-        let shared = Arc::new(Shared::new(rng.chance(300_000)));
-        world.spawn_nodes("voter", VOTERS, &shared, program::voter);
-        world.spawn_nodes("client", 2, &shared, program::client);
-        self.inject_faults(&mut world, &shared, &mut rng)?;
-        let dead_letters = final_checks::run(&mut world, &shared)?;
-        world.shut_down(Duration::from_secs(10))?;
-        let history = &shared.lock().history;
+        let world = World::with_options(self.seed, draw_options(&mut rng, self.trace));
+        let pipeline = Arc::new(Pipeline::new(rng.chance(300_000)));
+        let mut cluster = Cluster::preset(world, Arc::clone(&pipeline));
+        cluster.add_members(Role::Server, VOTERS, configure);
+        // Two writers that do not vote, of which one has no disk.
+        cluster.add_member(Role::Client, configure);
+        cluster.add_member(Role::Server, configure);
+        self.inject_faults(&mut cluster, &pipeline, &mut rng)?;
+        let dead_letters = final_checks::run(&mut cluster, &pipeline)?;
+        cluster.shut_down(Duration::from_secs(10))?;
+        let report = cluster.report();
+        let history = &pipeline.lock().history;
         Ok(OrdersReport {
-            acknowledged: history.acknowledged(),
+            acknowledged: report.acknowledged,
             redeliveries: history.redeliveries(),
             late_confirmations: history.late_confirmations,
             dead_letters,
             gaps: history.gaps(),
             locks: history.locks(),
-            trace: world.trace_hash(),
+            trace: report.trace,
         })
     }
 
     fn inject_faults(
         &self,
-        world: &mut World,
-        shared: &Arc<Shared>,
+        cluster: &mut Cluster,
+        pipeline: &Pipeline,
         rng: &mut Rng,
     ) -> Result<(), Failure> {
         use Membership::{Bootstrap, Grow, Replace, Retire, Unchanged};
         let membership = [Bootstrap, Unchanged, Replace, Retire, Grow][(self.seed % 5) as usize];
         if membership != Bootstrap {
-            world.run_until_holds(Instant::ZERO + TIMEOUT, |world| shared.online(world))?;
-            let redundant = shared.shop(HostId(0))?.store.admin().redundant();
-            world.block_on(world.now() + TIMEOUT, redundant)?;
+            cluster.run_until_all(Instant::ZERO + TIMEOUT, &pipeline.shops, Shop::check_online)?;
+            let redundant = pipeline.shop(HostId(0))?.store.admin().redundant();
+            final_checks::resolve(cluster, "redundancy", redundant)?;
         }
-        let start = world.now();
+        let start = cluster.now();
         let calm = start + self.faults;
-        let hosts: Vec<_> = world.hosts().collect();
-        world.plan_slowdowns(&mut rng.fork("slowdowns"), calm);
-        for (at, fault) in self.swarm().plan(rng, &hosts, start, calm) {
-            world.schedule(at, fault);
-        }
+        cluster.world().plan_slowdowns(&mut rng.fork("slowdowns"), calm);
+        cluster.schedule_swarm(self.swarm(), rng, start..calm);
         let moment = |rng: &mut Rng| start + millis(rng, 0, self.faults.as_millis() as u64);
         if rng.chance(500_000) {
             let power_loss = moment(rng);
-            for host in &hosts {
-                world.schedule(power_loss, Fault::Crash(*host));
-                world.schedule(calm.min(power_loss + millis(rng, 1, 2_000)), Fault::Start(*host));
+            for host in cluster.hosts() {
+                let restart = calm.min(power_loss + millis(rng, 1, 2_000));
+                cluster.world().schedule(power_loss, Fault::Crash(host));
+                cluster.world().schedule(restart, Fault::Start(host));
             }
         }
-        world.run_until(moment(rng))?;
+        cluster.run_until(moment(rng))?;
+        cluster.note(format_args!("membership: {membership:?}"));
         let voter = HostId(rng.below(VOTERS as u64) as usize);
         match membership {
             Bootstrap | Unchanged => {}
             Replace => {
-                world.inject(Fault::Crash(voter));
-                world.reinstall(voter);
-                world.inject(Fault::Start(voter));
+                cluster.crash(voter);
+                cluster.world().reinstall(voter);
+                cluster.world().inject(Fault::Start(voter));
             }
-            Retire => shared.lock().retiring = Some(voter),
-            Grow => world.spawn_nodes("new voter", 2, shared, program::voter),
+            Retire => pipeline.lock().retiring = Some(voter),
+            Grow => cluster.add_members(Role::Server, 2, configure),
         }
-        world.run_until(calm)
+        cluster.run_until(calm)
     }
 }
 

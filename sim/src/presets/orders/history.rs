@@ -1,15 +1,12 @@
-//! What the programs of the pipeline were told, and the checks of it against the store's content.
+//! What workers and readers were told, and the checks of it against the store's content. The
+//! cluster's ledger has the pushes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use mosaik_collections::Error;
 use mosaik_proto::time::Instant;
 use serde::{Deserialize, Serialize};
 
-use crate::net::HostId;
+use crate::{cluster::Outcome, net::HostId};
 
 /// The payload of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,14 +25,6 @@ pub(super) struct Effect {
     pub(super) token: u64,
 }
 
-/// What the result of a write promises.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Outcome {
-    Refused,
-    Unknown,
-    Committed,
-}
-
 /// An item that a reader of the log received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Read {
@@ -45,20 +34,14 @@ pub(super) enum Read {
 
 #[derive(Debug, Default)]
 pub(super) struct History {
-    pushes: BTreeMap<u64, Push>,
+    /// The time at which the delay of each order ends.
+    due: BTreeMap<u64, Instant>,
     deliveries: BTreeMap<Effect, Delivery>,
     pub(super) late_confirmations: usize,
     /// The reads of each host. A host's reader resumes where it stopped, also after a restart.
     reads: BTreeMap<HostId, Vec<Read>>,
     /// The tokens with which the lock was acquired.
     tokens: BTreeSet<u64>,
-}
-
-#[derive(Debug)]
-struct Push {
-    due: Instant,
-    /// The strongest outcome of any attempt.
-    outcome: Outcome,
 }
 
 #[derive(Debug)]
@@ -71,35 +54,13 @@ struct Delivery {
     postponed: Option<Instant>,
 }
 
-impl Outcome {
-    pub(super) const fn of<T, I>(result: &Result<T, Error<I>>) -> Self {
-        match result {
-            Ok(_) => Self::Committed,
-            // A command whose result went unheard may have been refused by the state machine.
-            Err(Error::Unknown(_) | Error::Unheard(_) | Error::NetworkDown) => Self::Unknown,
-            Err(_) => Self::Refused,
-        }
-    }
-
-    fn permits(self, applied: bool) -> bool {
-        self == Self::Unknown || applied == (self == Self::Committed)
-    }
-}
-
 impl History {
-    /// Returns the id of a new order. Its outcome is unknown until [`pushed`](Self::pushed).
-    pub(super) fn new_order(&mut self, now: Instant, delay: Duration) -> u64 {
-        let id = self.pushes.len() as u64 + 1;
-        self.pushes.insert(id, Push { due: now + delay, outcome: Outcome::Unknown });
-        id
-    }
-
-    pub(super) fn pushed(&mut self, order: u64, outcome: Outcome) {
-        self.pushes.entry(order).and_modify(|push| push.outcome = outcome);
+    pub(super) fn placed(&mut self, order: u64, due: Instant) {
+        self.due.insert(order, due);
     }
 
     pub(super) fn delivered(&mut self, it: Effect, number: u32, at: Instant) -> Result<(), String> {
-        let due = self.pushes[&it.order].due;
+        let due = self.due[&it.order];
         if at < due {
             return Err(format!("{it:?} was delivered {:?} before its delay ended", due.since(at)));
         }
@@ -127,38 +88,23 @@ impl History {
         Some(*offset)
     }
 
-    /// The highest token with which the lock has been acquired.
-    pub(super) fn last_token(&self) -> Option<u64> {
-        self.tokens.last().copied()
-    }
-
-    /// `before` is the last token at the time when the holder asked for the lock.
-    pub(super) fn locked(&mut self, token: u64, before: Option<u64>) -> Result<(), String> {
-        if Some(token) <= before {
-            return Err(format!("the lock's token {token} follows {before:?}"));
-        }
+    pub(super) fn locked(&mut self, token: u64) -> Result<(), String> {
         let is_new = self.tokens.insert(token);
         is_new.then_some(()).ok_or_else(|| format!("the lock's token {token} has two holders"))
     }
 
-    /// Checks the effects of all jobs, once none is left.
+    /// Checks which deliveries have had an effect, once no job is left.
     pub(super) fn check_effects(&self, effects: &[Effect]) -> Result<(), String> {
-        let mut by_order = BTreeMap::new();
-        for effect in effects {
-            if let Some(first) = by_order.insert(effect.order, *effect) {
-                return Err(format!("an order had two effects: {first:?} and {effect:?}"));
-            }
-        }
-        for (order, push) in &self.pushes {
-            if !push.outcome.permits(by_order.contains_key(order)) {
-                let effect = by_order.get(order);
-                return Err(format!("order {order} has {push:?}, but the effect {effect:?}"));
-            }
-        }
+        let by_order: BTreeMap<_, _> = effects.iter().map(|it| (it.order, *it)).collect();
         for (it, delivery) in &self.deliveries {
             let effect = by_order.get(&it.order);
+            let is_permitted = match delivery.confirmation {
+                Outcome::Acknowledged => effect == Some(it),
+                Outcome::Refused | Outcome::DiskFull => effect != Some(it),
+                Outcome::Unknown => true,
+            };
             // Only the last delivery of a job can confirm it.
-            if !delivery.confirmation.permits(effect == Some(it)) || effect < Some(it) {
+            if !is_permitted || effect < Some(it) {
                 return Err(format!("{it:?} has {delivery:?}, but the effect {effect:?}"));
             }
         }
@@ -198,10 +144,6 @@ impl History {
         Ok(())
     }
 
-    pub(super) fn acknowledged(&self) -> usize {
-        self.pushes.values().filter(|push| push.outcome == Outcome::Committed).count()
-    }
-
     pub(super) fn redeliveries(&self) -> usize {
         self.deliveries.values().filter(|delivery| delivery.number > 1).count()
     }
@@ -220,20 +162,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lost_repeated_and_refused_effects_are_found() {
+    fn lost_stale_and_refused_confirmations_are_found() {
         let mut history = History::default();
-        let order = history.new_order(Instant::ZERO, Duration::ZERO);
-        history.pushed(order, Outcome::Committed);
+        let order = 1;
+        history.placed(order, Instant::ZERO);
         let [first, second] = [5, 9].map(|token| Effect { order, token });
         for (number, delivery) in (1..).zip([first, second]) {
             assert_eq!(history.delivered(delivery, number, Instant::ZERO), Ok(()));
             history.confirmed(delivery, Outcome::Unknown);
         }
         assert_eq!(history.check_effects(&[second]), Ok(()));
-        for effects in [&[][..], &[first], &[first, second]] {
+        for effects in [&[][..], &[first]] {
             assert!(history.check_effects(effects).is_err(), "{effects:?}");
         }
-        history.pushed(order, Outcome::Refused);
+        history.confirmed(second, Outcome::Refused);
         assert!(history.check_effects(&[second]).is_err());
     }
 

@@ -1,22 +1,19 @@
 //! The store of the pipeline, and the state that outlives its processes.
 
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
     time::Duration,
 };
 
 use mosaik_collections::{
     self as collections, Counter, Lock, LockGuard, Log, Map, Queue, Set, Store,
 };
-use mosaik_proto::rng::Rng;
 
 use super::history::{Effect, History, Order};
 use crate::{
-    executor::{Host, World},
+    cluster::{Node, Processes, Rule, lock},
     failure::Failure,
     net::HostId,
-    swarm::millis,
 };
 
 /// The size limits of the small queue and of the log `recent`, in bytes.
@@ -25,8 +22,8 @@ const RECENT: u64 = 400;
 
 /// The collections, as one process has opened them.
 pub(super) struct Shop {
-    pub(super) host: Host,
-    pub(super) shared: Arc<Shared>,
+    pub(super) node: Node,
+    pub(super) pipeline: Arc<Pipeline>,
     pub(super) store: Store,
     /// Makes the transaction that places an order safe to retry.
     pub(super) ids: Set<u64>,
@@ -52,18 +49,20 @@ pub(super) struct Shop {
 }
 
 /// State that the programs and the checks share.
-pub(super) struct Shared(Mutex<State>);
+pub(super) struct Pipeline {
+    pub(super) shops: Processes<Shop>,
+    /// True if `jobs` has room for only a few jobs.
+    small_queue: bool,
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 pub(super) struct State {
     pub(super) history: History,
     pub(super) phase: Phase,
-    /// True if `jobs` has room for only a few jobs.
-    small_queue: bool,
     pub(super) retiring: Option<HostId>,
     /// The guards of the lock. A guard ends with its process.
     pub(super) guards: Vec<Weak<LockGuard>>,
-    shops: BTreeMap<HostId, Weak<Shop>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,26 +72,26 @@ pub(super) enum Phase {
     Faults,
     /// All hosts have been online for a while, so nothing may be lost any more.
     Healthy,
-    /// No new orders are placed, and nobody asks for the lock.
+    /// No new orders are placed, and no host asks for the lock.
     Draining,
-    /// Workers accept the orders that they used to reject.
+    /// Workers accept the invalid orders too.
     Reviving,
 }
 
 impl Shop {
     /// Opens the collections, and registers them for the checks. Fails without a quorum.
     pub(super) async fn open(
-        host: &Host,
-        shared: &Arc<Shared>,
+        node: &Node,
+        pipeline: &Arc<Pipeline>,
         store: &Store,
     ) -> Option<Arc<Self>> {
         let mut jobs = store.queue("jobs").await.ok()?;
-        if shared.lock().small_queue {
+        if pipeline.small_queue {
             jobs = jobs.with_max_bytes(SMALL_QUEUE);
         }
-        let shop = Arc::new(Self {
-            host: host.clone(),
-            shared: Arc::clone(shared),
+        let shop = Self {
+            node: node.clone(),
+            pipeline: Arc::clone(pipeline),
             store: store.clone(),
             ids: store.set("ids"),
             placed: store.vec("placed"),
@@ -106,58 +105,51 @@ impl Shop {
             revenue: store.counter("revenue"),
             lock: store.lock("lock"),
             fenced: store.vec("fenced"),
-        });
+        };
         if shop.recent.max_bytes() != RECENT {
             shop.recent.set_max_bytes(RECENT).await.ok()?;
         }
-        shared.lock().shops.insert(host.id(), Arc::downgrade(&shop));
-        Some(shop)
-    }
-
-    /// Returns a generator that differs between the tasks and the restarts of a host.
-    pub(super) fn rng(&self, task: &str) -> Rng {
-        self.host.rng(&format!("{task} at {:?}", self.host.world_now()))
+        Some(pipeline.shops.add(node, shop))
     }
 
     pub(super) fn phase(&self) -> Phase {
-        self.shared.lock().phase
+        self.pipeline.lock().phase
     }
 
     /// Sleeps for a random time.
-    pub(super) async fn pause(&self, rng: &mut Rng, ms_max: u64) {
-        self.host.sleep(Duration::from_millis(1) + millis(rng, 0, ms_max)).await;
+    pub(super) async fn pause(&self, ms_max: u64) {
+        self.node.sleep_up_to(Duration::from_millis(ms_max)).await;
     }
 
-    /// Updates the history, and fails the run if that reveals a violation.
-    pub(super) fn record(&self, update: impl FnOnce(&mut History) -> Result<(), String>) {
-        let outcome = update(&mut self.shared.lock().history);
+    /// Updates the history, and fails the run if that reveals a violation of `rule`.
+    pub(super) fn record(
+        &self,
+        rule: Rule,
+        update: impl FnOnce(&mut History) -> Result<(), String>,
+    ) {
+        let outcome = update(&mut self.pipeline.lock().history);
         if let Err(violation) = outcome {
-            self.host.fail(violation);
+            self.node.fail(rule, violation);
         }
+    }
+
+    pub(super) fn check_online(&self) -> Result<(), String> {
+        let blocked = || format!("is offline: {:?}", self.store.admin().status().blocked);
+        self.store.is_online().then_some(()).ok_or_else(blocked)
     }
 }
 
-impl Shared {
+impl Pipeline {
     pub(super) fn new(small_queue: bool) -> Self {
-        Self(Mutex::new(State { small_queue, ..State::default() }))
+        Self { shops: Processes::new(), small_queue, state: Mutex::default() }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(super) fn shop(&self, host: HostId) -> Result<Arc<Shop>, Failure> {
-        let shop = self.lock().shops.get(&host).and_then(Weak::upgrade);
+        let shop = self.shops.get(host);
         shop.ok_or_else(|| Failure::Liveness(format!("{host} has not opened the store")))
-    }
-
-    /// Fails unless every host has opened the store and is online.
-    pub(super) fn online(&self, world: &World) -> Result<(), String> {
-        world.hosts().try_for_each(|host| {
-            let shop = self.shop(host).map_err(|failure| failure.to_string())?;
-            let blocked =
-                || format!("{host} is offline: {:?}", shop.store.admin().status().blocked);
-            shop.store.is_online().then_some(()).ok_or_else(blocked)
-        })
     }
 }
