@@ -1,12 +1,13 @@
 //! Simulates a durable group of three members under faults and client load, on disks that lose
 //! unsynced data. Afterwards, all members must agree and have every acknowledged command.
 
+mod journal;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    error::Error,
     fmt,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -14,24 +15,17 @@ use futures_util::{
     FutureExt as _,
     future::{Either, select},
 };
-use mosaik_driver::{
-    discovery::ConfigBuilder,
-    groups::{
-        Admin, ApplyContext, CommandError, Consistency, Group, GroupFuture, GroupKey, Image,
-        SnapshotMachine, SnapshotSync, StateMachine, SyncError, Wal,
-    },
-};
-use mosaik_proto::{Digest, PeerId, groups::Index, ids::UniqueId, time::Instant};
+use mosaik_driver::groups::{CommandError, Consistency, Group, GroupKey, Wal};
+use mosaik_proto::{Digest, time::Instant};
 
+use self::journal::Journal;
+use super::settings::{draw_options, other_seeds, seeds};
 use crate::{
-    executor::{
-        Host, Options, World,
-        signals::{self, Handle},
-    },
+    cluster::{CheckError, Cluster, Node, Outcome, Processes, Role, Rule, Workload, lock},
+    executor::{World, signals},
     failure::Failure,
-    net::{self, HostId},
     scenario::generator,
-    swarm::{Swarm, millis},
+    swarm::Swarm,
 };
 
 const MEMBERS: usize = 3;
@@ -42,6 +36,8 @@ const CLIENTS: usize = 2;
 const LOG: (u64, u64) = (4_096, 1_024);
 /// Reads that may fail before a member counts as broken.
 const ATTEMPTS: usize = 100;
+/// The longest time after which a client abandons an operation.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// The time after the faults for all members to be online.
 const RECOVERY: Duration = Duration::from_secs(60);
 /// The clients write until more than this many commands are acknowledged.
@@ -97,284 +93,156 @@ impl Groups {
     /// Fails if an invariant is violated, an acknowledged command is lost or a member stays
     /// offline.
     pub fn run(&self) -> Result<GroupsReport, Failure> {
-        let (swarm, ledger) = (self.swarm(), Arc::new(Ledger::default()));
+        let swarm = self.swarm();
         let mut rng = generator(self.seed).fork("level 2 group faults");
-        let net = net::Options::random(&mut rng, 300_000);
-        let options = Options { net, trace: self.trace, ..Options::default() };
-        let mut world = World::with_options(self.seed, options);
+        let mut world = World::with_options(self.seed, draw_options(&mut rng, self.trace));
         world.check_signals();
-        world.spawn_nodes("member", MEMBERS, &ledger, run);
+        let users = Arc::new(Users::default());
+        let mut cluster = Cluster::preset(world, Arc::clone(&users));
+        cluster.add_members(Role::Client, MEMBERS, |host| {
+            host.network("level 2 groups").with_bootstrap(other_seeds(host, 0..MEMBERS))
+        });
         let calm = Instant::ZERO + self.faults;
         if self.swarm.is_none() {
-            world.plan_slowdowns(&mut rng.fork("slowdowns"), calm);
+            cluster.world().plan_slowdowns(&mut rng.fork("slowdowns"), calm);
         }
-        world.run_faults(swarm, &mut rng, Duration::ZERO, calm)?;
-        let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;
-        world.await_signals(RECOVERY)?;
+        cluster.run_swarm(swarm, &mut rng, Instant::ZERO..calm)?;
+        let online = cluster.run_until_all(calm + RECOVERY, &users.groups, |group| {
+            let blocked = || format!("is offline: {:?}", group.status().blocked);
+            group.is_online().then_some(()).ok_or_else(blocked)
+        })?;
+        cluster.run_until_holds(online + RECOVERY, |world| world.have_signals_fired(online))?;
         // The faults may have left no quorum for most of the run.
-        world.run_until_holds(world.now() + RECOVERY, |_| {
-            match ledger.book().acknowledged.len() {
+        cluster.run_until_holds(cluster.now() + RECOVERY, |_| {
+            match lock(&users.indexes).len() {
                 count if count > ACKNOWLEDGED_MIN => Ok(()),
                 count => Err(format!("only {count} commands were acknowledged")),
             }
         })?;
-        ledger.book().over = true;
-        let last = Arc::clone(&ledger);
-        let limit = world.now() + RECOVERY;
-        let held = world.block_on(limit, async move { last.compare().await })?;
-        let commands = held.map_err(Failure::Safety)?;
-        world.shut_down(SHUTDOWN_TIMEOUT)?;
+        cluster.run_checks(RECOVERY)?;
+        cluster.shut_down(SHUTDOWN_TIMEOUT)?;
+        let report = cluster.report();
+        let commands = lock(&users.longest).len();
         Ok(GroupsReport {
             swarm,
             online: online.since(calm),
-            acknowledged: ledger.book().acknowledged.len(),
+            acknowledged: report.acknowledged,
             commands,
-            trace: world.trace_hash(),
+            trace: report.trace,
         })
     }
 }
 
-/// A state machine that lists the applied commands in order. Each command is a unique number.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Journal(Vec<u64>);
-
-impl StateMachine for Journal {
-    type Command = u64;
-    type Query = ();
-    type QueryResult = Vec<u64>;
-    type StateSync = SnapshotSync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        UniqueId::hash(b"journal")
-    }
-
-    fn apply(&mut self, command: u64, _: &dyn ApplyContext) {
-        self.0.push(command);
-    }
-
-    fn query(&self, (): ()) -> Vec<u64> {
-        self.0.clone()
-    }
-
-    fn state_sync(&self) -> SnapshotSync<Self> {
-        SnapshotSync::default()
-    }
-
-    fn fresh(&self) -> Option<Self> {
-        Some(Self::default())
-    }
-}
-
-impl SnapshotMachine for Journal {
-    fn freeze(&self) -> Image {
-        let all = self.0.clone();
-        Image::later(move |bytes| {
-            bytes.extend(all.iter().flat_map(|command| command.to_be_bytes()))
-        })
-    }
-
-    fn restore(&self, bytes: &[u8]) -> Result<Self, Box<dyn Error + Send + Sync>> {
-        let (commands, rest) = bytes.as_chunks();
-        if !rest.is_empty() {
-            return Err("the snapshot ends with a truncated command".into());
-        }
-        Ok(Self(commands.iter().map(|command| u64::from_be_bytes(*command)).collect()))
-    }
-}
-
-impl Handle for Group<Journal> {
-    fn admin(&self) -> Admin {
-        Self::admin(self)
-    }
-
-    fn applied(&self) -> Index {
-        self.read(|journal| Index(journal.0.len() as u64))
-    }
-
-    fn online(&self) -> GroupFuture<()> {
-        self.when().online()
-    }
-
-    fn offline(&self) -> GroupFuture<()> {
-        self.when().offline()
-    }
-
-    fn loaded(&self) -> GroupFuture<()> {
-        self.when().loaded()
-    }
-
-    fn updated(&self) -> GroupFuture<Index> {
-        self.when().committed().advanced()
-    }
-
-    fn reaches(&self, index: Index) -> GroupFuture<()> {
-        Box::pin(self.when().committed().reaches(index).map(drop))
-    }
-
-    fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
-        Self::admin(self).sync()
-    }
-}
-
-/// The outcomes of the clients' commands, shared by all hosts.
+/// The clients of the group, and what they know beyond the ledger.
 #[derive(Default)]
-struct Ledger(Mutex<Book>);
-
-#[derive(Default)]
-struct Book {
-    /// The last number assigned to a command.
-    given: u64,
-    /// The acknowledged commands, by index.
-    acknowledged: BTreeMap<u64, u64>,
-    /// The commands that were rejected and must never be applied.
-    refused: BTreeSet<u64>,
-    members: BTreeMap<HostId, Group<Journal>>,
-    /// True once clients should stop.
-    over: bool,
+struct Users {
+    groups: Processes<Group<Journal>>,
+    /// The index at which each command was acknowledged.
+    indexes: Mutex<BTreeMap<u64, u64>>,
+    /// The longest journal that a read has returned.
+    longest: Mutex<Vec<u64>>,
 }
 
-impl Ledger {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn online(&self) -> Result<(), String> {
-        let book = self.book();
-        let away = book.members.iter().find(|(_, group)| !group.is_online());
-        match away {
-            Some((host, group)) => {
-                Err(format!("{host} is not online: {:?}", group.status().blocked))
-            }
-            None if book.members.len() < MEMBERS => {
-                Err("at least one member never started".to_owned())
-            }
-            None => Ok(()),
+impl Workload for Arc<Users> {
+    async fn run(&self, node: Node) {
+        let host = node.host();
+        let founders: BTreeSet<_> = seeds(host, 0..MEMBERS).iter().map(|seed| seed.id).collect();
+        let group = node
+            .network()
+            .groups()
+            .with_key(GroupKey::from_secret("journal"))
+            .with_state_machine(Journal::default())
+            .with_log_storage(Wal::on(Box::new(host.disk("journal"))))
+            .with_founders(founders)
+            .with_log_bytes(LOG.0, LOG.1)
+            .join();
+        let group = self.groups.add(&node, group);
+        for _ in 0..CLIENTS {
+            node.spawn(Self::clone(self).write(node.clone(), Arc::clone(&group)));
+        }
+        node.spawn(Self::clone(self).keep_reading(node.clone(), Arc::clone(&group)));
+        let closed = group.when().closed();
+        let watcher = node.clone();
+        node.spawn(async move { signals::watch(watcher.host(), &*group, &watcher.rng()).await });
+        host.stopping().await;
+        node.network().shutdown().await;
+        if closed.now_or_never().is_none() {
+            host.fail("`closed` does not fire after the shutdown");
         }
     }
 
-    /// Compares what the members hold, and returns the number of commands.
-    async fn compare(&self) -> Result<usize, String> {
-        let groups: Vec<_> = self.book().members.values().cloned().collect();
-        let mut before: Vec<u64> = Vec::new();
-        for group in groups {
-            // What is acknowledged while the answer is on its way may not be in it.
-            let known = self.book().acknowledged.clone();
-            let all = ask(&group).await?;
-            self.check(&all, &known)?;
-            // Commands whose clients gave up may still have come in between.
-            if !all.starts_with(&before) {
-                return Err("the members' journals diverged".to_owned());
+    async fn check(&self, node: Node) -> Result<(), CheckError> {
+        let group = self.groups.of(&node)?;
+        // The leader may still change.
+        for _ in 0..ATTEMPTS {
+            group.when().online().await;
+            if self.read(&node, &group).await {
+                return Ok(());
             }
-            before = all;
         }
-        Ok(before.len())
+        Err("a member that is online does not answer".into())
     }
 
-    /// Checks that acknowledged commands are at their index, and none is duplicated or rejected.
-    fn check(&self, all: &[u64], acknowledged: &BTreeMap<u64, u64>) -> Result<(), String> {
-        for (place, command) in acknowledged {
-            let there = all.get(*place as usize - 1);
-            if there != Some(command) {
+    fn kind(&self) -> &'static str {
+        "groups"
+    }
+}
+
+impl Users {
+    /// Executes commands one at a time. Some are cancelled and may still commit.
+    async fn write(self: Arc<Self>, node: Node, group: Arc<Group<Journal>>) {
+        loop {
+            node.next_operation(Duration::from_millis(60)).await;
+            let write = node.begin_write();
+            match select(group.execute(write.id()), pin!(node.sleep_up_to(PATIENCE))).await {
+                Either::Left((Ok(index), _)) => {
+                    lock(&self.indexes).insert(write.id(), index.0);
+                    write.finish(Outcome::Acknowledged);
+                }
+                Either::Left((Err(CommandError::GroupTerminated), _)) => return,
+                Either::Left((Err(error), _)) if error.is_certain() => {
+                    write.finish(Outcome::Refused)
+                }
+                Either::Left(_) | Either::Right(_) => {}
+            }
+        }
+    }
+
+    async fn keep_reading(self: Arc<Self>, node: Node, group: Arc<Group<Journal>>) {
+        loop {
+            node.next_operation(Duration::from_millis(550)).await;
+            select(pin!(self.read(&node, &group)), pin!(node.sleep_up_to(PATIENCE))).await;
+        }
+    }
+
+    /// Checks a linearizable read. Returns false if it has failed.
+    async fn read(&self, node: &Node, group: &Group<Journal>) -> bool {
+        let read = node.begin_read();
+        let Ok(journal) = group.query((), Consistency::Strong).await else { return false };
+        read.check_content(journal.result.iter().copied());
+        if let Err(what) = self.check_order(journal.result) {
+            node.fail(Rule::Durability, what);
+        }
+        true
+    }
+
+    /// Checks that commands are where they were acknowledged, and where all other reads have them.
+    fn check_order(&self, journal: Vec<u64>) -> Result<(), String> {
+        let indexes = lock(&self.indexes);
+        for (index, command) in (1..).zip(&journal) {
+            if let Some(told) = indexes.get(command).filter(|told| **told != index) {
                 return Err(format!(
-                    "command {command} was acknowledged at index {place}, which holds {there:?}"
+                    "command {command} is at {index}, but was acknowledged at {told}"
                 ));
             }
         }
-        let distinct: BTreeSet<_> = all.iter().collect();
-        if distinct.len() < all.len() {
-            return Err("a command took effect twice".to_owned());
+        let mut longest = lock(&self.longest);
+        if journal.starts_with(&longest) {
+            *longest = journal;
+        } else if !longest.starts_with(&journal) {
+            return Err("the members' journals have diverged".into());
         }
-        match self.book().refused.iter().find(|command| distinct.contains(command)) {
-            Some(command) => Err(format!("command {command} was rejected but applied")),
-            None => Ok(()),
-        }
-    }
-}
-
-/// Reads a member's journal linearizably. It retries because the leader may still change.
-async fn ask(group: &Group<Journal>) -> Result<Vec<u64>, String> {
-    for _ in 0..ATTEMPTS {
-        group.when().online().await;
-        if let Ok(all) = group.query((), Consistency::Strong).await {
-            return Ok(all.into());
-        }
-    }
-    Err("a member that is online does not answer".to_owned())
-}
-
-/// The program of a member.
-async fn run(host: Host, ledger: Arc<Ledger>) {
-    let all = (0..MEMBERS).map(|member| host.endpoint_of(HostId(member)));
-    let (me, all) = (host.peer_id(), all.collect::<Vec<_>>());
-    let founders: BTreeSet<PeerId> = all.iter().map(|peer| peer.id).collect();
-    let others: Vec<_> = all.into_iter().filter(|peer| peer.id != me).collect();
-    let discovery = ConfigBuilder::default().with_bootstrap(others);
-    let network = host.network("level 2 groups").with_discovery(discovery).build().await;
-    let network = network.expect("no other node is running");
-    let group = network
-        .groups()
-        .with_key(GroupKey::from_secret("journal"))
-        .with_state_machine(Journal::default())
-        .with_log_storage(Wal::on(Box::new(host.disk("journal"))))
-        .with_founders(founders)
-        .with_log_bytes(LOG.0, LOG.1)
-        .join();
-    let former = ledger.book().members.insert(host.id(), group.clone());
-    drop(former);
-    for client in 0..CLIENTS {
-        host.spawn(write(host.clone(), Arc::clone(&ledger), group.clone(), client));
-    }
-    let (watcher, watched) = (host.clone(), group.clone());
-    host.spawn(async move { signals::watch(&watcher, &watched, &watcher.rng("signals")).await });
-    let closed = group.when().closed();
-    host.spawn(read(host.clone(), Arc::clone(&ledger), group));
-    host.stopping().await;
-    network.shutdown().await;
-    if closed.now_or_never().is_none() {
-        host.fail("`closed` does not fire after the shutdown");
-    }
-}
-
-/// Executes commands one at a time. Some are cancelled and may still commit.
-async fn write(host: Host, ledger: Arc<Ledger>, group: Group<Journal>, client: usize) {
-    let mut rng = host.rng(&format!("client {client}"));
-    loop {
-        host.sleep(millis(&mut rng, 0, 60)).await;
-        let command = {
-            let mut book = ledger.book();
-            if book.over {
-                return;
-            }
-            book.given += 1;
-            book.given
-        };
-        let timeout = pin!(host.sleep(millis(&mut rng, 5, 5_000)));
-        match select(group.execute(command), timeout).await {
-            Either::Left((Ok(place), _)) => {
-                ledger.book().acknowledged.insert(place.0, command);
-            }
-            Either::Left((Err(CommandError::GroupTerminated), _)) => return,
-            Either::Left((Err(error), _)) if error.is_certain() => {
-                ledger.book().refused.insert(command);
-            }
-            Either::Left(_) | Either::Right(_) => {}
-        }
-    }
-}
-
-/// Checks repeatedly that a linearizable read includes every command acknowledged before it.
-async fn read(host: Host, ledger: Arc<Ledger>, group: Group<Journal>) {
-    let mut rng = host.rng("reader");
-    while !ledger.book().over {
-        host.sleep(millis(&mut rng, 50, 500)).await;
-        let known = ledger.book().acknowledged.clone();
-        let timeout = pin!(host.sleep(millis(&mut rng, 5, 5_000)));
-        if let Either::Left((Ok(all), _)) =
-            select(group.query((), Consistency::Strong), timeout).await
-            && let Err(what) = ledger.check(&all.result, &known)
-        {
-            host.fail(what);
-        }
+        Ok(())
     }
 }
 

@@ -1,0 +1,94 @@
+//! The state machine of the group preset.
+
+use std::error::Error;
+
+use futures_util::FutureExt as _;
+use mosaik_driver::groups::{
+    Admin, ApplyContext, Group, GroupFuture, Image, SnapshotMachine, SnapshotSync, StateMachine,
+    SyncError,
+};
+use mosaik_proto::{groups::Index, ids::UniqueId};
+
+use crate::executor::signals::Handle;
+
+/// A state machine that lists the applied commands in order. Each command is a unique number.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Journal(Vec<u64>);
+
+impl StateMachine for Journal {
+    type Command = u64;
+    type Query = ();
+    type QueryResult = Vec<u64>;
+    type StateSync = SnapshotSync<Self>;
+
+    fn signature(&self) -> UniqueId {
+        UniqueId::hash(b"journal")
+    }
+
+    fn apply(&mut self, command: u64, _: &dyn ApplyContext) {
+        self.0.push(command);
+    }
+
+    fn query(&self, (): ()) -> Vec<u64> {
+        self.0.clone()
+    }
+
+    fn state_sync(&self) -> SnapshotSync<Self> {
+        SnapshotSync::default()
+    }
+
+    fn fresh(&self) -> Option<Self> {
+        Some(Self::default())
+    }
+}
+
+impl SnapshotMachine for Journal {
+    fn freeze(&self) -> Image {
+        let all = self.0.clone();
+        Image::later(move |bytes| {
+            bytes.extend(all.iter().flat_map(|command| command.to_be_bytes()))
+        })
+    }
+
+    fn restore(&self, bytes: &[u8]) -> Result<Self, Box<dyn Error + Send + Sync>> {
+        let (commands, rest) = bytes.as_chunks();
+        if !rest.is_empty() {
+            return Err("the snapshot ends with a truncated command".into());
+        }
+        Ok(Self(commands.iter().map(|command| u64::from_be_bytes(*command)).collect()))
+    }
+}
+
+impl Handle for Group<Journal> {
+    fn admin(&self) -> Admin {
+        Self::admin(self)
+    }
+
+    fn applied(&self) -> Index {
+        self.read(|journal| Index(journal.0.len() as u64))
+    }
+
+    fn online(&self) -> GroupFuture<()> {
+        self.when().online()
+    }
+
+    fn offline(&self) -> GroupFuture<()> {
+        self.when().offline()
+    }
+
+    fn loaded(&self) -> GroupFuture<()> {
+        self.when().loaded()
+    }
+
+    fn updated(&self) -> GroupFuture<Index> {
+        self.when().committed().advanced()
+    }
+
+    fn reaches(&self, index: Index) -> GroupFuture<()> {
+        Box::pin(self.when().committed().reaches(index).map(drop))
+    }
+
+    fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
+        Self::admin(self).sync()
+    }
+}
