@@ -6,7 +6,7 @@ use std::{
     fmt,
     future::pending,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -18,16 +18,18 @@ use mosaik_collections::{StoreId, Version};
 use mosaik_driver::groups::{Admin, GroupFuture, SyncError};
 use mosaik_proto::{Digest, groups::Index, rng::Rng, time::Instant};
 
+use super::settings::{LOG, draw_options, seeds};
 use crate::{
+    cluster::{Cluster, Load, Node, Processes, Role, lock},
     collections::{
         Bookmark, Checked, Entry, Event, History, Kind, Member, Settled, Site, follow, watch, write,
     },
     executor::{
-        Host, Network, Options, World,
+        Host, NetworkBuilder, World,
         signals::{self, Handle},
     },
     failure::Failure,
-    net::{self, HostId},
+    net::HostId,
     scenario::generator,
     swarm::{Swarm, millis},
 };
@@ -38,11 +40,6 @@ const MEMBERS: usize = 6;
 const LEAVING: [usize; 2] = [WRITERS - 1, MEMBERS - 1];
 /// The share of the starts after which a node opens the collection late.
 const LATE_PPM: u32 = 300_000;
-/// The log size that triggers a snapshot and the size retained, in bytes. Both are small so that
-/// lagging members must fetch snapshots.
-pub(super) const LOG: (u64, u64) = (2_048, 512);
-/// The data directory of every node that has one.
-pub(super) const DATA_DIR: &str = "/data";
 /// The maximum pause of a writer between two writes.
 const PAUSE: Duration = Duration::from_millis(120);
 /// The time for all members to be online after the faults.
@@ -103,100 +100,88 @@ impl Collections {
     /// # Errors
     /// Fails if an invariant is violated, the history is inconsistent or a member stays offline.
     pub fn run(&self) -> Result<CollectionsReport, Failure> {
-        let (swarm, ledger) = (self.swarm(), Arc::new(Ledger::default()));
+        let swarm = self.swarm();
         let mut rng = generator(self.seed).fork("collection faults");
-        let net = net::Options::random(&mut rng, 300_000);
-        let options = Options { net, trace: self.trace, ..Options::default() };
-        let mut world = World::with_options(self.seed, options);
-        let kind = self.kind;
+        let mut world = World::with_options(self.seed, draw_options(&mut rng, self.trace));
         world.check_signals();
-        world.spawn_nodes("member", MEMBERS, &ledger, move |host, ledger| run(host, kind, ledger));
+        let kind = self.kind;
+        let users = Arc::new(Users { kind, replicas: Processes::new(), state: Mutex::default() });
+        let mut cluster = Cluster::preset(world, Load(Arc::clone(&users), run));
+        cluster.add_members(Role::Server, MEMBERS, configure);
         let calm = Instant::ZERO + self.faults;
         if self.swarm.is_none() {
-            world.plan_slowdowns(&mut rng.fork("slowdowns"), calm);
+            cluster.world().plan_slowdowns(&mut rng.fork("slowdowns"), calm);
         }
-        world.run_faults(swarm, &mut rng, Duration::ZERO, calm)?;
-        ledger.book().calm = true;
-        let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;
+        cluster.run_swarm(swarm, &mut rng, Instant::ZERO..calm)?;
+        users.lock().calm = true;
+        let online = cluster.run_until_holds(calm + RECOVERY, |_| users.contents().map(drop))?;
         // The faults may have prevented every write so far.
-        world.run_for(4 * PAUSE)?;
-        world.await_signals(RECOVERY)?;
-        ledger.book().over = true;
-        world.run_for(SHUTDOWN_TIMEOUT)?;
-        if matches!(self.kind, Kind::Leases | Kind::Store) {
-            world.run_for(EXPIRY)?;
-            let book = &mut *ledger.book();
-            let sessions = book.sessions.values().copied().collect();
-            book.history.hear(Event::Settled(Settled { since: online.as_millis(), sessions }));
+        cluster.run_for(4 * PAUSE)?;
+        let since = cluster.now();
+        cluster.run_until_holds(since + RECOVERY, |world| world.have_signals_fired(since))?;
+        users.lock().over = true;
+        cluster.run_for(SHUTDOWN_TIMEOUT)?;
+        if matches!(kind, Kind::Leases | Kind::Store) {
+            cluster.run_for(EXPIRY)?;
+            let state = &mut *users.lock();
+            let sessions = state.sessions.values().copied().collect();
+            state.history.hear(Event::Settled(Settled { since: online.as_millis(), sessions }));
         }
-        let limit = world.now() + RECOVERY;
+        let limit = cluster.now() + RECOVERY;
         let mut last = 0;
-        world.run_until_holds(limit, |_| ledger.alike().map(|version| last = version))?;
-        let checked = ledger.book().history.check(self.kind, last)?;
-        world.shut_down(SHUTDOWN_TIMEOUT)?;
-        let (online, trace) = (online.since(calm), world.trace_hash());
-        Ok(CollectionsReport { kind, swarm, online, checked, trace })
+        cluster.run_until_holds(limit, |_| users.common_version().map(|version| last = version))?;
+        let checked = users.lock().history.check(kind, last)?;
+        cluster.shut_down(SHUTDOWN_TIMEOUT)?;
+        let trace = cluster.report().trace;
+        Ok(CollectionsReport { kind, swarm, online: online.since(calm), checked, trace })
     }
 }
 
-/// A callback that returns a member's version and contents, or `None` if it is offline.
-type Look = Arc<dyn Fn() -> Option<(u64, Vec<Entry>)> + Send + Sync>;
+/// The version and the entries of a replica.
+type Content = (u64, Vec<Entry>);
+/// Reads the replica of a writer or a reader, unless it is offline.
+type Replica = Box<dyn Fn() -> Option<Content> + Send + Sync>;
 
-/// The state shared by all hosts of a run, including the history of reported events.
-#[derive(Default)]
-struct Ledger(Mutex<Book>);
+/// The users of the collection on all hosts.
+struct Users {
+    kind: Kind,
+    replicas: Processes<Replica>,
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
-struct Book {
+struct State {
     history: History,
-    members: BTreeMap<HostId, Look>,
     /// The position of each change feed follower, by host and map.
     bookmarks: BTreeMap<(HostId, Option<i64>), Arc<Bookmark>>,
     /// The last session of each host.
     sessions: BTreeMap<HostId, u64>,
-    /// True once faults have ended and members no longer close the collection.
+    /// True once faults have ended, after which members keep the collection open.
     calm: bool,
     /// True once writers should stop.
     over: bool,
 }
 
-impl Ledger {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+impl Users {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
     }
 
-    /// Registers the current collection handle of a host, or removes it.
-    fn enter(&self, host: HostId, look: Option<Look>) {
-        let former = match look {
-            Some(look) => self.book().members.insert(host, look),
-            None => self.book().members.remove(&host),
+    /// Returns the content of every member. Fails if one is offline.
+    fn contents(&self) -> Result<Vec<Content>, String> {
+        let read = |host| {
+            let content = self.replicas.get(host).and_then(|replica| replica());
+            content.ok_or_else(|| format!("{host} is not online"))
         };
-        // It may be the last handle of its node, which is dropped without the lock.
-        drop(former);
+        (0..MEMBERS).map(HostId).map(read).collect()
     }
 
-    /// Returns the version and contents of every member. Fails if one is offline.
-    fn looks(&self) -> Result<Vec<(u64, Vec<Entry>)>, String> {
-        let members = self.book().members.clone();
-        let look =
-            |(host, look): (&HostId, &Look)| look().ok_or_else(|| format!("{host} is not online"));
-        let looks: Vec<_> = members.iter().map(look).collect::<Result<_, _>>()?;
-        if looks.len() < MEMBERS {
-            return Err(format!("only {} members have opened the collection", looks.len()));
-        }
-        Ok(looks)
-    }
-
-    fn online(&self) -> Result<(), String> {
-        self.looks().map(drop)
-    }
-
-    /// Returns the members' common version, or an error if their versions differ.
-    fn alike(&self) -> Result<u64, String> {
-        let looks = self.looks()?;
-        let versions: Vec<_> = looks.iter().map(|(version, _)| *version).collect();
-        for (version, entries) in looks {
-            self.book().history.hear(Event::Saw { version, entries });
+    /// Enters the members' contents in the history. Fails if their versions differ.
+    fn common_version(&self) -> Result<u64, String> {
+        let contents = self.contents()?;
+        let versions: Vec<_> = contents.iter().map(|(version, _)| *version).collect();
+        for (version, entries) in contents {
+            self.lock().history.hear(Event::Saw { version, entries });
         }
         match versions[..] {
             [first, ..] if versions.iter().all(|version| *version == first) => Ok(first),
@@ -208,7 +193,7 @@ impl Ledger {
 /// The environment of a writer or watcher on a simulated host.
 struct Place {
     host: Host,
-    ledger: Arc<Ledger>,
+    users: Arc<Users>,
 }
 
 impl Site for Place {
@@ -221,11 +206,11 @@ impl Site for Place {
     }
 
     fn tell(&self, event: Event) {
-        self.ledger.book().history.hear_now(event);
+        self.users.lock().history.hear_now(event);
     }
 
     fn is_over(&self) -> bool {
-        self.ledger.book().over
+        self.users.lock().over
     }
 
     fn pause(&self) -> Duration {
@@ -233,75 +218,65 @@ impl Site for Place {
     }
 
     fn session(&self) -> u64 {
-        self.ledger.book().sessions.get(&self.host.id()).copied().unwrap_or(0)
+        self.users.lock().sessions.get(&self.host.id()).copied().unwrap_or(0)
     }
 }
 
-/// Starts the node, and tries again like a supervisor while the volume is full.
-async fn start_node(host: &Host) -> Network {
-    // The seeds include the node itself, so a bootstrap needs a majority of them.
-    let seeds: Vec<_> = (0..MEMBERS).map(|member| host.endpoint_of(HostId(member))).collect();
-    loop {
-        let builder = host.network("collections").with_bootstrap(seeds.clone());
-        match builder.with_data_dir(DATA_DIR).with_log_bytes(LOG.0, LOG.1).build().await {
-            Ok(network) => return network,
-            Err(error) => host.note(format_args!("cannot start: {error}")),
-        }
-        host.sleep(Duration::from_millis(500)).await;
-    }
+fn configure(host: &Host) -> NetworkBuilder {
+    let builder = host.network("collections").with_bootstrap(seeds(host, 0..MEMBERS));
+    builder.with_log_bytes(LOG.0, LOG.1)
 }
 
-/// The program of a member.
-async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
-    let network = start_node(&host).await;
-    let place = Place { host: host.clone(), ledger: Arc::clone(&ledger) };
+/// The workload of a member.
+async fn run(node: Node, users: Arc<Users>) {
+    let host = node.host();
+    let place = Place { host: host.clone(), users: Arc::clone(&users) };
     // Hosts open the collection late. The first two writers do so only after a restart, because
     // without founders, writers that have never met in the group may each create a cluster.
     let mut rng = host.rng(&format!("opening at {:?}", host.world_now()));
-    let may_wait = host.id().0 >= LEAVING[0] || ledger.book().sessions.contains_key(&host.id());
+    let may_wait = host.id().0 >= LEAVING[0] || users.lock().sessions.contains_key(&host.id());
     if may_wait && rng.chance(LATE_PPM) {
-        ledger.enter(host.id(), None);
         select(pin!(host.sleep(millis(&mut rng, 100, 8_000))), pin!(host.stopping())).await;
     }
     loop {
         // Each session needs a different generator, because writes are identified by random ids.
         let mut rng = host.rng(&format!("member since {:?}", host.world_now()));
         let part = rng.fork("part");
-        let leaves = LEAVING.contains(&host.id().0) && !ledger.book().calm;
+        let leaves = LEAVING.contains(&host.id().0) && !users.lock().calm;
         let end = match leaves.then(|| millis(&mut rng, 500, 20_000)) {
             Some(stay) => Either::Left(host.sleep(stay)),
             None => Either::Right(pending()),
         };
-        let (stopping, end) = (pin!(host.stopping()), pin!(end));
-        let mut takes_part = Box::pin(take_part(&network, kind, &place, &part));
+        let mut takes_part = Box::pin(take_part(&node, &place, &part));
         if let Either::Left((Either::Left(_), _)) =
-            select(select(stopping, end), &mut takes_part).await
+            select(select(pin!(host.stopping()), pin!(end)), &mut takes_part).await
         {
-            break;
+            // The collection is still open.
+            return node.network().shutdown().await;
         }
-        // The node goes on without the collection for a while. The second sleep lets it leave even if
-        // it was frozen during the first; otherwise the new handle would continue the old session.
+        // The node continues without the collection for a while. The second sleep lets it leave even
+        // if it was frozen during the first; otherwise the new handle would continue the old session.
         drop(takes_part);
-        ledger.enter(host.id(), None);
         host.sleep(millis(&mut rng, 0, 3_000)).await;
         host.sleep(Duration::from_millis(1)).await;
     }
-    network.shutdown().await;
 }
 
 /// Opens the collection, and uses it until this is dropped.
-async fn take_part(network: &Network, kind: Kind, place: &Place, rng: &Rng) {
-    let (store, id) = (StoreId::from("shared"), place.host.id());
-    place.ledger.book().sessions.insert(id, rng.fork("session").next_u64());
+async fn take_part(node: &Node, place: &Place, rng: &Rng) {
+    let store = StoreId::from("shared");
+    let id = place.host.id();
+    let kind = place.users.kind;
+    place.users.lock().sessions.insert(id, rng.fork("session").next_u64());
     if id.0 >= WRITERS {
-        let member = Arc::new(Member::reader(kind, network, store));
-        place.ledger.enter(id, Some(look(&member)));
+        let member = Arc::new(Member::reader(kind, node.network(), store));
+        let _listed = place.users.replicas.add(node, replica(&member));
         let signals = signals::watch(&place.host, &*member, rng);
         join3(watch(&*member, place), follow_all(&member, kind, place, rng), signals).await;
         return;
     }
-    let member = Arc::new(Member::writer(kind, network, store));
-    place.ledger.enter(id, Some(look(&member)));
+    let member = Arc::new(Member::writer(kind, node.network(), store));
+    let _listed = place.users.replicas.add(node, replica(&member));
     let player = |name| write(&member, kind, place, rng.fork(name), PAUSE);
     let follower = follow_all(&member, kind, place, rng);
     let signals = signals::watch(&place.host, &*member, rng);
@@ -317,7 +292,7 @@ async fn follow_all<const IS_WRITER: bool>(
 ) {
     let one = async |part: Option<i64>| {
         let key = (place.host.id(), part);
-        let bookmark = Arc::clone(place.ledger.book().bookmarks.entry(key).or_default());
+        let bookmark = Arc::clone(place.users.lock().bookmarks.entry(key).or_default());
         follow(member, place, rng.fork(&format!("follower {part:?}")), part, &bookmark).await;
     };
     if kind == Kind::Store {
@@ -327,9 +302,9 @@ async fn follow_all<const IS_WRITER: bool>(
     }
 }
 
-fn look<const IS_WRITER: bool>(member: &Arc<Member<IS_WRITER>>) -> Look {
+fn replica<const IS_WRITER: bool>(member: &Arc<Member<IS_WRITER>>) -> Replica {
     let member = Arc::clone(member);
-    Arc::new(move || member.when().online().now_or_never().map(|()| member.look()))
+    Box::new(move || member.when().online().now_or_never().map(|()| member.look()))
 }
 
 impl<const IS_WRITER: bool> Handle for Member<IS_WRITER> {
