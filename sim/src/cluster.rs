@@ -27,6 +27,7 @@ mod node;
 mod operator;
 mod plan;
 mod preset;
+mod preset_ledger;
 mod processes;
 mod program;
 mod report;
@@ -69,7 +70,8 @@ use self::{
     runbook::Backup,
 };
 pub(crate) use self::{
-    builder::seeded, plan::includes, preset::Load, processes::Processes, shared::lock,
+    builder::seeded, plan::includes, preset::Load, processes::Processes, settings::DATA_DIR,
+    shared::lock,
 };
 use crate::{executor::World, failure::Failure, net::HostId};
 

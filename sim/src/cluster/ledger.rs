@@ -10,7 +10,11 @@ use mosaik_collections::Error;
 use mosaik_proto::{groups::Rejection, time::Instant};
 
 pub use self::violation::Rule;
-pub(crate) use self::{history::History, violation::Violation, wrong_read::WrongRead};
+pub(crate) use self::{
+    history::History,
+    violation::Violation,
+    wrong_read::{Missed, WrongRead},
+};
 use crate::net::HostId;
 
 /// The records of all workloads. It outlives every process.

@@ -97,6 +97,10 @@ impl Cluster {
         self.deployment.world.hosts().collect()
     }
 
+    pub(crate) fn is_running(&self, host: HostId) -> bool {
+        self.deployment.world.is_running(host)
+    }
+
     /// Adds a line to the journal, which a failure quotes.
     pub(crate) fn note(&mut self, what: impl Display) {
         self.deployment.record(Event::Note(what.to_string()));

@@ -1,20 +1,19 @@
 //! The life cycle of a replicated map with default settings, over real QUIC: an operator starts,
 //! changes, restores and recovers a cluster while clients write.
 
-mod cluster;
+mod member;
 mod membership;
-mod node;
 mod outages;
 mod recovery;
+mod site;
 mod stored_data;
-mod write_history;
 
 use std::{fmt, time::Duration};
 
 use mosaik_proto::Digest;
 
-use self::cluster::Cluster;
-use crate::{executor::Carrier, failure::Failure, scenario::generator};
+use self::site::Site;
+use crate::{cluster::ClusterReport, executor::Carrier, failure::Failure, scenario::generator};
 
 /// A life-cycle run: a bootstrap with late seeds, followed by [`steps`](Self::steps).
 #[derive(Clone, Debug)]
@@ -108,17 +107,16 @@ impl Lifecycle {
     /// Like [`run`](Self::run), over this carrier.
     #[doc(hidden)]
     pub fn run_over(&self, carrier: Carrier) -> Result<LifecycleReport, Failure> {
-        let mut cluster = Cluster::new(self.seed, self.round_trip, self.trace);
-        cluster.world.use_carrier(carrier);
-        membership::bootstrap(&mut cluster).map_err(|failure| during("bootstrap", failure))?;
+        let mut site = Site::new(self.seed, self.round_trip, self.trace);
+        site.cluster.world().use_carrier(carrier);
+        membership::bootstrap(&mut site)?;
         let mut outages = Vec::new();
         for step in &self.steps {
-            let outage = step.run(&mut cluster);
-            let outage = outage.map_err(|failure| during(&format!("{step:?}"), failure))?;
-            outages.extend(outage.map(|outage| (*step, outage)));
+            outages.extend(step.run(&mut site)?.map(|outage| (*step, outage)));
         }
-        let acknowledged = cluster.verify()?;
-        Ok(LifecycleReport { acknowledged, outages, trace: cluster.world.trace_hash() })
+        site.verify()?;
+        let ClusterReport { acknowledged, trace, .. } = site.cluster.report();
+        Ok(LifecycleReport { acknowledged, outages, trace })
     }
 }
 
@@ -146,34 +144,35 @@ impl Step {
         Self::RestoreApart,
     ];
 
-    fn run(self, cluster: &mut Cluster) -> Result<Option<Duration>, Failure> {
-        cluster.idle(0, 3_000)?;
-        cluster.world.host(cluster.voters[0]).note(format_args!("begins step {self:?}"));
+    fn run(self, site: &mut Site) -> Result<Option<Duration>, Failure> {
+        site.cluster.note(format_args!("step {self:?}"));
+        site.idle(0, 3_000)?;
+        site.cluster.host(site.voters[0]).note(format_args!("begins step {self:?}"));
         let mut outage = None;
         match self {
-            Self::Replace => membership::replace(cluster)?,
-            Self::ScaleDown => membership::scale_down(cluster)?,
-            Self::Visitors => membership::visitors(cluster)?,
-            Self::RemoveMember => membership::remove_member(cluster)?,
-            Self::Newcomers => recovery::newcomers(cluster)?,
-            Self::HotCopy => recovery::hot_copy(cluster)?,
-            Self::Restore => recovery::restore(cluster)?,
-            Self::Backup => recovery::backup(cluster)?,
-            Self::Grow => stored_data::grow(cluster)?,
-            Self::RestoreLate => stored_data::restore_late(cluster)?,
-            Self::RestoreApart => stored_data::restore_apart(cluster)?,
-            Self::RestartAlone => recovery::restart_alone(cluster)?,
-            Self::Recover => recovery::recover(cluster)?,
-            Self::LongPartition => outage = Some(outages::long_partition(cluster)?),
-            Self::KillLeader => outage = Some(outages::kill_leader(cluster)?),
-            Self::PauseLeader => outage = Some(outages::pause_leader(cluster)?),
-            Self::IsolateLeader => outage = Some(outages::isolate_leader(cluster)?),
-            Self::RestartAll => outage = Some(outages::restart_all(cluster)?),
-            Self::PacketLoss(time) => outages::packet_loss(cluster, time)?,
+            Self::Replace => membership::replace(site)?,
+            Self::ScaleDown => membership::scale_down(site)?,
+            Self::Visitors => membership::visitors(site)?,
+            Self::RemoveMember => membership::remove_member(site)?,
+            Self::Newcomers => recovery::newcomers(site)?,
+            Self::HotCopy => recovery::hot_copy(site)?,
+            Self::Restore => recovery::restore(site)?,
+            Self::Backup => recovery::backup(site)?,
+            Self::Grow => stored_data::grow(site)?,
+            Self::RestoreLate => stored_data::restore_late(site)?,
+            Self::RestoreApart => stored_data::restore_apart(site)?,
+            Self::RestartAlone => recovery::restart_alone(site)?,
+            Self::Recover => recovery::recover(site)?,
+            Self::LongPartition => outage = Some(outages::long_partition(site)?),
+            Self::KillLeader => outage = Some(outages::kill_leader(site)?),
+            Self::PauseLeader => outage = Some(outages::pause_leader(site)?),
+            Self::IsolateLeader => outage = Some(outages::isolate_leader(site)?),
+            Self::RestartAll => outage = Some(outages::restart_all(site)?),
+            Self::PacketLoss(time) => outages::packet_loss(site, time)?,
         }
-        cluster.resize(3)?;
-        cluster.verify()?;
-        cluster.resume_watches()?;
+        site.resize(3)?;
+        site.verify()?;
+        site.resume_watches()?;
         Ok(outage)
     }
 }
@@ -182,13 +181,4 @@ impl fmt::Display for LifecycleReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} writes acknowledged, outages {:.2?}", self.acknowledged, self.outages)
     }
-}
-
-fn during(step: &str, mut failure: Failure) -> Failure {
-    let (Failure::Crash(what)
-    | Failure::Safety(what)
-    | Failure::Liveness(what)
-    | Failure::Lost { what, .. }) = &mut failure;
-    *what = format!("{step}: {what}");
-    failure
 }

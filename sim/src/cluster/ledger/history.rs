@@ -150,6 +150,15 @@ impl History {
         u64::from(self.highest_tokens.len() < count)
     }
 
+    /// Excuses the acknowledged writes of all other items.
+    pub(crate) fn excuse_all_but(&mut self, kept: &BTreeSet<u64>) {
+        for (id, Item { write, .. }) in &mut self.items {
+            if write.outcome == Outcome::Acknowledged && !kept.contains(id) {
+                write.outcome = Outcome::Unknown;
+            }
+        }
+    }
+
     /// Excuses the operations that ended after `kept`, and undoes those that began after `lost`.
     /// Returns the number of acknowledged operations concerned.
     pub(super) fn roll_back(&mut self, kept: Moment, lost: Option<Moment>) -> u64 {
@@ -259,6 +268,16 @@ mod tests {
         history.operation(50, None).finish(Outcome::Acknowledged, at(60));
         assert!(permits(&history, END, &[10]) && permits(&history, END, &[10, 20, 50]));
         assert!(!permits(&history, END, &[]) && !permits(&history, END, &[10, 30]));
+    }
+
+    #[test]
+    fn a_recovery_excuses_only_what_the_survivor_lacks() {
+        let mut history = History::default();
+        for id in [10, 20] {
+            write(&mut history, id, Outcome::Acknowledged);
+        }
+        history.excuse_all_but(&[20].into());
+        assert!(permits(&history, END, &[20]) && !permits(&history, END, &[10]));
     }
 
     #[test]

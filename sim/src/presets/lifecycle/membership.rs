@@ -2,111 +2,111 @@
 
 use mosaik_proto::{groups::ConsensusConfig, time::Instant};
 
-use super::{cluster::Cluster, node::Role};
+use super::{member::Role, site::Site};
 use crate::{failure::Failure, swarm::millis, world::Fault};
 
 /// Starts three voters. Any of them, the only seed included, may be late or unreachable.
-pub(super) fn bootstrap(cluster: &mut Cluster) -> Result<(), Failure> {
-    cluster.voters = (0..3).map(|_| cluster.spawn(Role::Voter, true)).collect();
-    if cluster.rng.chance(500_000) {
-        cluster.add_reader();
+pub(super) fn bootstrap(site: &mut Site) -> Result<(), Failure> {
+    site.voters = (0..3).map(|_| site.spawn(Role::Voter, true)).collect();
+    if site.rng.chance(500_000) {
+        site.add_reader();
     }
-    let choices: &[usize] = if cluster.shared.lock().multicast { &[0, 1, 3] } else { &[1, 3] };
-    let seeds = choices[cluster.rng.below(choices.len() as u64) as usize];
-    cluster.set_seeds(&cluster.voters[..seeds]);
+    let choices: &[usize] = if site.shared.lock().multicast { &[0, 1, 3] } else { &[1, 3] };
+    let seeds = choices[site.rng.below(choices.len() as u64) as usize];
+    site.set_seeds(&site.voters[..seeds]);
     let mut last = Instant::ZERO;
-    for host in cluster.voters.clone() {
-        let ms_max = if cluster.rng.chance(500_000) { 1_000 } else { 15_000 };
-        let at = Instant::ZERO + millis(&mut cluster.rng, 0, ms_max);
-        let repair = match cluster.rng.below(3) {
+    for host in site.voters.clone() {
+        let ms_max = if site.rng.chance(500_000) { 1_000 } else { 15_000 };
+        let at = Instant::ZERO + millis(&mut site.rng, 0, ms_max);
+        let repair = match site.rng.below(3) {
             0 => continue,
             // Without seeds, a partitioned node cannot know that there are others.
-            1 if seeds > 0 => cluster.partition(&[host]),
+            1 if seeds > 0 => site.partition(&[host]),
             _ => {
-                cluster.kill(host);
+                site.cluster.crash(host);
                 Fault::Start(host)
             }
         };
-        cluster.world.schedule(at, repair);
+        site.cluster.world().schedule(at, repair);
         last = last.max(at);
     }
-    cluster.world.run_until(last)?;
-    cluster.settle()?;
-    cluster.verify().map(drop)
+    site.cluster.run_until(last)?;
+    site.settle()?;
+    site.verify()
 }
 
-pub(super) fn replace(cluster: &mut Cluster) -> Result<(), Failure> {
-    for old in cluster.voters.clone() {
-        if cluster.rng.below(4) == 0 {
-            cluster.retire(old)?
+pub(super) fn replace(site: &mut Site) -> Result<(), Failure> {
+    for old in site.voters.clone() {
+        if site.rng.below(4) == 0 {
+            site.retire(old)?
         } else {
-            cluster.stop(old)?
+            site.stop(old)?
         }
-        cluster.voters.retain(|host| *host != old);
-        let ms_max = if cluster.rng.chance(500_000) { 100 } else { 8_000 };
-        cluster.idle(0, ms_max)?;
-        let new = if cluster.rng.chance(500_000) {
-            cluster.world.reinstall(old);
+        site.voters.retain(|host| *host != old);
+        let ms_max = if site.rng.chance(500_000) { 100 } else { 8_000 };
+        site.idle(0, ms_max)?;
+        let new = if site.rng.chance(500_000) {
+            site.cluster.world().reinstall(old);
             old
         } else {
-            cluster.spawn(Role::Voter, true)
+            site.spawn(Role::Voter, true)
         };
-        cluster.add_voter(new);
-        cluster.start(&[new])?;
-        cluster.settle()?;
-        cluster.verify()?;
+        site.add_voter(new);
+        site.start(&[new])?;
+        site.settle()?;
+        site.verify()?;
     }
     Ok(())
 }
 
-pub(super) fn scale_down(cluster: &mut Cluster) -> Result<(), Failure> {
-    cluster.resize(2)?;
-    if cluster.rng.chance(500_000) {
+pub(super) fn scale_down(site: &mut Site) -> Result<(), Failure> {
+    site.resize(2)?;
+    if site.rng.chance(500_000) {
         // One of two voters gives up its vote without being asked to.
-        let host = cluster.take_voter();
-        cluster.shut_down(host)?;
+        let host = site.take_voter();
+        site.shut_down(host)?;
     }
-    cluster.resize(1)?;
-    visitors(cluster)?;
-    let last = cluster.voters[0];
-    cluster.stop(last)?;
-    cluster.start(&[last])
+    site.resize(1)?;
+    visitors(site)?;
+    let last = site.voters[0];
+    site.stop(last)?;
+    site.start(&[last])
 }
 
-pub(super) fn visitors(cluster: &mut Cluster) -> Result<(), Failure> {
+pub(super) fn visitors(site: &mut Site) -> Result<(), Failure> {
     for _ in 0..3 {
-        let role = if cluster.rng.chance(500_000) { Role::Voter } else { Role::NonVoting };
-        let (durable, alone) = (cluster.rng.chance(500_000), cluster.voters.len() == 1);
-        let visitor = cluster.spawn(role, durable);
-        cluster.start(&[visitor])?;
-        cluster.write(&[visitor])?;
-        let ms_max = if cluster.rng.chance(500_000) { 20 } else { 3_000 };
-        cluster.idle(0, ms_max)?;
+        let role = if site.rng.chance(500_000) { Role::Voter } else { Role::NonVoting };
+        let (durable, alone) = (site.rng.chance(500_000), site.voters.len() == 1);
+        let visitor = site.spawn(role, durable);
+        site.start(&[visitor])?;
+        site.write(&[visitor])?;
+        let ms_max = if site.rng.chance(500_000) { 20 } else { 3_000 };
+        site.idle(0, ms_max)?;
         // GRP-62: with two founders, a sole voter also promotes a visitor without a disk.
-        let promoted = durable || cluster.node(cluster.voters[0]).founders.is_some();
+        let promoted = durable || site.member(site.voters[0]).founders.is_some();
         if role == Role::Voter && promoted && alone {
             // Killing one of two voters loses the quorum.
-            cluster.shut_down(visitor)?;
+            site.shut_down(visitor)?;
         } else {
-            cluster.stop(visitor)?;
+            site.stop(visitor)?;
         }
-        cluster.verify()?;
+        site.verify()?;
         if role == Role::Voter && !alone {
-            cluster.wait_for(ConsensusConfig::default().dead_voter_timeout)?;
+            site.wait_for(ConsensusConfig::default().dead_voter_timeout)?;
         }
-        cluster.settle()?;
+        site.settle()?;
     }
     Ok(())
 }
 
-pub(super) fn remove_member(cluster: &mut Cluster) -> Result<(), Failure> {
-    let dead = cluster.take_voter();
-    let peer = cluster.peer(dead);
-    cluster.stop(dead)?;
-    cluster.until("the voter to be reported missing", |cluster| {
-        let mut statuses = cluster.voters.iter().filter_map(|host| cluster.status(*host));
+pub(super) fn remove_member(site: &mut Site) -> Result<(), Failure> {
+    let dead = site.take_voter();
+    let peer = site.peer(dead);
+    site.stop(dead)?;
+    site.until("the voter to be reported missing", |site| {
+        let mut statuses = site.voters.iter().filter_map(|host| site.status(*host));
         statuses.all(|status| status.online && !status.bonds.contains(&peer))
     })?;
-    let node = cluster.node(cluster.voters[0]);
-    cluster.call("remove_member", async move { node.admin.remove_member(peer).await })
+    let member = site.member(site.voters[0]);
+    site.call("remove_member", member.admin.remove_member(peer))
 }

@@ -2,111 +2,131 @@
 
 use futures_util::future::try_join_all;
 use mosaik_driver::backup::{self, RestoreOptions};
-use mosaik_proto::groups::Blocked;
+use mosaik_proto::{groups::Blocked, raft::Lineage};
 
-use super::{cluster::Cluster, node::Role};
-use crate::{
-    executor::World, failure::Failure, net::HostId, presets::collections::DATA_DIR, world::Fault,
-};
+use super::{member::Role, site::Site};
+use crate::{cluster::DATA_DIR, executor::World, failure::Failure, net::HostId, world::Fault};
 
-pub(super) fn newcomers(cluster: &mut Cluster) -> Result<(), Failure> {
-    let count = 1 + cluster.rng.below(3);
-    let others: Vec<_> = (0..count).map(|_| cluster.spawn(Role::Foreign, true)).collect();
-    cluster.set_seeds(&others);
-    cluster.start(&others)?;
-    cluster.set_seeds(&cluster.voters);
-    let node = cluster.node(others[0]);
+pub(super) fn newcomers(site: &mut Site) -> Result<(), Failure> {
+    let count = 1 + site.rng.below(3);
+    let others: Vec<_> = (0..count).map(|_| site.spawn(Role::Foreign, true)).collect();
+    site.set_seeds(&others);
+    site.start(&others)?;
+    site.set_seeds(&site.voters);
     // The number of writes must not decide which cluster continues.
-    let writes = cluster.shared.ledger().acknowledged() as u64 + 100;
-    let writes = try_join_all((0..writes).map(|value| node.writer().insert(0, value)));
-    cluster.call("a write of the newcomers", writes)?;
-    cluster.until("the second cluster", |cluster| cluster.is_healthy(&others, &[]))?;
+    let count_of_writes = site.cluster.report().acknowledged as u64 + 100;
+    let member = site.member(others[0]);
+    let writes = try_join_all((0..count_of_writes).map(|value| member.writer().insert(0, value)));
+    site.call("a write of the newcomers", writes)?;
+    drop(member);
+    site.until("the second cluster", |site| site.is_healthy(&others, &[]))?;
 
-    let first = cluster.voters[0];
-    let lineage = cluster.status(first).and_then(|status| status.lineage);
-    let lineage = lineage.ok_or_else(|| cluster.stalled("no lineage"))?;
-    let endpoint = cluster.world.host(first).endpoint();
-    cluster.call("a dial", async move { node.network.discovery().sync_with(endpoint).await })?;
-    cluster.until("the newcomers to stop", |cluster| {
-        let blocked = |host: &HostId| cluster.status(*host)?.blocked.clone();
-        others.iter().all(|host| blocked(host) == Some(Blocked::Stopped(lineage)))
-    })?;
-    cluster.verify()?;
+    let first = site.voters[0];
+    let lineage = site.status(first).and_then(|status| status.lineage);
+    let lineage = lineage.ok_or_else(|| site.stalled("no lineage"))?;
+    site.dial(others[0], first)?;
+    await_stop(site, &others, lineage)?;
+    site.verify()?;
 
     // Six writers would exceed the default number of voters.
-    if count == 3 || cluster.rng.chance(500_000) {
-        return others.into_iter().try_for_each(|host| cluster.stop(host));
+    if count == 3 || site.rng.chance(500_000) {
+        return others.into_iter().try_for_each(|host| site.stop(host));
     }
-    let node = cluster.node(cluster.roles(&others)?.0);
-    cluster.discarded = Some(node.writer().version());
-    cluster.call("yield_to", async move { node.admin.yield_to(lineage).await })?;
-    others.into_iter().for_each(|host| cluster.add_voter(host));
+    site.discarded = Some(site.member(site.roles(&others)?.0).writer().version());
+    yield_to(site, &others, lineage)
+}
+
+/// Waits until a second cluster has stopped because it has met `lineage`.
+pub(super) fn await_stop(
+    site: &mut Site,
+    hosts: &[HostId],
+    lineage: Lineage,
+) -> Result<(), Failure> {
+    site.until("the second cluster to stop", |site| {
+        let blocked = |host: &HostId| site.status(*host)?.blocked.clone();
+        hosts.iter().all(|host| blocked(host) == Some(Blocked::Stopped(lineage)))
+    })
+}
+
+/// Has a second cluster discard its data, and counts its hosts as voters.
+pub(super) fn yield_to(site: &mut Site, hosts: &[HostId], lineage: Lineage) -> Result<(), Failure> {
+    let member = site.member(site.roles(hosts)?.0);
+    site.call("yield_to", member.admin.yield_to(lineage))?;
+    for host in hosts {
+        site.add_voter(*host);
+    }
     Ok(())
 }
 
-pub(super) fn hot_copy(cluster: &mut Cluster) -> Result<(), Failure> {
-    let follower = cluster.roles(&cluster.voters)?.1[0];
-    let copy = cluster.world.volume(follower).snapshot();
-    cluster.idle(500, 10_000)?;
-    cluster.stop(follower)?;
-    cluster.idle(0, 8_000)?;
-    cluster.world.volume(follower).restore(&copy);
-    cluster.start(&[follower])
+pub(super) fn hot_copy(site: &mut Site) -> Result<(), Failure> {
+    let follower = site.roles(&site.voters)?.1[0];
+    let copy = site.cluster.world().volume(follower).snapshot();
+    site.idle(500, 10_000)?;
+    site.stop(follower)?;
+    site.idle(0, 8_000)?;
+    site.cluster.world().volume(follower).restore(&copy);
+    site.start(&[follower])
 }
 
-pub(super) fn restore(cluster: &mut Cluster) -> Result<(), Failure> {
-    if cluster.readers.is_empty() {
-        cluster.add_reader();
+pub(super) fn restore(site: &mut Site) -> Result<(), Failure> {
+    if site.readers.is_empty() {
+        site.add_reader();
     }
-    let count = if cluster.rng.chance(500_000) { 1 } else { 3 };
-    cluster.resize(count)?;
-    let voters = cluster.voters.clone();
-    voters.iter().try_for_each(|host| cluster.stop(*host))?;
-    let copies: Vec<_> = voters.iter().map(|host| cluster.world.volume(*host).snapshot()).collect();
-    let backup = cluster.shared.ledger();
+    let count = if site.rng.chance(500_000) { 1 } else { 3 };
+    site.resize(count)?;
+    let voters = site.voters.clone();
+    voters.iter().try_for_each(|host| site.stop(*host))?;
+    let copies: Vec<_> =
+        voters.iter().map(|host| site.cluster.world().volume(*host).snapshot()).collect();
+    let backup = site.cluster.moment();
 
-    cluster.start(&voters)?;
-    cluster.settle()?;
-    cluster.idle(0, 5_000)?;
-    cluster.verify()?;
-    voters.iter().try_for_each(|host| cluster.stop(*host))?;
+    site.start(&voters)?;
+    site.settle()?;
+    site.idle(0, 5_000)?;
+    site.verify()?;
+    voters.iter().try_for_each(|host| site.stop(*host))?;
 
-    cluster.idle(0, 8_000)?;
-    voters.iter().zip(copies).for_each(|(host, copy)| cluster.world.volume(*host).restore(&copy));
-    cluster.shared.lock().ledger.roll_back(&backup);
-    cluster.start(&voters)?;
+    site.idle(0, 8_000)?;
+    voters
+        .iter()
+        .zip(copies)
+        .for_each(|(host, copy)| site.cluster.world().volume(*host).restore(&copy));
+    site.cluster.note_restore(backup, backup);
+    site.start(&voters)?;
     // A reader notices killed writers only when its connections time out.
-    cluster.idle(8_000, 8_000)
+    site.idle(8_000, 8_000)
 }
 
-pub(super) fn backup(cluster: &mut Cluster) -> Result<(), Failure> {
-    if cluster.readers.is_empty() {
-        cluster.add_reader();
+pub(super) fn backup(site: &mut Site) -> Result<(), Failure> {
+    if site.readers.is_empty() {
+        site.add_reader();
     }
-    let target = restore_backup(cluster)?;
-    cluster.start(&[target])?;
-    cluster.write(&[target])?;
-    if Some(cluster.node(target).writer().version()) <= cluster.discarded {
+    let target = restore_backup(site)?;
+    site.start(&[target])?;
+    site.write(&[target])?;
+    if Some(site.member(target).writer().version()) <= site.discarded {
         return Err(Failure::safety("versions went backwards"));
     }
-    redirect_readers(cluster, target)
+    redirect_readers(site, target)
 }
 
 /// Takes a backup, loses all voters, and restores the backup on a new host, which it returns.
-pub(super) fn restore_backup(cluster: &mut Cluster) -> Result<HostId, Failure> {
-    let (source, saved) = (cluster.voters[0], cluster.shared.ledger());
-    cluster.idle(1_000, 1_000)?;
-    let copy = cluster.world.volume(source).snapshot();
-    cluster.idle(0, 5_000)?;
-    cluster.discarded = Some(cluster.node(source).writer().version());
-    std::mem::take(&mut cluster.voters).into_iter().try_for_each(|host| cluster.stop(host))?;
-    cluster.idle(0, 8_000)?;
+pub(super) fn restore_backup(site: &mut Site) -> Result<HostId, Failure> {
+    let source = site.voters[0];
+    let saved = site.cluster.moment();
+    site.idle(1_000, 1_000)?;
+    let copy = site.cluster.world().volume(source).snapshot();
+    let copied = site.cluster.moment();
+    site.idle(0, 5_000)?;
+    site.discarded = Some(site.member(source).writer().version());
+    std::mem::take(&mut site.voters).into_iter().try_for_each(|host| site.stop(host))?;
+    site.idle(0, 8_000)?;
 
-    cluster.world.volume(source).restore(&copy);
-    let target = cluster.spawn(Role::Voter, true);
-    copy_by_backup(&mut cluster.world, source, target)?;
-    cluster.shared.lock().ledger = saved;
-    cluster.add_voter(target);
+    site.cluster.world().volume(source).restore(&copy);
+    let target = site.spawn(Role::Voter, true);
+    copy_by_backup(site.cluster.world(), source, target)?;
+    site.cluster.note_restore(saved, copied);
+    site.add_voter(target);
     Ok(target)
 }
 
@@ -126,49 +146,45 @@ fn copy_by_backup(world: &mut World, source: HostId, target: HostId) -> Result<(
 }
 
 /// Introduces `target` to the readers, whose seeds are gone.
-pub(super) fn redirect_readers(cluster: &mut Cluster, target: HostId) -> Result<(), Failure> {
-    for reader in cluster.readers.clone() {
-        let (reader, endpoint) = (cluster.node(reader), cluster.world.host(target).endpoint());
-        cluster
-            .call("a dial", async move { reader.network.discovery().sync_with(endpoint).await })?;
-    }
-    Ok(())
+pub(super) fn redirect_readers(site: &mut Site, target: HostId) -> Result<(), Failure> {
+    site.readers.clone().into_iter().try_for_each(|reader| site.dial(reader, target))
 }
 
-pub(super) fn restart_alone(cluster: &mut Cluster) -> Result<(), Failure> {
+pub(super) fn restart_alone(site: &mut Site) -> Result<(), Failure> {
     // The commit point is stored lazily, so only older writes must be readable.
-    let ledger = cluster.shared.ledger();
-    cluster.idle(3_000, 5_000)?;
-    let mut voters = cluster.voters.clone();
-    voters.iter().try_for_each(|host| cluster.stop(*host))?;
-    cluster.rng.shuffle(&mut voters);
-    cluster.start(&voters[..1])?;
-    cluster.idle(1_000, 10_000)?;
-    ledger.check(voters[0], &cluster.node(voters[0]).keys())?;
-    cluster.start(&voters)
+    let since = site.cluster.moment();
+    site.idle(3_000, 5_000)?;
+    let mut voters = site.voters.clone();
+    voters.iter().try_for_each(|host| site.stop(*host))?;
+    site.rng.shuffle(&mut voters);
+    site.start(&voters[..1])?;
+    site.idle(1_000, 10_000)?;
+    site.cluster.check_items(voters[0], since, &site.member(voters[0]).keys())?;
+    site.start(&voters)
 }
 
-pub(super) fn recover(cluster: &mut Cluster) -> Result<(), Failure> {
-    let replicated = cluster.shared.ledger();
-    cluster.verify()?;
-    let lost = [cluster.take_voter(), cluster.take_voter()];
+pub(super) fn recover(site: &mut Site) -> Result<(), Failure> {
+    let replicated = site.cluster.moment();
+    site.verify()?;
+    let lost = [site.take_voter(), site.take_voter()];
     // In half of the runs, the lost voters have writes that the survivor lacks.
-    let side = [&cluster.voters[..], &cluster.readers].concat();
-    let heal = cluster.rng.chance(500_000).then(|| cluster.partition(&side));
-    cluster.write(&lost)?;
-    cluster.discarded = Some(cluster.node(lost[0]).writer().version());
-    lost.into_iter().for_each(|host| cluster.kill(host));
-    heal.into_iter().for_each(|heal| cluster.world.inject(heal));
-    cluster.idle(8_000, 15_000)?;
-    let survivor = cluster.voters[0];
-    let keys = cluster.node(survivor).keys();
-    replicated.check(survivor, &keys)?;
-    cluster.shared.lock().ledger.limit_to(&keys);
-    if cluster.rng.chance(500_000) {
-        cluster.stop(survivor)?;
-        cluster.start(&[survivor])?;
-        cluster.idle(3_000, 8_000)?;
+    let side = [&site.voters[..], &site.readers].concat();
+    let heal = site.rng.chance(500_000).then(|| site.partition(&side));
+    site.write(&lost)?;
+    site.discarded = Some(site.member(lost[0]).writer().version());
+    lost.into_iter().for_each(|host| site.cluster.crash(host));
+    heal.into_iter().for_each(|heal| site.inject(heal));
+    site.idle(8_000, 15_000)?;
+    let survivor = site.voters[0];
+    let keys = site.member(survivor).keys();
+    site.cluster.check_items(survivor, replicated, &keys)?;
+    site.cluster.note_recovery(&keys);
+    if site.rng.chance(500_000) {
+        site.stop(survivor)?;
+        site.start(&[survivor])?;
+        site.idle(3_000, 8_000)?;
     }
-    let (node, gone) = (cluster.node(survivor), lost.map(|host| cluster.peer(host)));
-    cluster.call("recover", async move { node.admin.recover(gone).await })
+    let member = site.member(survivor);
+    let gone = lost.map(|host| site.peer(host));
+    site.call("recover", member.admin.recover(gone))
 }

@@ -1,27 +1,26 @@
-//! The program of a node: it opens the map and writes to it until it is stopped.
+//! The workload of a host: it opens the map and writes to it until it is stopped.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
-use mosaik_collections::{Changes, CollectionConfig, Map, MapReader, Version};
-use mosaik_driver::{book::Books, groups::Admin};
+use mosaik_collections::{Changes, CollectionConfig, Error, Map, MapReader, Version};
+use mosaik_driver::{Network, book::Books, groups::Admin};
 
-use super::write_history::Ledger;
 use crate::{
-    executor::{Host, Network},
+    cluster::{Node, Outcome, Processes, lock},
+    executor::{Host, NetworkBuilder},
     net::HostId,
-    presets::collections::{DATA_DIR, LOG},
-    swarm::millis,
+    presets::settings::LOG,
 };
 
-/// A running node.
-pub(super) struct Node {
+/// A running node that has opened the map.
+pub(super) struct Member {
     pub(super) founders: Option<usize>,
-    pub(super) network: Network,
     pub(super) admin: Admin,
+    node: Node,
     replica: Replica,
 }
 
@@ -41,13 +40,15 @@ pub(super) enum Role {
 }
 
 /// State that the nodes and the operator share. It outlives all processes.
-#[derive(Clone, Default)]
-pub(super) struct Shared(Arc<Mutex<State>>);
+#[derive(Default)]
+pub(super) struct Shared {
+    pub(super) members: Processes<Member>,
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) ledger: Ledger,
-    pub(super) nodes: BTreeMap<HostId, Arc<Node>>,
+    pub(super) roles: BTreeMap<HostId, Role>,
     /// The seeds with which nodes start from now on.
     pub(super) seeds: Vec<String>,
     /// True if nodes also find each other without seeds, as with mDNS.
@@ -58,7 +59,6 @@ pub(super) struct State {
     pub(super) snapshots: bool,
     /// How hosts open the map at their next start, unless at once and with default settings.
     pub(super) openings: BTreeMap<HostId, Opening>,
-    last_key: u64,
 }
 
 /// When and how a program opens the map.
@@ -69,40 +69,35 @@ pub(super) struct Opening {
     pub(super) founders: Option<usize>,
 }
 
-impl Node {
-    pub(super) async fn run(host: Host, role: Role, durable: bool, shared: Shared) {
-        let seeds = shared.lock().seeds.clone();
-        let mut builder = host.network("life cycle").with_bootstrap(seeds);
-        if role == Role::Foreign || !shared.lock().multicast {
-            builder = builder.with_books(Books::isolated());
-        }
-        if durable {
-            builder = builder.with_data_dir(DATA_DIR);
-            if shared.lock().snapshots {
-                builder = builder.with_log_bytes(LOG.0, LOG.1);
-            }
-        }
-        let network = builder.build().await.expect("nothing else runs on this host");
+impl Member {
+    pub(super) async fn run(node: Node, shared: Arc<Shared>) {
+        let host = node.host();
+        let role = shared.lock().roles[&host.id()];
         let opening = shared.lock().openings.remove(&host.id());
         if let Some(opening) = opening {
             host.sleep(opening.delay).await;
         }
-        let node = Arc::new(Self::open(network, role, opening.unwrap_or_default().founders));
-        let previous = shared.lock().nodes.insert(host.id(), Arc::clone(&node));
-        drop(previous);
+        let member = Self::open(node.clone(), role, opening.unwrap_or_default().founders);
+        let member = shared.members.add(&node, member);
         if matches!(role, Role::Voter | Role::NonVoting) {
-            host.spawn(Arc::clone(&node).client(host.clone(), shared));
+            node.spawn(Arc::clone(&member).client(shared));
         }
         host.stopping().await;
-        node.network.shutdown().await;
+        member.network().shutdown().await;
     }
 
-    /// Inserts a new key and records the outcome.
-    pub(super) async fn write(&self, shared: &Shared) -> Result<(), String> {
-        let key = shared.next_key();
-        let outcome = self.writer().insert(key, key).await;
-        shared.lock().ledger.record(key, &outcome);
-        outcome.map(drop).map_err(|error| error.to_string())
+    /// Inserts a new key, and enters the outcome in the ledger.
+    pub(super) async fn write(&self) -> Result<(), String> {
+        let write = self.node.begin_write();
+        let result = self.writer().insert(write.id(), write.id()).await;
+        // The state machine refuses no insert, so one whose result went unheard has been applied.
+        let is_applied = matches!(result, Err(Error::Unheard(_)));
+        write.finish(if is_applied { Outcome::Acknowledged } else { Outcome::from(&result) });
+        result.map(drop).map_err(|error| error.to_string())
+    }
+
+    pub(super) const fn network(&self) -> &Network {
+        self.node.network()
     }
 
     pub(super) fn writer(&self) -> &Map<u64, u64> {
@@ -134,41 +129,39 @@ impl Node {
         synced.map(drop).map_err(|error| error.to_string())
     }
 
-    fn open(network: Network, role: Role, founders: Option<usize>) -> Self {
+    fn open(node: Node, role: Role, founders: Option<usize>) -> Self {
         if role == Role::Reader {
-            let map = Map::<u64, u64>::reader(&network, "map");
-            return Self { founders, network, admin: map.admin(), replica: Replica::Reader(map) };
+            let map = Map::<u64, u64>::reader(node.network(), "map");
+            return Self { founders, node, admin: map.admin(), replica: Replica::Reader(map) };
         }
         let config =
             founders.into_iter().fold(CollectionConfig::default(), CollectionConfig::with_founders);
         let config = if role == Role::NonVoting { config.non_voting() } else { config };
-        let map = Map::<u64, u64>::writer_with_config(&network, "map", config);
-        Self { founders, network, admin: map.admin(), replica: Replica::Writer(map) }
+        let map = Map::<u64, u64>::writer_with_config(node.network(), "map", config);
+        Self { founders, node, admin: map.admin(), replica: Replica::Writer(map) }
     }
 
-    async fn client(self: Arc<Self>, host: Host, shared: Shared) {
-        let mut rng = host.rng("client");
+    async fn client(self: Arc<Self>, shared: Arc<Shared>) {
         loop {
             // The ledger checks failed writes too.
-            let _ = self.write(&shared).await;
-            let pause = millis(&mut rng, 1, if shared.lock().slow { 20_000 } else { 1_000 });
-            host.sleep(pause).await;
+            let _ = self.write().await;
+            let seconds = if shared.lock().slow { 20 } else { 1 };
+            self.node.sleep_up_to(Duration::from_secs(seconds)).await;
         }
     }
 }
 
 impl Shared {
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
-    pub(super) fn ledger(&self) -> Ledger {
-        self.lock().ledger.clone()
-    }
-
-    fn next_key(&self) -> u64 {
-        let mut state = self.lock();
-        state.last_key += 1;
-        state.last_key
+    pub(super) fn configure(&self, host: &Host, durable: bool) -> NetworkBuilder {
+        let state = self.lock();
+        let mut builder = host.network("life cycle").with_bootstrap(state.seeds.clone());
+        if state.roles[&host.id()] == Role::Foreign || !state.multicast {
+            builder = builder.with_books(Books::isolated());
+        }
+        if durable && state.snapshots { builder.with_log_bytes(LOG.0, LOG.1) } else { builder }
     }
 }

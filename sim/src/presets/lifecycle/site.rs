@@ -6,8 +6,9 @@ use futures_util::{StreamExt, future::try_join_all};
 use mosaik_collections::{Change, Version};
 use mosaik_proto::{PeerId, groups::Status, rng::Rng};
 
-use super::node::{Node, Role, Shared};
+use super::member::{Member, Role, Shared};
 use crate::{
+    cluster::{self, Cluster, Load, Rule},
     executor::{Options, Paths, World},
     failure::Failure,
     net::{self, HostId},
@@ -19,10 +20,10 @@ use crate::{
 /// The timeout of an operation. It is well below `dead_voter_timeout`, which must not be needed.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) struct Cluster {
-    pub(super) world: World,
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
     pub(super) rng: Rng,
-    pub(super) shared: Shared,
+    pub(super) shared: Arc<Shared>,
     /// The hosts that are meant to vote.
     pub(super) voters: Vec<HostId>,
     pub(super) readers: Vec<HostId>,
@@ -32,17 +33,18 @@ pub(super) struct Cluster {
     pinned: bool,
 }
 
-impl Cluster {
+impl Site {
     pub(super) fn new(seed: u64, round_trip: Duration, trace: bool) -> Self {
         let net = net::Options { latency: round_trip / 2..=round_trip / 2, ..Default::default() };
         let mut world = World::with_options(seed, Options { net, trace, ..Options::default() });
         world.speak_quic(Paths::default());
-        let (mut rng, shared) = (generator(seed).fork("operator"), Shared::default());
+        let mut rng = generator(seed).fork("operator");
+        let shared = Arc::new(Shared::default());
         shared.lock().multicast = rng.chance(500_000);
         shared.lock().snapshots = rng.fork("snapshots").chance(500_000);
         let pinned = rng.chance(500_000);
         Self {
-            world,
+            cluster: Cluster::preset(world, Load(Arc::clone(&shared), Member::run)),
             rng,
             shared,
             voters: Vec::new(),
@@ -54,10 +56,12 @@ impl Cluster {
 
     /// Adds a host. Its node starts as soon as the world runs.
     pub(super) fn spawn(&mut self, role: Role, durable: bool) -> HostId {
-        let shared = self.shared.clone();
-        let program = move |host| Node::run(host, role, durable, shared.clone());
-        let host = self.world.spawn_node(&format!("{role:?}"), program);
-        self.world.place(host, self.world.host(host).addr().ip(), None);
+        let shared = Arc::clone(&self.shared);
+        let kind = if durable { cluster::Role::Server } else { cluster::Role::Client };
+        let host = self.cluster.add_member(kind, move |host| shared.configure(host, durable));
+        self.shared.lock().roles.insert(host, role);
+        let ip = self.cluster.host(host).addr().ip();
+        self.cluster.world().place(host, ip, None);
         host
     }
 
@@ -82,7 +86,7 @@ impl Cluster {
     /// Sets the seeds for later starts. Running nodes keep theirs.
     pub(super) fn set_seeds(&self, hosts: &[HostId]) {
         let seed = |host: &HostId| {
-            let addr = self.world.host(*host).addr();
+            let addr = self.cluster.host(*host).addr();
             if self.pinned { format!("{}@{addr}", self.peer(*host)) } else { addr.to_string() }
         };
         self.shared.lock().seeds = hosts.iter().map(seed).collect();
@@ -105,20 +109,20 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, hosts: &[HostId]) -> Result<(), Failure> {
-        hosts.iter().for_each(|host| self.world.inject(Fault::Start(*host)));
+        for host in hosts {
+            self.inject(Fault::Start(*host));
+        }
         self.until("a start", |it| hosts.iter().all(|host| it.status(*host).is_some()))
     }
 
-    pub(super) fn kill(&mut self, host: HostId) {
-        self.world.inject(Fault::Crash(host));
-        let node = self.shared.lock().nodes.remove(&host);
-        drop(node);
+    pub(super) fn inject(&mut self, fault: Fault) {
+        self.cluster.world().inject(fault);
     }
 
     pub(super) fn shut_down(&mut self, host: HostId) -> Result<(), Failure> {
-        self.world.inject(Fault::Shutdown(host));
-        self.until("a shutdown", |cluster| !cluster.world.is_running(host))?;
-        self.kill(host);
+        self.inject(Fault::Shutdown(host));
+        self.until("a shutdown", |site| !site.cluster.is_running(host))?;
+        self.cluster.crash(host);
         Ok(())
     }
 
@@ -127,21 +131,22 @@ impl Cluster {
         if self.rng.chance(500_000) {
             return self.shut_down(host);
         }
-        self.kill(host);
+        self.cluster.crash(host);
         Ok(())
     }
 
     pub(super) fn retire(&mut self, host: HostId) -> Result<(), Failure> {
-        let node = self.node(host);
-        self.call("retire", async move { node.network.retire().await })?;
+        let member = self.member(host);
+        self.call("retire", async move { member.network().retire().await })?;
         self.shut_down(host)
     }
 
     /// Partitions `side` from all other hosts, and returns the fault that heals the partition.
     pub(super) fn partition(&mut self, side: &[HostId]) -> Fault {
-        let rest: Vec<_> = self.world.hosts().filter(|host| !side.contains(host)).collect();
+        let rest: Vec<_> =
+            self.cluster.world().hosts().filter(|host| !side.contains(host)).collect();
         let paths = both_ways(side, &rest);
-        self.world.inject(Fault::Cut(paths.clone()));
+        self.inject(Fault::Cut(paths.clone()));
         Fault::Mend(paths)
     }
 
@@ -153,20 +158,17 @@ impl Cluster {
 
     pub(super) fn wait_for(&mut self, time: Duration) -> Result<(), Failure> {
         self.shared.lock().slow = time > TIMEOUT;
-        self.world.run_for(time.saturating_sub(TIMEOUT))?;
+        self.cluster.run_for(time.saturating_sub(TIMEOUT))?;
         self.shared.lock().slow = false;
-        self.world.run_for(time.min(TIMEOUT))
+        self.cluster.run_for(time.min(TIMEOUT))
     }
 
     /// Writes on all of `hosts` at once, and returns the time until the last acknowledgement.
     pub(super) fn write(&mut self, hosts: &[HostId]) -> Result<Duration, Failure> {
-        let begin = self.world.now();
-        let writes = try_join_all(hosts.iter().map(|host| {
-            let (node, shared) = (self.node(*host), self.shared.clone());
-            async move { node.write(&shared).await }
-        }));
-        self.call("a write", writes)?;
-        Ok(self.world.now().since(begin))
+        let begin = self.cluster.now();
+        let members: Vec<_> = hosts.iter().map(|host| self.member(*host)).collect();
+        self.call("a write", try_join_all(members.iter().map(|member| member.write())))?;
+        Ok(self.cluster.now().since(begin))
     }
 
     /// Waits until all nodes are online, and agree on the term and on the intended voters.
@@ -190,16 +192,16 @@ impl Cluster {
     }
 
     /// Checks that every voter can write, and that a linearizable read on every node returns all
-    /// acknowledged writes. Returns their number.
-    pub(super) fn verify(&mut self) -> Result<usize, Failure> {
+    /// acknowledged writes.
+    pub(super) fn verify(&mut self) -> Result<(), Failure> {
         self.write(&self.voters.clone())?;
-        let ledger = self.shared.ledger();
+        let since = self.cluster.moment();
         for host in [&self.voters[..], &self.readers].concat() {
-            let node = self.node(host);
-            self.call("a linearizable read", async move { node.sync().await })?;
-            ledger.check(host, &self.node(host).keys())?;
+            let member = self.member(host);
+            self.call("a linearizable read", member.sync())?;
+            self.cluster.check_items(host, since, &member.keys())?;
         }
-        Ok(ledger.acknowledged())
+        Ok(())
     }
 
     /// Checks that versions continue above the discarded one, and that a watch which resumes from
@@ -207,7 +209,7 @@ impl Cluster {
     pub(super) fn resume_watches(&mut self) -> Result<(), Failure> {
         let Some(discarded) = self.discarded.take() else { return Ok(()) };
         for host in [&self.voters[..], &self.readers].concat() {
-            let mut changes = self.node(host).changes_since(discarded);
+            let mut changes = self.member(host).changes_since(discarded);
             let first =
                 self.call("a watch", async move { changes.next().await.ok_or("it ended") })?;
             if !matches!(first, Change::Reset { version, .. } if version > discarded) {
@@ -224,42 +226,45 @@ impl Cluster {
         what: &str,
         holds: impl Fn(&Self) -> bool,
     ) -> Result<(), Failure> {
-        let limit = self.world.now() + TIMEOUT;
+        let limit = self.cluster.now() + TIMEOUT;
         while !holds(self) {
-            if self.world.now() >= limit {
+            if self.cluster.now() >= limit {
                 return Err(self.stalled(format_args!("timed out waiting for {what}")));
             }
-            self.world.run_for(Duration::from_millis(10))?;
+            self.cluster.run_for(Duration::from_millis(10))?;
         }
         Ok(())
     }
 
     /// Runs an operation that must succeed.
-    pub(super) fn call<T: Send + 'static, E: Display + Send + 'static>(
+    pub(super) fn call<T, E: Display>(
         &mut self,
         what: &str,
-        call: impl Future<Output = Result<T, E>> + Send + 'static,
+        call: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        match self.world.block_on(self.world.now() + TIMEOUT, call) {
-            Ok(result) => {
-                result.map_err(|error| self.stalled(format_args!("{what} failed: {error}")))
-            }
-            Err(Failure::Liveness(_)) => Err(self.stalled(format_args!("{what} timed out"))),
-            Err(other) => Err(other),
-        }
+        let result = self.cluster.try_within(TIMEOUT, call)?;
+        let result = result.ok_or_else(|| self.stalled(format_args!("{what} timed out")))?;
+        result.map_err(|error| self.stalled(format_args!("{what} failed: {error}")))
     }
 
-    /// The node of a running host.
-    pub(super) fn node(&self, host: HostId) -> Arc<Node> {
-        Arc::clone(&self.shared.lock().nodes[&host])
+    /// Has the node of a host dial another one.
+    pub(super) fn dial(&mut self, from: HostId, to: HostId) -> Result<(), Failure> {
+        let member = self.member(from);
+        let endpoint = self.cluster.host(to).endpoint();
+        self.call("a dial", member.network().discovery().sync_with(endpoint)).map(drop)
+    }
+
+    /// The member on a running host. Drop it before the host stops.
+    pub(super) fn member(&self, host: HostId) -> Arc<Member> {
+        self.shared.members.get(host).expect("the host has opened the map")
     }
 
     pub(super) fn status(&self, host: HostId) -> Option<Arc<Status>> {
-        self.shared.lock().nodes.get(&host).map(|node| node.admin.status())
+        self.shared.members.get(host).map(|member| member.admin.status())
     }
 
     pub(super) fn peer(&self, host: HostId) -> PeerId {
-        self.world.host(host).peer_id()
+        self.cluster.host(host).peer_id()
     }
 
     /// The leader and the followers among `voters`.
@@ -278,7 +283,7 @@ impl Cluster {
             let voters = format!("{linked} of {} voters", voters.len());
             Some(format!("\n    {host}: {role:?}, {term:?}, {lineage:?}, {voters}, {blocked:?}"))
         };
-        let nodes: String = self.world.hosts().filter_map(describe).collect();
-        Failure::Liveness(format!("at {:?}: {what}{nodes}", self.world.now()))
+        let nodes: String = self.cluster.hosts().into_iter().filter_map(describe).collect();
+        self.cluster.violation(Rule::Progress, format_args!("{what}{nodes}"))
     }
 }
