@@ -15,11 +15,12 @@ use mosaik_proto::{Digest, time::Instant};
 
 use self::call_history::{Ledger, Phase};
 pub use self::interruptions::CallCut;
+use super::settings::draw_options;
 use crate::{
     clock::Clock,
+    cluster::{Cluster, Load, Role},
     executor::{Options, Paths, World},
     failure::Failure,
-    net,
     scenario::generator,
     swarm::Swarm,
 };
@@ -100,59 +101,58 @@ impl Functions {
     /// Fails if a call hangs, gets a wrong response, runs although it was reported as not run, or
     /// runs twice despite an idempotency key, and if a signal of a caller or handler is wrong.
     pub fn run(&self) -> Result<FunctionsReport, Failure> {
-        let (swarm, ledger) = (self.swarm(), Arc::new(Ledger::default()));
+        let swarm = self.swarm();
+        let ledger = Arc::new(Ledger::default());
         let mut rng = generator(self.seed).fork("level 2 function faults");
-        let net = net::Options::random(&mut rng, 300_000);
+        let options = draw_options(&mut rng, self.trace);
         let clocks = (0..HANDLERS + CALLERS).map(|_| Clock::random(&mut rng)).collect();
         let clocks = if swarm.drift { clocks } else { Vec::new() };
-        let options = Options { net, clocks, stamped: false, trace: self.trace };
-        let mut world = World::with_options(self.seed, options);
+        let mut world = World::with_options(self.seed, Options { clocks, ..options });
         if self.seed.is_multiple_of(QUIC_SEEDS) {
             world.speak_quic(Paths::default());
         }
-        world.spawn_nodes("handler", HANDLERS, &ledger, programs::serve);
-        world.spawn_nodes("caller", CALLERS, &ledger, programs::call);
+        let mut cluster = Cluster::preset(world, Load(Arc::clone(&ledger), programs::run));
+        cluster.add_members(Role::Client, HANDLERS + CALLERS, programs::configure);
         let calm = Instant::ZERO + self.faults;
-        let hosts: Vec<_> = world.hosts().collect();
-        let mut faults = swarm.plan(&mut rng, &hosts, Instant::ZERO + WARM_UP, calm);
+        let mut faults = swarm.plan(&mut rng, &cluster.hosts(), Instant::ZERO + WARM_UP, calm);
         faults.sort_by_key(|(at, _)| *at);
         for (at, fault) in faults {
-            world.run_until(at)?;
-            ledger.facts.before(&fault, &world);
-            world.inject(fault);
-            ledger.facts.after(&world);
+            cluster.run_until(at)?;
+            ledger.facts.before(&fault, cluster.world());
+            cluster.world().inject(fault);
+            ledger.facts.after(cluster.world());
         }
         ledger.enter(Phase::Calm);
         let players = CALLERS * programs::PLAYERS;
-        let recovered = world.run_until_holds(calm + RECOVERY, |_| ledger.recovered(players))?;
+        let recovered = cluster.run_until_holds(calm + RECOVERY, |_| ledger.recovered(players))?;
         ledger.enter(Phase::Well);
-        world.run_for(STABLE)?;
+        cluster.run_for(STABLE)?;
         ledger.enter(Phase::Over);
-        world.run_until_holds(world.now() + RECOVERY, |_| ledger.settled())?;
-        world.run_until(calm + STALE_LINKS)?;
-        toggle_handlers(&mut world, &ledger)?;
-        world.shut_down(SHUTDOWN_TIMEOUT)?;
+        cluster.run_until_holds(cluster.now() + RECOVERY, |_| ledger.settled())?;
+        cluster.run_until(calm + STALE_LINKS)?;
+        toggle_handlers(&mut cluster, &ledger)?;
+        cluster.shut_down(SHUTDOWN_TIMEOUT)?;
         Ok(FunctionsReport {
             swarm,
             recovered: recovered.since(calm),
             calls: ledger.counts(),
-            trace: world.trace_hash(),
+            trace: cluster.report().trace,
         })
     }
 }
 
 /// Checks that the signals of all callers fire after the faults, when all handlers are dropped, and
 /// when they return.
-fn toggle_handlers(world: &mut World, ledger: &Ledger) -> Result<(), Failure> {
+fn toggle_handlers(cluster: &mut Cluster, ledger: &Ledger) -> Result<(), Failure> {
     for phase in [Phase::Over, Phase::Withdrawn, Phase::Over] {
         ledger.enter(phase);
         // A handler that was just dropped is registered again within this time.
-        world.run_for(Duration::from_secs(1))?;
+        cluster.run_for(Duration::from_secs(1))?;
         let served = phase == Phase::Over;
-        world.run_until_holds(world.now() + RECOVERY, |_| ledger.facts.settled(served))?;
+        cluster.run_until_holds(cluster.now() + RECOVERY, |_| ledger.facts.settled(served))?;
         ledger.facts.set_disturbed([]);
     }
-    ledger.facts.set_disturbed(world.hosts());
+    ledger.facts.set_disturbed(cluster.hosts());
     Ok(())
 }
 

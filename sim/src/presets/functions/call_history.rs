@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use mosaik_driver::functions::CallError;
 use serde::{Deserialize, Serialize};
 
 use super::{CallCounts, facts::Facts};
+use crate::cluster::lock;
 
 /// The number of consecutive successful calls after which a client counts as recovered.
 pub(super) const IN_A_ROW: u32 = 5;
@@ -82,7 +83,7 @@ struct Book {
 
 impl Ledger {
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.book)
     }
 
     /// Allocates a unique number.

@@ -2,13 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
 use mosaik_proto::time::Instant;
 
 use crate::{
+    cluster::lock,
     executor::{Host, World},
     net::HostId,
     world::Fault,
@@ -43,7 +44,7 @@ struct State {
 
 impl Facts {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Records a fault that is about to be injected.

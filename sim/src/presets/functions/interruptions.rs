@@ -3,14 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use mosaik_driver::Network;
 use mosaik_proto::{PeerId, time::Instant};
 
 use super::{
     call_history::{Ask, Behaviour, IN_A_ROW, Ledger, Phase},
     offer::{Offer, function},
-    programs::join,
+    programs::configure,
 };
 use crate::{
+    cluster::{Cluster, Load, Node, Role},
     executor::{Host, World},
     failure::Failure,
     net::HostId,
@@ -20,7 +22,8 @@ use crate::{
 /// The handler that is interrupted.
 const HANDLER: HostId = HostId(0);
 const CALLER: HostId = HostId(1);
-const SPARE: HostId = HostId(2);
+/// The third host is a spare handler.
+const HOSTS: usize = 3;
 const CALLS: u64 = 4;
 /// The call timeout, which is longer than any interruption.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,32 +51,20 @@ impl CallCut {
     /// If a call is late or fails without need, or one with a key runs twice.
     pub fn run(self) -> Result<bool, Failure> {
         let ledger = Arc::new(Ledger::default());
-        let mut world = World::new(self.seed);
-        for at in [HANDLER, CALLER, SPARE] {
-            let ledger = Arc::clone(&ledger);
-            world.spawn_node(&format!("{at}"), move |host| {
-                let ledger = Arc::clone(&ledger);
-                async move {
-                    if at == CALLER {
-                        self.call(host, ledger).await
-                    } else {
-                        serve(host, ledger).await
-                    }
-                }
-            });
-        }
-        world.run_until_holds(Instant::ZERO + CALL_TIMEOUT, |_| ledger.recovered(1))?;
+        let workload = Load(Arc::new((self, Arc::clone(&ledger))), run);
+        let mut cluster = Cluster::preset(World::new(self.seed), workload);
+        cluster.add_members(Role::Client, HOSTS, configure);
+        cluster.run_until_holds(Instant::ZERO + CALL_TIMEOUT, |_| ledger.recovered(1))?;
         let path = if self.of_handler { (HANDLER, CALLER) } else { (CALLER, HANDLER) };
-        world.after_messages(path, self.message, self.kind.faults());
+        cluster.world().after_messages(path, self.message, self.kind.faults());
         ledger.enter(Phase::Calm);
-        world.run_for(Duration::from_secs(2))?;
-        let cut = world.is_sprung();
-        world.run_until_holds(world.now() + 2 * CALL_TIMEOUT, |_| ledger.recovered(2))?;
+        cluster.run_for(Duration::from_secs(2))?;
+        let cut = cluster.world().is_sprung();
+        cluster.run_until_holds(cluster.now() + 2 * CALL_TIMEOUT, |_| ledger.recovered(2))?;
         Ok(cut)
     }
 
-    async fn call(self, host: Host, ledger: Arc<Ledger>) {
-        let network = join(&host).await;
+    async fn call(self, host: Host, network: &Network, ledger: Arc<Ledger>) {
         let handler: PeerId = host.endpoint_of(HANDLER).id;
         let caller = network.functions().caller().with_function_id(function());
         let caller = caller.prefer(move |peer| u32::from(peer.id() != handler));
@@ -115,8 +106,11 @@ impl CallCut {
     }
 }
 
-async fn serve(host: Host, ledger: Arc<Ledger>) {
-    let network = join(&host).await;
-    let _handler = Offer::new(&host, &network, &ledger, usize::MAX);
-    host.stopping().await;
+async fn run(node: Node, state: Arc<(CallCut, Arc<Ledger>)>) {
+    let (cut, ledger) = &*state;
+    if node.host().id() == CALLER {
+        return cut.call(node.host().clone(), node.network(), Arc::clone(ledger)).await;
+    }
+    let _handler = Offer::new(node.host(), node.network(), ledger, usize::MAX);
+    node.host().stopping().await;
 }

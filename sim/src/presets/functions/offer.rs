@@ -8,14 +8,17 @@ use std::{
     time::Duration,
 };
 
-use mosaik_driver::functions::{Caller, Handler};
+use mosaik_driver::{
+    Network,
+    functions::{Caller, Handler},
+};
 use mosaik_proto::ids::FunctionId;
 
 use super::{
     call_history::{Ask, Behaviour, Ledger},
     facts::SAMPLING,
 };
-use crate::executor::{Host, Network};
+use crate::executor::Host;
 
 type Reply = (u64, Vec<u8>);
 pub(super) type Work = Caller<Ask, Reply, u64>;

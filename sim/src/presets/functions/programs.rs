@@ -3,18 +3,20 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, select};
-use mosaik_driver::discovery::ConfigBuilder;
+use mosaik_driver::Network;
 use mosaik_proto::{Digest, rng::Rng};
 
 use super::{
+    HANDLERS,
     call_history::{Ask, Behaviour, Ledger, Phase, Told},
     facts::SAMPLING,
     offer::{Offer, Work, function},
     signals::Observer,
 };
 use crate::{
-    executor::{Host, Network},
-    net::HostId,
+    cluster::Node,
+    executor::{Host, NetworkBuilder},
+    presets::settings::other_seeds,
     swarm::millis,
 };
 
@@ -26,13 +28,20 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// host cannot use it all up.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Starts a node that knows the first three hosts.
-pub(super) async fn join(host: &Host) -> Network {
-    let others = (0..3).map(|other| host.endpoint_of(HostId(other)));
-    let others = others.filter(|other| other.id != host.peer_id()).collect::<Vec<_>>();
-    let discovery = ConfigBuilder::default().with_bootstrap(others);
-    let network = host.network("level 2 functions").with_discovery(discovery).build().await;
-    network.expect("no other node is running")
+/// Configures a node that knows the first three hosts.
+pub(super) fn configure(host: &Host) -> NetworkBuilder {
+    host.network("level 2 functions").with_bootstrap(other_seeds(host, 0..3))
+}
+
+/// The workload of a host. The first hosts are handlers, and the others callers.
+pub(super) async fn run(node: Node, ledger: Arc<Ledger>) {
+    let host = node.host().clone();
+    let network = node.network().clone();
+    if host.id().0 < HANDLERS {
+        serve(host, network, ledger).await;
+    } else {
+        call(host, network, ledger).await;
+    }
 }
 
 /// Resolves once the phase is one that `holds` accepts.
@@ -43,8 +52,7 @@ async fn until(host: &Host, ledger: &Ledger, holds: impl Fn(Phase) -> bool) {
 }
 
 /// Runs a handler that is periodically withdrawn and registered with a new concurrency limit.
-pub(super) async fn serve(host: Host, ledger: Arc<Ledger>) {
-    let network = join(&host).await;
+async fn serve(host: Host, network: Network, ledger: Arc<Ledger>) {
     let mut rng = host.rng(&format!("handler {}", ledger.number()));
     loop {
         let few = ledger.phase() == Phase::Faults && rng.chance(400_000);
@@ -65,8 +73,7 @@ pub(super) async fn serve(host: Host, ledger: Arc<Ledger>) {
 }
 
 /// The program of a caller. Some also serve one call at a time, and use that handler themselves.
-pub(super) async fn call(host: Host, ledger: Arc<Ledger>) {
-    let network = join(&host).await;
+async fn call(host: Host, network: Network, ledger: Arc<Ledger>) {
     let mut rng = host.rng(&format!("caller {}", ledger.number()));
     let time = millis(&mut rng, 300, 6_000);
     let own = host.rng("own handler").chance(250_000);
@@ -81,7 +88,7 @@ pub(super) async fn call(host: Host, ledger: Arc<Ledger>) {
     Observer::spawn(&host, &network, &ledger, &callers[0], 1);
     Observer::spawn(&host, &network, &ledger, &callers[1], 2);
     for player in 0..PLAYERS {
-        let name = format!("{} player {player}", host.name());
+        let name = format!("caller {} player {player}", host.id().0 - HANDLERS);
         host.spawn(play(host.clone(), Arc::clone(&ledger), callers.clone(), (name, time)));
     }
     host.stopping().await;

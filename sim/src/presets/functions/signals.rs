@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
+use mosaik_driver::Network;
 use mosaik_proto::time::Instant;
 
 use super::{call_history::Ledger, facts::SAMPLING, offer::Work};
-use crate::{
-    executor::{Host, Network},
-    net::HostId,
-};
+use crate::{executor::Host, net::HostId};
 
 /// Awaits and reads the signals of one caller, and checks each.
 #[derive(Clone)]
