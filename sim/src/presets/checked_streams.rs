@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -29,6 +29,7 @@ use crate::{
             ConsumerSignals, HandleId, Opened, PeerSignals, StreamSignals, Subscriber,
         },
     },
+    cluster::lock,
     executor::{Host, Item},
 };
 
@@ -45,10 +46,6 @@ impl Facts {
     pub(super) fn lock(&self) -> MutexGuard<'_, StreamSignals> {
         lock(&self.0)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A producer that records the items that it accepts.

@@ -8,11 +8,13 @@ use std::{fmt, sync::Arc, time::Duration};
 use mosaik_proto::{Digest, rng::Rng, time::Instant};
 
 use self::programs::{Phase, Plan, Progress};
+use super::settings::draw_options;
 use crate::{
     checkers::stream_signals::NOTICE,
+    cluster::{Cluster, Load, Role},
     executor::{Options, World},
     failure::Failure,
-    net::{self, HostId},
+    net::HostId,
     scenario::generator,
     swarm::{self, Swarm},
     world::Fault,
@@ -120,38 +122,38 @@ impl Endings {
     pub fn run(&self) -> Result<EndingsReport, Failure> {
         let mut rng = generator(self.seed).fork("endings");
         let plan = Arc::new(Plan::draw(&mut rng, self.ending));
-        let net = net::Options::random(&mut rng, 300_000);
-        let options = Options { net, clocks: Vec::new(), stamped: true, trace: self.trace };
-        let mut world = World::with_options(self.seed, options);
-        world.spawn_nodes("node", 1 + CONSUMERS, &plan, programs::run);
-        world.run_until_holds(Instant::ZERO + RECOVERY, |_| plan.begin())?;
+        let options = Options { stamped: true, ..draw_options(&mut rng, self.trace) };
+        let workload = Load(Arc::clone(&plan), programs::run);
+        let mut cluster = Cluster::preset(World::with_options(self.seed, options), workload);
+        cluster.add_members(Role::Client, 1 + CONSUMERS, programs::configure);
+        cluster.run_until_holds(Instant::ZERO + RECOVERY, |_| plan.begin())?;
 
         let swarm = Swarm { crashes: false, departures: false, ..Swarm::draw(&mut rng) };
-        let now = world.now();
-        world.run_faults(swarm, &mut rng, now.since(Instant::ZERO), now + FAULTS)?;
-        catch_up(&mut world, &plan)?;
+        let now = cluster.now();
+        cluster.run_swarm(swarm, &mut rng, now..now + FAULTS)?;
+        catch_up(&mut cluster, &plan)?;
         let before = plan.progress().missed();
 
         plan.enter(Phase::Sending);
-        world.run_for(swarm::millis(&mut rng, 500, 7_000))?;
+        cluster.run_for(swarm::millis(&mut rng, 500, 7_000))?;
         let loses_packets = rng.chance(300_000);
-        world.inject(Fault::Loss(if loses_packets { 100_000 } else { 0 }));
-        self.end(&mut world, &plan, &mut rng);
-        world.run_for(SLOW_AFTER_END)?;
-        world.inject(Fault::Loss(0));
+        cluster.world().inject(Fault::Loss(if loses_packets { 100_000 } else { 0 }));
+        self.end(cluster.world(), &plan, &mut rng);
+        cluster.run_for(SLOW_AFTER_END)?;
+        cluster.world().inject(Fault::Loss(0));
         plan.enter(Phase::Ended { slow: false });
-        world.run_for(NOTICE)?;
+        cluster.run_for(NOTICE)?;
         plan.progress().check_ended(&plan, self.ending.is_announced() && !loses_packets)?;
         let missed = plan.progress().missed() - before;
         let unknown_gaps = plan.progress().unknown_gaps();
 
         if self.ending.is_temporary() {
             plan.facts.lock().cut_off(None, plan.first_producer());
-            world.inject(Fault::Calm);
-            catch_up(&mut world, &plan)?;
+            cluster.world().inject(Fault::Calm);
+            catch_up(&mut cluster, &plan)?;
         }
         let accepted = plan.accepted();
-        Ok(EndingsReport { accepted, missed, unknown_gaps, trace: world.trace_hash() })
+        Ok(EndingsReport { accepted, missed, unknown_gaps, trace: cluster.report().trace })
     }
 
     fn end(&self, world: &mut World, plan: &Plan, rng: &mut Rng) {
@@ -179,12 +181,12 @@ impl Endings {
 
 /// Pauses the producer until its `flush` resolves and all consumers have caught up, and then
 /// compares the counts of both ends.
-fn catch_up(world: &mut World, plan: &Plan) -> Result<(), Failure> {
+fn catch_up(cluster: &mut Cluster, plan: &Plan) -> Result<(), Failure> {
     plan.enter(Phase::Flushing);
     let caught_up = |progress: &Progress| progress.caught_up(plan);
-    world.run_until_holds(world.now() + RECOVERY, |_| caught_up(&plan.progress()))?;
+    cluster.run_until_holds(cluster.now() + RECOVERY, |_| caught_up(&plan.progress()))?;
     // The programs report their counts periodically.
-    world.run_for(Duration::from_secs(1))?;
+    cluster.run_for(Duration::from_secs(1))?;
     plan.progress().check_caught_up(plan)
 }
 

@@ -8,12 +8,13 @@ use std::{fmt, sync::Arc, time::Duration};
 use mosaik_proto::{Digest, rng::Rng, time::Instant};
 
 use self::programs::Plan;
+use super::settings::draw_options;
 use crate::{
     checkers::order::Counts,
     clock::Clock,
+    cluster::{Cluster, Load, Role},
     executor::{Options, Paths, World},
     failure::Failure,
-    net,
     scenario::generator,
     swarm::Swarm,
 };
@@ -103,19 +104,22 @@ impl Scenario {
         let rng = generator(self.seed);
         let swarm = self.swarm();
         let plan = Arc::new(Plan::new(self.nodes));
-        let mut world = self.build(&rng, swarm, &plan, paths);
+        let workload = Load(Arc::clone(&plan), programs::run);
+        let mut cluster = Cluster::preset(self.draw_world(&rng, swarm, paths), workload);
+        cluster.add_members(Role::Client, self.nodes, programs::configure);
         let calm = Instant::ZERO + self.faults;
-        world.run_faults(swarm, &mut rng.fork("faults"), WARM_UP, calm)?;
+        cluster.run_swarm(swarm, &mut rng.fork("faults"), Instant::ZERO + WARM_UP..calm)?;
         plan.be_calm();
         let limit = Instant::ZERO + self.until;
         let converged =
-            world.run_until_holds(limit, |_| plan.settled().and_then(|()| plan.following()))?;
+            cluster.run_until_holds(limit, |_| plan.settled().and_then(|()| plan.following()))?;
         plan.make_fresh_items();
         let well = |_: &World| plan.settled().and_then(|()| plan.delivered());
-        world.run_until_holds(world.now() + DELIVERY, well)?;
-        world.run_for(STABLE)?;
-        well(&world).map_err(|what| Failure::Liveness(format!("not stable: {what}")))?;
-        world.shut_down(SHUTDOWN_TIMEOUT)?;
+        cluster.run_until_holds(cluster.now() + DELIVERY, well)?;
+        cluster.run_for(STABLE)?;
+        well(cluster.world()).map_err(|what| Failure::Liveness(format!("not stable: {what}")))?;
+        cluster.shut_down(SHUTDOWN_TIMEOUT)?;
+        let world = cluster.world();
         Ok(Report {
             swarm,
             converged: converged.since(calm),
@@ -127,15 +131,16 @@ impl Scenario {
         })
     }
 
-    fn build(&self, rng: &Rng, swarm: Swarm, plan: &Arc<Plan>, paths: Option<Paths>) -> World {
+    fn draw_world(&self, rng: &Rng, swarm: Swarm, paths: Option<Paths>) -> World {
         let mut draw = rng.fork("level 2 world");
-        let net = net::Options::random(&mut draw, 300_000).with_random_capacity(&mut draw);
+        let net = draw_options(&mut draw, self.trace).net.with_random_capacity(&mut draw);
         let clocks = (0..self.nodes).map(|_| Clock::random(&mut draw));
         let clocks = if swarm.drift { clocks.collect() } else { Vec::new() };
         let options = Options { net, clocks, stamped: true, trace: self.trace };
         let mut world = World::with_options(self.seed, options);
-        paths.into_iter().for_each(|paths| world.speak_quic(paths));
-        world.spawn_nodes("node", self.nodes, plan, programs::run);
+        if let Some(paths) = paths {
+            world.speak_quic(paths);
+        }
         world
     }
 }

@@ -6,7 +6,7 @@ use std::{
     fmt,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -14,13 +14,14 @@ use std::{
 
 use futures_util::future::{Either, select};
 use mosaik_driver::{
-    discovery::ConfigBuilder,
+    Network,
     streams::{DeadLetter, DeadLetterReason},
 };
 use mosaik_proto::{Digest, time::Instant};
 
 use crate::{
-    executor::{Host, Network, Options, World},
+    cluster::{Cluster, Load, Node, Role, Rule, lock},
+    executor::{Host, Options, World},
     failure::Failure,
     net::HostId,
     scenario::generator,
@@ -89,6 +90,8 @@ struct Ledger {
     jobs: Mutex<BTreeMap<u64, Outcome>>,
     calm: AtomicBool,
     finished: Mutex<Option<u64>>,
+    every: Duration,
+    work: Duration,
     bad_jobs: bool,
     /// Workers that took a poison job and are to be killed.
     poisoned: Mutex<Vec<HostId>>,
@@ -143,10 +146,6 @@ struct Outcome {
     dead: Option<(DeadLetterReason, u32)>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Workers {
     /// Six workers under faults of the seed, for 12 s.
     #[must_use]
@@ -169,31 +168,34 @@ impl Workers {
     /// The failure that a checker or a worker found, or that not all jobs were confirmed.
     pub fn run(&self) -> Result<WorkersReport, Failure> {
         let options = Options { trace: self.trace, ..Options::default() };
-        let mut world = World::with_options(self.seed, options);
-        let ledger = Arc::new(Ledger { bad_jobs: self.bad_jobs, ..Ledger::default() });
-        let (every, work) = (self.every, self.work);
-        let of = Arc::clone(&ledger);
-        world.spawn_node("producer", move |host| produce(host, every, Arc::clone(&of)));
-        world.spawn_nodes("worker", self.workers, &ledger, move |host, of| do_jobs(host, work, of));
+        let Self { every, work, bad_jobs, .. } = *self;
+        let ledger = Arc::new(Ledger { every, work, bad_jobs, ..Ledger::default() });
+        let workload = Load(Arc::clone(&ledger), run);
+        let mut cluster = Cluster::preset(World::with_options(self.seed, options), workload);
+        cluster.add_members(Role::Client, 1 + self.workers, |host| {
+            host.network("jobs").with_bootstrap(host.endpoint_of(PRODUCER))
+        });
         let (from, calm) = (Instant::ZERO + WARM_UP, Instant::ZERO + WARM_UP + self.faults);
         let mut killed = 0;
-        for (at, fault) in self.plan(&world, from, calm) {
+        for (at, fault) in self.plan(cluster.world(), from, calm) {
             killed += u64::from(matches!(fault, Fault::Crash(_)));
-            world.schedule(at, fault);
+            cluster.world().schedule(at, fault);
         }
         let jobs = loop {
-            world.run_for(Duration::from_millis(10))?;
+            cluster.run_for(Duration::from_millis(10))?;
             for host in std::mem::take(&mut *lock(&ledger.poisoned)) {
-                world.inject(Fault::Crash(host));
-                world.schedule(world.now() + RESTART, Fault::Start(host));
+                cluster.crash(host);
+                let restart = cluster.now() + RESTART;
+                cluster.world().schedule(restart, Fault::Start(host));
             }
-            ledger.calm.store(world.now() >= calm, Ordering::SeqCst);
+            ledger.calm.store(cluster.now() >= calm, Ordering::SeqCst);
             if let Some(jobs) = *lock(&ledger.finished) {
                 break jobs;
             }
-            if world.now() >= calm + RECOVERY {
+            if cluster.now() >= calm + RECOVERY {
                 let done = lock(&ledger.jobs).len();
-                return Err(Failure::Liveness(format!("timed out with only {done} jobs started")));
+                let what = format!("timed out with only {done} jobs started");
+                return Err(cluster.violation(Rule::Progress, what));
             }
         };
         let all = lock(&ledger.jobs);
@@ -207,7 +209,7 @@ impl Workers {
             repeated: count(|job| job.deliveries > 1),
             twice: count(|job| job.done > 1),
             killed,
-            trace: world.trace_hash(),
+            trace: cluster.report().trace,
         })
     }
 
@@ -231,14 +233,17 @@ impl Workers {
     }
 }
 
-async fn node(host: &Host) -> Network {
-    let discovery = ConfigBuilder::default().with_bootstrap(host.endpoint_of(PRODUCER));
-    host.network("jobs").with_discovery(discovery).build().await.expect("a node")
+async fn run(node: Node, ledger: Arc<Ledger>) {
+    let host = node.host().clone();
+    if host.id() == PRODUCER {
+        produce(host, node.network(), ledger).await;
+    } else {
+        do_jobs(host, node.network(), ledger).await;
+    }
 }
 
 /// Makes jobs until the faults are over, and waits until all are confirmed.
-async fn produce(host: Host, every: Duration, ledger: Arc<Ledger>) {
-    let network = node(&host).await;
+async fn produce(host: Host, network: &Network, ledger: Arc<Ledger>) {
     let mut producer = network.streams().producer::<(u64, u8)>().with_stream_id("jobs");
     if ledger.bad_jobs {
         let (host, ledger) = (host.clone(), Arc::clone(&ledger));
@@ -258,7 +263,7 @@ async fn produce(host: Host, every: Duration, ledger: Arc<Ledger>) {
         let flag = if ledger.kind(jobs) == Kind::Undecodable { 2 } else { 0 };
         producer.send((jobs, flag)).await.expect("the node is running");
         jobs += 1;
-        host.sleep(every).await;
+        host.sleep(ledger.every).await;
     }
     producer.flush().await.expect("the node is running");
     let dead = lock(&ledger.jobs).values().filter(|job| job.dead.is_some()).count() as u64;
@@ -271,8 +276,7 @@ async fn produce(host: Host, every: Duration, ledger: Arc<Ledger>) {
 }
 
 /// Processes jobs until shutdown. It abandons the first delivery of some jobs.
-async fn do_jobs(host: Host, work: Duration, ledger: Arc<Ledger>) {
-    let network = node(&host).await;
+async fn do_jobs(host: Host, network: &Network, ledger: Arc<Ledger>) {
     let worker = network.streams().consumer::<(u64, bool)>().with_stream_id("jobs");
     let worker = worker.shared("workers");
     let mut worker =
@@ -314,7 +318,7 @@ async fn do_jobs(host: Host, work: Duration, ledger: Arc<Ledger>) {
             job.extend_deadline(ACK_TIMEOUT).ok();
             host.sleep(ACK_TIMEOUT / 2).await;
         }
-        host.sleep(work).await;
+        host.sleep(ledger.work).await;
         if kind != Kind::Fails && (job.repeated() || !rng.chance(20_000)) {
             lock(&ledger.jobs).entry(number).or_default().done += 1;
             job.confirm();

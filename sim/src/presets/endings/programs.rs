@@ -2,12 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
 use futures_util::{FutureExt as _, future::join};
 use mosaik_driver::{
+    Network,
     discovery::ConfigBuilder,
     streams::{StreamDef, consumer::Consumer},
 };
@@ -20,7 +21,8 @@ use mosaik_proto::{
 use super::{CONSUMERS, Ending, PRODUCER};
 use crate::{
     checkers::{order::STAMP, stream_signals::HandleId},
-    executor::{Host, Item, Network},
+    cluster::{Node, lock},
+    executor::{Host, Item, NetworkBuilder},
     failure::Failure,
     net::HostId,
     presets::checked_streams::{
@@ -112,7 +114,7 @@ impl Plan {
     }
 
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.progress)
     }
 
     pub(super) fn enter(&self, phase: Phase) {
@@ -232,19 +234,23 @@ fn trusted() -> Tag {
     Tag::hash(b"trusted")
 }
 
-/// The program of a host.
-pub(super) async fn run(host: Host, plan: Arc<Plan>) {
+pub(super) fn configure(host: &Host) -> NetworkBuilder {
     let known = host.endpoint_of(if host.id() == PRODUCER { HostId(1) } else { PRODUCER });
     let discovery = ConfigBuilder::default().with_tags([trusted()]).with_bootstrap(known);
-    let network = host.network("endings").with_discovery(discovery).build().await;
-    let network = Arc::new(network.expect("no other node is running"));
-    host.spawn(update_tag(host.clone(), Arc::clone(&plan), Arc::clone(&network)));
+    host.network("endings").with_discovery(discovery)
+}
+
+/// The workload of a host.
+pub(super) async fn run(node: Node, plan: Arc<Plan>) {
+    let host = node.host();
+    let network = node.network();
+    host.spawn(update_tag(host.clone(), Arc::clone(&plan), network.clone()));
     if plan.is_worker(host.id()) {
-        return work(&host, &plan, &network).await;
+        return work(host, &plan, network).await;
     } else if host.id() != PRODUCER {
-        return consume(&host, &plan, &network).await;
+        return consume(host, &plan, network).await;
     }
-    host.spawn(produce(host.clone(), Arc::clone(&plan), Arc::clone(&network)));
+    host.spawn(produce(host.clone(), Arc::clone(&plan), network.clone()));
     let shut_down = async {
         host.stopping().await;
         if plan.ending == Ending::ShutdownAtOnce {
@@ -256,14 +262,14 @@ pub(super) async fn run(host: Host, plan: Arc<Plan>) {
     let local = plan.local && plan.phase() == Phase::Connecting;
     let consume = async {
         if local {
-            consume(&host, &plan, &network).await;
+            consume(host, &plan, network).await;
         }
     };
     join(shut_down, consume).await;
 }
 
 /// Gives up the host's tag while the ending requires that.
-async fn update_tag(host: Host, plan: Arc<Plan>, network: Arc<Network>) {
+async fn update_tag(host: Host, plan: Arc<Plan>, network: Network) {
     let ending = if host.id() == PRODUCER { Ending::Distrust } else { Ending::Revoke };
     if plan.ending != ending {
         return;
@@ -279,7 +285,7 @@ async fn update_tag(host: Host, plan: Arc<Plan>, network: Arc<Network>) {
 }
 
 /// Runs the first producer until its end, and any later one for a few items.
-async fn produce(host: Host, plan: Arc<Plan>, network: Arc<Network>) {
+async fn produce(host: Host, plan: Arc<Plan>, network: Network) {
     let mut rng = host.rng("producer");
     let open = || {
         let builder = network.streams().producer_of(stream()).with_kind(plan.kind);

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -12,6 +12,7 @@ use std::{
 
 use futures_util::future::select;
 use mosaik_driver::{
+    Network,
     discovery::{ConfigBuilder, Discovery},
     streams::{ChannelConditions, StreamDef, producer::Error},
 };
@@ -26,9 +27,14 @@ use crate::{
         order::{STAMP, Stamp},
         short,
     },
-    executor::{Host, Item, Network},
+    clock::millis,
+    cluster::{Node, lock},
+    executor::{Host, Item, NetworkBuilder},
     net::HostId,
-    presets::checked_streams::{CheckedConsumer, CheckedProducer, Facts, Received},
+    presets::{
+        checked_streams::{CheckedConsumer, CheckedProducer, Facts, Received},
+        settings::other_seeds,
+    },
 };
 
 /// The number of streams: one open to all hosts, and one restricted by predicates.
@@ -88,7 +94,7 @@ impl Plan {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ledger)
     }
 
     /// Stops programs from dropping and recreating their handles.
@@ -192,26 +198,28 @@ fn stream(number: usize) -> StreamDef<Item> {
     StreamDef::with_stream_id(StreamId::hash(format!("stream {number}").as_bytes()))
 }
 
-/// The program of a host.
-pub(super) async fn run(host: Host, plan: Arc<Plan>) {
+pub(super) fn configure(host: &Host) -> NetworkBuilder {
+    let tags: Vec<_> = is_dear(host.id()).then(dear).into_iter().collect();
+    let discovery = ConfigBuilder::default().with_tags(tags);
+    host.network("level 2").with_discovery(discovery).with_bootstrap(other_seeds(host, 0..2))
+}
+
+/// The workload of a host.
+pub(super) async fn run(node: Node, plan: Arc<Plan>) {
+    let host = node.host();
     let id = host.id();
-    let tags: Vec<_> = is_dear(id).then(dear).into_iter().collect();
-    let known: Vec<_> = (0..2).map(HostId).filter(|other| *other != id).collect();
-    let known: Vec<_> = known.into_iter().map(|other| host.endpoint_of(other)).collect();
-    let discovery = ConfigBuilder::default().with_tags(tags).with_bootstrap(known);
-    let network = host.network("level 2").with_discovery(discovery).build().await;
-    let network = Arc::new(network.expect("no other node is running"));
+    let network = node.network();
     let view = (network.local().id(), network.discovery().clone());
     plan.ledger().discoveries.insert(id, view);
     for stream in 0..STREAMS {
         if makes(id, stream) {
-            host.spawn(produce(host.clone(), Arc::clone(&plan), Arc::clone(&network), stream));
+            host.spawn(produce(host.clone(), Arc::clone(&plan), network.clone(), stream));
         }
         if takes(id, stream) {
-            host.spawn(consume(host.clone(), Arc::clone(&plan), Arc::clone(&network), stream));
+            host.spawn(consume(host.clone(), Arc::clone(&plan), network.clone(), stream));
         }
     }
-    host.spawn(sync(host.clone(), Arc::clone(&plan), Arc::clone(&network)));
+    host.spawn(sync(host.clone(), Arc::clone(&plan), network.clone()));
     host.stopping().await;
     let mut rng = host.rng(&format!("shutdown {:?}", host.world_now()));
     if rng.chance(300_000) {
@@ -221,7 +229,7 @@ pub(super) async fn run(host: Host, plan: Arc<Plan>) {
 }
 
 /// Syncs with random peers periodically, and cancels some of the requests.
-async fn sync(host: Host, plan: Arc<Plan>, network: Arc<Network>) {
+async fn sync(host: Host, plan: Arc<Plan>, network: Network) {
     let mut rng = host.rng("sync");
     while !plan.is_calm() {
         let other = HostId(rng.below(plan.nodes as u64) as usize);
@@ -233,7 +241,7 @@ async fn sync(host: Host, plan: Arc<Plan>, network: Arc<Network>) {
 }
 
 /// Sends items until the program exits, recreating the producer from time to time.
-async fn produce(host: Host, plan: Arc<Plan>, network: Arc<Network>, number: usize) {
+async fn produce(host: Host, plan: Arc<Plan>, network: Network, number: usize) {
     let mut rng = host.rng(&format!("producer {number}"));
     loop {
         let builder = network.streams().producer_of(stream(number)).with_buffer_size(64);
@@ -299,7 +307,7 @@ async fn send(
 }
 
 /// Receives items until the program exits, recreating the consumer from time to time.
-async fn consume(host: Host, plan: Arc<Plan>, network: Arc<Network>, number: usize) {
+async fn consume(host: Host, plan: Arc<Plan>, network: Network, number: usize) {
     let mut rng = host.rng(&format!("consumer {number}"));
     let followed = plan.followed(host.id(), number).count();
     loop {
@@ -359,8 +367,4 @@ async fn take(
         }
         plan.ledger().cursors.insert((host.id(), stream, peer), (start, number + 1));
     }
-}
-
-fn millis(rng: &mut Rng, least: u64, most: u64) -> Duration {
-    Duration::from_millis(least + rng.below(most - least + 1))
 }
