@@ -1,6 +1,6 @@
 //! Awaits every signal of a group's handles again and again, and checks each when it fires.
 
-use std::{collections::BTreeMap, future::pending, time::Duration};
+use std::{collections::BTreeMap, future::pending};
 
 use futures_util::{
     FutureExt as _,
@@ -18,7 +18,6 @@ use mosaik_proto::{
 use super::{Host, World};
 use crate::{
     checkers::signals::{CutSince, MemberId, Signals, explain},
-    failure::Failure,
     net::HostId,
     swarm::millis,
 };
@@ -118,12 +117,6 @@ impl World {
             oracles.over = silent.is_none();
             silent.map_or(Ok(()), |(host, it)| Err(format!("{it:?} does not fire on {host}")))
         })
-    }
-
-    /// Runs until the signals of a healthy group have fired on every host, then stops the watchers.
-    pub(crate) fn await_signals(&mut self, timeout: Duration) -> Result<(), Failure> {
-        let since = self.now();
-        self.run_until_holds(since + timeout, |world| world.have_signals_fired(since)).map(drop)
     }
 }
 

@@ -1,17 +1,16 @@
-//! The set-up and shutdown steps that the predefined simulations share.
+//! Disks and links that are slow, hung or full.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{ops::Range, time::Duration};
 
 use mosaik_proto::{rng::Rng, time::Instant};
 
-use super::{Host, World};
+use super::World;
 use crate::{
     disk::{DiskError, Habits},
-    failure::Failure,
     net::HostId,
     slowdown::Slowdown,
     slowdown_plan::{hung_disks, periods, slow_links},
-    swarm::{Swarm, millis},
+    swarm::millis,
     world::{DiskFault, Fault},
 };
 
@@ -61,44 +60,5 @@ impl World {
             self.schedule(period.start, Fault::Disk(host, DiskFault::Fail(DiskError::Full)));
             self.schedule(period.end, Fault::Disk(host, DiskFault::Mend));
         }
-    }
-
-    /// Adds `count` hosts that run the same program on shared state.
-    pub(crate) fn spawn_nodes<S: 'static, F: Future<Output = ()> + Send + 'static>(
-        &mut self,
-        role: &str,
-        count: usize,
-        state: &Arc<S>,
-        program: impl Fn(Host, Arc<S>) -> F + Copy + 'static,
-    ) {
-        for number in 0..count {
-            let state = Arc::clone(state);
-            self.spawn_node(&format!("{role} {number}"), move |host| program(host, state.clone()));
-        }
-    }
-
-    /// Injects random faults on all hosts from `start` on, and runs until they end at `end`.
-    pub(crate) fn run_faults(
-        &mut self,
-        swarm: Swarm,
-        rng: &mut Rng,
-        start: Duration,
-        end: Instant,
-    ) -> Result<(), Failure> {
-        let hosts: Vec<_> = self.hosts().collect();
-        let faults = swarm.plan(rng, &hosts, Instant::ZERO + start, end);
-        faults.into_iter().for_each(|(at, fault)| self.schedule(at, fault));
-        self.run_until(end)
-    }
-
-    /// Shuts all programs down gracefully, and checks that they and their tasks stop in time.
-    pub(crate) fn shut_down(&mut self, timeout: Duration) -> Result<(), Failure> {
-        self.hosts().for_each(|host| self.inject(Fault::Shutdown(host)));
-        let stopped = |world: &Self| match world.hosts().find(|host| world.is_running(*host)) {
-            Some(host) => Err(format!("{host} is still running after the shutdown timeout")),
-            None => Ok(()),
-        };
-        self.run_until_holds(self.now() + timeout, stopped)?;
-        self.run_for(timeout)
     }
 }
