@@ -12,10 +12,7 @@ use std::{
 };
 
 use mosaik::proto::{PeerId, time::Instant};
-use mosaik_sim::{
-    Failure, Fault, HostId,
-    level2::{Host, World},
-};
+use mosaik_sim::{Failure, Fault, Host, HostId, level2::World};
 
 /// A reading: the sensor's id, its restart count and a sequence number.
 type Reading = (PeerId, u32, u64);

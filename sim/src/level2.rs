@@ -1,5 +1,9 @@
 //! Level 2 of the simulator: runs the real event loop, I/O tasks and handles in virtual time.
 //!
+//! Start with [`Cluster`](crate::Cluster), which adds a supervisor, an operator and a ledger to the
+//! [`World`] of this module. [`Scenario`], [`Endings`], [`Workers`], [`Functions`], [`Groups`],
+//! [`Collections`], [`Orders`] and [`Lifecycle`] are presets of it, each for one feature.
+//!
 //! # How it works
 //!
 //! A [`World`] is a single-threaded executor that uses the seed to choose which ready task to poll.
@@ -52,11 +56,13 @@
 
 #[doc(hidden)]
 pub use crate::executor::Carrier;
+#[doc(no_inline)]
+pub use crate::{Host, NetworkBuilder};
 pub use crate::{
     executor::{
-        Bottleneck, Host, Item, Network, NetworkBuilder, Options, Paths, Sim, SimDisk, SimHarness,
-        SimLink, SimRead, SimRuntime, SimTimer, SimTransport, SimWrite, TcpFault, UdpLimit, Volume,
-        VolumeSnapshot, World,
+        Bottleneck, Item, Network, Options, Paths, Sim, SimDisk, SimHarness, SimLink, SimRead,
+        SimRuntime, SimTimer, SimTransport, SimWrite, TcpFault, UdpLimit, Volume, VolumeSnapshot,
+        World,
     },
     failure::Failure,
     net::HostId,

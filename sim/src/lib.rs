@@ -1,10 +1,42 @@
-//! A deterministic simulator that tests mosaik nodes under network, process, disk and clock faults.
+//! A deterministic simulator that tests your service, and mosaik itself, under network, process, disk
+//! and clock faults. Time is virtual, and a run depends only on its seed.
 //!
-//! # How it works
+//! # Testing a service
 //!
-//! A [`World`] is a discrete-event simulation that steps [`NodeCore`](mosaik_proto::node::NodeCore)s
-//! directly, without tasks, sockets or the system clock. A run depends only on the commit, the seed
-//! and the options, and a simulated second takes milliseconds.
+//! A [`Cluster`] runs your program on simulated hosts, with real nodes, QUIC and data directories.
+//!
+//! ```
+//! use mosaik_collections::Map;
+//! use mosaik_sim::{Cluster, Role};
+//!
+//! let mut cluster = Cluster::empty(7);
+//! let host = cluster.add_node(Role::Server, |builder| builder);
+//! let stock = Map::<u32, u32>::new(&cluster.start(host), "stock");
+//! cluster.wait(stock.insert(1, 5)).expect("committed");
+//!
+//! cluster.crash(host); // a power loss
+//! let stock = Map::<u32, u32>::new(&cluster.start(host), "stock");
+//! cluster.wait_until(|| stock.get(&1) == Some(5));
+//! ```
+//!
+//! | to | use |
+//! |---|---|
+//! | decide yourself what happens when | [`Cluster::empty`], and a [`Fault`] |
+//! | run your `main` under random faults | [`Cluster::builder`], with an [`Environment`]; it gets a [`Host`] and a [`NetworkBuilder`] |
+//! | deploy, replace or restore meanwhile | an [`Action`] |
+//! | add load, and check its results | a [`Workload`], whose [`Node`] enters writes in a ledger |
+//! | try many seeds, and shrink one that fails | [`sweep`] |
+//!
+//! `docs/guides/testing.md` has a complete test.
+//!
+//! # How mosaik tests itself
+//!
+//! [`Product`], [`Unattended`] and the presets of [`level2`] run on a [`Cluster`] too. That is
+//! level 2, which has the real event loop, I/O tasks and handles.
+//!
+//! Level 1 is the [`World`] of this module. It steps [`NodeCore`](mosaik_proto::node::NodeCore)s
+//! directly, without tasks, sockets or the system clock, so a simulated second takes milliseconds.
+//! Both levels have the same network and faults.
 //!
 //! ```text
 //!            ┌─────────────────────────── World ────────────────────────────┐
@@ -42,12 +74,9 @@
 //! **Randomness** comes from labelled forks of [`mosaik_proto::rng::Rng`], so an extra draw in one
 //! component does not affect the others. No unordered maps are used.
 //!
-//! **Two levels.** Everything above is level 1. [`level2`] runs the real event loop, I/O tasks and
-//! handles, and your own programs, with the same network and faults.
-//!
 //! **The limits of the model** are listed in `docs/internals/simulator.md`.
 //!
-//! # Example
+//! ## A run at level 1
 //!
 //! ```
 //! use std::time::Duration;
@@ -106,6 +135,7 @@ pub use self::{
         Excuse, Factor, Node, Outcome, Plan, Read, Restore, Role, Rule, Unattended,
         UnattendedReport, Workload, Write, sweep,
     },
+    executor::{Host, NetworkBuilder},
     failure::{Failure, catch},
     host::{ConsumerSpec, GroupSpec, NodeSpec, Op, ProducerSpec},
     hostile::HostileSpec,
