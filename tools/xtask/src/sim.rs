@@ -26,7 +26,7 @@ pub(crate) const SWEEPS: [Sweep; 16] = [
     Sweep { arguments: "functions", fixed: 1..16, full: 60 },
     Sweep { arguments: "collections", fixed: 1..26, full: 100 },
     Sweep { arguments: "lifecycle", fixed: 1..13, full: 48 },
-    Sweep { arguments: "orders", fixed: 11..19, full: 40 },
+    Sweep { arguments: "orders", fixed: 11..21, full: 40 },
     Sweep { arguments: "product --twice", fixed: 1..3, full: 12 },
     Sweep { arguments: "product --pairs", fixed: 3..15, full: 800 },
     Sweep { arguments: "unattended", fixed: 47..79, full: 500 },
