@@ -17,7 +17,6 @@ mod site;
 mod streams;
 mod usage;
 
-use mosaik::driver::internal::NetworkExt;
 use mosaik_testkit::{alone::in_own_process, size};
 
 use self::row::Row;

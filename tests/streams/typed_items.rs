@@ -4,7 +4,6 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::SinkExt;
 use mosaik::{
-    driver::internal::LocalNodeExt,
     streams::{StreamDef, producer},
     *,
 };

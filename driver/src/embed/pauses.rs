@@ -59,7 +59,6 @@ impl Pauses {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::admin::AdminExt;
 
     const TICK: Duration = Duration::from_millis(16);
     const SECOND: Duration = Duration::from_secs(1);

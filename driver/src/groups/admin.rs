@@ -18,7 +18,7 @@ use super::{
     client::read_barrier::{self, SyncError},
     member::{LocalMember, outbox::Message},
     retire::{RetireError, Retirement},
-    wait_conditions::{GroupFuture, GroupWhenExt, When},
+    wait_conditions::{GroupFuture, When},
 };
 use crate::sync::broadcast::Events;
 

@@ -216,6 +216,13 @@ impl When {
             show: |at| at,
         }
     }
+
+    /// Returns true once the group was deleted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.published.view.read(|view| view.deleted)
+    }
 }
 
 /// The internal methods of [`When`].
@@ -227,10 +234,6 @@ pub trait GroupWhenExt {
     /// Resolves when the member has closed, or its types have turned out to be incompatible.
     #[must_use]
     fn closed_or_incompatible(&self) -> GroupFuture<()>;
-
-    /// Returns true once the group was deleted.
-    #[must_use]
-    fn is_deleted(&self) -> bool;
 
     /// Returns the commit index at which this member was first online with its current replica.
     #[must_use]
@@ -249,10 +252,6 @@ impl GroupWhenExt for When {
 
     fn closed_or_incompatible(&self) -> GroupFuture<()> {
         self.until(|view| (view.closed || view.has_incompatible_types()).then_some(()))
-    }
-
-    fn is_deleted(&self) -> bool {
-        self.published.view.read(|view| view.deleted)
     }
 
     fn first_online(&self) -> Option<Index> {

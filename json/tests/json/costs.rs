@@ -3,7 +3,10 @@
 use std::{cell::Cell, time::Duration};
 
 use futures::{FutureExt, StreamExt};
-use mosaik::collections::{JobState, Store, eventual};
+use mosaik::{
+    collections::{JobState, Store, eventual},
+    json::internal::LinesExt,
+};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::support::{SECOND, next, parse, script, simulate};

@@ -5,7 +5,7 @@ use metrics::Counter;
 use mosaik_proto::time::Instant;
 
 use super::*;
-use crate::{groups::admin::AdminExt, sync::scheduler::Scheduler};
+use crate::sync::scheduler::Scheduler;
 
 /// A clock that the test advances, and that counts how often it is read.
 #[derive(Default)]

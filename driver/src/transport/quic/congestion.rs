@@ -146,7 +146,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::groups::admin::AdminExt;
 
     #[test]
     fn only_losses_on_the_current_path_reduce_the_window() {

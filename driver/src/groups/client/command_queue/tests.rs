@@ -4,7 +4,7 @@ use std::{
 };
 
 use super::*;
-use crate::{groups::group::GroupExt, sync::framing::frame};
+use crate::sync::framing::frame;
 
 fn queue() -> CommandQueue {
     CommandQueue::new(GroupId::from_u8(1))

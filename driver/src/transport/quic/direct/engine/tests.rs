@@ -12,9 +12,8 @@ use quinn_proto::{ConnectionIdGenerator, Event, StreamEvent};
 
 use self::sim_network::{AcceptPolicy, HANDSHAKE_TIMEOUT, Net};
 use super::stream_io::{self, ReadState};
-use crate::{
-    groups::admin::AdminExt,
-    transport::quic::{close_reason::close_code, config::IDLE_MAX, connection_ids::RandomIds},
+use crate::transport::quic::{
+    close_reason::close_code, config::IDLE_MAX, connection_ids::RandomIds,
 };
 
 const MINUTE: Instant = Instant::from_millis(60_000);

@@ -15,12 +15,9 @@ use quinn::{Dir, Side, StreamId};
 use quinn_proto::{Event, StreamEvent};
 
 use super::{connect, sim_network::Net};
-use crate::{
-    groups::admin::AdminExt,
-    transport::quic::{
-        direct::engine::{WorkerPool, stream_io},
-        mtu::{ETHERNET_MTU, JUMBO_MTU, POLLED_MTU_MAX, PathKind, host_mtu},
-    },
+use crate::transport::quic::{
+    direct::engine::{WorkerPool, stream_io},
+    mtu::{ETHERNET_MTU, JUMBO_MTU, POLLED_MTU_MAX, PathKind, host_mtu},
 };
 
 const SECOND: Duration = Duration::from_secs(1);

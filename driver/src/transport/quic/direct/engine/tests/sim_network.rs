@@ -19,7 +19,6 @@ use quinn::{
 use quinn_proto::Event;
 
 use crate::{
-    groups::admin::AdminExt,
     sync::watch::lock,
     transport::quic::{
         CongestionControl,
