@@ -54,7 +54,10 @@ pub(super) fn directories() -> Vec<PathBuf> {
     // Hosts that share a home directory, or were cloned with it, must not share keys.
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = host.trim().replace('/', "_");
-    let runtime = path("MOSAIK_RUNTIME_DIR").map(|dir| dir.join("guest-keys"));
+    // A user that can write to the runtime directory could replace the pool after it was checked.
+    let is_shared = |dir: &PathBuf| fs::metadata(dir).is_ok_and(|it| sys::is_shared(&it));
+    let runtime = path("MOSAIK_RUNTIME_DIR").filter(|dir| !is_shared(dir));
+    let runtime = runtime.map(|dir| dir.join("guest-keys"));
     let state = state.map(|dir| dir.join("mosaik/guest-keys").join(host));
     let temporary = env::temp_dir().join(format!("mosaik-guest-keys-{}", sys::user().unwrap_or(0)));
     runtime.into_iter().chain(state).chain([temporary]).collect()
@@ -159,6 +162,11 @@ mod sys {
         user() == Some(metadata.uid())
     }
 
+    /// Returns true if other users can write to the directory.
+    pub(super) fn is_shared(dir: &Metadata) -> bool {
+        dir.mode() & 0o022 != 0
+    }
+
     pub(super) fn is_private(dir: &Metadata) -> bool {
         dir.is_dir() && is_ours(dir) && dir.mode() & 0o077 == 0
     }
@@ -183,6 +191,10 @@ mod sys {
 
     pub(super) const fn is_ours(_: &Metadata) -> bool {
         true
+    }
+
+    pub(super) const fn is_shared(_: &Metadata) -> bool {
+        false
     }
 
     pub(super) fn is_private(dir: &Metadata) -> bool {
