@@ -9,13 +9,10 @@ use std::{
 
 use futures_util::{FutureExt as _, future::join_all};
 use mosaik_driver::{
-    discovery::ConfigBuilder,
+    Error, Network,
     streams::{DeadLetter, DeadLetterReason, StreamEvent, consumer::Builder, producer::Producer},
 };
-use mosaik_sim::{
-    Failure, HostId,
-    level2::{Fault, Host, Network, World},
-};
+use mosaik_sim::{Cluster, Failure, Fault, Host, HostId, Role, level2::World};
 
 use crate::support::secs;
 
@@ -42,7 +39,7 @@ impl Seen {
 #[derive(Clone)]
 struct Node {
     host: Host,
-    network: Arc<Network>,
+    network: Network,
     seen: Arc<Mutex<Seen>>,
 }
 
@@ -121,14 +118,14 @@ impl Node {
     }
 }
 
-struct Cluster {
-    world: World,
+struct Site {
+    cluster: Cluster,
     seen: Arc<Mutex<Seen>>,
 }
 
-impl Cluster {
+impl Site {
     fn new() -> Self {
-        Self { world: World::new(7), seen: Arc::default() }
+        Self { cluster: Cluster::with_world(World::new(7)), seen: Arc::default() }
     }
 
     /// Adds a node, which bootstraps from the first one.
@@ -136,31 +133,30 @@ impl Cluster {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (seen, name) = (Arc::clone(&self.seen), format!("n{}", self.world.hosts().count()));
-        self.world.spawn_node(&name, move |host| {
+        let seen = Arc::clone(&self.seen);
+        let host = self.cluster.add_host(Role::Client, move |host, builder| {
             let seen = Arc::clone(&seen);
+            let builder = builder.with_bootstrap(host.endpoint_of(HostId(0)));
             async move {
-                let discovery =
-                    ConfigBuilder::default().with_bootstrap(host.endpoint_of(HostId(0)));
-                let network =
-                    host.network("jobs").with_discovery(discovery).build().await.expect("a node");
-                let node = Node { host, network: Arc::new(network), seen };
-                program(node.clone()).await;
-                pending::<()>().await;
+                let network = builder.with_secret_key(host.key()).build().await?;
+                program(Node { host, network: Network::clone(&network), seen }).await;
+                pending::<Result<(), Error>>().await
             }
         });
+        self.cluster.start(host);
         self
     }
 
     /// Runs for a while, restarting poisoned workers. Returns what was seen meanwhile.
     fn run(&mut self, time: Duration) -> Result<Seen, Failure> {
-        let end = self.world.now() + time;
-        while self.world.now() < end {
-            self.world.run_for(Duration::from_millis(5))?;
+        let end = self.cluster.now() + time;
+        while self.cluster.now() < end {
+            self.cluster.run_for(Duration::from_millis(5))?;
             let poisoned = self.seen.lock().expect("no panic").poisoned.pop();
             if let Some(host) = poisoned {
-                self.world.inject(Fault::Crash(host));
-                self.world.schedule(self.world.now() + secs(2), Fault::Start(host));
+                self.cluster.crash(host);
+                let restart = self.cluster.now() + secs(2);
+                self.cluster.world().schedule(restart, Fault::Start(host));
             }
         }
         Ok(std::mem::take(&mut self.seen.lock().expect("no panic")))
@@ -171,19 +167,19 @@ impl Cluster {
 /// delivery, and the long job stays with its worker.
 #[test]
 fn str_35_prefetched_jobs_leave_a_hung_worker() -> Result<(), Failure> {
-    let mut cluster = Cluster::new();
-    cluster.add(|node| async move {
+    let mut site = Site::new();
+    site.add(|node| async move {
         node.host.spawn(node.clone().produce(0..32, 2, None));
         node.host.sleep(secs(320)).await;
         let why = node.network.why("jobs").await.to_string();
         node.note(|seen| seen.notes.push(why));
     });
-    cluster.add(|node| node.work(secs(300), None)).add(|node| node.work(secs(0), None));
-    let seen = cluster.run(secs(30))?;
+    site.add(|node| node.work(secs(300), None)).add(|node| node.work(secs(0), None));
+    let seen = site.run(secs(30))?;
     assert_eq!((seen.done.len(), seen.started.len(), seen.flushed), (31, 32, 0));
     assert!(seen.started.iter().all(|(_, deliveries)| *deliveries == 1), "{seen:?}");
     assert!(seen.notes[0].contains("takes no jobs"), "{seen:?}");
-    let seen = cluster.run(secs(300))?;
+    let seen = site.run(secs(300))?;
     assert_eq!((seen.done.len(), seen.started.len(), seen.flushed), (1, 0, 1));
     assert!(!seen.notes[0].contains("takes no jobs"), "the worker has resumed: {seen:?}");
     Ok(())
@@ -202,21 +198,21 @@ fn str_35_workers_that_poll_rarely_make_progress() -> Result<(), Failure> {
             }
         }
     };
-    let mut cluster = Cluster::new();
-    cluster.add(|node| node.produce(0..4, 2, None));
-    cluster.add(move |node| poll(node, secs(0))).add(move |node| poll(node, secs(15)));
-    assert_eq!(cluster.run(secs(300))?.flushed, 1);
+    let mut site = Site::new();
+    site.add(|node| node.produce(0..4, 2, None));
+    site.add(move |node| poll(node, secs(0))).add(move |node| poll(node, secs(15)));
+    assert_eq!(site.run(secs(300))?.flushed, 1);
     Ok(())
 }
 
 /// STR-36, STR-37: a job that kills a worker uses up no attempt of the jobs behind it, whichever producer they are from.
 #[test]
 fn str_36_a_poison_job_spares_prefetched_jobs() -> Result<(), Failure> {
-    let mut cluster = Cluster::new();
-    cluster.add(|node| node.produce(0..16, 1, Some(6)));
-    cluster.add(|node| node.produce(16..200, 1, Some(1)));
-    cluster.add(|node| node.work(secs(0), Some(0)));
-    let seen = cluster.run(secs(90))?;
+    let mut site = Site::new();
+    site.add(|node| node.produce(0..16, 1, Some(6)));
+    site.add(|node| node.produce(16..200, 1, Some(1)));
+    site.add(|node| node.work(secs(0), Some(0)));
+    let seen = site.run(secs(90))?;
     assert_eq!(seen.dead, [(0, 6, DeadLetterReason::WorkerLost)]);
     assert_eq!((seen.flushed, seen.starts_of(0)), (2, vec![1, 2, 3, 4, 5, 6]));
     assert!((1..200).all(|job| seen.done.contains(&job)), "{seen:?}");
@@ -228,12 +224,12 @@ fn str_36_a_poison_job_spares_prefetched_jobs() -> Result<(), Failure> {
 /// STR-37: jobs that run beside a poison job in the same process are done, even with a limit of one delivery.
 #[test]
 fn str_37_a_poison_job_spares_concurrent_jobs() -> Result<(), Failure> {
-    let mut cluster = Cluster::new();
-    cluster.add(|node| node.produce(0..4, 4, Some(1)));
-    cluster.add(|node| async move {
+    let mut site = Site::new();
+    site.add(|node| node.produce(0..4, 4, Some(1)));
+    site.add(|node| async move {
         join_all((0..4).map(|_| node.clone().work(secs(1), Some(0)))).await;
     });
-    let seen = cluster.run(secs(90))?;
+    let seen = site.run(secs(90))?;
     assert!(matches!(seen.dead[..], [(0, 3..=6, DeadLetterReason::WorkerLost)]), "{seen:?}");
     assert!(seen.flushed == 1 && (1..4).all(|job| seen.done.contains(&job)), "{seen:?}");
     Ok(())
@@ -265,12 +261,12 @@ async fn work_with_deadline(node: Node, rounds: u32, extends: bool) {
 #[test]
 fn str_38_a_deadline_passes_unless_it_is_extended() -> Result<(), Failure> {
     for (extends, starts, timeouts) in [(true, vec![1], 0), (false, vec![1, 2], 2)] {
-        let mut cluster = Cluster::new();
-        cluster.add(|node| node.produce(0..1, 2, Some(2)));
+        let mut site = Site::new();
+        site.add(|node| node.produce(0..1, 2, Some(2)));
         for _ in 0..2 {
-            cluster.add(move |node| work_with_deadline(node, 3, extends));
+            site.add(move |node| work_with_deadline(node, 3, extends));
         }
-        let seen = cluster.run(secs(15))?;
+        let seen = site.run(secs(15))?;
         assert_eq!((seen.starts_of(0), seen.notes.len()), (starts, timeouts), "{seen:?}");
         assert!(seen.flushed == 1 && seen.dead.is_empty(), "{seen:?}");
     }
@@ -280,15 +276,15 @@ fn str_38_a_deadline_passes_unless_it_is_extended() -> Result<(), Failure> {
 /// STR-39: a job that is never confirmed is delivered exactly as often as the limit allows.
 #[test]
 fn str_39_the_limit_is_exact() -> Result<(), Failure> {
-    let mut cluster = Cluster::new();
-    cluster.add(|node| node.produce(0..1, 1, Some(3)));
-    cluster.add(|node| async move {
+    let mut site = Site::new();
+    site.add(|node| node.produce(0..1, 1, Some(3)));
+    site.add(|node| async move {
         let mut worker = node.consumer().shared("workers").build();
         while let Some(job) = worker.next().await {
             node.note(|seen| seen.started.push((*job, job.deliveries())));
         }
     });
-    let seen = cluster.run(secs(15))?;
+    let seen = site.run(secs(15))?;
     assert_eq!((seen.starts_of(0), seen.flushed), (vec![1, 2, 3], 1));
     assert_eq!(seen.dead, [(0, 3, DeadLetterReason::NotConfirmed)]);
     Ok(())
@@ -297,17 +293,17 @@ fn str_39_the_limit_is_exact() -> Result<(), Failure> {
 /// STR-40: undecodable jobs go to each worker once, and then wait for a worker that can decode them.
 #[test]
 fn str_40_undecodable_jobs_wait_for_another_worker() -> Result<(), Failure> {
-    let mut cluster = Cluster::new();
-    cluster.add(|node| node.produce(0..5, 2, None));
-    cluster.add(Node::work_outdated).add(Node::work_outdated);
-    cluster.add(|node| async move {
+    let mut site = Site::new();
+    site.add(|node| node.produce(0..5, 2, None));
+    site.add(Node::work_outdated).add(Node::work_outdated);
+    site.add(|node| async move {
         node.host.sleep(secs(61)).await;
         node.work(secs(0), None).await;
     });
-    let mut seen = cluster.run(secs(60))?;
+    let mut seen = site.run(secs(60))?;
     assert!(seen.notes.pop().unwrap().contains("cannot decode 3 jobs"));
     assert_eq!((seen.done.len(), seen.notes.len(), seen.flushed), (2, 6, 0), "{seen:?}");
-    let mut seen = cluster.run(secs(10))?;
+    let mut seen = site.run(secs(10))?;
     seen.started.sort_unstable();
     assert_eq!((seen.started, seen.flushed), (vec![(2, 1), (3, 1), (4, 1)], 1));
     Ok(())
@@ -317,13 +313,13 @@ fn str_40_undecodable_jobs_wait_for_another_worker() -> Result<(), Failure> {
 #[test]
 fn str_40_undecodable_jobs_become_dead_letters() -> Result<(), Failure> {
     for upgraded in [false, true] {
-        let mut cluster = Cluster::new();
-        cluster.add(move |node| node.produce(0..40, 2 + usize::from(upgraded), Some(1)));
-        cluster.add(Node::work_outdated).add(Node::work_outdated);
+        let mut site = Site::new();
+        site.add(move |node| node.produce(0..40, 2 + usize::from(upgraded), Some(1)));
+        site.add(Node::work_outdated).add(Node::work_outdated);
         if upgraded {
-            cluster.add(|node| node.work(secs(0), None));
+            site.add(|node| node.work(secs(0), None));
         }
-        let seen = cluster.run(secs(15))?;
+        let seen = site.run(secs(15))?;
         let expected = if upgraded { (40, 0, 1) } else { (2, 38, 1) };
         assert_eq!((seen.done.len(), seen.dead.len(), seen.flushed), expected, "{seen:?}");
         assert!(seen.dead.iter().all(|dead| dead.2 == DeadLetterReason::Undecodable));
@@ -335,8 +331,8 @@ fn str_40_undecodable_jobs_become_dead_letters() -> Result<(), Failure> {
 #[test]
 fn str_33_flush_fails_if_jobs_are_left_undone() -> Result<(), Failure> {
     for jobs in [3, 100] {
-        let mut cluster = Cluster::new();
-        cluster.add(move |node| async move {
+        let mut site = Site::new();
+        site.add(move |node| async move {
             let builder = node.network.streams().producer::<u8>().with_stream_id("jobs");
             let producer = builder.with_tail(8, 1 << 20).build().expect("the only one");
             let mut events = producer.events();
@@ -354,8 +350,8 @@ fn str_33_flush_fails_if_jobs_are_left_undone() -> Result<(), Failure> {
             }
             node.note(|seen| seen.notes.push(undone.to_string()));
         });
-        cluster.add(|node| node.work(secs(1_000), None));
-        assert_eq!(cluster.run(secs(30))?.notes, [jobs.to_string()]);
+        site.add(|node| node.work(secs(1_000), None));
+        assert_eq!(site.run(secs(30))?.notes, [jobs.to_string()]);
     }
     Ok(())
 }
@@ -363,8 +359,8 @@ fn str_33_flush_fails_if_jobs_are_left_undone() -> Result<(), Failure> {
 /// A send does not overtake an earlier one that waits for room, and one that is abandoned does not block it for ever.
 #[test]
 fn sends_are_accepted_in_order() -> Result<(), Failure> {
-    let mut cluster = Cluster::new();
-    cluster.add(|node| async move {
+    let mut site = Site::new();
+    site.add(|node| async move {
         let builder = node.network.streams().producer::<u8>().with_stream_id("jobs");
         let producer = builder.with_buffer_size(1).build().expect("the only one");
         producer.send(0).await.expect("the node is running");
@@ -382,12 +378,12 @@ fn sends_are_accepted_in_order() -> Result<(), Failure> {
         assert!(rest.iter().all(Result::is_ok));
         pending().await
     });
-    cluster.add(|node| async move {
+    site.add(|node| async move {
         let mut consumer = node.consumer().build();
         while let Some(item) = consumer.next().await {
             node.note(|seen| seen.done.push(item));
         }
     });
-    assert_eq!(cluster.run(secs(30))?.done, Vec::from_iter(0..60));
+    assert_eq!(site.run(secs(30))?.done, Vec::from_iter(0..60));
     Ok(())
 }

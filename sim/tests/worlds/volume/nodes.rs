@@ -15,10 +15,7 @@ use mosaik_driver::{
 };
 use mosaik_operator::internal::{self as operator, Console, Goal, Target};
 use mosaik_proto::{Digest, PeerId, time::Instant};
-use mosaik_sim::{
-    Failure, Fault, HostId,
-    level2::{Host, Network, NetworkBuilder, World},
-};
+use mosaik_sim::{Cluster, Failure, Fault, Host, HostId, NetworkBuilder, Role, level2::World};
 use mosaik_testkit::{TempDir, seeds};
 
 use crate::support::{SECOND, run_twice, secs};
@@ -30,79 +27,59 @@ const TIMEOUT: Duration = secs(60);
 
 type Table = Map<u32, String>;
 
-type Handles = (Network, Arc<Table>);
-
 /// Three servers that share a map. Their handles are used, and dropped, outside of their processes.
 struct Servers {
-    world: World,
-    running: Arc<Mutex<BTreeMap<HostId, Handles>>>,
+    cluster: Cluster,
+    tables: BTreeMap<HostId, Table>,
 }
 
 impl Servers {
-    fn start(seed: u64) -> Result<Self, Failure> {
-        let mut world = World::new(seed);
-        let running = Arc::<Mutex<BTreeMap<_, _>>>::default();
+    fn new(seed: u64) -> Result<Self, Failure> {
+        let mut cluster = Cluster::with_world(World::new(seed));
         for _ in HOSTS {
-            let running = Arc::clone(&running);
-            world.spawn_node("server", move |host| {
-                let running = Arc::clone(&running);
-                async move {
-                    let builder = host.network("volumes").with_data_dir(DATA).with_founders(2);
-                    let seeds = HOSTS.map(|other| host.endpoint_of(other)).to_vec();
-                    let network = builder.with_bootstrap(seeds).build().await.unwrap();
-                    let table = Arc::new(Table::new(&network, "table"));
-                    running.lock().unwrap().insert(host.id(), (network.clone(), table));
-                    host.stopping().await;
-                    network.shutdown().await;
-                }
+            cluster.add_node(Role::Server, |builder| {
+                let host = Host::current();
+                let seeds = HOSTS.map(|other| host.endpoint_of(other)).to_vec();
+                builder.with_secret_key(host.key()).with_founders(2).with_bootstrap(seeds)
             });
         }
-        world.run_for(secs(10))?;
-        Ok(Self { world, running })
+        let mut servers = Self { cluster, tables: BTreeMap::new() };
+        servers.start(&HOSTS);
+        servers.cluster.run_for(secs(10))?;
+        Ok(servers)
     }
 
-    fn table(&self, host: HostId) -> Arc<Table> {
-        Arc::clone(&self.running.lock().unwrap()[&host].1)
-    }
-
-    fn insert(&mut self, key: u32, value: String) -> Result<Option<Rejection>, Failure> {
-        let table = self.table(HOSTS[key as usize % HOSTS.len()]);
-        let write = async move { table.insert(key, value).await };
-        match self.world.block_on(self.world.now() + TIMEOUT, write)? {
-            Ok(_) => Ok(None),
-            Err(Error::Refused(_, why)) => Ok(Some(why)),
-            Err(error) => Err(Failure::Liveness(format!("key {key}: {error}"))),
+    fn start(&mut self, hosts: &[HostId]) {
+        for host in hosts {
+            self.tables.insert(*host, Table::new(&self.cluster.start(*host), "table"));
         }
     }
 
-    fn write(&mut self, keys: std::ops::Range<u32>) -> Result<(), Failure> {
-        for key in keys {
-            assert_eq!(self.insert(key, key.to_string())?, None);
-        }
-        Ok(())
-    }
-
-    fn inject_all(&mut self, fault: fn(HostId) -> Fault) {
-        self.running.lock().unwrap().clear();
+    fn crash_all(&mut self) {
         for host in HOSTS {
-            self.world.inject(fault(host));
+            self.cluster.crash(host);
+        }
+        self.tables.clear();
+    }
+
+    fn insert(&mut self, key: u32, value: String) -> Option<Rejection> {
+        let table = &self.tables[&HOSTS[key as usize % HOSTS.len()]];
+        match self.cluster.wait(table.insert(key, value)) {
+            Ok(_) => None,
+            Err(Error::Refused(_, why)) => Some(why),
+            Err(error) => panic!("key {key}: {error}"),
+        }
+    }
+
+    fn write(&mut self, keys: std::ops::Range<u32>) {
+        for key in keys {
+            assert_eq!(self.insert(key, key.to_string()), None);
         }
     }
 
     /// Runs until every server has exactly the keys below `count`.
-    fn await_keys(&mut self, count: u32) -> Result<(), Failure> {
-        let holds = |_: &World| {
-            let running = self.running.lock().unwrap();
-            for host in HOSTS {
-                let (_, table) =
-                    running.get(&host).ok_or_else(|| format!("{host} has not started"))?;
-                if !table.keys().eq(0..count) {
-                    return Err(format!("{host} has {} keys of {count}", table.len()));
-                }
-            }
-            Ok(())
-        };
-        self.world.run_until_holds(self.world.now() + TIMEOUT, holds).map(drop)
+    fn await_keys(&mut self, count: u32) {
+        self.cluster.wait_until(|| HOSTS.iter().all(|host| self.tables[host].keys().eq(0..count)));
     }
 }
 
@@ -147,16 +124,16 @@ impl Console for Terminal {
 fn acknowledged_writes_survive_power_losses_of_all_servers() -> Result<(), Failure> {
     for seed in seeds::sweep(1..4, 60) {
         run_twice(seed, || {
-            let mut servers = Servers::start(seed)?;
+            let mut servers = Servers::new(seed)?;
             for round in 0..3 {
-                servers.write(round * 10..(round + 1) * 10)?;
-                servers.inject_all(Fault::Crash);
-                servers.inject_all(Fault::Start);
-                servers.await_keys((round + 1) * 10)?;
+                servers.write(round * 10..(round + 1) * 10);
+                servers.crash_all();
+                servers.start(&HOSTS);
+                servers.await_keys((round + 1) * 10);
             }
-            let volume = servers.world.volume(HOSTS[0]);
+            let volume = servers.cluster.world().volume(HOSTS[0]);
             let files = volume.files().into_iter().map(|path| (volume.read(&path).unwrap(), path));
-            Ok((servers.world.trace_hash(), files.collect::<Vec<_>>()))
+            Ok((servers.cluster.world().trace_hash(), files.collect::<Vec<_>>()))
         })?;
     }
     Ok(())
@@ -164,15 +141,15 @@ fn acknowledged_writes_survive_power_losses_of_all_servers() -> Result<(), Failu
 
 #[test]
 fn full_volumes_refuse_writes_until_they_are_enlarged() -> Result<(), Failure> {
-    let mut servers = Servers::start(1)?;
-    servers.write(0..1)?;
-    let volumes = HOSTS.map(|host| servers.world.volume(host));
+    let mut servers = Servers::new(1)?;
+    servers.write(0..1);
+    let volumes = HOSTS.map(|host| servers.cluster.world().volume(host));
     for volume in &volumes {
         volume.set_capacity(Some(volume.used() + (2 << 20)));
     }
     let mut count = 1;
     let refusal = loop {
-        match servers.insert(count, "x".repeat(50_000))? {
+        match servers.insert(count, "x".repeat(50_000)) {
             None => count += 1,
             Some(why) => break why,
         }
@@ -182,19 +159,20 @@ fn full_volumes_refuse_writes_until_they_are_enlarged() -> Result<(), Failure> {
     for volume in &volumes {
         volume.set_capacity(None);
     }
-    servers.world.run_for(secs(30))?;
-    servers.write(count..count + 3)?;
-    servers.await_keys(count + 3)
+    servers.cluster.run_for(secs(30))?;
+    servers.write(count..count + 3);
+    servers.await_keys(count + 3);
+    Ok(())
 }
 
 #[test]
 fn an_operator_lists_backs_up_and_restores_groups() -> Result<(), Failure> {
     run_twice(1, || {
         let [first, second, _] = HOSTS;
-        let mut servers = Servers::start(1)?;
-        servers.write(0..10)?;
-        let terminal = Terminal(servers.world.host(second));
-        servers.world.run_on(second, async move {
+        let mut servers = Servers::new(1)?;
+        servers.write(0..10);
+        let terminal = Terminal(servers.cluster.world().host(second));
+        servers.cluster.world().run_on(second, async move {
             let target = Target { dir: DATA.into(), group: None, timeout: TIMEOUT };
             let groups = operator::groups(&terminal, &target, Some(Goal::Online)).await.unwrap();
             assert_eq!(groups.len(), 1);
@@ -202,25 +180,26 @@ fn an_operator_lists_backs_up_and_restores_groups() -> Result<(), Failure> {
             let file = Path::new(BACKUP);
             operator::backup(&terminal, &target.dir, file, false, TIMEOUT).await.unwrap();
         })?;
-        servers.write(10..20)?;
+        servers.write(10..20);
 
-        servers.inject_all(Fault::Crash);
-        let file = servers.world.volume(second).read(BACKUP).expect("a backup is durable");
+        servers.crash_all();
+        let file =
+            servers.cluster.world().volume(second).read(BACKUP).expect("a backup is durable");
         for host in HOSTS {
-            servers.world.volume(host).wipe();
+            servers.cluster.world().volume(host).wipe();
         }
-        servers.world.volume(first).write(BACKUP, file).unwrap();
-        let terminal = Terminal(servers.world.host(first));
-        servers.world.run_on(first, async move {
+        servers.cluster.world().volume(first).write(BACKUP, file).unwrap();
+        let terminal = Terminal(servers.cluster.world().host(first));
+        servers.cluster.world().run_on(first, async move {
             let options = RestoreOptions::default().with_peer(terminal.0.peer_id());
             operator::restore(&terminal, BACKUP.as_ref(), DATA.as_ref(), &options).await.unwrap();
         })?;
-        servers.inject_all(Fault::Crash);
-        servers.world.inject(Fault::Start(first));
-        servers.world.run_for(secs(10))?;
-        servers.world.inject(Fault::Calm);
-        servers.await_keys(10)?;
-        Ok(servers.world.trace_hash())
+        servers.crash_all();
+        servers.start(&[first]);
+        servers.cluster.run_for(secs(10))?;
+        servers.start(&HOSTS[1..]);
+        servers.await_keys(10);
+        Ok(servers.cluster.world().trace_hash())
     })
     .map(drop)
 }
