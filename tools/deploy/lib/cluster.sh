@@ -150,7 +150,7 @@ END
 }
 
 # No builder runs here, so this assembles what the last stage of deploy/Containerfile would build.
-# `mosaik:broken` lacks the binary.
+# It adds a longer timeout for the CLI, which a busy machine needs. `mosaik:broken` lacks the binary.
 import_images() (
   cd "$(mktemp -d)" || exit
   tar -cf debian.tar -C "$PROGRAMS/root" --exclude './dev/*' --exclude ./usr/share --exclude './usr/lib/python*' .
@@ -160,7 +160,7 @@ import_images() (
   image_config '{"User": "65535", "Entrypoint": ["/bin/sleep", "infinity"]}' debian.tar >pause.json
   image_config '{
     "User": "4400",
-    "Env": ["PATH=/usr/local/bin:/usr/bin:/bin", "MOSAIK_DATA_DIR=/var/lib/mosaik", "MOSAIK_STRICT=on"],
+    "Env": ["PATH=/usr/local/bin:/usr/bin:/bin", "MOSAIK_DATA_DIR=/var/lib/mosaik", "MOSAIK_STRICT=on", "MOSAIK_TIMEOUT=60s"],
     "Volumes": {"/var/lib/mosaik": {}},
     "Entrypoint": ["mosaik"],
     "Cmd": ["node"]
