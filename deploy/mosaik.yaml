@@ -35,7 +35,7 @@ metadata:
   name: mosaik
 spec:
   serviceName: mosaik
-  # Scale by editing this number, and apply that change alone. `kubectl scale` lasts only until the next `kubectl apply`.
+  # Scale by editing this number. `kubectl scale` lasts only until the next `kubectl apply`.
   replicas: 3
   # The default starts the second pod once the first is ready, which it cannot be alone.
   podManagementPolicy: Parallel
@@ -94,6 +94,8 @@ spec:
             # A majority of the replicas with which the cluster first starts.
             - name: MOSAIK_SERVE_FOUNDERS
               value: "2"
+            # Pods that stop hand over their votes. Without this, an update that also lowers `replicas`
+            # stops a majority of the voters at once.
             - name: MOSAIK_AUTOPILOT
               value: "on"
             # The voters are spread over the zones. Kubernetes copies this label from the node if its

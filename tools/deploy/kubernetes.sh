@@ -95,6 +95,21 @@ follow $PAGE "Scale down"
 await_voters 3
 check_writes "${PODS[@]}"
 
+# Kubernetes stops three of the five voters at once, and none of them returns.
+step "Undo a \`kubectl scale\` with an update to an image that does not exist"
+on admin "kubectl scale statefulset/mosaik --replicas 5"
+await_voters 5
+on admin "kubectl rollout status statefulset/mosaik"
+apply_image missing
+on admin "kubectl wait --for=delete pod/mosaik-3 pod/mosaik-4 --timeout 5m"
+eventually prints 'ErrImagePull|ImagePullBackOff' kubectl get pod mosaik-2
+check_writes mosaik-0 mosaik-1
+set_image 2
+follow $PAGE "Correct a failed update"
+await_voters 3
+on admin "kubectl delete pvc data-mosaik-3 data-mosaik-4"
+check_writes "${PODS[@]}"
+
 step "Lose a volume"
 old_key=$(kubectl exec mosaik-2 -- mosaik key id /var/lib/mosaik)
 follow $PAGE "Replace a volume"
