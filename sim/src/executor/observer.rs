@@ -37,8 +37,8 @@ impl Tap for Recorder {
                 state.trace.bytes(entry.digest().as_bytes());
             }
             // The driver dialled an address to learn who listens there.
-            if let Event::Found(_) = event {
-                state.hosts[self.process.host.0].dials += 1;
+            if let Event::Found(peers) = event {
+                state.hosts[self.process.host.0].probes += peers.len() as u64;
             }
             if let Some(oracles) = &mut state.oracles {
                 oracles.signals.event(state.now, self.process.host, event);

@@ -124,6 +124,8 @@ pub(super) struct HostState {
     pub(super) channels: u64,
     /// The dials that they have begun.
     pub(super) dials: u64,
+    /// Their probes of addresses that a node has answered.
+    pub(super) probes: u64,
     /// The calls of `Host::spawn` so far.
     pub(super) spawned_tasks: usize,
     pub(super) launch_hook: Option<LaunchHook>,
@@ -255,6 +257,7 @@ impl Kernel {
                 trial_frames: 0,
                 channels: 0,
                 dials: 0,
+                probes: 0,
                 spawned_tasks: 0,
                 launch_hook: None,
                 port: None,

@@ -602,6 +602,11 @@ impl World {
         self.kernel.with(|state| state.hosts[host.0].dials)
     }
 
+    /// The probes of addresses by a host's nodes that a node has answered so far.
+    pub(crate) fn probes_of(&self, host: HostId) -> u64 {
+        self.kernel.with(|state| state.hosts[host.0].probes)
+    }
+
     /// The tasks that the driver of a host's node has now.
     #[must_use]
     pub fn tasks(&self, host: HostId) -> usize {
