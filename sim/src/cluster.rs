@@ -38,6 +38,7 @@ mod script;
 mod settings;
 mod shared;
 mod stale_read;
+mod stores;
 mod sweep;
 mod unattended;
 mod verify;

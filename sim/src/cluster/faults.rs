@@ -122,6 +122,11 @@ impl Faults {
         !shrunk.is_empty()
     }
 
+    /// Returns the capacity of a host's volume, if that is small.
+    pub(super) fn small_capacity(&self, host: HostId) -> Option<u64> {
+        self.capacities.iter().find(|(shrunk, _)| *shrunk == host).map(|(_, bytes)| *bytes)
+    }
+
     /// Returns the time at which the last planned incident ends, or has ended.
     pub(super) fn calm_at(&self) -> Instant {
         let pending = self.pending.iter().map(|(at, incident)| *at + incident.duration);
@@ -211,8 +216,7 @@ impl Faults {
     /// Gives a volume its own capacity, unless another program keeps it full.
     fn restore_capacity(&self, world: &World, host: HostId) {
         if self.of(host).all(|kind| kind != Kind::FillVolume) {
-            let capacity = self.capacities.iter().find(|(shrunk, _)| *shrunk == host);
-            world.volume(host).set_capacity(capacity.map(|(_, bytes)| *bytes));
+            world.volume(host).set_capacity(self.small_capacity(host));
         }
     }
 }

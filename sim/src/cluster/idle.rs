@@ -10,6 +10,7 @@ use super::{
     environment::Factor,
     journal::Event,
     ledger::{Excuse, Rule, Violation},
+    stores,
 };
 use crate::{executor::World, net::HostId};
 
@@ -82,8 +83,11 @@ impl IdleCost {
         let probe_budget = probe_budget(deployment);
         let mut cost = *self;
         for window in 0..2 * WINDOWS {
-            if window == WINDOWS && !outlast_cause(deployment, &high)? {
-                break;
+            if window == WINDOWS {
+                let extra_tasks = self.excess(&cost, TASKS, probe_budget);
+                if !outlast_cause(deployment, &high, extra_tasks)? {
+                    break;
+                }
             }
             cost = Self::measure(deployment)?;
             deployment.shared.lock().ledger.excuse(Excuse::Redial, cost.0[DIALS]);
@@ -168,11 +172,13 @@ fn probe_budget(deployment: &Deployment) -> u64 {
 
 /// Ends a documented cause of these high costs, or waits for it to subside. Returns false if there is
 /// none.
-fn outlast_cause(deployment: &mut Deployment, high: &[usize]) -> Flow<bool> {
+fn outlast_cause(deployment: &mut Deployment, high: &[usize], extra_tasks: u64) -> Flow<bool> {
     let factors = &deployment.factors;
     let udp_fails = factors.has(Factor::CutUdp) || factors.has(Factor::ThrottledUdp);
-    if high == [TASKS] && deployment.faults.enlarge_volumes(&deployment.world) {
-        // Each store on a nearly full volume has a timer, until it finds room again.
+    // Each store on a nearly full volume has one timer, until it finds room again.
+    let timers: usize = stores::on_nearly_full_volumes(deployment).into_iter().sum();
+    if high == [TASKS] && extra_tasks <= timers as u64 {
+        deployment.faults.enlarge_volumes(&deployment.world);
         deployment.run_for(SETTLE)?;
     } else if high.contains(&DIALS) || udp_fails && high.contains(&TRIALS) {
         // The dials of lost replicas of eventual collections end, and the trials of UDP back off.

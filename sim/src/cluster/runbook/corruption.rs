@@ -17,6 +17,7 @@ use crate::{
         ledger::{Rule, Violation},
         operator::Operator,
         settings::DATA_DIR,
+        stores::holds_data,
         workload::State,
     },
     net::HostId,
@@ -97,10 +98,6 @@ fn damage(operator: &mut Operator<'_>, server: HostId, groups: &[GroupState]) ->
     let name = group.as_ref().filter(|_| wants_data).and_then(|group| group.name.clone());
     operator.deployment.shared.lock().ledger.corrupt_store = name.map(|name| (server, name));
     Some(Damaged { path, original, group })
-}
-
-fn holds_data(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "wal" || extension == "snap")
 }
 
 /// Returns false for a closed group that cannot lose a voter, or that no program will open again.

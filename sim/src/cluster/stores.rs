@@ -1,0 +1,48 @@
+//! The files of the servers' stores, as the checks see them from outside.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use mosaik_proto::compaction::room_needed;
+
+use super::{deployment::Deployment, settings::DATA_DIR};
+use crate::{level2::World, net::HostId};
+
+/// Returns the number of stores on each small volume that is nearly full.
+pub(super) fn on_nearly_full_volumes(deployment: &Deployment) -> Vec<usize> {
+    let world = &deployment.world;
+    let mut counts = Vec::new();
+    for host in deployment.members.all() {
+        let Some(capacity) = deployment.faults.small_capacity(host) else { continue };
+        let sizes = sizes(world, host);
+        // A store's live size is an estimate, which can exceed its files.
+        let needed = room_needed(2 * sizes.values().max().unwrap_or(&0));
+        // A store watches its volume from a margin of a quarter on.
+        if capacity.saturating_sub(world.volume(host).used()) < needed + needed / 4 {
+            counts.push(sizes.len());
+        }
+    }
+    counts
+}
+
+/// Returns true for a segment of a log, and for a snapshot.
+pub(super) fn holds_data(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "wal" || extension == "snap")
+}
+
+/// Returns the bytes of the log and the snapshot in each store's directory.
+fn sizes(world: &World, host: HostId) -> BTreeMap<PathBuf, u64> {
+    let volume = world.volume(host);
+    let mut sizes = BTreeMap::new();
+    for path in volume.files() {
+        if let Some(store) =
+            path.parent().filter(|_| path.starts_with(DATA_DIR) && holds_data(&path))
+        {
+            let bytes = volume.read(&path).map_or(0, |bytes| bytes.len() as u64);
+            *sizes.entry(store.to_owned()).or_default() += bytes;
+        }
+    }
+    sizes
+}
