@@ -160,7 +160,8 @@ impl Cluster {
     /// 1. It heals only a quorum, and requires progress of the workloads and the operator's commands.
     /// 2. It heals the rest, opens every collection again, and requires progress on all hosts. Volumes
     ///    keep their size, and firewalls stay. No program may exit any more.
-    /// 3. It stops the load, and runs each [`Workload::check`] on each host.
+    /// 3. It stops the load, and runs each [`Workload::check`] on each host. Volumes that are nearly
+    ///    full are enlarged if the checks have to add data.
     ///
     /// # Errors
     /// Fails if a promise is broken.

@@ -15,7 +15,7 @@ mod processes;
 mod scripts;
 mod streams;
 
-use std::{collections::BTreeSet, fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, future::ready, time::Duration};
 
 use mosaik_proto::rng::Rng;
 
@@ -171,15 +171,33 @@ fn draw_workloads(rng: &mut Rng) -> Vec<Drawn> {
     workloads
 }
 
-/// Repeats an operation until it succeeds.
+/// Repeats an operation that adds no data until it succeeds. It has to work on a full volume.
 async fn retry<T, E: fmt::Display, F>(node: &crate::Node, operation: impl Fn() -> F) -> T
 where
     F: Future<Output = Result<T, E>>,
 {
+    retry_adding(node, operation, || ready(false)).await
+}
+
+/// Repeats an operation until it succeeds. After a failure, `adds_data` tells whether it needs room.
+async fn retry_adding<T, E: fmt::Display, F, G>(
+    node: &crate::Node,
+    operation: impl Fn() -> F,
+    adds_data: impl Fn() -> G,
+) -> T
+where
+    F: Future<Output = Result<T, E>>,
+    G: Future<Output = bool>,
+{
     loop {
-        match operation().await {
+        let error = match operation().await {
             Ok(value) => return value,
-            Err(error) => node.note_error(error),
+            Err(error) => error.to_string(),
+        };
+        if adds_data().await {
+            node.note_error(error);
+        } else {
+            node.note_error_without_growth(error);
         }
         node.sleep_up_to(Duration::from_secs(2)).await;
     }

@@ -4,7 +4,10 @@ mod history;
 mod violation;
 mod wrong_read;
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use mosaik_collections::Error;
 use mosaik_proto::{groups::Rejection, time::Instant};
@@ -26,6 +29,8 @@ pub(crate) struct Ledger {
     pub(super) progress: BTreeMap<(usize, HostId), Instant>,
     /// The last error of a workload on a host since then, which explains a lack of progress.
     pub(super) errors: BTreeMap<(usize, HostId), String>,
+    /// The workloads and hosts whose last error is that of an operation which adds no data.
+    pub(super) needs_no_room: BTreeSet<(usize, HostId)>,
     /// The incidents that have begun, and the hosts that were lost permanently.
     pub(super) disruptions: usize,
     /// The time at which the quorum was last lost permanently.

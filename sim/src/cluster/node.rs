@@ -181,7 +181,15 @@ impl Node {
     pub fn note_error(&self, error: impl fmt::Display) {
         let error = error.to_string();
         self.host.note(format_args!("workload {}: {error}", self.workload));
-        self.shared.lock().ledger.errors.insert((self.workload, self.host.id()), error);
+        let ledger = &mut self.shared.lock().ledger;
+        ledger.errors.insert((self.workload, self.host.id()), error);
+        ledger.needs_no_room.remove(&(self.workload, self.host.id()));
+    }
+
+    /// Like [`note_error`](Self::note_error), for an operation that has to work on a full volume.
+    pub(crate) fn note_error_without_growth(&self, error: impl fmt::Display) {
+        self.note_error(error);
+        self.shared.lock().ledger.needs_no_room.insert((self.workload, self.host.id()));
     }
 
     /// Records the outcome of an operation as progress, if it is any.

@@ -21,6 +21,7 @@ use super::{
     runbook,
     scope::Scope,
     shared::lock,
+    stores,
     workload::State,
 };
 use crate::net::HostId;
@@ -254,12 +255,17 @@ pub(super) fn run_checks(deployment: &mut Deployment) -> Flow {
     Ok(())
 }
 
-/// Enlarges small volumes if every one of these checks has to add data, which a full volume refuses.
+/// Enlarges small volumes if one is nearly full, and has refused data that each of these checks has to
+/// add.
 fn make_room_for_checks(deployment: &mut Deployment, checks: &BTreeSet<(usize, HostId)>) -> bool {
     let refusal = Rejection::DiskFull.to_string();
-    let errors = deployment.shared.lock().ledger.errors.clone();
-    let lacks_room = |check| errors.get(check).is_some_and(|error| error.contains(&refusal));
+    let lacks_room = |check| {
+        let ledger = &deployment.shared.lock().ledger;
+        ledger.errors.get(check).is_some_and(|error| error.contains(&refusal))
+            && !ledger.needs_no_room.contains(check)
+    };
     !checks.is_empty()
         && checks.iter().all(lacks_room)
+        && !stores::on_nearly_full_volumes(deployment).is_empty()
         && deployment.faults.enlarge_volumes(&deployment.world)
 }

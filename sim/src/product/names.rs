@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::{
-    TryStreamExt,
+    FutureExt, TryStreamExt,
     future::{Either, join, select},
 };
 use mosaik_collections::Store;
@@ -24,7 +24,7 @@ use super::{
     Draw,
     home::watch_outsider,
     json::{client, outcome},
-    retry,
+    retry_adding,
 };
 use crate::{CheckError, Collection, Node, Outcome, Role, Rule, Workload, cluster::lock};
 
@@ -76,7 +76,9 @@ impl Workload for NameUsers {
         let client = self.client(&node);
         let names: Vec<_> = lock(&self.items).keys().cloned().collect();
         for name in names {
-            retry(&node, || self.read(&node, &client, &name)).await;
+            // The read creates a name that is gone.
+            let is_gone = || client.kind(&name).map(|kind| kind.is_err());
+            retry_adding(&node, || self.read(&node, &client, &name), is_gone).await;
         }
         Ok(())
     }

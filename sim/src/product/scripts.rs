@@ -4,7 +4,7 @@
 //! Each transaction writes its id to a map and to a log, and pushes it as a job. Only the log would
 //! show a second application, so the ledger checks both.
 
-use std::{collections::BTreeSet, pin::pin, time::Duration};
+use std::{collections::BTreeSet, future::ready, pin::pin, time::Duration};
 
 use futures_util::{
     TryStreamExt,
@@ -23,7 +23,7 @@ use super::{
     Draw,
     home::open_part,
     json::{client, outcome},
-    retry,
+    retry, retry_adding,
 };
 use crate::{CheckError, Collection, Node, Outcome, Role, Rule, Workload};
 
@@ -88,7 +88,7 @@ impl Workload for Scripts {
         }
         // No claim of a crashed client is left.
         let lock = client.lock(self.name("lock")).with_ttl(self.ttl);
-        let lease = retry(&node, || lock.acquire()).await;
+        let lease = retry_adding(&node, || lock.acquire(), || ready(true)).await;
         let _ = lease.release().await;
         Ok(())
     }
