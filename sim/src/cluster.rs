@@ -200,6 +200,11 @@ impl Cluster {
         ClusterReport::new(&self.deployment)
     }
 
+    /// Checks that no incident has cost a server a store, except the damage of a file.
+    pub(crate) fn check_stores(&mut self) -> Result<(), Failure> {
+        self.proceed(|deployment, _| stores::require_intact(deployment))
+    }
+
     /// Checks that this cluster, after [`verify`](Self::verify), costs about as much as a new one.
     /// `configure` adds the same workloads to that one.
     pub(crate) fn check_idle_cost(

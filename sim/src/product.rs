@@ -102,6 +102,7 @@ impl Product {
         let mut cluster = configure(builder.with_trace(self.trace)).start_nodes()?;
         cluster.swarm(Action::ALL, self.time)?;
         cluster.verify()?;
+        cluster.check_stores()?;
         cluster.check_idle_cost(configure)?;
         Ok(cluster.report())
     }

@@ -7,8 +7,40 @@ use std::{
 
 use mosaik_proto::compaction::room_needed;
 
-use super::{deployment::Deployment, settings::DATA_DIR};
+use super::{
+    action::Action,
+    deployment::{Deployment, Flow},
+    environment::Factor,
+    incident::Kind,
+    journal::Event,
+    ledger::{Rule, Violation},
+    settings::DATA_DIR,
+};
 use crate::{level2::World, net::HostId};
+
+/// Requires that no server has set a store aside, unless the run has given it a reason. The other
+/// replicas refill a store that a power loss has corrupted, so no read would show that.
+pub(super) fn require_intact(deployment: &Deployment) -> Flow {
+    let journal = &deployment.journal;
+    // The replicas of a lineage that another one replaces are set aside too.
+    if journal.has(&Event::Action(Action::Recover))
+        || journal.has(&Event::Action(Action::Restore))
+        || deployment.factors.has(Factor::NoFounders)
+    {
+        return Ok(());
+    }
+    for server in deployment.members.servers.iter().copied() {
+        let is_damage = |event: &Event| matches!(event, Event::Incident(Kind::Corrupt { .. }, host) if *host == server);
+        let mut files = deployment.world.volume(server).files();
+        files.retain(|path| path.extension().is_some_and(|extension| extension == "damaged"));
+        if !files.is_empty() && !journal.events().any(is_damage) {
+            let what = format!("a store was set aside, although no file was damaged: {files:?}");
+            deployment
+                .raise(Violation::new(Rule::Durability, deployment.now(), what).on(server))?;
+        }
+    }
+    Ok(())
+}
 
 /// Returns the number of stores on each small volume that is nearly full.
 pub(super) fn on_nearly_full_volumes(deployment: &Deployment) -> Vec<usize> {
