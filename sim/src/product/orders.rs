@@ -5,7 +5,7 @@ mod steering;
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
@@ -49,6 +49,8 @@ pub(super) struct Orders {
 struct Starts {
     begun: BTreeSet<u64>,
     missed: BTreeSet<u64>,
+    /// The latest delivery of each order that a worker has worked on.
+    deliveries: BTreeMap<u64, Weak<Job<Order>>>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -225,7 +227,22 @@ impl Shop {
         }
         while let Some(job) = worker.next().await {
             lock(&self.starts).begun.insert(job.id);
+            // A worker hears of a missed deadline only as its replica applies that.
+            if !has_deadline {
+                self.check_exclusion(&job);
+            }
             self.node.spawn(self.clone().ship(job));
+        }
+    }
+
+    /// Checks that the worker of the previous delivery, on any host, knows that it has lost the job.
+    fn check_exclusion(&self, job: &Job<Order>) {
+        let previous = lock(&self.starts).deliveries.get(&job.id).and_then(Weak::upgrade);
+        // A process that was suspended can get a job that has already been passed on.
+        if let Some(previous) = previous.filter(|previous| !previous.is_lost() && !job.is_lost()) {
+            let tokens = [previous.token(), job.token()];
+            let what = format!("two workers have order {} at once: {tokens:?}", job.id);
+            self.node.fail(Rule::Fencing, what);
         }
     }
 
@@ -236,6 +253,8 @@ impl Shop {
             let _ = job.postpone(Duration::from_millis(500)).await;
             return;
         }
+        let job = Arc::new(job);
+        lock(&self.starts).deliveries.insert(job.id, Arc::downgrade(&job));
         let is_slow = rng.chance(50_000);
         let work = self.node.sleep_up_to(if is_slow { 2 * ACK_TIMEOUT } else { self.longest_work });
         // Other jobs carry on, so that late confirmations occur too.
@@ -250,8 +269,8 @@ impl Shop {
         if is_abandoned {
             return;
         }
-        let shipment = Shipment { order: job.id, customer: job.customer, job: Job::id(&job) };
-        let result = self.store.transact().then(&self.shipped, shipment).confirming(&job).await;
+        let shipment = Shipment { order: job.id, customer: job.customer, job: Job::id(&*job) };
+        let result = self.store.transact().then(&self.shipped, shipment).confirming(&*job).await;
         if let Err(error) = result {
             self.node.note_error(format_args!("confirming a job: {error}"));
         }
