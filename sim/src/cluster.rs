@@ -40,6 +40,7 @@ mod shared;
 mod stale_read;
 mod stores;
 mod sweep;
+mod targeted_faults;
 mod unattended;
 mod verify;
 mod workload;
@@ -198,6 +199,11 @@ impl Cluster {
     #[must_use]
     pub fn report(&self) -> ClusterReport {
         ClusterReport::new(&self.deployment)
+    }
+
+    /// Draws faults that aim at an operation. Some continue during the next steps.
+    pub(crate) fn inject_targeted_faults(&mut self, rng: Rng) -> Result<(), Failure> {
+        self.proceed(|deployment, _| targeted_faults::inject(deployment, rng))
     }
 
     /// Checks that no incident has cost a server a store, except the damage of a file.

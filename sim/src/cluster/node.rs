@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_collections::CollectionConfig;
+use mosaik_collections::{CollectionConfig, LockGuard};
 use mosaik_driver::Network;
 use mosaik_proto::{rng::Rng, tickets::Zone, time::Instant};
 
@@ -16,7 +16,7 @@ use super::{
     ledger::{Excuse, Moment, Outcome, Restore, Rule, Violation, WrongRead},
     role::Role,
     scope::Spawner,
-    shared::{Shared, lock},
+    shared::{Holder, Shared, lock},
     zone::zone,
 };
 use crate::{clock::millis, executor::Host};
@@ -190,6 +190,13 @@ impl Node {
     pub(crate) fn note_error_without_growth(&self, error: impl fmt::Display) {
         self.note_error(error);
         self.shared.lock().ledger.needs_no_room.insert((self.workload, self.host.id()));
+    }
+
+    /// Records that this process has taken the workload's lock, so that a fault can aim at it.
+    pub(crate) fn note_guard(&self, guard: &Arc<LockGuard>) {
+        let guard = Arc::downgrade(guard);
+        let holder = Holder { host: self.host.id(), since: self.host.world_now(), guard };
+        self.shared.lock().holders.insert(self.workload, holder);
     }
 
     /// Records the outcome of an operation as progress, if it is any.

@@ -1,5 +1,6 @@
 //! The procedures of `docs/operations/runbook.md`.
 
+mod absence;
 mod backups;
 mod closed;
 mod collections;
@@ -12,6 +13,7 @@ mod single_restore;
 use std::time::Duration;
 
 pub(super) use self::{
+    absence::recreate_during_absence,
     backups::{Backup, back_up_as_it_is},
     corruption::corrupt,
 };

@@ -2,9 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
+use mosaik_collections::LockGuard;
 use mosaik_proto::time::Instant;
 
 use super::{ledger::Ledger, role::Role, settings::Settings};
@@ -27,6 +28,23 @@ pub(super) struct SharedState {
     /// The hosts that cannot reach the issuer of tickets.
     pub(super) without_issuer: BTreeSet<HostId>,
     pub(super) frozen_until: BTreeMap<HostId, Instant>,
+    /// The latest holder of each workload's lock.
+    pub(super) holders: BTreeMap<usize, Holder>,
+}
+
+/// A process that has taken a lock.
+#[derive(Clone)]
+pub(super) struct Holder {
+    pub(super) host: HostId,
+    pub(super) since: Instant,
+    pub(super) guard: Weak<LockGuard>,
+}
+
+impl Holder {
+    /// Returns true if the process believes that it has the lock.
+    pub(super) fn holds(&self) -> bool {
+        self.guard.upgrade().is_some_and(|guard| !guard.is_lost())
+    }
 }
 
 impl Shared {
@@ -40,6 +58,7 @@ impl Shared {
             is_cramped: false,
             without_issuer: BTreeSet::new(),
             frozen_until: BTreeMap::new(),
+            holders: BTreeMap::new(),
         })))
     }
 

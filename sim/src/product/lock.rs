@@ -15,6 +15,9 @@ use super::{
 };
 use crate::{CheckError, Collection, Node, Rule, Workload, cluster::lock};
 
+/// The longest time of the few holds that can outlast every session timeout.
+const LONG_HOLD: Duration = Duration::from_secs(12);
+
 /// Takes the lock again and again, and checks its tokens and that it has one holder.
 #[derive(Debug)]
 pub(super) struct LockUsers {
@@ -56,8 +59,9 @@ impl Workload for LockUsers {
             if !guard.is_lost() {
                 request.check_token(guard.token());
                 self.check_exclusion(&node, &guard);
+                node.note_guard(&guard);
             }
-            node.sleep_up_to(self.longest_hold).await;
+            node.sleep_up_to(if rng.chance(50_000) { LONG_HOLD } else { self.longest_hold }).await;
             if let Some(guard) = Arc::into_inner(guard).filter(|_| rng.chance(500_000)) {
                 // If this fails, the lock is released in the background.
                 let _ = guard.unlock().await;

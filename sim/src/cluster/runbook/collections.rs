@@ -68,7 +68,11 @@ fn open_on_servers(operator: &Operator<'_>, workload: usize) {
     }
 }
 
-fn delete_collection(operator: &mut Operator<'_>, server: HostId, workload: usize) -> Flow {
+pub(super) fn delete_collection(
+    operator: &mut Operator<'_>,
+    server: HostId,
+    workload: usize,
+) -> Flow {
     let collection = operator.deployment.workloads[workload].collection.clone();
     collection.map_or(Ok(()), |collection| run_delete(operator, server, workload, collection))
 }
