@@ -1,7 +1,9 @@
 //! The `mutants` command, which exists only in the build that `cargo xtask mutants` makes.
 
+use std::collections::BTreeSet;
+
 use mosaik_proto::mutant::{Mutant, select};
-use mosaik_sim::scenario::mutants::{Caught, hunt, hunt_orders, hunt_signals};
+use mosaik_sim::scenario::mutants::{Caught, hunt, hunt_orders, hunt_product, hunt_signals};
 
 /// The options of the `mutants` command.
 #[derive(clap::Args, Debug)]
@@ -23,38 +25,71 @@ impl Mutants {
         self.run_list(Mutant::NODES, hunt)
             .max(self.run_list(Mutant::SIGNALS, hunt_signals))
             .max(self.run_list(Mutant::ORDERS, hunt_orders))
+            .max(self.run_product())
     }
 
     fn run_list(&self, mutants: &[Mutant], hunt: fn(u64) -> Option<Caught>) -> u8 {
-        let is_selected = |mutant: &&Mutant| format!("{mutant:?}").contains(&self.only);
-        let mutants: Vec<_> = mutants.iter().filter(is_selected).collect();
-        if mutants.is_empty() {
+        let seeds = self.catch_each(mutants, |_| hunt(self.seeds));
+        if seeds.is_empty() {
             return 0;
         }
-        let (mut survivors, mut most) = (0, 20);
-        for mutant in mutants {
-            let name = format!("{mutant:?}");
-            select(Some(*mutant));
-            match hunt(self.seeds) {
-                Some(Caught { seed, program, failure }) => {
-                    let complaint: String = failure.to_string().chars().take(90).collect();
-                    println!("{name:<22} {program:<15} {seed:>8}  {complaint}");
-                    most = most.max(seed);
-                }
-                None => {
-                    println!("{name:<22} {:<15} {:>8}", "SURVIVED", self.seeds);
-                    survivors += 1;
-                }
-            }
-        }
-        // A program that also fails without a bug proves nothing.
-        select(None);
-        let clean = hunt(most);
-        if let Some(caught) = &clean {
-            println!("without a mutant seed {} fails, {caught}", caught.seed);
-        } else {
-            println!("without a mutant: {most} seeds of all programs passed");
-        }
-        u8::from(survivors > 0 || clean.is_some())
+        let most = seeds.iter().flatten().copied().fold(20, u64::max);
+        let is_clean = report_control(hunt(most), most);
+        u8::from(seeds.contains(&None) || !is_clean)
     }
+
+    /// A seed of the product takes seconds. So the search is only for a bug that its recorded seed
+    /// misses, and only the seeds that have caught one are run without any.
+    fn run_product(&self) -> u8 {
+        let hunt = |mutant: Mutant| hunt_product(mutant.seed(), self.seeds);
+        let seeds = self.catch_each(Mutant::PRODUCT, hunt);
+        if seeds.is_empty() {
+            return 0;
+        }
+        let failed = seeds.iter().find_map(|seed| hunt_product(*seed, 0));
+        let is_clean = report_control(failed, seeds.iter().flatten().count() as u64);
+        u8::from(seeds.contains(&None) || !is_clean)
+    }
+
+    /// Returns the seeds that have caught the selected bugs, and `None` if one has survived.
+    fn catch_each(
+        &self,
+        mutants: &[Mutant],
+        hunt: impl Fn(Mutant) -> Option<Caught>,
+    ) -> BTreeSet<Option<u64>> {
+        let mut seeds = BTreeSet::new();
+        for mutant in mutants.iter().copied() {
+            let name = format!("{mutant:?}");
+            if !name.contains(&self.only) {
+                continue;
+            }
+            select(Some(mutant));
+            let caught = hunt(mutant);
+            match &caught {
+                Some(Caught { seed, program, failure }) => {
+                    let failure = failure.to_string();
+                    let complaint = failure.lines().next().unwrap_or_default();
+                    println!("{name:<22} {program:<15} {seed:>8}  {complaint:.120}");
+                    if mutant.seed().is_some_and(|recorded| recorded != *seed) {
+                        println!("    its recorded seed misses it; record seed {seed} instead");
+                    }
+                }
+                None => println!("{name:<22} {:<15} {:>8}", "SURVIVED", self.seeds),
+            }
+            seeds.insert(caught.map(|caught| caught.seed));
+        }
+        select(None);
+        seeds
+    }
+}
+
+/// Prints the result of the runs without a bug, and returns true if all have passed. A program that
+/// also fails without a bug proves nothing.
+fn report_control(failed: Option<Caught>, seeds: u64) -> bool {
+    let Some(caught) = failed else {
+        println!("without a mutant: {seeds} seeds of all programs passed");
+        return true;
+    };
+    println!("without a mutant seed {} fails, {caught}", caught.seed);
+    false
 }

@@ -13,6 +13,7 @@ use std::{
 
 use super::{Faults, cuts, groups::Groups, single};
 use crate::{
+    Product,
     checkers::signals::FALSE_SIGNAL,
     failure::{Failure, catch},
     level2::{Functions, Orders, Workers},
@@ -92,6 +93,16 @@ pub fn hunt_orders(seeds: u64) -> Option<Caught> {
         let failure = catch(|| Orders::new(seed).run()).err()?;
         Some(Caught { seed, program: "orders", failure })
     })
+}
+
+/// Like [`hunt`], in the whole product. The seed `first` is tried before all others.
+#[must_use]
+pub fn hunt_product(first: Option<u64>, seeds: u64) -> Option<Caught> {
+    let run = |seed| {
+        let failure = catch(|| Product::new(seed).run()).err()?;
+        Some(Caught { seed, program: "product", failure })
+    };
+    first.and_then(run).or_else(|| search(seeds, run))
 }
 
 fn search(seeds: u64, seed: impl Fn(u64) -> Option<Caught> + Sync) -> Option<Caught> {

@@ -26,7 +26,7 @@ pub fn select(mutant: Option<Mutant>) {
 }
 
 macro_rules! mutants {
-    ($($list:ident { $($name:ident)* })*) => {
+    ($($list:ident { $($name:ident $((seed $seed:literal))?)* })*) => {
         /// A known bug.
         #[allow(missing_docs, reason = "`tools/xtask/mutants` describes them")]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +35,15 @@ macro_rules! mutants {
         /// The bugs of each list.
         impl Mutant {
             $(#[allow(missing_docs)] pub const $list: &[Self] = &[$(Self::$name),*];)*
+
+            /// Returns the seed that is recorded as detecting this bug.
+            #[must_use]
+            pub const fn seed(self) -> Option<u64> {
+                match self {
+                    $($($(Self::$name => Some($seed),)?)*)*
+                    _ => None,
+                }
+            }
         }
     };
 }

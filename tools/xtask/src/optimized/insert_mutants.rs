@@ -30,6 +30,7 @@ struct Change<'a> {
 #[derive(Debug, Default)]
 struct List<'a> {
     name: &'a str,
+    /// The name of each bug, and the seed that detects it in parentheses, if that is recorded.
     bugs: Vec<&'a str>,
     changes: Vec<Change<'a>>,
 }
@@ -91,12 +92,12 @@ fn read<'a>(file: &'a File, findings: &mut Vec<Finding>) -> List<'a> {
             findings.push(Finding::at(&file.path, line, "this hunk has no `--- file` header"));
         }
     }
-    let named: BTreeSet<&str> = list.bugs.iter().copied().collect();
+    let named: BTreeSet<&str> = list.bugs.iter().filter_map(|bug| bug.split(" (").next()).collect();
     let asked = file.text.split("bug!(").skip(1).filter_map(|rest| rest.split(')').next());
     for odd in named.symmetric_difference(&asked.collect()) {
         findings.push(Finding::new(
             &file.path,
-            format!("`{odd}` needs an `@@ {odd}: what it is`, and a `crate::bug!({odd})`"),
+            format!("`{odd}` needs an `@@ {odd}: what it is`, and a `bug!({odd})`"),
         ));
     }
     list
@@ -187,6 +188,23 @@ mod tests {
     }
 
     #[test]
+    fn a_bug_in_another_crate_has_its_seed_in_the_switch() {
+        let list = "@@ Shut (seed 7): never open\n--- json/src/a.rs\n-if self.open {\n+if mosaik_proto::bug!(Shut) {\n";
+        let tree = Tree::fake(&[
+            ("json/src/a.rs", SOURCE),
+            ("proto/src/mutant.rs", "old"),
+            ("tools/xtask/mutants/doors.diff", list),
+            ("tools/xtask/mutants/switch.rs", "new"),
+        ]);
+        let woven = weave(&tree).map_err(|findings| texts(&findings)).expect("the list fits");
+        assert_eq!(
+            woven["proto/src/mutant.rs"],
+            "new\nmutants! {\n    DOORS { Shut (seed 7) }\n}\n"
+        );
+        assert!(woven["json/src/a.rs"].contains("if mosaik_proto::bug!(Shut) {"));
+    }
+
+    #[test]
     fn what_does_not_fit_is_found() {
         let list = "@@ Shut: never open\n--- proto/src/a.rs\n-if self.open {\n+if crate::bug!(Shut) {\n\n\
                     @@ Ajar: has room for two\n--- proto/src/a.rs\n-if self.open {\n+if crate::bug!(Ajar) {\n";
@@ -202,7 +220,7 @@ mod tests {
         };
         assert_eq!(woven("", list), Err(found(0).into()));
         assert_eq!(woven(&SOURCE.repeat(2), list), Err(found(2).into()));
-        let odd = "tools/xtask/mutants/doors.diff: `Ajar` needs an `@@ Ajar: what it is`, and a `crate::bug!(Ajar)`";
+        let odd = "tools/xtask/mutants/doors.diff: `Ajar` needs an `@@ Ajar: what it is`, and a `bug!(Ajar)`";
         let nameless = "--- proto/src/a.rs\n-if self.open {\n+if crate::bug!(Ajar) {\n";
         assert_eq!(woven(SOURCE, nameless), Err(vec![odd.into()]));
     }
