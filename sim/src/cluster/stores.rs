@@ -16,7 +16,7 @@ use super::{
     ledger::{Rule, Violation},
     settings::DATA_DIR,
 };
-use crate::{level2::World, net::HostId};
+use crate::{executor::World, net::HostId};
 
 /// Requires that no server has set a store aside, unless the run has given it a reason. The other
 /// replicas refill a store that a power loss has corrupted, so no read would show that.
