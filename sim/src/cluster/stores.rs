@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::compaction::room_needed;
+use mosaik_proto::internal::compaction::room_needed;
 
 use super::{
     action::Action,
