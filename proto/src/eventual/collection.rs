@@ -264,7 +264,8 @@ impl Collection {
         }
         self.send(cx);
         self.pull(cx);
-        self.neighbour_memory.update(self.replica.state.content(), &self.channels, &self.members);
+        let content = self.replica.state.content();
+        self.neighbour_memory.update(content, &self.channels, &self.members, cx.now());
         self.channels.values_mut().for_each(|it| it.sender.count_into(&mut self.counters));
         let closed = self.close_by.is_some_and(|by| {
             by <= cx.now() || self.phase != Phase::Running || self.has_handed_over(cx)
@@ -287,7 +288,8 @@ impl Collection {
         let closing = earliest([self.close_by, self.search_ends]);
         let store = self.replica.store.as_ref().filter(|_| self.phase == Phase::Running);
         let own = earliest([self.review_at, store.and_then(|store| store.garbage.deadline())]);
-        earliest([own, closing, sending, self.pull_deadline(), self.join.deadline()])
+        let neighbours = earliest([sending, self.neighbour_memory.deadline()]);
+        earliest([own, closing, neighbours, self.pull_deadline(), self.join.deadline()])
     }
 
     fn advance_join(&mut self, cx: &Cx<'_>) {

@@ -4,6 +4,8 @@ use super::{Content, channel::Channels, members::Members, vector::Vector};
 use crate::{
     admission::{MemberRoom, MemoryRoom},
     ids::PeerId,
+    limits,
+    time::Instant,
 };
 
 /// Remembers removals until the neighbours have merged them.
@@ -17,12 +19,26 @@ pub(super) struct NeighbourMemory {
     /// The smallest size that a neighbour has yet to reach, and the writes that led to it.
     low: Option<(u64, Vector)>,
     /// The neighbour with the least capacity when one with a limit was last connected.
-    fullest: Option<(PeerId, u64)>,
+    fullest: Option<Fullest>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Fullest {
+    peer: PeerId,
+    capacity: u64,
+    /// When it is forgotten, once it is not connected.
+    expiry: Option<Instant>,
 }
 
 impl NeighbourMemory {
     /// Follows the content and the neighbours, at the end of a step.
-    pub(super) fn update(&mut self, content: &Content, channels: &Channels, members: &Members) {
+    pub(super) fn update(
+        &mut self,
+        content: &Content,
+        channels: &Channels,
+        members: &Members,
+        now: Instant,
+    ) {
         let limited = || channels.values().filter(|channel| channel.memory.is_some());
         self.low.take_if(|(_, writes)| limited().all(|channel| channel.has.covers(writes)));
         let before = core::mem::replace(&mut self.content, content.bytes());
@@ -30,11 +46,20 @@ impl NeighbourMemory {
         if self.content < lowest && limited().next().is_some() {
             self.low = Some((self.content, content.seen().clone()));
         }
-        self.fullest.take_if(|(peer, _)| {
-            !members.knows(peer) || channels.get(peer).is_some_and(|channel| channel.is_ready())
+        self.fullest.take_if(|Fullest { peer, expiry, .. }| {
+            let is_connected = channels.get(peer).is_some_and(|channel| channel.is_ready());
+            is_connected
+                || !members.knows(peer)
+                || *expiry.get_or_insert(now + limits::EVENTUAL_REDIAL) <= now
         });
         let capacities = limited().filter_map(|it| Some((it.peer, it.memory?.capacity)));
-        self.fullest = capacities.min_by_key(|(_, capacity)| *capacity).or(self.fullest);
+        if let Some((peer, capacity)) = capacities.min_by_key(|(_, capacity)| *capacity) {
+            self.fullest = Some(Fullest { peer, capacity, expiry: None });
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.fullest?.expiry
     }
 
     /// Returns the least room of a neighbour, if any has a limit.
@@ -48,7 +73,7 @@ impl NeighbourMemory {
         });
         // A neighbour that is not connected will have to take the content, but not each write.
         let room = MemoryRoom { growth: u64::MAX, rewrites: u64::MAX };
-        let lost = self.fullest.map(|(_, capacity)| MemberRoom { room, capacity });
+        let lost = self.fullest.map(|fullest| MemberRoom { room, capacity: fullest.capacity });
         rooms.reduce(MemberRoom::least).or(lost)
     }
 }

@@ -56,7 +56,7 @@ fn mem_04_removals_make_room_once_the_neighbour_has_merged_them() {
 }
 
 #[test]
-fn mem_04_a_lost_neighbour_limits_the_content_until_it_returns_or_leaves() {
+fn mem_04_a_lost_neighbour_limits_the_content_until_it_returns_expires_or_leaves() {
     let mut cluster = Cluster::connected(vec![config(false); 2]);
     let capacity =
         |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
@@ -73,6 +73,11 @@ fn mem_04_a_lost_neighbour_limits_the_content_until_it_returns_or_leaves() {
     cluster.run(SECOND);
     assert_eq!(capacity(&cluster), None);
 
+    lose_limited_neighbour(&mut cluster);
+    cluster.run(600 * SECOND);
+    assert_eq!(capacity(&cluster), None);
+
+    cluster.link(0, 1);
     lose_limited_neighbour(&mut cluster);
     cluster.edit(1, |draft| draft.remove_group(&ID));
     assert_eq!(capacity(&cluster), None);
