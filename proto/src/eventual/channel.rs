@@ -372,7 +372,8 @@ impl Channel {
             return Err(CloseCode::CANCELLED.into());
         }
         self.is_staging = host.replica.stage(self.peer, &self.has, resumed, cx.now());
-        if resumed && !self.is_staging {
+        // MEM-12: only a staged catch-up can make room for itself.
+        if !self.is_staging && (resumed || host.replica.is_limited) {
             return Err(CloseCode::CANCELLED.into());
         }
         Ok(())

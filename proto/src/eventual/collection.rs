@@ -247,10 +247,7 @@ impl Collection {
     pub(super) fn end_step(&mut self, cx: &mut Cx<'_>) -> bool {
         self.commit(false, cx);
         self.replica.drop_obsolete_catch_up();
-        if let Some(memory) = self.memory {
-            self.replica.make_room(memory.room.rewrites, cx);
-            self.commit(true, cx);
-        }
+        self.make_room(cx);
         if self.phase == Phase::Running {
             // A review can end channels that the join waits for, and the join can ask for others.
             self.advance_join(cx);

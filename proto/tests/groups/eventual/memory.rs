@@ -14,7 +14,7 @@ use mosaik_proto::{
 use mosaik_testkit::seeds;
 
 use super::{
-    cluster::{Cluster, ID, config},
+    cluster::{Cluster, Disk, ID, config},
     large,
 };
 use crate::SECOND;
@@ -232,6 +232,13 @@ fn away_during_replacement(seed: u64, room: u64) -> Cluster {
     cluster
 }
 
+/// Delivers one message, or lets a moment pass.
+fn step(cluster: &mut Cluster, to: impl Fn(usize) -> bool) {
+    if cluster.deliver(to).is_none() {
+        cluster.wait(SECOND / 1_000);
+    }
+}
+
 fn old_values(cluster: &Cluster) -> u64 {
     cluster.content(1).iter().filter(|(_, value)| value.len() == 100_000).count() as u64
 }
@@ -245,9 +252,7 @@ fn mem_12_a_catch_up_displaces_only_what_does_not_fit_beside_it() {
             let before = cluster.status(1).counters.bytes_received;
             let mut peak = 0;
             while cluster.status(1).catch_up.is_some() || old_values(&cluster) == 100 {
-                if cluster.deliver(|_| true).is_none() {
-                    cluster.wait(SECOND / 1_000);
-                }
+                step(&mut cluster, |_| true);
                 let new = (cluster.status(1).counters.bytes_received - before) / 100_000;
                 peak = peak.max(old_values(&cluster) + new);
             }
@@ -264,9 +269,7 @@ fn mem_12_replicas_converge_after_a_displacing_catch_up_is_interrupted() {
     for seed in seeds::selected(4) {
         let mut cluster = away_during_replacement(seed, 0);
         while old_values(&cluster) > 50 {
-            if cluster.deliver(|_| true).is_none() {
-                cluster.wait(SECOND / 1_000);
-            }
+            step(&mut cluster, |_| true);
         }
         cluster.cut(0, 1);
         cluster.link(1, 2);
@@ -294,4 +297,22 @@ fn mem_13_a_full_replica_merges_one_long_delta_at_a_time() {
         assert_eq!(cluster.hosts[2].closed.contains(&CloseCode::CANCELLED), cancels);
         cluster.settle();
     }
+}
+
+#[test]
+fn mem_12_displacing_cancels_a_catch_up_that_would_keep_the_values() {
+    let mut cluster = away_during_replacement(1, 0);
+    cluster.cut(0, 1);
+    cluster.restart(2, Disk::default());
+    cluster.link(1, 2);
+    while cluster.status(1).counters.catch_ups == 0 {
+        step(&mut cluster, |_| true);
+    }
+    // Replica 2 reads nothing more, so its catch-up does not end.
+    cluster.link(0, 1);
+    while old_values(&cluster) == 100 {
+        step(&mut cluster, |to| to != 2);
+    }
+    assert_eq!(cluster.hosts[1].closed, [CloseCode::CANCELLED]);
+    cluster.settle();
 }
