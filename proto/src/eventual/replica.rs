@@ -2,6 +2,8 @@
 
 use alloc::{sync::Arc, vec::Vec};
 
+use bytes::Bytes;
+
 use super::{
     context::Cx,
     delta::{DeltaError, Part},
@@ -29,6 +31,8 @@ pub(super) struct Replica {
     pub(super) epoch: u64,
     /// True if this node has a memory limit.
     pub(super) is_limited: bool,
+    /// The record that cancels the checkpoints of a discarded catch-up, until it is appended.
+    cancellation: Option<Bytes>,
     /// The id for local writes, and how far the wall clock was ahead of the monotonic one at the
     /// latest. Drawn at the first write.
     writer: Option<(ReplicaId, i128)>,
@@ -47,6 +51,7 @@ impl Replica {
             staged: None,
             epoch: 0,
             is_limited: false,
+            cancellation: None,
             writer: None,
             effects: Effects::default(),
             warned: false,
@@ -194,6 +199,10 @@ impl Replica {
 
     pub(super) fn discard_paused_catch_up(&mut self) {
         if let Some(paused) = self.staged.take_if(|staged| staged.source().is_none()) {
+            // MEM-07: a start would load it again, although its memory has been given to others.
+            if self.is_limited && !self.state.content().seen().covers(paused.seen()) {
+                self.cancellation = paused.cancellation().or(self.cancellation.take());
+            }
             self.discard(paused.transfer);
         }
     }
@@ -228,6 +237,7 @@ impl Replica {
     /// Asks the storage for the checkpoints and the snapshot that are due.
     pub(super) fn persist(&mut self, closing: bool, cx: &mut Cx<'_>) {
         let Some(store) = &mut self.store else { return };
+        cx.report(self.cancellation.take().and_then(|record| store.append(&record, false)));
         let staged =
             self.staged.as_ref().map_or(0, |it| it.transfer.state.content().encoded_bytes());
         cx.report(store.snapshot(&self.state, staged, closing, cx.now()));

@@ -75,6 +75,11 @@ impl Staged {
         self.transfer.state.content().seen()
     }
 
+    /// Returns the record after which a start ignores the checkpoints, if there are any.
+    pub(super) fn cancellation(&self) -> Option<Bytes> {
+        self.saved.as_ref().map(|_| header(Checkpoint::Begin, [].into_iter()).into())
+    }
+
     pub(super) const fn source(&self) -> Option<PeerId> {
         if let Source::Peer(peer) = self.source { Some(peer) } else { None }
     }

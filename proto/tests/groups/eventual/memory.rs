@@ -316,3 +316,24 @@ fn mem_12_displacing_cancels_a_catch_up_that_would_keep_the_values() {
     assert_eq!(cluster.hosts[1].closed, [CloseCode::CANCELLED]);
     cluster.settle();
 }
+
+#[test]
+fn mem_07_a_start_does_not_load_a_catch_up_that_was_discarded() {
+    let mut cluster = away_during_replacement(1, 64 * MIB);
+    while cluster.status(1).catch_up.is_none_or(|it| it.received < 5) {
+        step(&mut cluster, |_| true);
+    }
+    cluster.cut(0, 1);
+    cluster.link(1, 2);
+    cluster.run(SECOND);
+    set_room(&mut cluster, 1, 0);
+    let entry = |key: u32| (format!("new {key}").as_str().into(), Blob::from(&[0; 1_000][..]));
+    cluster.write(2, Write::Extend((0..200).map(entry).collect()));
+    cluster.run(SECOND);
+    assert_eq!(cluster.content(1), cluster.content(2));
+    assert!(cluster.status(1).catch_up.is_none());
+
+    let disk = cluster.hosts[1].disk.clone();
+    cluster.restart(1, disk);
+    assert!(cluster.status(1).catch_up.is_none());
+}
