@@ -112,7 +112,9 @@ impl AudienceExt for Audience {
             Rule::Nobody => false,
             Rule::Anybody => true,
             Rule::Peers(peers) => peers.contains(&peer.id()),
-            Rule::Ticket(validator) => peer.validate_ticket(&**validator).is_ok(),
+            Rule::Ticket(validator) => {
+                peer.validate_ticket(&**validator).is_ok_and(|until| !until.is_expired())
+            }
         }
     }
 }
