@@ -79,7 +79,8 @@ impl Target {
 
     /// Like [`named_except`](Self::named_except), with what the logs say. A corrupt store is marked as blocked.
     pub(super) fn readable_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
-        let read = |group: GroupState| match self.read(&group) {
+        // The files of an open eventual collection can change during the first attempt.
+        let read = |group: GroupState| match self.read(&group).or_else(|_| self.read(&group)) {
             Ok(stored) => stored,
             Err(why) => Some(GroupState { blocked: Some(why.to_string()), ..group }),
         };
