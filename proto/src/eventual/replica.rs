@@ -200,8 +200,11 @@ impl Replica {
     pub(super) fn discard_paused_catch_up(&mut self) {
         if let Some(paused) = self.staged.take_if(|staged| staged.source().is_none()) {
             // MEM-07: a start would load it again, although its memory has been given to others.
-            if self.is_limited && !self.state.content().seen().covers(paused.seen()) {
-                self.cancellation = paused.cancellation().or(self.cancellation.take());
+            if self.is_limited
+                && !self.state.content().seen().covers(paused.seen())
+                && let Some(record) = paused.cancellation()
+            {
+                self.cancellation = Some(record);
             }
             self.discard(paused.transfer);
         }
