@@ -111,7 +111,7 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
 
 /// The internal methods of [`Log`].
 pub trait LogExt<T: Value> {
-    /// Like [`read_after`](Self::read_after), but is not woken by the writes to other collections.
+    /// Like [`read_after`](Log::read_after), but is not woken by the writes to other collections.
     fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T>;
 }
 

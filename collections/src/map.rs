@@ -184,7 +184,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
 
 /// The internal methods of [`Map`].
 pub trait MapExt<K: Key, V: Value> {
-    /// Like [`try_range`](Self::try_range) from `first` on, with the lease of each entry.
+    /// Like [`try_range`](Map::try_range) from `first` on, with the lease of each entry.
     fn export(
         &self,
         first: Option<&K>,

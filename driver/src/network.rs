@@ -370,7 +370,7 @@ impl LocalNode {
 
 /// The internal methods of [`LocalNode`].
 pub trait LocalNodeExt {
-    /// Like [`blocking`](Self::blocking), for the node's own work, which starts no thread where the
+    /// Like [`blocking`](LocalNode::blocking), for the node's own work, which starts no thread where the
     /// program forbids that.
     fn node_blocking<T: Send + 'static>(
         &self,

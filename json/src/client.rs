@@ -134,7 +134,7 @@ impl Client {
     /// Sends a request of `docs/spec/json.md`. `arguments` is a JSON object.
     ///
     /// Resolves with the one line of the result, or for an operation that
-    /// [streams](Operation::streams), once a node has accepted it. A watch then has every later write.
+    /// [streams](crate::Operation::streams), once a node has accepted it. A watch then has every later write.
     ///
     /// # Cancel safety
     /// If the future is dropped, a write may still be applied, at most once.
@@ -218,7 +218,7 @@ pub trait ClientExt {
     /// Returns true if a node that serves an `Api` is connected, or connects within a second.
     fn is_connected(&self) -> impl Future<Output = bool>;
 
-    /// Like [`request_one`](Self::request_one) with the operation `take`, but stops waiting for a job
+    /// Like [`request_one`](Client::request_one) with the operation `take`, but stops waiting for a job
     /// when `cancelled` resolves, and then returns `None`.
     fn request_take(
         &self,

@@ -30,7 +30,7 @@ impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
 
 /// The search through the jobs of a [`Queue`].
 pub trait QueueScan<T: Value> {
-    /// Like [`jobs`](Self::jobs) without a limit. It reads no snapshot: each job has
+    /// Like [`jobs`](Queue::jobs) without a limit. It reads no snapshot: each job has
     /// the state in which the search found it.
     fn scan_jobs(
         &self,

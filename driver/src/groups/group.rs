@@ -506,7 +506,7 @@ pub trait GroupExt<M: StateMachine> {
     #[must_use]
     fn scope(&self) -> &WriteScope;
 
-    /// Like [`execute`](Self::execute), for the write of a collection.
+    /// Like [`execute`](Group::execute), for the write of a collection.
     fn execute_with(
         &self,
         scope: &WriteScope,

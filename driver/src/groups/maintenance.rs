@@ -86,7 +86,7 @@ impl Here<'_> {
 
 /// The internal methods of [`Here`].
 pub trait HereExt {
-    /// Like [`probe`](Self::probe), and also returns what the writer has announced.
+    /// Like [`probe`](Here::probe), and also returns what the writer has announced.
     #[must_use]
     fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>);
 

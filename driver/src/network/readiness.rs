@@ -71,7 +71,7 @@ impl Network {
 
 /// The draining of a [`Network`] before its shutdown.
 pub trait NetworkDraining {
-    /// Makes [`readiness`](Self::readiness) fail as in a shutdown, while the node keeps running for
+    /// Makes [`readiness`](Network::readiness) fail as in a shutdown, while the node keeps running for
     /// the program's last requests.
     fn begin_draining(&self);
 }

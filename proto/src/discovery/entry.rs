@@ -375,7 +375,7 @@ pub trait PeerEntryExt {
     /// Returns the addresses at which the peer may be dialled, those for UDP first.
     fn addresses(&self) -> impl Iterator<Item = Address>;
 
-    /// Counts the groups that [`groups`](Self::groups) cannot list, except the `known` ones.
+    /// Counts the groups that [`groups`](PeerEntry::groups) cannot list, except the `known` ones.
     #[must_use]
     fn further_groups_besides(&self, known: impl IntoIterator<Item = GroupId>) -> usize;
 

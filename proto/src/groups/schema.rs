@@ -131,7 +131,7 @@ impl Mismatch<'_> {
 
 /// The internal methods of [`Mismatch`].
 pub trait MismatchExt {
-    /// Returns true if the text of a failure comes from [`explain`](Self::explain).
+    /// Returns true if the text of a failure comes from [`explain`](Mismatch::explain).
     #[must_use]
     fn is_explanation(text: &str) -> bool;
 }

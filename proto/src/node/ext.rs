@@ -15,7 +15,7 @@ pub trait NodeCoreExt {
     #[must_use]
     fn last_addresses(&self, peer: &PeerId) -> Vec<Address>;
 
-    /// Returns the transports over which an [`Action::Dial`] of this peer is to be made.
+    /// Returns the transports over which an [`Action::Dial`](super::Action::Dial) of this peer is to be made.
     #[must_use]
     fn transports(&self, peer: &PeerId) -> reach::transports::Transports;
 }

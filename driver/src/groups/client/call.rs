@@ -150,7 +150,7 @@ impl<M: Answering> Group<M> {
 
 /// The internal methods of a [`Group`] whose commands have answers.
 pub trait GroupCalls<M: Answering> {
-    /// Like [`call`](Self::call), for the write of a collection.
+    /// Like [`call`](Group::call), for the write of a collection.
     fn call_with(
         &self,
         scope: &WriteScope,

@@ -8,7 +8,7 @@ use crate::support::address::{Address, TCP_PREFIX};
 /// The internal methods of [`SeedFinder`].
 pub trait SeedFinderExt {
     /// Makes the finder look for several peers at one address (DISC-64), for which the driver must
-    /// execute [`Operation::IdentifyInNewFlow`].
+    /// execute [`Operation::IdentifyInNewFlow`](super::Operation::IdentifyInNewFlow).
     #[must_use]
     fn with_new_flows(self) -> Self;
 
