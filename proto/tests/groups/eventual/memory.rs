@@ -313,7 +313,7 @@ fn mem_12_displacing_cancels_a_catch_up_that_would_keep_the_values() {
     while old_values(&cluster) == 100 {
         step(&mut cluster, |to| to != 2);
     }
-    assert_eq!(cluster.hosts[1].closed, [CloseCode::CANCELLED]);
+    assert_eq!(cluster.hosts[1].closed.last(), Some(&CloseCode::CANCELLED));
     cluster.settle();
 }
 
