@@ -118,7 +118,9 @@ const fn value_name(kind: Kind) -> &'static str {
 }
 
 pub(super) fn schemas() -> Map<String, Value> {
-    SCHEMAS.iter().map(|(name, fields)| ((*name).into(), object(fields))).collect()
+    let known = SCHEMAS.iter().map(|(name, fields)| ((*name).into(), object(fields)));
+    // No route has this schema, but clients that were generated from a release have its type.
+    known.chain([("Result".into(), json!({ "type": "object" }))]).collect()
 }
 
 fn object(fields: &str) -> Value {
