@@ -55,8 +55,7 @@ pub(super) fn directories() -> Vec<PathBuf> {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = host.trim().replace('/', "_");
     // A user that can write to the runtime directory could replace the pool after it was checked.
-    let is_shared = |dir: &PathBuf| fs::metadata(dir).is_ok_and(|it| sys::is_shared(&it));
-    let runtime = path("MOSAIK_RUNTIME_DIR").filter(|dir| !is_shared(dir));
+    let runtime = path("MOSAIK_RUNTIME_DIR").filter(|dir| !sys::may_be_shared(dir));
     let runtime = runtime.map(|dir| dir.join("guest-keys"));
     let state = state.map(|dir| dir.join("mosaik/guest-keys").join(host));
     let temporary = env::temp_dir().join(format!("mosaik-guest-keys-{}", sys::user().unwrap_or(0)));
@@ -150,6 +149,7 @@ mod sys {
             fd::OwnedFd,
             unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
         },
+        path::Path,
     };
 
     /// Returns the effective user id. `std` has no function for it, but it owns every new pipe.
@@ -163,8 +163,8 @@ mod sys {
     }
 
     /// Returns true if other users can write to the directory.
-    pub(super) fn is_shared(dir: &Metadata) -> bool {
-        dir.mode() & 0o022 != 0
+    pub(super) fn may_be_shared(dir: &Path) -> bool {
+        dir.metadata().is_ok_and(|it| it.mode() & 0o022 != 0)
     }
 
     pub(super) fn is_private(dir: &Metadata) -> bool {
@@ -183,7 +183,10 @@ mod sys {
 /// On Windows, a user's directories are private by default, also the temporary one.
 #[cfg(not(unix))]
 mod sys {
-    use std::fs::{DirBuilder, Metadata, OpenOptions};
+    use std::{
+        fs::{DirBuilder, Metadata, OpenOptions},
+        path::Path,
+    };
 
     pub(super) const fn user() -> Option<u32> {
         None
@@ -193,8 +196,9 @@ mod sys {
         true
     }
 
-    pub(super) const fn is_shared(_: &Metadata) -> bool {
-        false
+    /// A directory that the user has chosen can have any access list.
+    pub(super) const fn may_be_shared(_: &Path) -> bool {
+        true
     }
 
     pub(super) fn is_private(dir: &Metadata) -> bool {
