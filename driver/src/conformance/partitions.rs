@@ -24,7 +24,7 @@ use crate::{
     sync::watch::{Watched, lock},
     transport::{
         ChunkRead, ChunkWrite, Link, Refused, Transport,
-        quic::{LinkHook, Sockets},
+        quic::{Sockets, direct::LinkHook},
     },
 };
 
