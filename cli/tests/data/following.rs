@@ -1,6 +1,5 @@
 //! `watch` and `tail`.
 
-use mosaik_testkit::ChildGuard;
 use serde_json::Value;
 
 use crate::{
@@ -84,7 +83,8 @@ fn an_idle_watch_ends_when_its_reader_leaves() {
 
     let host = Host::new();
     let _service = Service::start(&host, "a");
-    let mut watch = ChildGuard::spawn(&mut host.cli("watch notes --reset")).unwrap();
+    let mut watch =
+        mosaik_testkit::ChildGuard::spawn(&mut host.cli("watch notes --reset")).unwrap();
     let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().contains("end")));
     drop(lines);
