@@ -16,7 +16,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::{peers::id, seeds};
 
-use crate::harness::{assert_reached_all, step};
+use super::harness::{assert_reached_all, step};
 
 const OWN: Lineage = Lineage([1; 16]);
 const NEXT: Lineage = Lineage([2; 16]);

@@ -14,7 +14,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::seeds;
 
-use crate::harness::{assert_reached_all, step};
+use super::harness::{assert_reached_all, step};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)

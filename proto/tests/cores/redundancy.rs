@@ -16,7 +16,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::{peers::id, seeds};
 
-use crate::harness::{assert_reached_all, record, step};
+use super::harness::{assert_reached_all, record, step};
 
 const ME: &str = "a";
 const OTHERS: [&str; 4] = ["b", "c", "d", "e"];
