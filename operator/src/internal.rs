@@ -8,7 +8,7 @@ pub use crate::{
     deletion::delete,
     failure::Failure,
     forgetting::forget,
-    listing::{Goal, Listing, groups, members},
+    listing::{Goal, Listing, groups, members, online_and_corrupt_groups},
     membership::{remove_member, retire, transfer},
     recovery::{recover, yield_saving_to, yield_to},
     target::Target,

@@ -15,6 +15,9 @@ use super::{
     target::{Target, is_stored},
 };
 
+/// What [`online_and_corrupt_groups`] waits for after the open groups.
+const CHECK: &str = "the check of the stores that are not open";
+
 /// A state of the open groups that [`groups`] can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Goal {
@@ -68,6 +71,33 @@ pub async fn groups(
         return Ok(groups);
     }
     Err(Failure::TimedOut { groups, late: format::list(late) })
+}
+
+/// ADM-16: waits like [`groups`] with [`Goal::Online`], and adds the other selected groups whose
+/// stores are corrupt. The wait and this check share the timeout.
+pub async fn online_and_corrupt_groups(
+    console: &dyn Console,
+    target: &Target,
+) -> Result<Vec<GroupState>, Failure> {
+    let begun = console.now();
+    let mut groups = groups(console, target, Some(Goal::Online)).await?;
+    if target.group.is_some() {
+        return Ok(groups);
+    }
+    let session = Session { console, target };
+    let _waiting = console.waiting(CHECK);
+    let mut others = session.named_except(&groups).await?;
+    others.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+    for group in others {
+        // A store that was not checked may be corrupt, so this is no success.
+        if console.now().saturating_sub(begun) >= target.timeout {
+            return Err(Failure::TimedOut { groups, late: CHECK.into() });
+        }
+        let stored = session.on_disk(move |target| Ok(target.read_or_mark(group))).await?;
+        let checked = with_damage(&session, Vec::from_iter(stored)).await?;
+        groups.extend(checked.into_iter().filter(|group| group.blocked.is_some()));
+    }
+    Ok(groups)
 }
 
 /// ADM-16: marks the stores whose snapshot is corrupt, which reading their logs does not show.

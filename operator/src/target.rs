@@ -79,12 +79,17 @@ impl Target {
 
     /// Like [`named_except`](Self::named_except), with what the logs say. A corrupt store is marked as blocked.
     pub(super) fn readable_except(&self, open: &[GroupState]) -> Fallible<Vec<GroupState>> {
+        let named = self.named_except(open)?;
+        Ok(named.into_iter().filter_map(|group| self.read_or_mark(group)).collect())
+    }
+
+    /// Like [`read`](Self::read), but marks a corrupt store as blocked.
+    pub(super) fn read_or_mark(&self, group: GroupState) -> Option<GroupState> {
         // The files of an open eventual collection can change during the first attempt.
-        let read = |group: GroupState| match self.read(&group).or_else(|_| self.read(&group)) {
+        match self.read(&group).or_else(|_| self.read(&group)) {
             Ok(stored) => stored,
             Err(why) => Some(GroupState { blocked: Some(why.to_string()), ..group }),
-        };
-        Ok(self.named_except(open)?.into_iter().filter_map(read).collect())
+        }
     }
 
     /// Reads the log of a group. Returns `None` if it has none.

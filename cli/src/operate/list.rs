@@ -69,12 +69,17 @@ impl Groups {
         let Source { group, access, .. } = &self.source;
         let Answer { node, result } = match self.source.local("groups")? {
             Some(target) => {
-                let ask = async |goal| operator::groups(&terminal, &target, goal).await;
-                let result = block_on(self.list(goal, ask));
+                let result = match goal {
+                    Some(operator::Goal::Online) => {
+                        block_on(operator::online_and_corrupt_groups(&terminal, &target))
+                    }
+                    _ => block_on(operator::groups(&terminal, &target, goal)),
+                };
                 Answer { node: target.peer(), result }
             }
-            None => access.run(&terminal, group.clone(), async |remote| {
-                self.list(goal, async |goal| remote.groups(goal).await).await
+            None => access.run(&terminal, group.clone(), async |remote| match goal {
+                Some(operator::Goal::Online) => remote.online_and_corrupt_groups().await,
+                _ => remote.groups(goal).await,
             })?,
         };
         if let Ok(groups) | Err(Failure::TimedOut { groups, .. }) = &result {
@@ -91,20 +96,6 @@ impl Groups {
             require_readable(groups)?;
         }
         exit_code(result)
-    }
-
-    /// Returns the groups to print. A wait for `online` looks only at the open ones, so this adds the
-    /// others that cannot be read.
-    async fn list<E>(
-        &self,
-        goal: Option<operator::Goal>,
-        mut ask: impl AsyncFnMut(Option<operator::Goal>) -> Result<Vec<GroupState>, E>,
-    ) -> Result<Vec<GroupState>, E> {
-        let mut groups = ask(goal).await?;
-        if goal == Some(operator::Goal::Online) && self.source.group.is_none() {
-            groups.extend(ask(None).await?.into_iter().filter(is_unreadable));
-        }
-        Ok(groups)
     }
 }
 

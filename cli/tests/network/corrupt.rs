@@ -76,9 +76,7 @@ async fn adm_16_a_corrupt_log_is_listed_and_fails_the_command() {
     }
     host.expect_output("groups a --group intact", 0, &["closed"]).await;
 
-    let node = start(&host).await;
-    let _intact = Map::<u8, String>::new(&node, "intact");
-    host.expect_output("groups a --group intact --wait online", 0, &["online"]).await;
+    let _running = start_without_victim(&host).await;
     for words in ["groups a", "members a", "groups a --wait online"] {
         assert_reported(&host, words).await;
     }
@@ -95,4 +93,35 @@ async fn adm_16_a_corrupt_snapshot_or_a_missing_log_fails_the_command() {
         fs::remove_file(log).expect("removed");
     }
     assert_reported(&host, "groups a").await;
+}
+
+/// Starts a node that has only the map `intact` open, and waits until that is online.
+async fn start_without_victim(host: &Host) -> (Network, Map<u8, String>) {
+    let node = start(host).await;
+    let intact = Map::new(&node, "intact");
+    host.expect_output("groups a --group intact --wait online", 0, &["online"]).await;
+    (node, intact)
+}
+
+#[tokio::test]
+async fn adm_16_a_wait_checks_no_store_after_its_timeout() {
+    let host = Host::new();
+    corrupt(&write_stores(&host, true).await, "snap", 0);
+    let _running = start_without_victim(&host).await;
+    assert_reported(&host, "groups a --wait online").await;
+
+    let ran = host.run("groups a --wait online --timeout 0s").await;
+    assert!(ran.code == 1 && ran.err.contains("Timed out waiting for the check"), "{ran:?}");
+    assert!(ran.out.contains("intact#") && !ran.out.contains("victim#"), "{ran:?}");
+}
+
+/// Each request warns of an unfinished restore, and a second one could fail after a successful wait.
+#[tokio::test]
+async fn adm_16_a_wait_and_its_check_are_one_request() {
+    let host = Host::new();
+    write_stores(&host, false).await;
+    let _running = start_without_victim(&host).await;
+    fs::create_dir(host.0.join("a/restore.tmp")).expect("created");
+    let ran = host.run("groups a --wait online").await;
+    assert_eq!((ran.code, ran.err.matches("has not finished").count()), (0, 1), "{ran:?}");
 }

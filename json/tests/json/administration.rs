@@ -3,6 +3,7 @@
 use std::{
     future::ready,
     io,
+    path::Path,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -12,7 +13,7 @@ use futures::{
     future::{BoxFuture, try_join_all},
 };
 use mosaik::{
-    Bytes,
+    Bytes, GroupId,
     backup::Progress,
     collections::Map,
     driver::operator::{
@@ -402,4 +403,29 @@ fn the_runbook_works_with_remote_commands() {
     cluster.apply(Action::Restore).unwrap();
     cluster.verify().unwrap();
     assert!(cluster.report().acknowledged > 0);
+}
+
+#[test]
+fn adm_16_a_remote_wait_returns_the_corrupt_stores() {
+    let (mut cluster, [server, client]) = start(1);
+    let _served =
+        Administration::serve(&server.network, Audience::only(client.host.peer_id())).unwrap();
+    let map = fill(&mut cluster, &server);
+    let volume = cluster.world().volume(server.host.id());
+    let closed = GroupId::from("closed");
+    let [original, copy] = [*map.group_id(), closed].map(|id| format!("/data/{id}"));
+    for file in volume.files() {
+        let Ok(name) = file.strip_prefix(&original) else { continue };
+        let mut bytes = volume.read(&file).unwrap();
+        if name.extension().is_some_and(|it| it == "wal") {
+            bytes.fill(0xff);
+        }
+        volume.write(Path::new(&copy).join(name), bytes).unwrap();
+    }
+
+    let terminal = Terminal::on(&client);
+    let mut remote = terminal.remote(&server);
+    let groups = run(&mut cluster, remote.online_and_corrupt_groups()).unwrap();
+    let blocked: Vec<_> = groups.iter().map(|group| (group.id, group.blocked.is_some())).collect();
+    assert_eq!(blocked, [(*map.group_id(), false), (closed, true)]);
 }

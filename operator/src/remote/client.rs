@@ -82,16 +82,12 @@ struct Call<'a> {
 impl<'a> Remote<'a> {
     /// See [`groups`](crate::internal::groups). A wait continues when the node restarts.
     pub async fn groups(&mut self, goal: Option<Goal>) -> Result<Vec<GroupState>, Error> {
-        let begun = self.console.now();
-        loop {
-            let mut call = self.call_since(begun, Command::Groups { goal }).await?;
-            match call.finish().await {
-                Err(Error::Lost(_)) if goal.is_some() && !self.time_left(begun).is_zero() => {
-                    self.console.sleep(PAUSE).await;
-                }
-                result => return Ok(result?.groups),
-            }
-        }
+        self.list(goal, false).await
+    }
+
+    /// See [`online_and_corrupt_groups`](crate::internal::online_and_corrupt_groups).
+    pub async fn online_and_corrupt_groups(&mut self) -> Result<Vec<GroupState>, Error> {
+        self.list(Some(Goal::Online), true).await
     }
 
     /// See [`members`](crate::internal::members).
@@ -127,6 +123,23 @@ impl<'a> Remote<'a> {
         allow_stale: bool,
     ) -> Result<Manifest, Error> {
         self.download(Download::to_pipe(pipe), allow_stale).await
+    }
+
+    async fn list(
+        &mut self,
+        goal: Option<Goal>,
+        with_corrupt: bool,
+    ) -> Result<Vec<GroupState>, Error> {
+        let begun = self.console.now();
+        loop {
+            let mut call = self.call_since(begun, Command::Groups { goal, with_corrupt }).await?;
+            match call.finish().await {
+                Err(Error::Lost(_)) if goal.is_some() && !self.time_left(begun).is_zero() => {
+                    self.console.sleep(PAUSE).await;
+                }
+                result => return Ok(result?.groups),
+            }
+        }
     }
 
     async fn download(
@@ -166,7 +179,7 @@ impl<'a> Remote<'a> {
             _ => "nothing was changed",
         };
         // A node that has just started may not serve yet.
-        let is_patient = matches!(command, Command::Groups { goal: Some(_) });
+        let is_patient = matches!(command, Command::Groups { goal: Some(_), .. });
         // ADM-10: a node that is cut off is the last choice.
         let mut may_decline = self.node.is_none();
         let mut declined = Vec::new();

@@ -33,7 +33,7 @@ use super::{
 use crate::{
     backups,
     failure::Fallible,
-    listing::{self, Listing},
+    listing::{self, Goal, Listing},
     membership,
     session::Session,
     target::Target,
@@ -128,7 +128,11 @@ impl Run {
         let dir = console.node.data_dir().map(Path::to_owned);
         let target = &Target { dir: dir.unwrap_or_default(), group, timeout };
         match command {
-            Command::Groups { goal } => {
+            Command::Groups { goal: Some(Goal::Online), with_corrupt: true } => {
+                let groups = listing::online_and_corrupt_groups(console, target).await?;
+                return Ok(Listing { groups, ..Listing::default() });
+            }
+            Command::Groups { goal, .. } => {
                 let groups = listing::groups(console, target, goal).await?;
                 return Ok(Listing { groups, ..Listing::default() });
             }

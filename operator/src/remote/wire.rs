@@ -1,7 +1,7 @@
 //! The messages between an administrator and a node. CBOR keeps the field names, so later versions
 //! can add fields that have a default.
 
-use std::{fmt, time::Duration};
+use std::{fmt, ops::Not, time::Duration};
 
 use bytes::Bytes;
 use mosaik_proto::PeerId;
@@ -30,6 +30,9 @@ pub(super) struct Request {
 pub(super) enum Command {
     Groups {
         goal: Option<Goal>,
+        /// True if a wait for [`Goal::Online`] also returns the corrupt stores. Nodes of 0.1.4 ignore it.
+        #[serde(default, skip_serializing_if = "Not::not")]
+        with_corrupt: bool,
     },
     Members,
     Backup {
@@ -79,9 +82,11 @@ impl Command {
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Groups { goal: None } => f.write_str("groups"),
-            Self::Groups { goal: Some(Goal::Online) } => f.write_str("groups --wait online"),
-            Self::Groups { goal: Some(Goal::Redundant) } => f.write_str("groups --wait redundant"),
+            Self::Groups { goal: None, .. } => f.write_str("groups"),
+            Self::Groups { goal: Some(Goal::Online), .. } => f.write_str("groups --wait online"),
+            Self::Groups { goal: Some(Goal::Redundant), .. } => {
+                f.write_str("groups --wait redundant")
+            }
             Self::Members => f.write_str("members"),
             Self::Backup { allow_stale: false } => f.write_str("backup"),
             Self::Backup { allow_stale: true } => f.write_str("backup --allow-stale"),
