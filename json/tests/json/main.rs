@@ -4,6 +4,7 @@
 
 mod access;
 mod administration;
+mod audience;
 mod collections;
 mod conditions;
 mod costs;
