@@ -1,14 +1,14 @@
 //! Sets up common problems and checks that `mosaik why` or `mosaik top` diagnoses each one.
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use mosaik::{
     Group, GroupKey, Network, Tag,
-    driver::storage::disk::{Disk, DiskFile},
-    groups::{ConsensusConfig, GroupBuilder, NoOp, Wal},
+    driver::storage::StoreError,
+    groups::{ConsensusConfig, GroupBuilder, NoOp},
     tickets::{Hs256, Jwt},
 };
-use mosaik_fixtures::skewed_clock::ClockOffset;
+use mosaik_fixtures::{hooked_store::HookedStore, skewed_clock::ClockOffset};
 use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
 
@@ -133,7 +133,11 @@ async fn a_clock_an_hour_off() {
 async fn a_full_disk() {
     let host = Host::new();
     let till = host.node("till", &[]).await;
-    let _group = ledger(&till).with_log_storage(Wal::on(Box::new(FullDisk))).join();
+    let full = HookedStore::new(|_| {
+        let error = Arc::new(io::ErrorKind::StorageFull.into());
+        Err(StoreError::Full { doing: "writing", error })
+    });
+    let _group = ledger(&till).with_log_storage(full).join();
     host.expect_output(
         "why ledger",
         1,
@@ -220,38 +224,4 @@ async fn split_brain() {
 
     stock.discovery().dial(till.local().addr()).await;
     host.expect_output("why ledger", 1, &["(lost, read-only)", "blocked: split brain"]).await;
-}
-
-/// A disk that is empty and fails every write with `StorageFull`.
-#[derive(Debug)]
-struct FullDisk;
-
-impl Disk for FullDisk {
-    fn lock(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn list(&self) -> io::Result<Vec<String>> {
-        Ok(Vec::new())
-    }
-
-    fn open(&self, _: &str) -> io::Result<Box<dyn DiskFile>> {
-        Err(io::ErrorKind::NotFound.into())
-    }
-
-    fn create(&self, _: &str) -> io::Result<Box<dyn DiskFile>> {
-        Err(io::ErrorKind::StorageFull.into())
-    }
-
-    fn rename(&self, _: &str, _: &str) -> io::Result<()> {
-        Err(io::ErrorKind::NotFound.into())
-    }
-
-    fn remove(&self, _: &str) -> io::Result<()> {
-        Err(io::ErrorKind::NotFound.into())
-    }
-
-    fn sync_names(&self) -> io::Result<()> {
-        Ok(())
-    }
 }
