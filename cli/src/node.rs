@@ -14,6 +14,7 @@ use clap::{ArgAction, Args, builder::BoolishValueParser};
 use mosaik::{
     Dht, Network, NetworkBuilder, PeerId, Tag,
     discovery::{EndpointAddr, Event, RecvError},
+    driver::internal::NetworkExt as _,
     inspect::Inspection,
     network::{Error as StartError, RelayMode},
     proto::internal::address::Address,
@@ -168,6 +169,7 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
         loop {
             let (what, peer) = tokio::select! {
                 () = &mut stop => break,
+                failure = lock_timed_out(&network, arguments) => return Err(failure.into()),
                 event = events.recv() => match event {
                     Ok(Event::PeerDiscovered(entry)) => ("joined", entry.id()),
                     Ok(Event::PeerDeparted(peer)) => ("left", peer),
@@ -216,6 +218,11 @@ pub(crate) async fn start(
             .for_node();
     }
     Ok(network)
+}
+
+/// STORE-97: resolves if the node has waited too long for the lock of its data directory.
+pub(crate) async fn lock_timed_out(network: &Network, arguments: &Arguments) -> Failure {
+    failed_start(network.lock_timed_out().await, arguments)
 }
 
 /// Explains why the node did not start. A failure that may pass has its own exit code.

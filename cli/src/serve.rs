@@ -145,6 +145,7 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
             // The store is open before anything is announced, so that `/ready` answers for it.
             biased;
             result = &mut serving => return Err(result.err().unwrap_or_else(stopped)),
+            failure = node::lock_timed_out(&network, &serve.node) => return Err(failure.into()),
             result = until_stopped => result?,
         }
         // The `Api` keeps running, so that the requests in flight get their responses.

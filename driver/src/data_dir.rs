@@ -15,9 +15,11 @@
 //! Two processes with the same key would appear as one peer and could vote twice, so the lock is
 //! taken before the key is used. [`DataDirectory::open`] fails at once if a running process on this
 //! host holds the lock. Any other lock may be stale (a network file system keeps a dead host's lock
-//! for a while), so the node is created, reports the holder and waits.
+//! for a while), so the node is created, reports the holder and waits. Unless another host explains
+//! the lock, [`DataDirectory::lock_timed_out`] tells a program when to give up.
 
 pub(crate) mod atomic_swap;
+mod conflict;
 pub(crate) mod copies;
 pub(crate) mod eventual_log;
 mod incarnation;
@@ -51,6 +53,7 @@ use mosaik_storage::internal::{
 
 pub(crate) use self::lock::check_in_place;
 use self::{
+    conflict::Conflict,
     lock::{Busy, Lock},
     lock_owner::Holder,
     unfinished::Unfinished,
@@ -93,8 +96,8 @@ pub(crate) struct DataDirectory {
 
 #[derive(Debug)]
 enum LockState {
-    /// Another process holds the lock. The message names it and says what the user can do.
-    Waiting(String),
+    /// Another process holds the lock.
+    Waiting(Conflict),
     Held(Lock),
     /// The node is shutting down, and may still write.
     ShuttingDown(#[expect(dead_code, reason = "held for its drop")] Option<Lock>),
@@ -160,7 +163,7 @@ impl DataDirectory {
                     data_dir: dir.to_owned(),
                 });
             }
-            Err(busy) => LockState::Waiting(describe_conflict(&path, &busy)),
+            Err(busy) => LockState::Waiting(Conflict::new(&path, busy, &me)),
         };
         let key = load_key(&path, given)?;
         let was_used = was_used(&path);
@@ -193,7 +196,7 @@ impl DataDirectory {
     /// Returns a message about the process that holds the lock, if this node is waiting for it.
     pub(crate) fn lock_conflict(&self) -> Option<String> {
         self.lock_state.read(|lock_state| match lock_state {
-            LockState::Waiting(why) => Some(why.clone()),
+            LockState::Waiting(conflict) => Some(conflict.why.clone()),
             _ => None,
         })
     }
@@ -218,6 +221,16 @@ impl DataDirectory {
         self.lock_state
             .until(|lock_state| (!matches!(lock_state, LockState::Waiting(_))).then_some(()))
             .await;
+    }
+
+    /// STORE-97: resolves if the wait for the lock reaches its limit. The node keeps trying.
+    pub(crate) async fn lock_timed_out(&self) -> OpenError {
+        self.lock_state
+            .until(|lock_state| match lock_state {
+                LockState::Waiting(conflict) => conflict.error(&self.dir),
+                _ => None,
+            })
+            .await
     }
 
     /// Records that the node is shutting down, so that a new node in this process waits for the
@@ -263,13 +276,18 @@ impl DataDirectory {
     }
 
     fn retry(&self, me: &Holder) {
-        let lock_state = match try_take_for_node(&self.dir, me) {
+        let mut lock_state = match try_take_for_node(&self.dir, me) {
             Ok(Ok(lock)) => LockState::Held(lock),
-            Ok(Err(busy)) => LockState::Waiting(describe_conflict(&self.dir, &busy)),
-            Err(error) => LockState::Waiting(format!("{}: {error}", self.dir.display())),
+            Ok(Err(busy)) => LockState::Waiting(Conflict::new(&self.dir, busy, me)),
+            Err(error) => LockState::Waiting(Conflict::failed(&self.dir, &error)),
         };
         let unused = self.lock_state.change(|now| match now {
-            LockState::Waiting(_) => std::mem::replace(now, lock_state),
+            LockState::Waiting(previous) => {
+                if let LockState::Waiting(conflict) = &mut lock_state {
+                    conflict.continue_from(previous, RETRY_INTERVAL);
+                }
+                std::mem::replace(now, lock_state)
+            }
             _ => lock_state,
         });
         drop(unused);
@@ -321,17 +339,6 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         }
     }
     Ok(false)
-}
-
-fn describe_conflict(dir: &Path, busy: &Busy) -> String {
-    let dir = dir.display();
-    let who = busy.name();
-    let hint = if busy.locked {
-        "; the lock of a crashed host may take several minutes to expire".to_owned()
-    } else {
-        format!("; if that process no longer exists, remove {dir}/holder")
-    };
-    format!("{dir} is in use by {who}: the node starts when the lock is released{hint}")
 }
 
 /// Adds the remedy to an error that the owner of an existing directory may have caused.

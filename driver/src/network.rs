@@ -20,7 +20,7 @@ mod shutdown_guard;
 
 use std::{
     fmt,
-    future::Future,
+    future::{Future, pending},
     panic::{self, AssertUnwindSafe},
     pin::pin,
     sync::Arc,
@@ -266,11 +266,20 @@ pub trait NetworkExt {
     /// Returns the registry of eventual collections.
     #[must_use]
     fn eventual(&self) -> &Arc<eventual::Registry>;
+
+    /// Resolves if the data directory stays locked for so long that the program should exit
+    /// (STORE-97).
+    fn lock_timed_out(&self) -> impl Future<Output = error::Error> + Send;
 }
 
 impl NetworkExt for Network {
     fn eventual(&self) -> &Arc<eventual::Registry> {
         &self.reporter.eventual
+    }
+
+    async fn lock_timed_out(&self) -> error::Error {
+        let Some(data_dir) = &self.shared.data_dir else { return pending().await };
+        error::Error::from_data_dir(data_dir.lock_timed_out().await)
     }
 }
 

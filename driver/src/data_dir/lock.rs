@@ -155,8 +155,8 @@ impl Busy {
         Self { holder, here, locked }
     }
 
-    /// Returns false if `holder` is missing or stale: a new holder is about to write it, or the
-    /// lock is about to expire.
+    /// Returns false if `holder` is missing or stale. A new holder may be about to write it, or the
+    /// lock about to expire, but neither is certain.
     pub(super) fn is_holder_known(&self, me: &Holder) -> bool {
         self.here
             || self.holder.as_ref().is_some_and(|holder| holder.liveness(me) != Liveness::Ended)

@@ -5,6 +5,7 @@
 #[cfg(target_os = "linux")]
 mod contract;
 mod control;
+mod locked;
 mod nodes;
 
 use std::{
