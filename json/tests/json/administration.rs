@@ -266,7 +266,7 @@ fn adm_07_a_backup_that_is_cut_off_leaves_the_earlier_file() {
     let results = Arc::new(Mutex::new(Vec::new()));
     let (terminal, sent) = (Terminal::on(&client), Arc::clone(&results));
     client.host.spawn(async move {
-        let file = std::path::Path::new("/backup/latest");
+        let file = Path::new("/backup/latest");
         let mut remote = terminal.remote(&server);
         let first = remote.backup(file, false).await;
         let mut second = remote.backup(file, false).boxed();
