@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, process::Command, thread};
 
 use anyhow::{Context as _, Result, ensure};
-use mosaik_bench_results::{Record, Run, load, publish, repository, save};
+use mosaik_bench_results::{Record, Run, load, percentile, publish, repository, save};
 
 use crate::{
     options::{Case, Options},
@@ -52,11 +52,16 @@ impl Headline {
         for runs in all {
             let system = format!("{}{}", runs.system, if udp_only { "-udp" } else { "" });
             for row in workload.rows().iter().filter(|row| options.selects(row)) {
+                let mut figures = figures_of(row, workload, runs);
+                // Only a steady phase reports its length, which differs between rounds.
+                let mut lengths = figures.remove("seconds").unwrap_or_default();
+                lengths.sort_by(f64::total_cmp);
+                let planned = options.time(link, workload).as_secs_f64();
                 let record = Record {
                     version: version(runs.system)?,
                     run: run.clone(),
-                    seconds: options.time(link, workload).as_secs_f64(),
-                    figures: figures_of(row, workload, runs),
+                    seconds: percentile(&lengths, 500).map_or(planned, f64::round),
+                    figures,
                 };
                 records.insert(&format!("{link}/{row}{size}"), &system, record);
             }

@@ -41,7 +41,7 @@ use clap::Parser as _;
 use crate::{
     headline::Headline,
     link::Hosts,
-    measurement::measure,
+    measurement::{measure, steady_time},
     options::{Case, Options},
     report::{Report, Runs, print_round},
     system::System,
@@ -105,16 +105,20 @@ fn installed(options: &Options) -> Vec<System> {
     options.systems().into_iter().filter(usable).collect()
 }
 
-/// Runs a workload on each system, in an order that rotates with every round.
+/// Runs a workload on each system, in an order that rotates with every round. In an open loop,
+/// mosaik is always first, because its snapshots determine how long the others run.
 fn compare(options: &Options, case: Case, systems: Vec<System>) -> Vec<Runs> {
     let Case { link, workload, .. } = case;
     let mut all: Vec<_> = systems.into_iter().map(Runs::new).collect();
     let count = all.len();
     for round in 0..options.rounds(link, workload) {
+        let first = if workload.is_open_loop() { 0 } else { round };
+        let mut steady = options.time(link, workload);
         for turn in 0..count {
-            let runs = &mut all[(round + turn) % count];
-            match measure(options, case, runs.system) {
+            let runs = &mut all[(first + turn) % count];
+            match measure(options, case, runs.system, steady) {
                 Ok(figures) => {
+                    steady = steady_time(&figures).unwrap_or(steady);
                     if let Workload::Cluster(_) = workload {
                         print_round(workload, runs.system, &figures);
                     }

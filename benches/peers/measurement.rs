@@ -6,10 +6,12 @@ use std::{
     fs::{self, File},
     os::fd::AsRawFd as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result};
 
+pub(crate) use self::cluster::steady_time;
 use crate::{
     figure::Figure,
     link::{Hosts, check},
@@ -21,14 +23,20 @@ use crate::{
 };
 
 /// Runs a workload once, with new hosts and processes, and returns the figures of all of them.
-pub(crate) fn measure(options: &Options, case: Case, system: System) -> Result<Vec<Figure>> {
+/// `steady` is the least length of an open loop's steady phase.
+pub(crate) fn measure(
+    options: &Options,
+    case: Case,
+    system: System,
+    steady: Duration,
+) -> Result<Vec<Figure>> {
     let hosts = match case.workload {
         Workload::Cluster(_) => Hosts::bridged(Role::FOUNDERS + 1)?,
         _ => Hosts::new(case.link)?,
     };
     let round = Round { options, case, system, hosts, scratch: Scratch::new()? };
     match case.workload {
-        Workload::Cluster(load) => cluster::measure(&round, load),
+        Workload::Cluster(load) => cluster::measure(&round, load, steady),
         _ => round.between_two_hosts(),
     }
 }

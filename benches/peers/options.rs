@@ -59,8 +59,8 @@ pub(crate) struct Options {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: Option<u16>,
     /// Length of each measurement [default: 0.5, or 2 on links with delay; 10 for fairness, cubic
-    /// and stalled; 30 for leader; 3 for durable; 40 for the steady phase of tail, and 80 per 200 MB
-    /// for that of tail/8KiB]
+    /// and stalled; 30 for leader; 3 for durable; 40 for tail, and 80 for tail/8KiB]. The steady
+    /// phase of tail goes on until it spans a snapshot
     #[arg(long, value_parser = seconds)]
     seconds: Option<Duration>,
     /// Seconds of load before each measurement [default: 0.2, or 25 round trips and at least 1 on
@@ -148,21 +148,18 @@ impl Options {
     }
 
     pub(crate) fn rounds(&self, link: Link, workload: Workload) -> usize {
-        let is_tail = matches!(workload, Workload::Cluster(load) if !load.phases().is_empty());
         match self.rounds {
             Some(rounds) => rounds.into(),
             None if self.headline => 5,
-            None if is_tail || link.shape().is_some() => 1,
+            None if workload.is_open_loop() || link.shape().is_some() => 1,
             None => 3,
         }
     }
 
     pub(crate) fn time(&self, link: Link, workload: Workload) -> Duration {
         self.seconds.unwrap_or(Duration::from_millis(match workload {
-            // This overwrites the content 3.3 times, and so spans three snapshots.
-            Workload::Cluster(load) if load.outgrows_content() => {
-                400 * u64::from(load.megabytes(self.megabytes))
-            }
+            // With the default content, this spans two snapshots.
+            Workload::Cluster(load) if load.has_content() && !load.needs_fast_forward() => 80_000,
             Workload::Cluster(load) if load.phases().is_empty() => 3_000,
             Workload::Cluster(_) => 40_000,
             Workload::Leader => 30_000,

@@ -91,8 +91,8 @@ pub(crate) trait Member: Sized + Send + Sync + 'static {
     /// Writes a backup to a file, and syncs it.
     async fn back_up(&self) -> Result<()>;
 
-    /// Returns the number of snapshots that this member has taken, if that is known.
-    fn snapshots(&self) -> Result<Option<u64>> {
+    /// Counts the snapshots of this member, if they are known.
+    fn snapshots(&self) -> Result<Option<Snapshots>> {
         Ok(None)
     }
 
@@ -132,6 +132,13 @@ pub(crate) trait Member: Sized + Send + Sync + 'static {
     ) -> impl Future<Output = Result<()>> + Send {
         async { bail!(NO_QUEUE) }
     }
+}
+
+/// The numbers of snapshots that a member has begun, and that it has completed.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Snapshots {
+    pub(crate) begun: u64,
+    pub(crate) completed: u64,
 }
 
 const NO_MAP: &str = "this system is not measured as a map";

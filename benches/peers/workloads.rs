@@ -94,6 +94,10 @@ impl Workload {
         }
     }
 
+    pub(crate) fn is_open_loop(self) -> bool {
+        matches!(self, Self::Cluster(load) if !load.phases().is_empty())
+    }
+
     pub(crate) fn runs_on(self, link: Link) -> bool {
         match self {
             Self::Groups { .. } => link == Link::SameHost,

@@ -9,9 +9,15 @@
 //! An operation that fails is counted and retried, and its latency includes the retries. They load
 //! their content once, and then run their [phases](Phase) one after the other.
 //!
-//! A snapshot of mosaik is due when its log has outgrown the content. At this rate, that takes 25 s
-//! for 200 MB of 8 KiB values, but minutes for a million small ones. The `compact` phase therefore
-//! requests one. `snapshots` counts those that the third member has finished during a phase.
+//! The steady phase lasts until every member of mosaik has begun and completed a snapshot, and the
+//! other system then runs for as long. A snapshot is due when 5/4 of the content has been
+//! overwritten (GRP-109). At this rate, that takes 31 s for 200 MB of 8 KiB values, 305 s for 2 GB,
+//! and a quarter of an hour for a million small values. Both systems are compacted before the phase,
+//! so that it starts at a known point, and small values are then overwritten in batches until a
+//! snapshot is nearly due.
+//!
+//! In the steady phase, `snapshots` counts those that every member has begun and completed. In the
+//! other phases, it counts those that the third member has completed.
 //!
 //! # Asymmetries
 //!
@@ -21,7 +27,7 @@
 //!   serializable read, which involves no other member either.
 //! - etcd also writes each value to a B-tree on disk, and keeps old revisions. So that its backup
 //!   and its new member do not carry the history of the steady phase, etcd is compacted and
-//!   defragmented after that phase of `tail/8KiB`, outside of any measurement.
+//!   defragmented after that phase, outside of any measurement.
 //!
 //! In the others' favour:
 //! - mosaik encrypts, and they do not.
@@ -88,9 +94,13 @@ impl Load {
         matches!(self, Self::PacedJobs | Self::Jobs { .. })
     }
 
-    /// True if the steady phase is meant to write several times the size of the content.
-    pub(crate) fn outgrows_content(self) -> bool {
-        self == Self::Overwrites { size: LARGE }
+    pub(crate) fn has_content(self) -> bool {
+        matches!(self, Self::Overwrites { .. })
+    }
+
+    /// True if the paced writes alone would take too long to cause a snapshot.
+    pub(crate) fn needs_fast_forward(self) -> bool {
+        self == Self::Overwrites { size: SMALL }
     }
 
     /// Returns the size of the content in MB, given the value of `--megabytes`.
@@ -118,7 +128,7 @@ impl fmt::Display for Load {
 }
 
 /// What happens beside the writes of an open loop. A phase with an event begins with it, and lasts
-/// a quarter of the steady phase but at most 10 s, or until the event has finished if that is later.
+/// a quarter of `--seconds` but at most 10 s, or until the event has finished if that is later.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Phase {
     Steady,
@@ -147,12 +157,16 @@ pub(crate) enum Request {
     Settle,
     /// Loads the content, or starts the worker.
     Prepare,
+    /// Overwrites the content in batches, until a snapshot of mosaik is nearly due.
+    FastForward,
     /// Measures a closed loop.
     Saturate,
     /// Starts an open loop, and waits for its warm-up.
     BeginWrites,
     /// Stops the open loop, and reports its latencies.
     EndWrites,
+    /// Reports the snapshots that the member has begun and completed, or nothing if they are unknown.
+    CountSnapshots,
     BackUp,
     Compact,
     DropHistory,

@@ -13,7 +13,7 @@ use super::node;
 use crate::{
     end::{End, spawn},
     role::Role,
-    systems::Member,
+    systems::{Member, Snapshots},
 };
 
 /// The port of every member. Each has a host to itself.
@@ -62,21 +62,26 @@ impl Member for MosaikMember {
         Ok(())
     }
 
-    /// A group numbers its snapshot files from 1.
-    fn snapshots(&self) -> Result<Option<u64>> {
-        let mut latest = 0;
+    /// A group numbers its snapshot files from 1, and renames each when it is complete.
+    fn snapshots(&self) -> Result<Option<Snapshots>> {
+        let mut snapshots = Snapshots::default();
         for group in fs::read_dir(&self.data_dir)? {
             let group = group?.path();
             if !group.is_dir() {
                 continue;
             }
             for file in fs::read_dir(group)? {
-                if let Some(number) = file?.file_name().to_string_lossy().strip_suffix(".snap") {
-                    latest = latest.max(u64::from_str_radix(number, 16)?);
+                let name = file?.file_name();
+                let name = name.to_string_lossy();
+                let Some((number, suffix)) = name.split_once(".snap") else { continue };
+                let number = u64::from_str_radix(number, 16)?;
+                snapshots.begun = snapshots.begun.max(number);
+                if suffix.is_empty() {
+                    snapshots.completed = snapshots.completed.max(number);
                 }
             }
         }
-        Ok(Some(latest))
+        Ok(Some(snapshots))
     }
 
     async fn compact(&self) -> Result<()> {

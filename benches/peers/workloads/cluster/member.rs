@@ -33,6 +33,9 @@ const BATCHES_IN_FLIGHT: usize = 8;
 const SLOTS: usize = 64;
 /// A prime, which spreads consecutive overwrites across the map.
 const STRIDE: usize = 7_919;
+/// The share of the content that [`Request::FastForward`] overwrites. A snapshot of mosaik is due at
+/// 125 % (GRP-109), which a million small values then reach in about 100 s.
+const FAST_FORWARD_PERCENT: usize = 110;
 
 /// Executes the requests of the parent process. Returns only if it fails.
 pub(crate) async fn run<M: Member>(end: &End, load: Load) -> Result<()> {
@@ -52,18 +55,22 @@ pub(crate) async fn run<M: Member>(end: &End, load: Load) -> Result<()> {
             Request::Start => bail!("the member is already running"),
             Request::Settle => member.settle().await?,
             Request::Prepare => callers.prepare().await?,
+            Request::FastForward => {
+                callers.write_batches(callers.keys * FAST_FORWARD_PERCENT / 100).await?;
+            }
             Request::Saturate => figures.push(callers.saturate(end).await?),
             Request::BeginWrites => {
                 let callers = Arc::clone(&callers);
                 let operation = move |number| Arc::clone(&callers).paced(number);
-                writes = Some((OpenLoop::start(end.warm_up, operation).await, member.snapshots()?));
+                writes = Some(OpenLoop::start(end.warm_up, operation).await);
             }
             Request::EndWrites => {
-                let (open_loop, before) = writes.take().context("no writes have begun")?;
-                let after = member.snapshots()?;
-                figures = open_loop.finish().await?;
-                if let Some((before, after)) = before.zip(after) {
-                    figures.push(Figure::new("snapshots", (after - before) as f64, "count"));
+                figures = writes.take().context("no writes have begun")?.finish().await?;
+            }
+            Request::CountSnapshots => {
+                if let Some(snapshots) = member.snapshots()? {
+                    figures.push(Figure::new("begun", snapshots.begun as f64, "count"));
+                    figures.push(Figure::new("completed", snapshots.completed as f64, "count"));
                 }
             }
             Request::BackUp => member.back_up().await?,
@@ -107,19 +114,21 @@ impl<M: Member> Callers<M> {
 
     async fn prepare(self: &Arc<Self>) -> Result<()> {
         match self.load {
-            Load::Overwrites { .. } => self.fill().await,
+            Load::Overwrites { .. } => self.write_batches(self.keys).await,
             Load::PacedJobs => self.start_worker(SLOTS).await,
             Load::Jobs { callers } => self.start_worker(callers).await,
             Load::Puts { .. } | Load::Swaps { .. } => Ok(()),
         }
     }
 
-    async fn fill(&self) -> Result<()> {
+    /// Writes `count` entries as fast as possible, and starts again after the last key.
+    async fn write_batches(&self, count: usize) -> Result<()> {
+        let entry = |number: usize| (key(number % self.keys), self.value.clone());
         let write_batch = |first: usize| {
-            let numbers = first..self.keys.min(first + BATCH);
-            self.member.put_all(numbers.map(|number| (key(number), self.value.clone())).collect())
+            let numbers = first..count.min(first + BATCH);
+            self.member.put_all(numbers.map(entry).collect())
         };
-        let batches = stream::iter((0..self.keys).step_by(BATCH)).map(write_batch);
+        let batches = stream::iter((0..count).step_by(BATCH)).map(write_batch);
         batches.buffer_unordered(BATCHES_IN_FLIGHT).try_collect().await
     }
 
