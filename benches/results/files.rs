@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{chart, markers, records::Records, tables};
+use crate::{chart, markers, records::Records, steady, tables};
 
 const DATA: &str = "benches/results/headline.tsv";
 const PAGE: &str = "docs/reference/performance.md";
@@ -35,16 +35,22 @@ pub fn save(records: &Records) -> io::Result<()> {
 /// Writes the tables and the chart.
 ///
 /// # Errors
-/// Fails without a change if there are no figures, or if the page lacks the markers of a table.
+/// Fails without a change if there are no figures, if a row of steady writes spans no snapshot or
+/// has phases of different lengths, or if the page lacks the markers of a table.
 pub fn publish(records: &Records) -> io::Result<()> {
+    render(records)?.iter().try_for_each(|(path, text)| write(path, text))
+}
+
+/// Returns the path and the new text of each file that shows the figures.
+fn render(records: &Records) -> io::Result<[(&'static str, String); 2]> {
+    steady::check(records).map_err(|error| in_file(DATA, error))?;
     let chart = chart::draw(records)
         .ok_or_else(|| in_file(DATA, "no row has figures of both mosaik and another system"))?;
     let mut page = read(PAGE)?;
     for (name, table) in tables::all(records) {
         page = markers::replace(&page, name, &table).map_err(|error| in_file(PAGE, error))?;
     }
-    write(PAGE, &page)?;
-    write(CHART, &chart)
+    Ok([(PAGE, page), (CHART, chart)])
 }
 
 fn read(path: &str) -> io::Result<String> {
@@ -66,5 +72,23 @@ mod tests {
     #[test]
     fn the_stored_figures_are_in_the_form_in_which_they_are_saved() {
         assert_eq!(load().expect("valid").to_string(), read(DATA).expect("readable"));
+    }
+
+    #[test]
+    fn the_page_and_the_chart_show_the_stored_figures() {
+        for (path, text) in render(&load().expect("valid")).expect("can be published") {
+            let is_current = text == read(path).expect("readable");
+            assert!(is_current, "{path} is out of date; run `cargo run -p mosaik-bench-results`");
+        }
+    }
+
+    #[test]
+    fn a_steady_row_without_a_snapshot_is_not_published() {
+        let records = Records::sample(&[
+            "lan/tail/8KiB/steady mosaik c p99=1 snapshots=0",
+            "lan/tail/8KiB/steady etcd c p99=2",
+        ]);
+        let error = render(&records).expect_err("refused").to_string();
+        assert!(error.contains("spans no snapshot"), "{error}");
     }
 }

@@ -11,6 +11,7 @@ mod layout;
 mod markers;
 mod records;
 mod statistics;
+mod steady;
 mod tables;
 
 pub use files::{load, publish, repository, save};

@@ -17,7 +17,7 @@ pub struct Record {
     pub version: String,
     /// The circumstances of the measurement.
     pub run: Run,
-    /// The length of each round, or of its steady phase.
+    /// The length of each round, or the median length of their steady phases.
     pub seconds: f64,
     /// The values of each figure, one for each round that succeeded.
     pub figures: BTreeMap<String, Vec<f64>>,
