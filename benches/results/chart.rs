@@ -88,7 +88,7 @@ fn panel(comparison: &Comparison<'_>) -> String {
     let verdict = if comparison.lead() < 1.0 { "; mosaik is behind" } else { "" };
     let Run { commit, rounds, .. } = &ours.record.run;
     let plural = if *rounds == 1 { "" } else { "s" };
-    let note = format!("{better} is better{verdict}; {rounds} round{plural} of commit {commit}");
+    let note = format!("{better} is better{verdict}; {rounds} round{plural} at {commit}");
     let highest_round = ours.summary.max.max(theirs.summary.max);
     let larger_median = ours.summary.median.max(theirs.summary.median);
     let scale_end = highest_round.min(larger_median * SCALE_PER_MEDIAN);
@@ -135,7 +135,9 @@ fn range(summary: Summary, top: usize, scale_end: f64) -> String {
 fn notes(shown: &[Comparison<'_>]) -> Vec<String> {
     let legend = "Bars are medians, and lines span all rounds; an arrow leaves the scale. \
                   Each pair has its own scale, from zero.";
-    let mut notes = vec![legend.to_owned()];
+    let load =
+        "Steady writes are 1,000 a second, and span a snapshot. Each panel names its commit.";
+    let mut notes = vec![legend.to_owned(), load.to_owned()];
     let sides = shown.iter().flat_map(|comparison| [&comparison.ours, &comparison.theirs]);
     for note in sides.map(|side| format!("{}.", side.record.run.machine)) {
         if !notes.contains(&note) {
@@ -187,7 +189,7 @@ mod tests {
             "lan/tail/8KiB/steady etcd abc p99=90,100,110",
         ]);
         let svg = draw(&records).expect("has a comparison");
-        for part in ["width=\"100.0\"", "H310.0 m-6", ">to 900<", "3 rounds of commit abc<"] {
+        for part in ["width=\"100.0\"", "H310.0 m-6", ">to 900<", "3 rounds at abc<"] {
             assert!(svg.contains(part), "{part} is not in {svg}");
         }
     }

@@ -63,13 +63,13 @@ pub(crate) const DURABLE: [Line; 6] = [
 ];
 
 /// The figures of the open loops that the chart may show. Their table has all of them.
-pub(crate) const TAIL: [Line; 6] = [
-    Line::time("p99 of 1,000 writes of 8 KiB a second, ms", "lan/tail/8KiB/steady", "p99")
-        .charted(),
-    Line::time("p99.9 of 1,000 writes of 8 KiB a second, ms", "lan/tail/8KiB/steady", "p99.9")
-        .charted(),
-    Line::time("p99 of 1,000 writes of 256 B a second, ms", "lan/tail/256B/steady", "p99"),
-    Line::time("p99.9 of 1,000 writes of 256 B a second, ms", "lan/tail/256B/steady", "p99.9"),
+pub(crate) const TAIL: [Line; 8] = [
+    Line::time("p99 of steady writes to 200 MB, ms", "lan/tail/8KiB/steady", "p99").charted(),
+    Line::time("p99.9 of steady writes to 200 MB, ms", "lan/tail/8KiB/steady", "p99.9").charted(),
+    Line::time("p99 of steady writes to 2 GB, ms", "lan/tail/8KiB/steady@2000", "p99"),
+    Line::time("p99.9 of steady writes to 2 GB, ms", "lan/tail/8KiB/steady@2000", "p99.9"),
+    Line::time("p99 of steady writes to a million keys, ms", "lan/tail/256B/steady", "p99"),
+    Line::time("p99.9 of steady writes to a million keys, ms", "lan/tail/256B/steady", "p99.9"),
     Line::time("p99 of 1,000 jobs a second, ms", "lan/tail/jobs/steady", "p99"),
     Line::time("p99.9 of 1,000 jobs a second, ms", "lan/tail/jobs/steady", "p99.9"),
 ];
