@@ -4,15 +4,18 @@ use crate::{
     comparison::Comparison,
     layout::{DURABLE, Line, MESSAGING, MOSAIK, OPEN_LOOPS, PEERS, PHASES},
     records::{Record, Records, Run},
-    statistics::number,
+    statistics::{Summary, number},
 };
 
+const PERCENTILES: [&str; 4] = ["p50", "p99", "p99.9", "max"];
+
 /// Returns each table with the name of its markers.
-pub(crate) fn all(records: &Records) -> [(&'static str, String); 3] {
+pub(crate) fn all(records: &Records) -> [(&'static str, String); 4] {
     [
         ("messaging", comparisons(records, &MESSAGING)),
         ("durable", comparisons(records, &DURABLE)),
         ("tail", latencies(records)),
+        ("behind", losses(records)),
     ]
 }
 
@@ -46,29 +49,24 @@ fn comparisons(records: &Records, lines: &[Line]) -> String {
 
 /// Returns the table of the open loops, with a line for each phase and system.
 fn latencies(records: &Records) -> String {
-    const PERCENTILES: [&str; 4] = ["p50", "p99", "p99.9", "max"];
     let header = ["ms", "system"].into_iter().chain(PERCENTILES);
     let mut table = Table::new(header.chain(["failed", "event, s", "snapshots"]));
     for (row, mut label) in open_loop_rows(records) {
         let systems = [(MOSAIK, "mosaik")].into_iter().chain(PEERS);
         let measured =
             systems.filter_map(|(system, name)| Some((name, records.get(&row, system)?)));
-        let measured = Vec::from_iter(measured);
-        for &(name, record) in &measured {
+        for (name, record) in measured {
+            let mark = |figure: &str, text: String| {
+                let is_behind = name == "mosaik" && is_slower(records, &row, figure, median);
+                if is_behind { format!("**{text}**") } else { text }
+            };
             let mut cells = vec![std::mem::take(&mut label), name.to_owned()];
-            for figure in PERCENTILES {
-                let median = |record: &Record| Some(record.summary(figure)?.median);
-                let mut others = measured.iter().filter_map(|(_, other)| median(other));
-                let is_behind =
-                    name == "mosaik" && others.any(|other| Some(other) < median(record));
-                let text = cell(record, figure);
-                cells.push(if is_behind { format!("**{text}**") } else { text });
-            }
+            cells.extend(PERCENTILES.map(|figure| mark(figure, cell(record, figure))));
             let failed = record.figures.get("failed").map(|rounds| number(rounds.iter().sum()));
             cells.push(failed.unwrap_or_default());
             for figure in ["duration", "snapshots"] {
                 let summary = record.summary(figure);
-                cells.push(summary.map(|summary| summary.to_string()).unwrap_or_default());
+                cells.push(summary.map(|it| mark(figure, it.to_string())).unwrap_or_default());
             }
             table.add(&cells, &[(name, record)]);
         }
@@ -77,6 +75,43 @@ fn latencies(records: &Records) -> String {
         "Bold figures are those in which mosaik is behind. *Failed* counts the operations of all \
          rounds that had to be retried.",
     )
+}
+
+/// Returns the list of all rows in which mosaik is behind. Their figures stand in the other tables.
+fn losses(records: &Records) -> String {
+    let mut list = String::new();
+    for (anchor, lines) in [("messaging", &MESSAGING[..]), ("durable-writes", &DURABLE)] {
+        let all = lines.iter().filter_map(|line| Comparison::new(records, *line));
+        for lost in all.filter(|comparison| comparison.lead() < 1.0) {
+            list += &format!("- [{}](#{anchor})\n", lost.line.label);
+        }
+    }
+    for (row, label) in open_loop_rows(records) {
+        let is_lost = |figure: &&str| is_slower(records, &row, figure, median);
+        let mut lost = Vec::from_iter(PERCENTILES.into_iter().filter(is_lost));
+        if is_lost(&"duration") {
+            lost.push("the length of the event");
+        }
+        // A median hides a pause in a single round.
+        if !is_lost(&"max") && is_slower(records, &row, "max", |summary| summary.max) {
+            lost.push("the slowest operation of all rounds");
+        }
+        if !lost.is_empty() {
+            list += &format!("- [{label}](#tail-latency): {}\n", lost.join(", "));
+        }
+    }
+    if list.is_empty() { "None.\n".to_owned() } else { list }
+}
+
+/// True if a `statistic` of a figure is higher for mosaik than for another system.
+fn is_slower(records: &Records, row: &str, figure: &str, statistic: fn(Summary) -> f64) -> bool {
+    let of = |system| Some(statistic(records.get(row, system)?.summary(figure)?));
+    let mut others = PEERS.into_iter().filter_map(|(system, _)| of(system));
+    of(MOSAIK).is_some_and(|ours| others.any(|theirs| theirs < ours))
+}
+
+const fn median(summary: Summary) -> f64 {
+    summary.median
 }
 
 /// Returns the names and labels of the open loops' rows. Those with other content than the default
@@ -214,5 +249,26 @@ mod tests {
             "| 8 KiB in 2,000 MB, join | mosaik | 1 | 2 | 3 | 4 | 0 | 7 |  | 1 |",
         ];
         assert_has_lines(&latencies(&records), &expected);
+    }
+
+    #[test]
+    fn the_list_of_losses_has_rates_percentiles_events_and_single_pauses() {
+        let records = Records::sample(&[
+            "lan/pubsub/32B/1:1 mosaik c =3",
+            "lan/pubsub/32B/1:1 zenoh c =2",
+            "lan/durable/jobs/1 mosaik c =1",
+            "lan/durable/jobs/1 nats c =2",
+            "lan/tail/8KiB/steady mosaik c p99=1,1,1 max=2,2,90",
+            "lan/tail/8KiB/steady etcd c p99=5,5,5 max=9,9,9",
+            "lan/tail/jobs/backup mosaik c p50=1 p99=9 duration=2",
+            "lan/tail/jobs/backup nats c p50=1 p99=8 duration=1",
+        ]);
+        let expected = [
+            "- [jobs per second, 1 caller](#durable-writes)",
+            "- [8 KiB in 200 MB, steady for 2 s](#tail-latency): the slowest operation of all rounds",
+            "- [jobs, backup](#tail-latency): p99, the length of the event",
+        ];
+        assert_eq!(Vec::from_iter(losses(&records).lines()), expected);
+        assert_eq!(losses(&Records::default()), "None.\n");
     }
 }
