@@ -1,4 +1,4 @@
-//! Runs the benchmark of the same name in the `mosaik-benches` package.
+//! Runs the benchmark of the same name in `benches` or `benches/proto`.
 //!
 //! This lets `cargo bench -p mosaik-proto --bench cores` work without making criterion a
 //! dev-dependency of `mosaik-proto`, where every test run would build it.
@@ -14,8 +14,12 @@ pub(crate) fn main() -> io::Result<ExitCode> {
     if bench.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
+    let package = match env!("CARGO_PKG_NAME") {
+        "mosaik-proto" => "mosaik-proto-benches",
+        _ => "mosaik-benches",
+    };
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["bench", "-p", "mosaik-benches", "--bench", env!("CARGO_CRATE_NAME")]);
+    cargo.args(["bench", "-p", package, "--bench", env!("CARGO_CRATE_NAME")]);
     if cfg!(debug_assertions) {
         cargo.args(["--profile", "dev"]);
     }

@@ -1,4 +1,4 @@
-//! The Raft core compared with tikv's `raft`. `../raft_core/main.rs` describes the measurement.
+//! The Raft core compared with tikv's `raft`. `../proto/raft_core/main.rs` describes the measurement.
 
 mod raft_rs;
 

@@ -64,6 +64,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("orderbook", &["mosaik"]),
     ("quickstart", &["mosaik"]),
     ("mosaik-benches", &[]),
+    ("mosaik-proto-benches", &[]),
     ("mosaik-bench-results", &[]),
     ("mosaik-bench-support", &["mosaik", "mosaik-proto", "mosaik-driver-*", "mosaik-testkit"]),
     ("xtask", &[]),

@@ -2,7 +2,7 @@
 //!
 //! `cargo bench --bench cores [-- REGEX]`
 //!
-//! Reports time, allocations and instructions; see `support/steps.rs`.
+//! Reports time, allocations and instructions; see `benches/support/steps.rs`.
 
 mod discovery;
 mod network;
