@@ -18,6 +18,7 @@ mod platforms;
 mod released;
 mod rust_source;
 mod sim;
+mod skip;
 mod stress;
 mod summary;
 mod test_build;

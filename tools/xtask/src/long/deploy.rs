@@ -1,9 +1,9 @@
 //! Runs the scripts in `tools/deploy` on a release archive.
 
-use std::{env, path::Path};
+use std::path::Path;
 
 use super::Run;
-use crate::{command, dist, finding::Finding};
+use crate::{command, dist, finding::Finding, skip::skip};
 
 const SUITES: [&str; 2] = ["systemd", "kubernetes"];
 
@@ -14,12 +14,7 @@ pub(super) fn check(run: &Run<'_>) -> Vec<Finding> {
 
 fn run_suites(run: &Run<'_>) -> Result<Vec<Finding>, Finding> {
     if let Some(reason) = unmet_requirement(run.root)? {
-        if env::var_os("MOSAIK_REQUIRE_ALL").is_some_and(|value| value == "1") {
-            let what = format!("{reason}, and MOSAIK_REQUIRE_ALL forbids skipping it");
-            return Err(Finding::new("deploy", what));
-        }
-        println!("SKIPPED deploy: {reason}");
-        return Ok(Vec::new());
+        return Ok(skip("deploy", &reason));
     }
     let folder = command::target(run.root).join("deploy");
     let archive = dist::archive(run.root, &folder.join("archive"))?;

@@ -4,7 +4,7 @@
 use std::{env, path::Path};
 
 use super::cross::{self, ARM64, Cross, WINDOWS};
-use crate::{command, finding::Finding, toolchain};
+use crate::{command, finding::Finding, skip::skip, toolchain};
 
 /// Runs the Windows CLI under Wine.
 pub(crate) fn wine(root: &Path) -> Vec<Finding> {
@@ -18,11 +18,7 @@ pub(crate) fn arm64(root: &Path) -> Vec<Finding> {
 
 fn smoke_test(root: &Path, name: &str, target: &str) -> Result<Vec<Finding>, Finding> {
     if let Some(need) = missing(root, target) {
-        if env::var_os("MOSAIK_REQUIRE_ALL").is_some_and(|value| value == "1") {
-            return Err(Finding::new(name, format!("needs {need}")));
-        }
-        println!("SKIPPED: {name} needs {need}");
-        return Ok(Vec::new());
+        return Ok(skip(name, &format!("needs {need}")));
     }
     let mut cross = Cross::new(root, &[target])?;
     cross.set("MOSAIK_BIN", native_cli(root)?);
