@@ -3,6 +3,9 @@
 //! criterion measures the time. If valgrind is installed and `NO_CALLGRIND` is not set, the
 //! benchmark also runs itself under callgrind to count instructions. The counts, unlike the time,
 //! do not depend on the machine's load.
+//!
+//! With `ONLY_INSTRUCTIONS` set, it counts instructions and measures nothing else. An argument then
+//! selects the cases whose names contain it. `cargo xtask instructions` uses this.
 
 use std::{
     cell::{LazyCell, RefCell},
@@ -64,15 +67,30 @@ impl Cost {
 }
 
 /// Measures the cases that the command line selects. It takes criterion's options.
-pub struct Steps(Option<Timer>);
+pub struct Steps(Mode);
+
+enum Mode {
+    /// Measures all metrics.
+    Timed(Box<Timer>),
+    /// Counts the instructions of the cases whose names contain this text.
+    OnlyInstructions(String),
+    /// This process runs the case of this name under callgrind.
+    UnderCallgrind(String),
+}
 
 impl Steps {
     /// Reads the command line. The program's global allocator must be [`allocations::Counting`].
     pub fn from_args() -> Self {
         drop(black_box(Box::new(0)));
         assert!(allocations::total() > 0, "the global allocator does not count allocations");
-        let timed = env::var_os(CALLGRIND_CASE).is_none();
-        Self(timed.then(|| Timer::from_args(50, Duration::from_secs(1))))
+        if let Ok(case) = env::var(CALLGRIND_CASE) {
+            return Self(Mode::UnderCallgrind(case));
+        }
+        if env::var_os("ONLY_INSTRUCTIONS").is_some() {
+            let filter = env::args().skip(1).find(|arg| !arg.starts_with('-'));
+            return Self(Mode::OnlyInstructions(filter.unwrap_or_default()));
+        }
+        Self(Mode::Timed(Box::new(Timer::from_args(50, Duration::from_secs(1)))))
     }
 
     /// Measures a case whose step performs `operations` operations, and prints the cost of one.
@@ -89,12 +107,18 @@ impl Steps {
         operations: usize,
         new: impl Fn() -> C,
     ) -> Option<Cost> {
-        let Some(timer) = &mut self.0 else {
-            if env::var(CALLGRIND_CASE).is_ok_and(|case| case == name) {
+        let each = |total: Option<u64>| Some(total? as f64 / (COUNTED * operations) as f64);
+        let timer = match &mut self.0 {
+            Mode::Timed(timer) => timer,
+            Mode::OnlyInstructions(filter) if name.contains(filter.as_str()) => {
+                let total = instructions(name).expect("ONLY_INSTRUCTIONS needs valgrind");
+                return Some(Cost([None, None, None, each(Some(total))]));
+            }
+            Mode::UnderCallgrind(case) if case.as_str() == name => {
                 count(new());
                 process::exit(0);
             }
-            return None;
+            Mode::OnlyInstructions(_) | Mode::UnderCallgrind(_) => return None,
         };
         let case = LazyCell::new(|| RefCell::new(new()));
         let timing = timer.time(name, operations, |bencher| {
@@ -108,8 +132,8 @@ impl Steps {
             }
         })?;
         let (allocations, messages) = count(new());
-        let each = |total: Option<u64>| Some(total? as f64 / (COUNTED * operations) as f64);
-        let instructions = each(instructions(name));
+        let uses_callgrind = env::var_os("NO_CALLGRIND").is_none();
+        let instructions = each(if uses_callgrind { instructions(name) } else { None });
         Some(Cost([Some(timing.median), each(Some(allocations)), each(messages), instructions]))
     }
 }
@@ -140,9 +164,6 @@ fn counted_step(step: &mut dyn FnMut()) {
 
 /// Returns the instructions of [`COUNTED`] steps, or `None` if callgrind is unavailable.
 fn instructions(name: &str) -> Option<u64> {
-    if env::var_os("NO_CALLGRIND").is_some() {
-        return None;
-    }
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null", "--collect-atstart=no"])
         .arg("--toggle-collect=*counted_step*")
@@ -153,5 +174,8 @@ fn instructions(name: &str) -> Option<u64> {
     let report = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{name} failed under callgrind:\n{report}");
     let line = report.lines().find(|line| line.contains("Collected"))?;
-    line.rsplit(':').next()?.trim().parse().ok()
+    let total: u64 = line.rsplit(':').next()?.trim().parse().ok()?;
+    // A count of zero would pass every comparison.
+    assert!(total > 0, "callgrind did not find `counted_step` in {name}");
+    Some(total)
 }

@@ -5,6 +5,7 @@ mod budget;
 mod deploy;
 mod full_size;
 mod fuzz;
+mod instructions;
 mod options;
 mod sweeps;
 
@@ -44,7 +45,7 @@ struct Run<'a> {
 }
 
 /// All parts, in the order in which they run. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 17] = [
+pub(crate) const PARTS: [Part; 18] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
@@ -119,6 +120,11 @@ pub(crate) const PARTS: [Part; 17] = [
         name: "benchmarks",
         about: "build the benchmarks against other systems, and run `idle` briefly",
         check: Check::Steps(benchmarks::check),
+    },
+    Part {
+        name: "instructions",
+        about: "compare the cores' instruction counts with the recorded ones; REWRITE=1 records them",
+        check: Check::Whole(instructions::check),
     },
     Part {
         name: "fuzz",
