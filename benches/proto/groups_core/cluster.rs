@@ -21,6 +21,7 @@ use mosaik_testkit::{
 };
 
 const PAYLOAD: usize = 16;
+const GROUP: GroupId = Digest::from_bytes([7; 32]);
 const WALL: UnixMillis = UnixMillis(peers::WALL);
 
 /// The request that a member submits in each step.
@@ -58,14 +59,10 @@ pub(crate) struct Cluster {
     frames: u64,
 }
 
-fn group() -> GroupId {
-    Digest::from("bench")
-}
-
 impl Cluster {
     pub(crate) fn new(leader: bool, request: Request) -> Self {
         let entries = ["a", "b", "c"].map(|name| {
-            edited(&mut local(name, network(), WALL.0), |draft| draft.groups().extend([group()]))
+            edited(&mut local(name, network(), WALL.0), |draft| draft.groups().extend([GROUP]))
         });
         let peers: Vec<PeerId> = entries.iter().map(|entry| entry.id()).collect();
         let mut net = Network::default();
@@ -103,7 +100,7 @@ impl Cluster {
 
     fn bootstrap(&mut self, leader: bool) {
         for at in 0..3 {
-            let mut config = GroupConfig::new(group(), Digest::from("secret"));
+            let mut config = GroupConfig::new(GROUP, Digest::from("secret"));
             config.snapshots = true;
             self.input(at, Input::Join(Box::new(config)));
             for other in (0..3).filter(|other| *other != at) {
@@ -137,7 +134,7 @@ impl Cluster {
     }
 
     fn input(&mut self, at: usize, input: Input) {
-        self.handle(at, CoreInput::Input { group: group(), input });
+        self.handle(at, CoreInput::Input { group: GROUP, input });
     }
 
     fn handle(&mut self, at: usize, event: CoreInput) {
