@@ -8,9 +8,16 @@ use super::{Digest, PeerId};
 fn compare(one: &[u8; 32], other: &[u8; 32]) -> Ordering {
     let head = |id: &[u8; 32]| id.first_chunk().copied().map(u64::from_be_bytes);
     match head(one).cmp(&head(other)) {
-        Ordering::Equal if one != other => one.cmp(other),
+        Ordering::Equal if one != other => compare_all(one, other),
         decided => decided,
     }
+}
+
+/// Not inlined, or the compiler would call `memcmp` for equal ids too.
+#[cold]
+#[inline(never)]
+fn compare_all(one: &[u8; 32], other: &[u8; 32]) -> Ordering {
+    one.cmp(other)
 }
 
 macro_rules! by_bytes {

@@ -91,6 +91,7 @@ impl<O: Copy> ChannelTable<O> {
     /// Reads the first frame of a pending channel. Returns `None` if the channel is not pending, or
     /// if the frame is incomplete, in which case the chunk is consumed. After `Some`, the caller
     /// must assign or close the channel.
+    #[inline]
     pub(crate) fn first_frame(
         &mut self,
         channel: ChannelId,

@@ -28,8 +28,36 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Bytes {
 /// # Panics
 /// As [`encode`].
 pub fn encode_into<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u8>) {
-    let taken = core::mem::take(into);
-    *into = postcard::to_extend(value, taken).expect("protocol messages can be encoded");
+    postcard::serialize_with_flavor(value, Appender(into))
+        .expect("protocol messages can be encoded");
+}
+
+/// Appends postcard's output to a buffer.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appender<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        // Most integers take one or two bytes, for which a call of `memcpy` costs more than the copy.
+        match *bytes {
+            [byte] => self.0.push(byte),
+            [first, second] => self.0.extend_from_slice(&[first, second]),
+            _ => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
 }
 
 /// Returns the length of a protocol message's encoding, without copying its data.

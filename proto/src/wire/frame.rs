@@ -89,7 +89,7 @@ impl FrameReader {
             chunk.split_to(length)
         } else {
             if self.body.capacity() == 0 {
-                self.body.reserve(length.min(self.largest));
+                self.body = BytesMut::with_capacity(length.min(self.largest));
             }
             let taken = chunk.len().min(length - self.body.len());
             self.body.extend_from_slice(&chunk[..taken]);
