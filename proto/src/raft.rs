@@ -576,7 +576,12 @@ impl Core for RaftCore {
             Input::Committed(_) => {}
             Input::RewriteState => self.set_hard(self.hard),
             Input::VoteFloor(floor) => self.vote_floor = floor,
-            Input::Channel { peer, room, rtt } => self.on_channel(peer, room, rtt),
+            Input::Channel { peer, room, rtt } => {
+                self.on_channel(peer, room, rtt);
+                if !self.has_unsent_entries(&peer) {
+                    return;
+                }
+            }
             Input::Throttle(throttle) => self.on_throttle(throttle, out),
             Input::StorePostponed => self.on_store_postponed(),
             Input::Rebase(snapshot) => self.on_rebase(snapshot),

@@ -104,7 +104,7 @@ pub(crate) fn read_append<E: DeserializeOwned>(
     let (head, mut heads) = wire::decode_first::<AppendHead<E>>(&heads)?;
     let AppendHead { envelope, term, prev, commit, round } = head;
     let mut next = valid_position(prev)?.index.0 + 1;
-    let mut runs = Vec::new();
+    let mut runs = Vec::with_capacity(usize::from(!heads.is_empty()));
     while !heads.is_empty() {
         let (head, rest) = wire::decode_first::<RunHead>(heads)?;
         if runs.len() >= limits::APPEND_RUNS {

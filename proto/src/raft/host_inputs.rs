@@ -54,6 +54,13 @@ impl RaftCore {
         }
     }
 
+    /// Returns true if this member leads, and has not sent its whole log to the peer.
+    pub(crate) fn has_unsent_entries(&self, peer: &PeerId) -> bool {
+        let State::Leader(leader) = &self.state else { return false };
+        let last = self.log.last().index;
+        leader.members.iter().any(|member| member.next <= last && member.seat.peer == *peer)
+    }
+
     /// RAFT-21: records the heartbeat interval that a connected member uses as leader.
     pub(super) fn on_heartbeat(&mut self, seat: &Seat, heartbeat: Duration) {
         if let Some(peer) = self.peers.get_mut(seat) {

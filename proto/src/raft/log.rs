@@ -133,6 +133,9 @@ impl Log {
             return None;
         }
         // Most callers ask for one of the newest entries; a search would touch all of the log.
+        if self.runs.back()?.first <= index {
+            return Some(self.runs.len() - 1);
+        }
         let mut newest = self.runs.iter().enumerate().rev().take(LINEAR_SCAN_RUNS);
         match newest.find(|(_, run)| run.first <= index) {
             Some((at, _)) => Some(at),

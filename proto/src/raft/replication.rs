@@ -245,6 +245,9 @@ impl RaftCore {
     /// voter set has stored.
     fn advance(&mut self, now: Instant, out: &mut Outbox<Action>) -> bool {
         let State::Leader(leader) = &self.state else { return false };
+        if self.commit == self.log.last().index {
+            return false;
+        }
         let me = self.config.seat;
         let kept = self.durable();
         let value = |member: &Progress| if member.seat == me { kept } else { member.durable };
@@ -265,8 +268,6 @@ impl RaftCore {
         }
         self.commit_to(agreed, out);
         if let State::Leader(leader) = &mut self.state {
-            // A change that is committed may call for the next.
-            leader.membership_dirty |= self.memberships.is_settled(agreed.0);
             if self.thrifty {
                 leader.streak.on_commit(agreed, now.since(leader.advanced), &mut leader.members);
             }
@@ -361,13 +362,13 @@ impl RaftCore {
             member.next = limit.next();
         }
         let mut probing = matches!(member.mode, ReplicationMode::Probe { asked: None });
-        while member.has_room() && (member.next <= limit || probing) {
+        while (member.next <= limit || probing) && member.has_room() {
             probing = false;
             if member.next <= self.log.base().index {
                 member.mode = ReplicationMode::Snapshot;
                 return self.point_to_snapshot(member, round, now, out);
             }
-            let mut runs = Vec::new();
+            let mut runs = Vec::with_capacity(1);
             self.log.visit_loaded(member.next, limit, member.message_bytes(), |run| runs.push(run));
             if runs.is_empty() && member.mode == ReplicationMode::Pipeline {
                 // RAFT-33: the entries are being read from disk. A probe goes without them.
@@ -512,7 +513,8 @@ impl RaftCore {
             return;
         }
         let round = leader.round;
-        let Some(member) = leader.member_mut(&from) else { return };
+        let Some(position) = leader.position(&from) else { return };
+        let member = &mut leader.members[position];
         let valid = match ack.outcome {
             Outcome::Matched { received, durable } => received <= last && durable <= received,
             Outcome::Conflict { at, hint } => {
@@ -542,7 +544,7 @@ impl RaftCore {
         }
         let is_blank = self.log.commands() == 0;
         if let State::Leader(leader) = &mut self.state
-            && leader.member_mut(&from).is_some_and(|member| member.answer_roll_call(is_blank, now))
+            && leader.members[position].answer_roll_call(is_blank, now)
         {
             leader.review_roll_call(now);
         }
