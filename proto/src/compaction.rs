@@ -92,26 +92,16 @@ impl Garbage {
     /// GRP-109: returns true if a snapshot is due. It is so after `delays` times
     /// [`limits::GARBAGE_DELAY`], or with `prompt` at once if there is much to gain.
     pub(crate) fn poll(&mut self, now: Instant, delays: u32, prompt: bool) -> bool {
-        let live = self.live.unwrap_or(u64::MAX);
-        let garbage = self.base.saturating_add(self.logged).saturating_sub(live);
-        let is_short = self.is_short() || self.lacks_memory(live / 64);
-        let worth = if is_short {
-            // Writes that do not grow go on, and must not use up the margin of `room_needed`.
-            live / 32
-        } else if self.is_tight() {
-            live / 4
-        } else {
-            live.saturating_add(live / 4)
-        };
-        if garbage <= worth.max(limits::GARBAGE_LEAST_BYTES) || !self.fits() {
+        if !self.is_worth_a_snapshot() || !self.fits() {
             self.pause();
             return false;
         }
+        let live = self.live.unwrap_or(u64::MAX);
         let much = limits::SNAPSHOT_AFTER_LEAST_BYTES.min(self.room.unwrap_or(u64::MAX) / 4);
         // A snapshot that failed is worth another attempt at once only if it has become much smaller.
         let failures = if live < self.attempted / 2 { 0 } else { self.attempts.min(6) };
         let next = now + limits::GARBAGE_DELAY * (delays << failures);
-        let is_urgent = is_short || garbage > much;
+        let is_urgent = self.is_pressing() || self.bytes() > much;
         let is_due = prompt && is_urgent && failures == 0 || self.due.is_some_and(|at| at <= now);
         self.due = Some(self.due.filter(|_| !is_due).map_or(next, |due| due.min(next)));
         is_due
@@ -207,6 +197,36 @@ impl Garbage {
     fn is_scarce(&self) -> bool {
         let kept = limits::SNAPSHOT_PATIENCE * limits::SNAPSHOT_AFTER_BYTES;
         self.lacks(|live| live.saturating_mul(4).saturating_add(kept))
+    }
+
+    /// Returns true if there is ample room, and too little garbage to start the timer.
+    pub(crate) fn is_negligible(&self) -> bool {
+        !self.is_scarce() && !self.is_short() && !self.is_worth_a_snapshot()
+    }
+
+    fn is_worth_a_snapshot(&self) -> bool {
+        let garbage = self.bytes();
+        let live = self.live.unwrap_or(u64::MAX);
+        let worth = || {
+            if self.is_pressing() {
+                // Writes that do not grow go on, and must not use up the margin of `room_needed`.
+                live / 32
+            } else if self.is_tight() {
+                live / 4
+            } else {
+                live.saturating_add(live / 4)
+            }
+        };
+        garbage > limits::GARBAGE_LEAST_BYTES && garbage > worth()
+    }
+
+    /// Returns the stored bytes that a snapshot would free.
+    fn bytes(&self) -> u64 {
+        self.base.saturating_add(self.logged).saturating_sub(self.live.unwrap_or(u64::MAX))
+    }
+
+    fn is_pressing(&self) -> bool {
+        self.is_short() || self.lacks_memory(self.live.unwrap_or(u64::MAX) / 64)
     }
 
     fn lacks_memory(&self, needed: u64) -> bool {

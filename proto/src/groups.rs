@@ -234,25 +234,43 @@ impl GroupsCore {
         out: &mut Outbox<CoreOutput>,
         act: impl FnOnce(&mut Group, &mut Cx<'_>) -> R,
     ) -> Option<R> {
+        self.step_group(env, id, out, |group, cx| {
+            group.mark_changed();
+            act(group, cx)
+        })
+    }
+
+    /// Like [`with_group`](Self::with_group), for an `act` that tells the group if it is not routine.
+    fn step_group<R>(
+        &mut self,
+        env: Env<'_>,
+        id: GroupId,
+        out: &mut Outbox<CoreOutput>,
+        act: impl FnOnce(&mut Group, &mut Cx<'_>) -> R,
+    ) -> Option<R> {
         let group = self.groups.get_mut(&id)?;
         let cx = &mut Cx { env, me: self.me, shared: &mut self.shared, out };
         let result = act(group, cx);
         group.settle(cx);
-        if !group.member.is_closed() {
-            cx.set_timer(Timer::Group(id), group.deadline());
-            return Some(result);
+        if group.member.is_closed() {
+            self.remove_closed(env, id, out);
         }
+        Some(result)
+    }
+
+    #[cold]
+    fn remove_closed(&mut self, env: Env<'_>, id: GroupId, out: &mut Outbox<CoreOutput>) {
+        let Some(mut group) = self.groups.remove(&id) else { return };
+        let cx = &mut self.context(env, out);
         group.member.bonds.close_all(CloseCode::GRACEFUL_SHUTDOWN, cx);
         cx.set_timer(Timer::Group(id), None);
         cx.shared.led.remove(&id);
-        self.groups.remove(&id);
         if let Some(config) = self.rejoin.remove(&id) {
             self.join(env, config, out);
         } else {
             self.former.retain(|_, group| *group != id);
         }
         self.finish(out);
-        Some(result)
     }
 
     fn on_input(
@@ -270,7 +288,7 @@ impl GroupsCore {
                 self.with_group(env, group, out, |group, cx| group.on_input(Input::Leave, cx));
             }
             input => {
-                self.with_group(env, group, out, |group, cx| group.on_input(input, cx));
+                self.step_group(env, group, out, |group, cx| group.on_input(input, cx));
             }
         }
     }
@@ -474,8 +492,8 @@ impl GroupsCore {
         // The owner may change with each frame, so it is looked up every time.
         while let Some((id, peer)) = self.shared.channels.owner(channel) {
             self.shared.probes.on_data(&peer, env.now.mono);
-            let more = self.with_group(env, id, out, |group, cx| {
-                group.member.bonds.on_data(&peer, channel, &mut chunk, cx)
+            let more = self.step_group(env, id, out, |group, cx| {
+                group.on_data(&peer, channel, &mut chunk, cx)
             });
             if more != Some(true) || chunk.is_empty() {
                 return;
@@ -512,7 +530,7 @@ impl GroupsCore {
         out: &mut Outbox<CoreOutput>,
     ) {
         if let Some((id, peer)) = self.shared.channels.owner(channel) {
-            self.with_group(env, id, out, |group, cx| group.on_drained(peer, channel, bytes, cx));
+            self.step_group(env, id, out, |group, cx| group.on_drained(peer, channel, bytes, cx));
         }
     }
 

@@ -136,10 +136,16 @@ impl Bonds {
     // --- for the group ---------------------------------------------------------------------
 
     /// Removes and returns the oldest pending event.
+    #[inline]
     pub(super) fn next_event(&mut self) -> Option<BondEvent> {
         // `up` counts the `Up` events less the `Down` events.
         debug_assert_eq!(self.up, self.peers().count(), "INV-GRP-2");
         self.events.pop_front()
+    }
+
+    /// Returns the events that the group has not taken yet.
+    pub(super) const fn events(&self) -> &VecDeque<BondEvent> {
+        &self.events
     }
 
     /// Returns the connected members and their announcements, ordered by peer id.
@@ -249,6 +255,10 @@ impl Bonds {
     /// names the wrong lineage or replica id, or if a request channel has reached
     /// [`limits::CHANNEL_DEBT`].
     pub(super) fn send(&mut self, to: &PeerId, frame: &Frame, cx: &mut Cx<'_>) -> bool {
+        let which = ChannelKey { class: frame.class(), accepted: frame.is_answer() };
+        if which.class != Class::Bond && !(self.get(to).is_some() && self.has_room(to, which, cx)) {
+            return false;
+        }
         let mine = self.mine.as_ref().and_then(|mine| mine.lineage);
         let Some(bond) = self.bond_mut(to) else {
             return false;
@@ -261,13 +271,6 @@ impl Bonds {
         {
             return false;
         }
-        let which = ChannelKey { class: frame.class(), accepted: frame.is_answer() };
-        if which.class != Class::Bond && !self.has_room(to, which, cx) {
-            return false;
-        }
-        let Some(bond) = self.bond_mut(to) else {
-            return false;
-        };
         let heard = bond.count.heard;
         let Some(channel_state) = bond.channel_state_mut(which) else { return false };
         let before = channel_state.undrained;

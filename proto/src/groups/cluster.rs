@@ -55,7 +55,6 @@ use super::{
     store_marks::Mark,
 };
 use crate::{
-    core::Core as _,
     ids::PeerId,
     raft::{Founders, Lineage, RaftCore, Role, Seat},
     rng::Rng,
@@ -130,10 +129,10 @@ impl ClusterState {
         }
     }
 
-    /// The next deadline.
+    /// Returns the next deadline, except for that of Raft.
     pub(super) fn deadline(&self, config: &GroupConfig) -> Option<Instant> {
         let known_members = self.known_members.deadline(&config.timing, config.durable);
-        earliest([self.raft().and_then(RaftCore::deadline), self.timer.deadline(), known_members])
+        earliest([self.timer.deadline(), known_members])
     }
 
     // --- views -----------------------------------------------------------------------------

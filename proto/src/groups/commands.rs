@@ -138,6 +138,12 @@ impl Commands {
         self.calls.client.is_idle()
     }
 
+    /// Returns true if a command or a read has not been submitted yet.
+    #[inline]
+    pub(super) fn has_unsubmitted(&self) -> bool {
+        self.calls.client.has_unsent() || self.calls.reads.has_unasked()
+    }
+
     /// Emits the ready reads, the send window and the outcomes at the end of a step.
     pub(super) fn settle(&mut self, step: &mut Step<'_, '_>) {
         // GRP-38: a lineage that has lost a split brain misses the writes of the winner.
@@ -149,8 +155,11 @@ impl Commands {
         self.flush(step);
     }
 
+    #[inline]
     fn flush(&mut self, step: &mut Step<'_, '_>) {
-        self.calls.out.drain().for_each(|output| step.output(output));
+        if !self.calls.out.is_empty() {
+            self.calls.out.drain().for_each(|output| step.output(output));
+        }
     }
 
     // --- proposing -------------------------------------------------------------------------

@@ -37,6 +37,10 @@ impl Changes {
         self.0 & any.0 != 0
     }
 
+    pub(super) const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
     /// Clears the given flags. Returns true if any of them was set.
     pub(super) const fn take(&mut self, these: Self) -> bool {
         let had = self.has(these);

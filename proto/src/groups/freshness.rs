@@ -45,8 +45,9 @@ impl Freshness {
 
     /// Returns when the next probe starts, or the state expires. A probe needs a leader.
     pub(super) fn deadline(&self, timing: &ConsensusConfig, led: bool) -> Option<Instant> {
-        let expiry = self.expiry(timing);
-        earliest([expiry, self.next_probe().filter(|_| led && expiry.is_some())])
+        const { assert!(limits::LAG_PROBE.as_nanos() <= limits::LAG.as_nanos()) };
+        let probe = self.next_probe().filter(|_| led && self.state == State::Fresh);
+        probe.or_else(|| self.expiry(timing))
     }
 
     /// Returns true if a probe should start now.

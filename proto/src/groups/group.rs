@@ -18,7 +18,8 @@
 //! | [`Sessions`] | whether this member's locks and workers are alive |
 //!
 //! A handler only records what happened and sets [`Changes`]. Whatever follows from that belongs in
-//! [`Group::settle`], which is the only place where the order of the parts matters.
+//! [`Group::settle`], which is the only place where the order of the parts matters. The steps of a
+//! healthy group skip most of them: see [`steady`].
 
 mod backpressure;
 mod deletion;
@@ -42,6 +43,7 @@ mod removals;
 mod repair;
 mod schemas;
 mod session_state;
+mod steady;
 
 use alloc::vec::Vec;
 
@@ -50,10 +52,12 @@ use self::{
     leader_balance::LeaderBalance, log_on_disk::LogOnDisk, postponement::Postponement,
     readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
     redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
-    session_state::Sessions,
+    session_state::Sessions, steady::Steadiness,
 };
 use super::{
-    Fact, GroupConfig, Input, ProcessId, Rejection, context::Cx, dirty_flags::Changes,
+    Fact, GroupConfig, Input, ProcessId, Rejection,
+    context::{Cx, Timer},
+    dirty_flags::Changes,
     member::LocalMember,
 };
 use crate::{
@@ -83,6 +87,9 @@ pub(super) struct Group {
     repair: Repair,
     readiness: Readiness,
     sessions: Sessions,
+    steadiness: Steadiness,
+    /// The time for which the group's timer is set.
+    timer: Option<Instant>,
     /// A reusable buffer for committed entries, empty between steps.
     runs: Vec<Run>,
 }
@@ -105,13 +112,25 @@ impl Group {
             repair: Repair::default(),
             readiness: Readiness::new(),
             sessions: Sessions::default(),
+            steadiness: Steadiness::Changed,
+            timer: None,
             runs: Vec::new(),
         }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
+        earliest([self.routine_deadline(), self.upkeep_deadline()])
+    }
+
+    /// Returns the earliest of the deadlines that a routine step can move.
+    #[inline]
+    fn routine_deadline(&self) -> Option<Instant> {
+        earliest([self.member.routine_deadline(), self.readiness.deadline(&self.member)])
+    }
+
+    fn upkeep_deadline(&self) -> Option<Instant> {
         earliest([
-            self.member.deadline(),
+            self.member.upkeep_deadline(),
             self.inquiries.deadline(),
             self.removals.deadline(),
             self.deletion.deadline(),
@@ -120,12 +139,20 @@ impl Group {
             self.postponement.deadline(),
             self.log_on_disk.deadline(),
             self.repair.deadline(),
-            self.readiness.deadline(&self.member),
             self.sessions.deadline(),
         ])
     }
 
+    /// Sets the group's timer to its deadline.
+    fn set_timer(&mut self, cx: &mut Cx<'_>) {
+        let deadline = self.next_deadline();
+        if core::mem::replace(&mut self.timer, deadline) != deadline {
+            cx.set_timer(Timer::Group(self.member.config.id), deadline);
+        }
+    }
+
     pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>) {
+        self.timer = None;
         self.repair.on_timeout(&mut self.member, cx);
         self.member.on_timeout(cx);
         self.inquiries.on_timeout(&mut self.member, cx);
@@ -135,6 +162,7 @@ impl Group {
     }
 
     pub(super) fn on_input(&mut self, input: Input, cx: &mut Cx<'_>) {
+        self.classify_input(&input);
         let member = &mut self.member;
         match input {
             Input::CanVote(can_vote) => member.on_can_vote(can_vote, cx),
@@ -236,7 +264,20 @@ impl Group {
     // --- the end of a step -----------------------------------------------------------------
 
     /// Finishes a step: makes pending decisions, dispatches committed entries and announces changes.
+    #[inline]
     pub(super) fn settle(&mut self, cx: &mut Cx<'_>) {
+        if self.begins_steady(cx.now()) {
+            self.receive(cx);
+            if self.is_at_rest() {
+                debug_assert_eq!(self.timer, self.deadline(), "a step at rest moved a deadline");
+                return self.verify_skipped_parts(cx);
+            }
+        }
+        self.run_parts(cx);
+        self.set_timer(cx);
+    }
+
+    fn run_parts(&mut self, cx: &mut Cx<'_>) {
         // GRP-24: a closed group must do nothing, as its storage may already have a new owner.
         if self.member.is_closed() {
             return;
@@ -252,6 +293,12 @@ impl Group {
         // The rounds have fixed the outcomes and the role, so each is reported once.
         let (commands, _, mut step) = self.member.parts(cx);
         commands.settle(&mut step);
+        if self.stays_steady() {
+            self.member.note_write_time(cx);
+            self.member.report_commit(cx);
+            self.readiness.publish_progress(&mut self.member, cx);
+            return self.verify_skipped_parts(cx);
+        }
         self.member.announce(cx);
         self.member.note_write_time(cx);
         // Leaving waits for those outcomes, and must be last to act: nothing follows `Closed`.
@@ -260,16 +307,42 @@ impl Group {
             self.removals.settle(&self.member, cx);
             self.member.report_commit(cx);
             self.publish(cx);
+            self.update_steadiness(cx.now());
         }
     }
 
     /// Lets every part act once. Returns true if that has invalidated an earlier decision.
     fn run_round(&mut self, cx: &mut Cx<'_>) -> bool {
         // First, so that no frame of a member with incompatible types is processed (GRP-82).
-        self.check_schemas(cx);
+        if !self.stays_steady() {
+            self.check_schemas(cx);
+            self.receive(cx);
+            self.prepare_log(cx);
+        }
+        // Dispatching opens sessions and frees the window for further commands, which a sole
+        // in-memory voter commits at once.
+        self.dispatch_committed(cx);
+        while self.submit(cx) {
+            self.dispatch_committed(cx);
+        }
+        if self.stays_steady() {
+            self.log_on_disk.page_log(&mut self.member, &self.recovery, cx);
+        } else {
+            self.review(cx);
+        }
+        self.member.changes.has(Changes::BONDS | Changes::CLUSTER)
+    }
+
+    /// Handles what has happened on the bonds.
+    #[inline]
+    fn receive(&mut self, cx: &mut Cx<'_>) {
         while let Some(event) = self.member.bonds.next_event() {
             self.on_bond(event, cx);
         }
+    }
+
+    /// Runs the parts that must act before entries are dispatched or commands appended.
+    fn prepare_log(&mut self, cx: &mut Cx<'_>) {
         // Everything below asks Raft to do something, so it has to know the current members.
         self.sync_members(cx);
         let member = &mut self.member;
@@ -284,13 +357,10 @@ impl Group {
         let unreadable = self.log_on_disk.unreadable_entry(member, cx);
         let is_too_soon = self.reclaim.is_too_soon(member);
         member.append_markers(reclaims, is_too_soon, unreadable, cx);
-        // Dispatching opens sessions and frees the window for further commands, which a sole
-        // in-memory voter commits at once.
-        self.dispatch_committed(cx);
-        while self.submit(cx) {
-            self.dispatch_committed(cx);
-        }
-        // These depend on how far the log has been dispatched.
+    }
+
+    /// Runs the parts that depend on how far the log has been dispatched.
+    fn review(&mut self, cx: &mut Cx<'_>) {
         let member = &mut self.member;
         let (commands, snapshots, mut step) = member.parts(cx);
         snapshots.passed(commands.dispatched(), &mut step);
@@ -313,7 +383,6 @@ impl Group {
             self.inquiries.watch(member, cx.now());
             self.failover.watch_voters(member, cx);
         }
-        member.changes.has(Changes::BONDS | Changes::CLUSTER)
     }
 
     /// Tells Raft about changes in the set of connected members.

@@ -108,11 +108,17 @@ impl LocalMember {
         member
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    /// Returns the earliest of the deadlines that commands and reads move.
+    #[inline]
+    pub(super) fn routine_deadline(&self) -> Option<Instant> {
+        let raft = self.cluster.raft().and_then(RaftCore::deadline);
+        earliest([raft, self.commit_reports.deadline(), self.commands.deadline()])
+    }
+
+    /// Returns the earliest of the other deadlines.
+    pub(super) fn upkeep_deadline(&self) -> Option<Instant> {
         earliest([
             self.cluster.deadline(&self.config),
-            self.commit_reports.deadline(),
-            self.commands.deadline(),
             self.snapshots.deadline(),
             self.operator.deadline(),
             self.leaving.deadline(),
@@ -131,6 +137,26 @@ impl LocalMember {
         for late in self.operator.on_timeout(now) {
             self.reply(late, Err(OperatorError::TimedOut), cx);
         }
+    }
+
+    /// Returns true if further commands change neither this member's announcement nor its role in the
+    /// cluster.
+    pub(super) fn is_settled(&self) -> bool {
+        let is_current = |replica: &Replica| {
+            replica.is_established()
+                && !replica.is_catching_up()
+                && !replica.raft().is_changing_voters()
+        };
+        self.cluster.replica().is_some_and(is_current)
+            && self.changes.is_empty()
+            && !self.cluster.is_blank()
+            && !self.cluster.is_copy()
+            && !self.cluster.gap_excludes_member
+            && !self.leaving.has_begun()
+            && !self.operator.is_yielding()
+            && self.replaced_by.is_none()
+            && self.snapshots.is_idle()
+            && self.bonds.mismatches().next().is_none()
     }
 
     /// Returns true once [`Output::Closed`] has been emitted.
@@ -159,6 +185,9 @@ impl LocalMember {
     /// Passes an input to Raft and executes its actions. Returns its answer to a proposal or a read.
     pub(super) fn raft(&mut self, input: raft::Input, cx: &mut Cx<'_>) -> Option<AppendResult> {
         self.cluster.replica_mut()?.handle(cx.now(), input, &mut self.actions);
+        if self.actions.is_empty() {
+            return None;
+        }
         // Executing an action may step Raft again, so the buffer is taken out meanwhile.
         let mut actions = core::mem::take(&mut self.actions);
         let mut answer = None;
@@ -240,18 +269,20 @@ impl LocalMember {
         }));
     }
 
-    /// GRP-08: periodically tells Raft that a large entry is still arriving.
-    pub(super) fn on_receiving(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+    /// GRP-08: periodically tells Raft that a large entry is still arriving. Returns true if it has.
+    pub(super) fn on_receiving(&mut self, peer: PeerId, cx: &mut Cx<'_>) -> bool {
         let pause = self.config.timing.heartbeat_interval / 2;
-        let Some(replica) = self.cluster.replica_mut() else { return };
+        let Some(replica) = self.cluster.replica_mut() else { return false };
         let announced =
             self.bonds.get(&peer).filter(|announced| announced.lineage == Some(replica.lineage()));
         let Some(seat) = announced.map(|announced| Seat { peer, id: announced.seat }) else {
-            return;
+            return false;
         };
-        if replica.on_receiving(seat, cx.now(), pause) {
+        let is_due = replica.on_receiving(seat, cx.now(), pause);
+        if is_due {
             self.raft(raft::Input::Receiving(seat), cx);
         }
+        is_due
     }
 
     /// Passes a read index to the caller, probe or check that requested it.

@@ -91,6 +91,15 @@ impl Snapshots {
         earliest([self.fetch.deadline(), self.retention.deadline()])
     }
 
+    /// Returns true if no snapshot is being taken or fetched, and no log is kept for a member.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_under_way()
+            && !self.is_fetching()
+            && self.refused().is_none()
+            && self.retention.is_empty()
+            && !self.retention.wants_refresh()
+    }
+
     /// Returns `true` while the host installs a snapshot, during which nothing may be applied
     /// (GRP-47).
     pub(super) fn is_installing(&self) -> bool {

@@ -25,9 +25,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Published {
     status: Option<Status>,
-    log: Cursor,
-    /// The log indexes known to be committed, committed here, durable and dispatched.
-    progress: [LogIndex; 4],
+    progress: Progress,
     /// The entry that lists the voters.
     voters: Option<LogIndex>,
     /// The usable voters and the lag that were reported last.
@@ -38,6 +36,30 @@ pub(super) struct Published {
     is_changing_voters: bool,
     /// When the next rate-limited update of the log positions is due.
     due: Option<Instant>,
+}
+
+/// The positions of a member's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Progress {
+    end: Cursor,
+    /// The log indexes known to be committed, committed here, durable and dispatched.
+    indexes: [LogIndex; 4],
+}
+
+impl Progress {
+    const NONE: Self = Self { end: Cursor::new(Term(0), Index::ZERO), indexes: [LogIndex(0); 4] };
+
+    #[inline]
+    pub(super) fn new(cluster: &ClusterState, dispatched: LogIndex) -> Self {
+        let Some(replica) = cluster.replica() else { return Self::NONE };
+        let raft = replica.raft();
+        let log = raft.log();
+        let term = if log.commands() == 0 { Term(0) } else { log.last().term };
+        Self {
+            end: Cursor::new(term, Index(log.commands())),
+            indexes: [replica.known_commit(), raft.commit(), raft.durable(), dispatched],
+        }
+    }
 }
 
 /// The inputs from which a member's status is computed.
@@ -70,8 +92,7 @@ impl Published {
     pub(super) const fn new() -> Self {
         Self {
             status: None,
-            log: Cursor::new(Term(0), Index::ZERO),
-            progress: [LogIndex(0); 4],
+            progress: Progress::NONE,
             voters: None,
             health: (0, 0),
             founders: (false, false),
@@ -90,20 +111,35 @@ impl Published {
         self.status.as_ref().is_some_and(|status| status.online)
     }
 
+    /// Returns true if this member is online, and has reported nothing that it waits for.
+    pub(super) fn is_unblocked(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.online && status.blocked.is_none())
+            && !self.founders.0
+    }
+
+    /// Publishes the end of the log at once, and schedules a status for the other positions.
+    #[inline]
+    pub(super) fn publish_progress(
+        &mut self,
+        progress: Progress,
+        config: &GroupConfig,
+        cx: &mut Cx<'_>,
+    ) {
+        if progress == self.progress {
+            return;
+        }
+        self.due.get_or_insert_with(|| cx.now() + config.timing.heartbeat_interval);
+        if progress.end != self.progress.end {
+            cx.output(config.id, Output::LogPosition(progress.end));
+        }
+        self.progress = progress;
+    }
+
     /// GRP-27: publishes changes: log positions at most once per heartbeat, everything else at
     /// once. `changed` is true if anything other than the positions may have changed.
     pub(super) fn publish(&mut self, view: &View<'_>, mut changed: bool, cx: &mut Cx<'_>) {
         let (now, group) = (cx.now(), view.config.id);
-        let (log, progress) = (view.end_of_log(), view.progress());
-        let next = now + view.config.timing.heartbeat_interval;
-        if log != self.log || progress != self.progress {
-            self.progress = progress;
-            self.due.get_or_insert(next);
-        }
-        if log != self.log {
-            self.log = log;
-            cx.output(group, Output::LogPosition(log));
-        }
+        self.publish_progress(Progress::new(view.cluster, view.dispatched), view.config, cx);
         // Voters change when their entry is appended, which sets no dirty flag.
         let voters = view.cluster.raft().map(RaftCore::membership_index);
         changed |= core::mem::replace(&mut self.voters, voters) != voters;
@@ -125,7 +161,7 @@ impl Published {
             return;
         }
         // The progress of other members sets no dirty flag either.
-        self.due = view.replicates().then_some(next);
+        self.due = view.replicates().then(|| now + view.config.timing.heartbeat_interval);
         let health = view.health();
         if view.reports_health && health != self.health {
             self.health = health;
@@ -159,19 +195,6 @@ impl Published {
 }
 
 impl View<'_> {
-    fn end_of_log(&self) -> Cursor {
-        let Some(raft) = self.cluster.raft() else { return Cursor::default() };
-        let log = raft.log();
-        let term = if log.commands() == 0 { Term(0) } else { log.last().term };
-        Cursor::new(term, Index(log.commands()))
-    }
-
-    fn progress(&self) -> [LogIndex; 4] {
-        let Some(replica) = self.cluster.replica() else { return [LogIndex(0); 4] };
-        let raft = replica.raft();
-        [replica.known_commit(), raft.commit(), raft.durable(), self.dispatched]
-    }
-
     fn is_catching_up(&self) -> bool {
         self.cluster.replica().is_some_and(Replica::is_catching_up)
     }
@@ -212,7 +235,7 @@ impl View<'_> {
             voters: Vec::new(),
             learners: Vec::new(),
             bonds: self.bonds.peers().map(|(peer, _)| peer).collect(),
-            log: self.end_of_log(),
+            log: Progress::new(self.cluster, self.dispatched).end,
             committed: Index::ZERO,
             durable: Index::ZERO,
             online: matches!(

@@ -155,6 +155,10 @@ impl Client {
         self.batches.iter().all(|batch| batch.reported)
     }
 
+    pub(super) fn has_unsent(&self) -> bool {
+        self.progress.sent < self.batches.len()
+    }
+
     /// Queues a batch of this node's commands, which the host has numbered.
     pub(super) fn execute(
         &mut self,
@@ -451,11 +455,12 @@ impl Client {
     }
 
     /// Returns the next command deadline, response timeout or retry time.
+    #[inline]
     pub(super) fn deadline(&self) -> Option<Instant> {
         let live = self.batches.iter().find(|batch| !batch.reported);
         let end = live.map(|batch| batch.deadline);
         let response = self.progress.waiting.map(|since| since + self.forward_timeout);
-        let unsent = self.leader.is_some() && self.progress.sent < self.batches.len();
+        let unsent = self.leader.is_some() && self.has_unsent();
         let retry = self.progress.retry_at.filter(|_| unsent);
         earliest([end, response, retry])
     }

@@ -44,8 +44,7 @@ impl Reads {
     /// Returns the id of the read-index request to send now, if any. GRP-38: the request covers
     /// only the reads that arrived before it.
     pub(super) fn next(&mut self) -> Option<u64> {
-        let ready: usize = self.ready.iter().map(|(count, _)| count).sum();
-        let fresh = self.waiting.len() - ready - self.asked;
+        let fresh = self.unasked();
         if self.open || fresh == 0 {
             return None;
         }
@@ -53,6 +52,17 @@ impl Reads {
         self.request_id += 1;
         self.asked = fresh;
         Some(self.request_id)
+    }
+
+    /// Returns true if a read is not covered by a request yet.
+    #[inline]
+    pub(super) fn has_unasked(&self) -> bool {
+        !self.waiting.is_empty() && self.unasked() > 0
+    }
+
+    fn unasked(&self) -> usize {
+        let ready: usize = self.ready.iter().map(|(count, _)| count).sum();
+        self.waiting.len() - ready - self.asked
     }
 
     /// Handles Raft's read index: the reads are served once the log is applied up to `index`.

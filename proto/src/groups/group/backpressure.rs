@@ -10,11 +10,15 @@ impl Group {
     /// RAFT-20: begins or ends the throttle.
     pub(super) fn throttle_entries(&mut self, cx: &mut Cx<'_>) {
         let Some(raft) = self.member.cluster.raft() else { return };
-        let throttle = self.reclaim.needs_throttle(&self.member, raft.unwritten_bytes())
-            || self.is_apply_backlog_full(raft);
+        let throttle = self.needs_throttle(raft);
         if raft.is_throttled() != throttle {
             self.member.raft(raft::Input::Throttle(throttle), cx);
         }
+    }
+
+    pub(super) fn needs_throttle(&self, raft: &RaftCore) -> bool {
+        self.reclaim.needs_throttle(&self.member, raft.unwritten_bytes())
+            || self.is_apply_backlog_full(raft)
     }
 
     /// GRP-142: returns true if as much of the log waits to be applied as a leader may have in all.

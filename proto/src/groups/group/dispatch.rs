@@ -8,7 +8,20 @@ use crate::{
 
 impl Group {
     /// GRP-20: dispatches committed entries to the state machine while its queue has room.
+    #[inline]
     pub(super) fn dispatch_committed(&mut self, cx: &mut Cx<'_>) {
+        if self.has_undispatched_entries() {
+            self.dispatch_runs(cx);
+        }
+    }
+
+    #[inline]
+    pub(super) fn has_undispatched_entries(&self) -> bool {
+        let dispatched = self.member.commands.dispatched();
+        self.member.cluster.raft().is_some_and(|raft| raft.commit() > dispatched)
+    }
+
+    fn dispatch_runs(&mut self, cx: &mut Cx<'_>) {
         let mut runs = core::mem::take(&mut self.runs);
         while let Some(raft) = self.member.cluster.raft() {
             if self.member.snapshots.is_installing()
@@ -22,6 +35,9 @@ impl Group {
                 if self.member.cluster.tenure() == tenure {
                     self.dispatch(run, cx);
                 }
+            }
+            if !self.has_undispatched_entries() {
+                break;
             }
         }
         runs.clear();
@@ -39,6 +55,7 @@ impl Group {
             return;
         }
         let control = commands.pass(&run);
+        self.mark_changed();
         if run.kind == Kind::Membership {
             if let Some(replica) = self.member.cluster.replica_mut() {
                 replica.on_voters(&run);

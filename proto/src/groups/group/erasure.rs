@@ -78,6 +78,11 @@ impl Erasure {
         self.pending.is_some()
     }
 
+    /// Returns true while the log that a snapshot has replaced is still kept.
+    pub(super) const fn is_releasing(&self) -> bool {
+        self.covered.is_some()
+    }
+
     /// Shortens the tail that is kept after a snapshot to the entries in memory, so that it holds no file.
     fn release_log(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         let (Some(covered), Some(raft)) = (self.covered, member.cluster.raft()) else { return };

@@ -1,5 +1,7 @@
 //! Routes what arrives from other members to the part of the group that it concerns.
 
+use bytes::Bytes;
+
 use super::{
     Group, eligibility::Eligibility, inquiries::Inquiries, readiness::Readiness,
     redundancy_checks::RedundancyChecks,
@@ -20,11 +22,50 @@ use crate::{
 };
 
 impl Group {
+    /// Reads at most one frame from `chunk`. Returns true if it was complete.
+    pub(in crate::groups) fn on_data(
+        &mut self,
+        peer: &PeerId,
+        channel: ChannelId,
+        chunk: &mut Bytes,
+        cx: &mut Cx<'_>,
+    ) -> bool {
+        let earlier = self.member.bonds.events().len();
+        let is_complete = self.member.bonds.on_data(peer, channel, chunk, cx);
+        match self.member.bonds.events().get(earlier) {
+            Some(BondEvent::Frame { frame, .. }) if self.is_routine(peer, frame) => {
+                self.mark_progress();
+            }
+            _ if is_complete => self.mark_changed(),
+            _ => {}
+        }
+        is_complete
+    }
+
+    #[inline]
     pub(super) fn on_bond(&mut self, event: BondEvent, cx: &mut Cx<'_>) {
-        let (commands, snapshots, mut step) = self.member.parts(cx);
-        snapshots.on_bond(&event, &mut step);
-        commands.on_bond(&event, &step);
         match event {
+            BondEvent::Frame { peer, frame } => self.on_frame(peer, frame, cx),
+            BondEvent::Progress { peer, class: Class::Bond } => {
+                if self.member.on_receiving(peer, cx) {
+                    self.mark_progress();
+                }
+            }
+            event => self.on_bond_state(&event, cx),
+        }
+    }
+
+    /// Handles a change in the state of a bond, or of one of its request channels.
+    fn on_bond_state(&mut self, event: &BondEvent, cx: &mut Cx<'_>) {
+        match event {
+            BondEvent::Progress { class: Class::Commands, .. }
+            | BondEvent::Drained { class: Class::Commands, .. } => self.mark_progress(),
+            _ => self.mark_changed(),
+        }
+        let (commands, snapshots, mut step) = self.member.parts(cx);
+        snapshots.on_bond(event, &mut step);
+        commands.on_bond(event, &step);
+        match *event {
             BondEvent::Up(peer) => {
                 self.member.bonds.on_usable(&peer, !cx.reports_health(&peer));
                 self.member.declare_writes(&peer, cx);
@@ -46,9 +87,23 @@ impl Group {
                 self.member.cluster.forget(&peer);
                 self.member.changes |= Changes::BONDS;
             }
-            BondEvent::Frame { peer, frame } => self.on_frame(peer, frame, cx),
-            BondEvent::Progress { peer, class: Class::Bond } => self.member.on_receiving(peer, cx),
-            BondEvent::Progress { .. } | BondEvent::Drained { .. } | BondEvent::Closed { .. } => {}
+            BondEvent::Frame { .. }
+            | BondEvent::Progress { .. }
+            | BondEvent::Drained { .. }
+            | BondEvent::Closed { .. } => {}
+        }
+    }
+
+    /// Returns true for the frames that only carry commands and reads, or replicate them.
+    fn is_routine(&self, peer: &PeerId, frame: &Frame) -> bool {
+        let Frame::Raft { message, .. } = frame else { return frame.class() == Class::Commands };
+        match message {
+            Message::Append(_) => self.member.cluster.leader() == Some(*peer),
+            Message::Commit { .. }
+            | Message::Ack(_)
+            | Message::Read { .. }
+            | Message::ReadReply { .. } => true,
+            _ => false,
         }
     }
 
@@ -160,6 +215,9 @@ impl Group {
         let room = self.member.bonds.append_room(&peer, channel, bytes, cx.now());
         if let Some(room) = room.filter(|_| self.member.cluster.leads()) {
             let rtt = cx.env.paths.long_rtt(&peer);
+            if self.member.cluster.raft().is_some_and(|raft| raft.has_unsent_entries(&peer)) {
+                self.mark_progress();
+            }
             self.member.raft(raft::Input::Channel { peer, room, rtt }, cx);
         }
     }

@@ -46,6 +46,11 @@ impl LogOnDisk {
         self.paused_until
     }
 
+    /// Returns false while the log has an entry that could not be read.
+    pub(super) fn is_readable(&self, raft: &raft::RaftCore) -> bool {
+        self.unreadable <= raft.log().base().index
+    }
+
     /// Handles the driver's offer to read the log that it is about to load.
     pub(super) fn on_log_on_disk(&mut self, member: &LocalMember, tail: u64, weights: Vec<u64>) {
         if member.config.durable && member.cluster.is_loading() {

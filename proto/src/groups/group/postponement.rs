@@ -64,6 +64,11 @@ impl Postponement {
         self.stall?.until
     }
 
+    /// Returns true if every entry is stored as it arrives.
+    pub(super) fn is_idle(&self, raft: &RaftCore) -> bool {
+        self.reported == Reported::Stored && raft.write_budget().is_none() && !raft.is_throttled()
+    }
+
     pub(super) fn settle(
         &mut self,
         member: &mut LocalMember,

@@ -63,7 +63,14 @@ impl Group {
 
     /// Submits the queued reads and commands. Returns true if Raft got local input, which may have
     /// committed entries.
+    #[inline]
     pub(super) fn submit(&mut self, cx: &mut Cx<'_>) -> bool {
+        // The wait before the first command also ends without one.
+        (self.member.commands.has_unsubmitted() || self.member.cluster.is_blank())
+            && self.submit_queued(cx)
+    }
+
+    fn submit_queued(&mut self, cx: &mut Cx<'_>) -> bool {
         let Some(lineage) = self.member.cluster.raft().map(raft::RaftCore::lineage) else {
             return false;
         };

@@ -9,7 +9,7 @@ use crate::{
         dirty_flags::Changes,
         freshness::{Stage, State},
         member::{LocalMember, read_id},
-        status::{Published, View},
+        status::{Progress, Published, View},
     },
     ids::PeerId,
     limits,
@@ -38,6 +38,24 @@ impl Readiness {
         self.published.is_online()
     }
 
+    /// Returns true if this member is online, and waits for no probe.
+    pub(super) fn is_idle(&self, member: &LocalMember) -> bool {
+        self.usable
+            && self.published.is_unblocked()
+            && member.cluster.replica().is_some_and(|it| it.freshness.stage().is_none())
+    }
+
+    /// Ends a routine step.
+    #[inline]
+    pub(super) fn publish_progress(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        if let Some(replica) = member.cluster.replica_mut() {
+            replica.freshness.on_commit(replica.known_commit(), cx.now());
+        }
+        let progress = Progress::new(&member.cluster, member.commands.dispatched());
+        self.published.publish_progress(progress, &member.config, cx);
+    }
+
+    #[inline]
     pub(super) fn deadline(&self, member: &LocalMember) -> Option<Instant> {
         let stall = Self::stall_deadline(member).filter(|_| !member.faults.is_store_stalled());
         let due = |it: &Replica| it.freshness.deadline(&member.config.timing, it.can_probe());

@@ -59,6 +59,14 @@ impl Reclaim {
         earliest([self.garbage.deadline(), self.erasure.deadline(), self.interval_ends, ask])
     }
 
+    /// Returns true if no snapshot is requested, and no log waits to be erased.
+    pub(super) const fn is_idle(&self) -> bool {
+        self.requests.is_empty()
+            && self.asked.is_none()
+            && self.taking.is_none()
+            && !self.erasure.is_releasing()
+    }
+
     pub(super) const fn on_dispatched(&mut self, run: &Run) {
         self.garbage.on_logged((run.data.len() + limits::RUN_COST) as u64);
     }
@@ -112,6 +120,11 @@ impl Reclaim {
 
     pub(super) fn is_tight(&self) -> bool {
         self.garbage.is_tight()
+    }
+
+    /// Returns true during the interval after a snapshot.
+    pub(super) const fn is_pausing(&self) -> bool {
+        self.interval_ends.is_some()
     }
 
     /// GRP-40: returns true if the last snapshot is too recent for the log's length to cause another.

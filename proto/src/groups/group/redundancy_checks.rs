@@ -29,6 +29,12 @@ impl RedundancyChecks {
         self.running.first().map(|check| check.until)
     }
 
+    /// Returns true if this member neither runs a check nor owes a response to one.
+    pub(super) fn is_idle(&self, member: &LocalMember) -> bool {
+        self.running.is_empty()
+            && member.cluster.replica().is_none_or(|it| it.responses.stage().is_none())
+    }
+
     /// Removes and returns all requests, because the group is closing.
     pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         core::mem::take(&mut self.running).into_iter().map(|check| check.request)

@@ -32,6 +32,10 @@ impl Removals {
         self.0.iter().map(|removal| removal.retry).min()
     }
 
+    pub(super) const fn is_idle(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The next voter whose removal is to be requested from the leader.
     fn next_due(&mut self, timing: &ConsensusConfig, now: Instant) -> Option<PeerId> {
         let due = self.0.iter_mut().find(|removal| removal.retry <= now && now < removal.until)?;
