@@ -226,7 +226,7 @@ impl GroupsCore {
         self.with_group(env, id, out, |_, _| {});
     }
 
-    /// Runs `act` on a group, then updates the group's timer or removes the group if it closed.
+    /// Runs `act` on a group, and then all of its parts.
     fn with_group<R>(
         &mut self,
         env: Env<'_>,
@@ -240,7 +240,8 @@ impl GroupsCore {
         })
     }
 
-    /// Like [`with_group`](Self::with_group), for an `act` that tells the group if it is not routine.
+    /// Runs `act` on a group, ends the step, and removes the group if it closed. Idle parts are
+    /// skipped, unless `act` marks the group as changed.
     fn step_group<R>(
         &mut self,
         env: Env<'_>,

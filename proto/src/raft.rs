@@ -578,6 +578,7 @@ impl Core for RaftCore {
             Input::VoteFloor(floor) => self.vote_floor = floor,
             Input::Channel { peer, room, rtt } => {
                 self.on_channel(peer, room, rtt);
+                // Every write is followed by this input, and room matters only to unsent entries.
                 if !self.has_unsent_entries(&peer) {
                     return;
                 }

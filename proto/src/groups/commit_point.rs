@@ -34,6 +34,7 @@ impl CommitReports {
         {
             return None;
         }
+        let position = Position { term: raft.log().term_at(index)?, index };
         self.pending = now < self.next && !flush;
         if self.pending {
             return None;
@@ -42,7 +43,6 @@ impl CommitReports {
         if replica.committed() > 0 {
             self.next = now + limits::COMMIT_REPORT;
         }
-        let position = Position { term: raft.log().term_at(index)?, index };
         self.last = Some(CommitPoint { lineage, position });
         self.last
     }

@@ -266,7 +266,7 @@ impl Group {
     /// Finishes a step: makes pending decisions, dispatches committed entries and announces changes.
     #[inline]
     pub(super) fn settle(&mut self, cx: &mut Cx<'_>) {
-        if self.begins_steady(cx.now()) {
+        if self.begins_steady(cx) {
             self.receive(cx);
             if self.is_at_rest() {
                 debug_assert_eq!(self.timer, self.deadline(), "a step at rest moved a deadline");
@@ -307,7 +307,7 @@ impl Group {
             self.removals.settle(&self.member, cx);
             self.member.report_commit(cx);
             self.publish(cx);
-            self.update_steadiness(cx.now());
+            self.update_steadiness(cx);
         }
     }
 

@@ -269,7 +269,7 @@ impl LocalMember {
         }));
     }
 
-    /// GRP-08: periodically tells Raft that a large entry is still arriving. Returns true if it has.
+    /// GRP-08: periodically tells Raft that a large entry is still arriving. Returns true if it did.
     pub(super) fn on_receiving(&mut self, peer: PeerId, cx: &mut Cx<'_>) -> bool {
         let pause = self.config.timing.heartbeat_interval / 2;
         let Some(replica) = self.cluster.replica_mut() else { return false };

@@ -96,6 +96,7 @@ impl Snapshots {
         !self.is_under_way()
             && !self.is_fetching()
             && self.refused().is_none()
+            && self.local.floor() <= self.compacted
             && self.retention.is_empty()
             && !self.retention.wants_refresh()
     }

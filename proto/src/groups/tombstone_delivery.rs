@@ -10,7 +10,6 @@ use super::{
     CoreOutput, DeletionClaim, Env, GroupsCore, Report, Tombstone,
     bonds::frames,
     context::{Cx, Timer},
-    group::Group,
     tombstone::DeletionClaimExt,
     tombstones::{Delivery, names},
 };
@@ -136,8 +135,6 @@ impl GroupsCore {
         out: &mut Outbox<CoreOutput>,
     ) {
         self.context(env, out).add_tombstones(tombstones);
-        // A tombstone also applies to a group with the same key under another id.
-        self.groups.values_mut().for_each(Group::mark_changed);
         for tombstone in tombstones {
             self.with_group(env, self.resolve_id(&tombstone.ids[0]), out, |_, _| {});
         }

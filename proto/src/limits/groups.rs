@@ -177,7 +177,8 @@ pub(crate) const INQUIRY_MAX: Duration = Duration::from_secs(8);
 /// The most election timeouts that a candidate waits for one sync. With default timing, that is
 /// longer than [`STORE_STALL`].
 pub(crate) const CANDIDACY_TIMEOUTS: u32 = 4;
-/// The longest time for which the steps of a healthy group skip its idle parts.
+/// The longest time for which the steps of a healthy group skip its idle parts. It bounds the delay
+/// if one of them depends on something that does not wake it.
 pub(crate) const STEADY_FOR: Duration = Duration::from_secs(1);
 /// How long after new entries a member confirms that it keeps up with the leader.
 pub(crate) const LAG_PROBE: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use crate::{
     limits,
     raft::{
         Action, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore, Role, Run, Seat,
-        Snapshot,
+        SeatId, Snapshot,
     },
     time::Instant,
     wire,
@@ -272,6 +272,12 @@ impl Replica {
             self.heard = LeaderProgress { leader, ..LeaderProgress::default() };
         }
         self.freshness.on_leader_changed(now);
+    }
+
+    /// Returns true if the last append came from this replica, and Raft follows it.
+    pub(in crate::groups) fn has_heard(&self, peer: &PeerId, id: SeatId) -> bool {
+        let sender = Some(Seat { peer: *peer, id });
+        self.heard.leader == sender && self.raft.leader() == sender
     }
 
     /// Records the first commit index from a new leader, which this member must reach to count as

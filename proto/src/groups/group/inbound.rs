@@ -96,9 +96,14 @@ impl Group {
 
     /// Returns true for the frames that only carry commands and reads, or replicate them.
     fn is_routine(&self, peer: &PeerId, frame: &Frame) -> bool {
-        let Frame::Raft { message, .. } = frame else { return frame.class() == Class::Commands };
+        let Frame::Raft { seat, message, .. } = frame else {
+            return frame.class() == Class::Commands;
+        };
         match message {
-            Message::Append(_) => self.member.cluster.leader() == Some(*peer),
+            // The first append of a leader decides whether this member is catching up.
+            Message::Append(_) => {
+                self.member.cluster.replica().is_some_and(|it| it.has_heard(peer, *seat))
+            }
             Message::Commit { .. }
             | Message::Ack(_)
             | Message::Read { .. }

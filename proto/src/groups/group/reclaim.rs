@@ -59,7 +59,7 @@ impl Reclaim {
         earliest([self.garbage.deadline(), self.erasure.deadline(), self.interval_ends, ask])
     }
 
-    /// Returns true if no snapshot is requested, and no log waits to be erased.
+    /// Returns true if no snapshot is requested, and the log that the last one replaced is released.
     pub(super) const fn is_idle(&self) -> bool {
         self.requests.is_empty()
             && self.asked.is_none()

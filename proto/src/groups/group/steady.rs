@@ -1,12 +1,13 @@
 //! Lets the steps of a healthy group skip the parts that have nothing to do.
 //!
-//! Most steps only carry commands and reads, or the messages that replicate them. Such a *routine*
-//! step cannot change the members, the announcement or the readiness. While every other part is
-//! idle, it therefore runs only the parts that follow the log, and reuses the others' deadline.
-//! A step that only frees a buffer runs none.
+//! Most steps are *routine*: they only carry commands and reads, or the messages that replicate them.
+//! While all other parts are idle, the group is *steady*. A routine step then runs only the parts that
+//! follow the log, and one that just frees a buffer runs none. Any other step ends that state, and so
+//! does a routine one that sets a dirty flag, changes the voters or reaches a threshold.
 //!
-//! A part that depends on the log must be listed in [`Group::check_positions`]. Builds with debug assertions
-//! run the skipped parts too, and assert that they do nothing.
+//! A part that can wait for something belongs in [`Group::is_idle`], and a threshold of the log in
+//! [`Group::check_positions`]. Builds with debug assertions run the skipped parts too, and assert that
+//! they do nothing.
 
 use super::Group;
 use crate::{
@@ -33,6 +34,8 @@ pub(super) struct Steady {
     deadline: Option<Instant>,
     /// When every part runs again, even without a reason.
     until: Instant,
+    /// The number of tombstones that the node has had. One of another group may apply to this one.
+    tombstones: u64,
     /// The index of the membership.
     voters: LogIndex,
     /// Where the log was when it was last checked.
@@ -67,15 +70,17 @@ impl Group {
         }
     }
 
-    /// Returns true if the step is routine so far, and no deadline has passed.
+    /// Returns true if the step is routine so far, no deadline has passed and no tombstone is new.
     #[inline]
-    pub(super) fn begins_steady(&mut self, now: Instant) -> bool {
+    pub(super) fn begins_steady(&mut self, cx: &Cx<'_>) -> bool {
         let Steadiness::Steady(steady) = &self.steadiness else { return false };
-        let is_early = now < steady.until && self.timer.is_none_or(|at| now < at);
-        if !is_early {
+        let stays = cx.now() < steady.until
+            && self.timer.is_none_or(|at| cx.now() < at)
+            && steady.tombstones == cx.shared.tombstones.added;
+        if !stays {
             self.mark_changed();
         }
-        is_early
+        stays
     }
 
     /// Returns true if the step has changed nothing that any part depends on.
@@ -113,14 +118,14 @@ impl Group {
     }
 
     /// Decides about the next step, after one that has run every part.
-    pub(super) fn update_steadiness(&mut self, now: Instant) {
+    pub(super) fn update_steadiness(&mut self, cx: &Cx<'_>) {
         self.steadiness = match self.steadiness {
             Steadiness::Changed => Steadiness::Settling,
-            _ => self.steady_state(now).map_or(Steadiness::Settling, Steadiness::Steady),
+            _ => self.steady_state(cx).map_or(Steadiness::Settling, Steadiness::Steady),
         };
     }
 
-    fn steady_state(&self, now: Instant) -> Option<Steady> {
+    fn steady_state(&self, cx: &Cx<'_>) -> Option<Steady> {
         let raft = self.member.cluster.raft()?;
         let is_due = self.wants_marker(raft) || self.has_garbage(raft) || self.needs_throttle(raft);
         if is_due || !self.is_idle(raft) {
@@ -128,7 +133,8 @@ impl Group {
         }
         Some(Steady {
             deadline: self.upkeep_deadline(),
-            until: now + limits::STEADY_FOR,
+            until: cx.now() + limits::STEADY_FOR,
+            tombstones: cx.shared.tombstones.added,
             voters: raft.membership_index(),
             checked: Positions::new(&self.member, raft),
             has_progress: false,
