@@ -587,6 +587,7 @@ impl Bonds {
 
     /// Closes the bond with `peer`, if any, and all its channels, and schedules a retry.
     fn end(&mut self, peer: &PeerId, code: CloseCode, cx: &mut Cx<'_>) {
+        self.keep_last_data(peer, cx);
         let Some(kept) = self.peers.get_mut(peer) else { return };
         let Some(mut bond) = kept.bond.take() else { return };
         let announced = bond.theirs.take();

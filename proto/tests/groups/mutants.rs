@@ -8,7 +8,7 @@ use crate::random_faults::SEEDED_TESTS;
 
 #[test]
 fn every_mutant_is_caught() {
-    let skip = &["eventual::", "random_faults::", "traces::", "writer_liveness::"];
+    let skip = &["eventual::", "random_faults::", "traces::"];
     Suite { seeded: SEEDED_TESTS, seeds: 12, skip }.run(Mutant::GROUPS);
     // The randomized tests alone have to find these.
     let seeded = crate::eventual::random_faults::SEEDED_TESTS;

@@ -41,6 +41,23 @@ fn col_05_silence_counts_only_while_a_quorum_responds() {
 }
 
 #[test]
+fn col_05_data_on_a_bond_between_two_probes_ends_the_silence() {
+    let (mut cluster, leader) = led(1, 3, |_| durable());
+    let holder = (leader + 1) % 3;
+    cluster.unlink(leader, holder);
+    assert!(longest_silence(&mut cluster, leader, holder) > limits::MEMBER_AWAY);
+    cluster.link(leader, holder);
+    cluster.run(limits::MEMBER_PROBE / 2);
+    cluster.unlink(leader, holder);
+    cluster.learn(leader, Fact::Probe { group: group(), peer: peer(holder) });
+    let silence = cluster.hosts[leader].reports.iter().find_map(|report| match report {
+        Report::Silence { silence, .. } => Some(*silence),
+        _ => None,
+    });
+    assert!(silence.unwrap() <= limits::MEMBER_PROBE / 2, "{silence:?}");
+}
+
+#[test]
 fn col_05_a_released_writer_is_alive_while_it_has_a_bond() {
     let (mut cluster, leader) = led(1, 3, |_| durable());
     let holder = (leader + 1) % 3;

@@ -28,9 +28,7 @@ impl Bonds {
         let now = cx.now();
         // During a stall of this node, data may have arrived without being read.
         self.probed.retain(|_, it| now.since(it.probed) <= limits::MEMBER_PROBE_GAP);
-        // A writer that returned as a reader cannot remove the entries of its earlier process itself.
-        let writer = self.may_write(&peer) || self.bond(&peer).is_some_and(|bond| bond.could_vote);
-        let heard = self.last_data(&peer, cx).filter(|_| writer).unwrap_or_default();
+        let heard = self.last_data_as_writer(&peer, cx).unwrap_or_default();
         let mut since = self.probed.get(&peer).map_or(now, |known| known.since.max(heard));
         self.ping_if_quiet(&peer, cx);
         if now.since(since) >= limits::MEMBER_PROBE_GAP / 2 {
@@ -50,6 +48,22 @@ impl Bonds {
             self.probed.insert(peer, ProbeSeries { probed: now, since });
         }
         now.since(since)
+    }
+
+    /// Keeps the time of the last data on a bond that is about to end. The writer may have renewed
+    /// its session since the last probe, and counts from then (LOCK-04).
+    pub(super) fn keep_last_data(&mut self, peer: &PeerId, cx: &Cx<'_>) {
+        if let Some(heard) = self.last_data_as_writer(peer, cx)
+            && let Some(series) = self.probed.get_mut(peer)
+        {
+            series.since = series.since.max(heard);
+        }
+    }
+
+    fn last_data_as_writer(&self, peer: &PeerId, cx: &Cx<'_>) -> Option<Instant> {
+        // A writer that returned as a reader cannot remove the entries of its earlier process itself.
+        let is_writer = self.may_write(peer) || self.bond(peer).is_some_and(|bond| bond.could_vote);
+        self.last_data(peer, cx).filter(|_| is_writer)
     }
 
     /// Returns when data last arrived from `peer`. Older versions cannot be pinged, so they count
