@@ -71,6 +71,9 @@ impl Workload for JsonUsers {
     async fn check(&self, node: Node) -> Result<(), CheckError> {
         let client = client(&node);
         retry(&node, || self.read_all(&node, &client)).await;
+        if node.role() == Role::Server && self.shape == Shape::Map {
+            self.read_own_writes_elsewhere(&node).await;
+        }
         // The followers' last deadlines pass.
         running_time(&node, follower::REPORT_TIME).await;
         Ok(())
@@ -112,19 +115,42 @@ impl JsonUsers {
     }
 
     async fn open(&self, node: &Node) -> Resource {
-        let network = node.network();
-        let name = self.home.name.as_str();
-        match (self.shape, self.home.store(node)) {
-            (Shape::Map, Some(store)) => store.map::<u64, u64>(PART).into(),
-            (Shape::Map, None) => {
-                Map::<u64, u64>::writer_with_config(network, name, node.config()).into()
+        if self.shape == Shape::Map {
+            return self.open_map(node).into();
+        }
+        match self.home.store(node) {
+            Some(store) => open_part(node, &store, || store.log::<u64>(PART)).await.into(),
+            None => {
+                let name = self.home.name.as_str();
+                Log::<u64>::writer_with_config(node.network(), name, node.config()).into()
             }
-            (Shape::Log, Some(store)) => {
-                open_part(node, &store, || store.log::<u64>(PART)).await.into()
+        }
+    }
+
+    fn open_map(&self, node: &Node) -> Map<u64, u64> {
+        match self.home.store(node) {
+            Some(store) => store.map(PART),
+            None => {
+                let name = self.home.name.as_str();
+                Map::<u64, u64>::writer_with_config(node.network(), name, node.config())
             }
-            (Shape::Log, None) => {
-                Log::<u64>::writer_with_config(network, name, node.config()).into()
+        }
+    }
+
+    /// Reads a write through each voter as soon as it is acknowledged, when a follower has yet to hear of
+    /// the commit. A client's own writes cannot show that: their node has applied them.
+    async fn read_own_writes_elsewhere(&self, node: &Node) {
+        let map = self.open_map(node);
+        for voter in &map.admin().status().voters {
+            let client = client(node).with_members(Audience::only(voter.seat.peer));
+            // The read must not have to wait for a connection.
+            if client.kind(&self.home.name).await.is_err() {
+                continue;
             }
+            let write = node.begin_write();
+            let id = write.id();
+            write.finish(&map.insert(id, id).await);
+            self.get(node, &client, id).await;
         }
     }
 

@@ -1,5 +1,6 @@
 //! Writers and readers of a map.
 
+mod deletion_race;
 mod values;
 
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::{
     home::{Home, PART, outcome, watch_outsider},
     retry,
 };
-use crate::{CheckError, Collection, Node, Outcome, Workload};
+use crate::{CheckError, Collection, Node, Outcome, Role, Workload};
 
 type Items<V> = Map<u64, V>;
 
@@ -99,6 +100,9 @@ impl MapUsers {
         let read = node.begin_read();
         retry(&node, || map.sync()).await;
         read.check_content(readable(&map));
+        if let Some(store) = self.home.store(&node).filter(|_| node.role() == Role::Server) {
+            deletion_race::check(&node, &store).await;
+        }
         Ok(())
     }
 
