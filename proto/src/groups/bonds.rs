@@ -432,6 +432,7 @@ impl Bonds {
         cx: &mut Cx<'_>,
     ) -> bool {
         debug_assert!(self.bond_mut(peer).and_then(|it| it.which(channel)).is_some(), "INV-GRP-1");
+        self.retract_silence(peer, cx);
         let Some(bond) = self.bond_mut(peer) else { return false };
         bond.last_data = cx.now();
         let Some(which) = bond.which(channel) else { return false };

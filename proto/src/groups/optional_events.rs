@@ -374,7 +374,8 @@ pub enum Report {
         /// Its last announcement.
         state: SessionState,
     },
-    /// The response to a [`Fact::Probe`].
+    /// The response to a [`Fact::Probe`]. A silence that would end a session is corrected to zero as
+    /// soon as the writer is heard.
     Silence {
         /// The id of the group.
         group: GroupId,

@@ -21,11 +21,15 @@ fn longest_silence(cluster: &mut Cluster, at: usize, host: usize) -> Duration {
         cluster.learn(at, Fact::Probe { group: group(), peer: peer(host) });
         cluster.run(limits::MEMBER_PROBE);
     }
+    take_silences(cluster, at).into_iter().max().unwrap()
+}
+
+fn take_silences(cluster: &mut Cluster, at: usize) -> Vec<Duration> {
     let silences = cluster.hosts[at].reports.drain(..).filter_map(|report| match report {
         Report::Silence { silence, .. } => Some(silence),
         _ => None,
     });
-    silences.max().unwrap()
+    silences.collect()
 }
 
 #[test]
@@ -50,11 +54,19 @@ fn col_05_data_on_a_bond_between_two_probes_ends_the_silence() {
     cluster.run(limits::MEMBER_PROBE / 2);
     cluster.unlink(leader, holder);
     cluster.learn(leader, Fact::Probe { group: group(), peer: peer(holder) });
-    let silence = cluster.hosts[leader].reports.iter().find_map(|report| match report {
-        Report::Silence { silence, .. } => Some(*silence),
-        _ => None,
-    });
-    assert!(silence.unwrap() <= limits::MEMBER_PROBE / 2, "{silence:?}");
+    let silence = take_silences(&mut cluster, leader).pop().unwrap();
+    assert!(silence <= limits::MEMBER_PROBE / 2, "{silence:?}");
+}
+
+#[test]
+fn col_05_a_long_silence_is_retracted_before_the_next_probe() {
+    let (mut cluster, leader) = led(1, 3, |_| durable());
+    let holder = (leader + 1) % 3;
+    cluster.unlink(leader, holder);
+    assert!(longest_silence(&mut cluster, leader, holder) > limits::MEMBER_AWAY);
+    cluster.link(leader, holder);
+    cluster.run(SECOND);
+    assert_eq!(take_silences(&mut cluster, leader), [Duration::ZERO]);
 }
 
 #[test]

@@ -6,7 +6,13 @@
 use core::time::Duration;
 
 use super::{Bonds, frames::Signal};
-use crate::{groups::context::Cx, ids::PeerId, limits, raft::Membership, time::Instant};
+use crate::{
+    groups::{Report, context::Cx},
+    ids::PeerId,
+    limits,
+    raft::Membership,
+    time::Instant,
+};
 
 /// The state of an uninterrupted series of liveness probes to one writer.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +20,8 @@ pub(super) struct ProbeSeries {
     probed: Instant,
     /// The later of the start of the series and the last data from the writer.
     since: Instant,
+    /// True if the last report is enough to end a session.
+    is_reported_away: bool,
 }
 
 impl Bonds {
@@ -45,9 +53,24 @@ impl Bonds {
             since = now;
         }
         if self.probed.len() < limits::BONDS || self.probed.contains_key(&peer) {
-            self.probed.insert(peer, ProbeSeries { probed: now, since });
+            let is_reported_away = now.since(since) >= limits::MEMBER_AWAY;
+            self.probed.insert(peer, ProbeSeries { probed: now, since, is_reported_away });
         }
         now.since(since)
+    }
+
+    /// Corrects the last report about a writer from which data has just arrived. The state machine acts
+    /// on that report at its next probe, by when the writer may have renewed its session.
+    #[inline]
+    pub(super) fn retract_silence(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        if self.probed.get(peer).is_some_and(|series| series.is_reported_away)
+            && self.last_data_as_writer(peer, cx).is_some()
+            && let Some(series) = self.probed.get_mut(peer)
+        {
+            series.is_reported_away = false;
+            let silence = Duration::ZERO;
+            cx.shared.reports.push(Report::Silence { group: self.group, peer: *peer, silence });
+        }
     }
 
     /// Keeps the time of the last data on a bond that is about to end. The writer may have renewed
