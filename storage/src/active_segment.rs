@@ -13,6 +13,7 @@ use super::{
     full_io::write_full,
     hash_chain::Chain,
     log_index::Place,
+    page_cache::evict_behind,
     record::Record,
     removed_files::RemovedFiles,
     segment::{self, Header, RECORDS_AT, SyncMark},
@@ -188,6 +189,7 @@ impl Active {
         self.buffer_at = end;
         self.file.sync().map_err(StoreError::io("syncing the log"))?;
         self.dirty = false;
+        evict_behind(&*self.file, self.mark.at..end);
         // STORE-04: the sync mark becomes durable with the next sync.
         let count = self.mark.count + 1;
         self.mark = SyncMark { count, at: self.buffer_at, chain: self.chain.0 };

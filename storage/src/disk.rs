@@ -2,7 +2,7 @@
 //!
 //! Tests use a simulated disk, which loses data that was not synced.
 
-use std::{fmt, io};
+use std::{fmt, io, ops::Range};
 
 use mosaik_proto::Digest;
 
@@ -123,6 +123,10 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn is_shared(&self) -> Option<bool> {
         None
     }
+
+    /// Advises the system that this durable range will not be read soon.
+    #[doc(hidden)]
+    fn evict(&self, _range: Range<u64>) {}
 }
 
 /// Removes an obsolete file. A failure is only logged, because the next start retries.

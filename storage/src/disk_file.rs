@@ -34,6 +34,18 @@ impl DiskFile for File {
             Self::Simulated(file) => file.is_shared(),
         }
     }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, range: std::ops::Range<u64>) {
+        use rustix::fs::{Advice, fadvise};
+
+        if let Self::Real(file) = self
+            && let Some(length) = std::num::NonZeroU64::new(range.end - range.start)
+        {
+            // After a failure, the pages merely stay in the cache.
+            let _ = fadvise(file, range.start, Some(length), Advice::DontNeed);
+        }
+    }
 }
 
 /// For the [`Disk`](super::disk::Disk)s of applications.

@@ -38,7 +38,7 @@
 //! 2. `record.rs` and `state.rs`: the records and the state derived from them.
 //! 3. `hash_chain.rs`, `segment.rs`, `snapshot_file.rs`: checksums and file formats.
 //! 4. `wal.rs` and `active_segment.rs` write, `recovery.rs` reads, and [`disk`] abstracts the
-//!    files.
+//!    files. `page_cache.rs` keeps them out of memory.
 //! 5. `thread.rs`, `queue.rs` and `worker.rs`: group commit and retries after failures.
 //!    `background_work.rs`, `pacer.rs` and `removed_files.rs`: what a store does between two syncs.
 //! 6. `commit_file.rs`, `copy_detection.rs` and `scan.rs`: the commit point, copies and backups.
@@ -76,6 +76,7 @@ mod log_reader;
 mod memory;
 mod memory_limit;
 mod pacer;
+mod page_cache;
 mod permissions;
 mod pinned_file;
 mod quarantine;

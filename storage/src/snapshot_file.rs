@@ -5,7 +5,7 @@
 //! magic, version, number, replica id, metadata length │ check │ metadata │ check │ chunk │ check │ …
 //! ```
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -21,6 +21,7 @@ use super::{
     error::{Damage, StoreError},
     full_io::{read_full, write_full},
     hash_chain::{CHECK, Chain},
+    page_cache::evict_behind,
 };
 
 const MAGIC: [u8; 8] = *b"mosaik-S";
@@ -66,6 +67,16 @@ pub(super) struct Writer {
     /// The file offset of the last sync.
     synced: u64,
     buffer: Vec<u8>,
+    origin: Origin,
+}
+
+/// Where the content of a snapshot comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// This member's log, whose state is in memory.
+    Local,
+    /// Another member. The state is restored from the file, and the log is reset.
+    Fetched,
 }
 
 const WRITING: &str = "writing a snapshot";
@@ -77,6 +88,7 @@ impl Writer {
         seat: SeatId,
         number: u64,
         snapshot: &Snapshot,
+        origin: Origin,
     ) -> Result<Self, StoreError> {
         let file = disk.create(&Self::temporary(number)).map_err(StoreError::io(WRITING))?;
         let key = key(seat, number);
@@ -88,9 +100,19 @@ impl Writer {
         header.extend_from_slice(&number.to_le_bytes());
         header.extend_from_slice(&seat.0);
         header.extend_from_slice(&(meta.len() as u32).to_le_bytes());
-        let (at, bytes, chunks, synced, buffer) = (0, 0, 0, 0, Vec::new());
-        let mut writer =
-            Self { snapshot, file, number, key, root: key, at, bytes, chunks, synced, buffer };
+        let mut writer = Self {
+            snapshot,
+            file,
+            number,
+            key,
+            root: key,
+            at: 0,
+            bytes: 0,
+            chunks: 0,
+            synced: 0,
+            buffer: Vec::new(),
+            origin,
+        };
         writer.put(b"header", &header)?;
         writer.put(b"meta", &meta)?;
         Ok(writer)
@@ -144,6 +166,9 @@ impl Writer {
     pub(super) fn sync_after(&mut self, bytes: u64) -> Result<(), StoreError> {
         if self.at - self.synced >= bytes {
             self.file.sync().map_err(StoreError::io(SYNCING))?;
+            if self.origin == Origin::Local {
+                evict_behind(&*self.file, self.synced..self.at);
+            }
             self.synced = self.at;
         }
         Ok(())
@@ -289,13 +314,22 @@ impl Reader {
         }
     }
 
+    /// STORE-98: evicts chunks that have been read in order.
+    pub(super) fn evict(&self, chunks: Range<u64>) {
+        evict_behind(&*self.file, self.offset_of(chunks.start)..self.offset_of(chunks.end));
+    }
+
+    const fn offset_of(&self, chunk: u64) -> u64 {
+        self.chunks_at + chunk * (limits::SNAPSHOT_CHUNK + CHECK) as u64
+    }
+
     fn read(&self, number: u64) -> Result<Option<(Bytes, [u8; CHECK])>, StoreError> {
         let size = limits::SNAPSHOT_CHUNK as u64;
         let Some(from) = number.checked_mul(size).filter(|from| *from < self.bytes) else {
             return Ok(None);
         };
         let length = size.min(self.bytes - from) as usize;
-        let at = self.chunks_at + from + number * CHECK as u64;
+        let at = self.offset_of(number);
         let mut chunk = vec![0; length + CHECK];
         let read = read_full(&*self.file, &mut chunk, at).map_err(StoreError::io(READING))?;
         let mut chunk = Bytes::from(chunk);

@@ -11,6 +11,7 @@ use super::{
     disk::Disk,
     hash_chain::Chain,
     kept_files::is_damage,
+    page_cache::evict_behind,
     record::Record,
     recovery::{open_segments, segment_numbers},
     scan::Outline,
@@ -119,6 +120,7 @@ impl Verifier {
             }
             self.segments.as_mut().and_then(Vec::pop);
         }
+        evict_behind(&*segment.file, start..segment.at.min(mark.at));
         self.log = Some((outline, segment.chain));
         Ok(segment.at - start)
     }
@@ -148,6 +150,7 @@ impl Verifier {
         let state = outline.state();
         let Some(file) = &state.file else { return Ok(None) };
         let (reader, _) = Reader::open(disk, state.seat, &state.base, file)?;
+        let first = self.chunk;
         let mut bytes = 0;
         while bytes < STEP_BYTES
             && let Some(chunk) = reader.chunk(self.chunk)?
@@ -155,6 +158,7 @@ impl Verifier {
             self.chunk += 1;
             bytes += chunk.len() as u64;
         }
+        reader.evict(first..self.chunk);
         Ok((bytes > 0).then_some(bytes))
     }
 }

@@ -43,7 +43,7 @@ use super::{
     salvage,
     scan::{ReadOnly, Scan},
     segment::{self, is_ours},
-    snapshot_file::{Reader, Staged, Writer},
+    snapshot_file::{Origin, Reader, Staged, Writer},
     space::Space,
     state::State,
 };
@@ -233,16 +233,10 @@ impl Wal {
 
     /// STORE-50: starts the segment for a reset while there is room. After a snapshot that only just
     /// fits, the reset would fail for ever, because it alone frees the old files.
-    fn prepare_reset(&mut self, snapshot: &Snapshot) -> Result<(), StoreError> {
-        let Some(Open { state, .. }) = &self.open else { return Ok(()) };
-        let resets = state.term_at(snapshot.last.index) != Some(snapshot.last.term);
+    fn prepare_reset(&mut self) -> Result<(), StoreError> {
         let space = &self.reserve.space;
         let is_tight = space.is_subscribed() && !space.ask(Account::has_slack);
-        if resets
-            && is_tight
-            && space.free() >= limits::SEGMENT_STEP / 2
-            && self.is_worth_sealing(false)
-        {
+        if is_tight && space.free() >= limits::SEGMENT_STEP / 2 && self.is_worth_sealing(false) {
             self.roll()?;
         }
         Ok(())
@@ -419,13 +413,17 @@ impl LogStore for Wal {
         }
         self.check_pinned()?;
         self.remove_unused_snapshots();
-        self.open.as_ref().ok_or(StoreError::Poisoned)?;
+        let state = &self.open.as_ref().ok_or(StoreError::Poisoned)?.state;
+        let is_in_log = state.term_at(snapshot.last.index) == Some(snapshot.last.term);
+        let origin = if is_in_log { Origin::Local } else { Origin::Fetched };
         self.reserve.before_snapshot(&*self.disk);
-        self.prepare_reset(snapshot)?;
+        if origin == Origin::Fetched {
+            self.prepare_reset()?;
+        }
         let open = self.open.as_mut().ok_or(StoreError::Poisoned)?;
         let number = open.next_snapshot;
         open.next_snapshot += 1;
-        let begun = Writer::begin(&*self.disk, open.state.seat, number, snapshot);
+        let begun = Writer::begin(&*self.disk, open.state.seat, number, snapshot, origin);
         open.writing = Some(begun.inspect_err(|_| Writer::discard(&*self.disk, number))?);
         Ok(())
     }

@@ -8,6 +8,8 @@ mod deleted_files;
 mod files;
 mod log_reads;
 mod model;
+#[cfg(target_os = "linux")]
+mod page_cache;
 mod random_steps;
 mod repairs;
 mod sim_disk;
