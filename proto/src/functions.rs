@@ -51,6 +51,7 @@ mod idempotency_key;
 mod invariants;
 mod key_bindings;
 mod outgoing_message;
+mod partial_payload;
 mod probes;
 mod response_cache;
 mod rpc_channel;

@@ -6,7 +6,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::{
     Returned,
@@ -16,6 +16,7 @@ use super::{
         OPTIONS, Options, PART, REFUSED, SPAN, STREAM, Streamed, Violation,
     },
     outgoing_message::{Outgoing, Sending},
+    partial_payload::PartialPayload,
     send_queue::{SendQueue, UNDRAINED_MAX},
 };
 use crate::{
@@ -57,8 +58,7 @@ pub(super) struct RpcChannel {
 #[derive(Debug)]
 struct PartialMessage {
     prefix: MessageHeader,
-    bytes: BytesMut,
-    size: usize,
+    payload: PartialPayload,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -419,28 +419,24 @@ impl RpcChannel {
             return Ok(Received::BufferFull(number));
         }
         self.buffered += size;
-        // Memory grows with the bytes received, never with the announced size.
-        self.partial.insert(number, PartialMessage { prefix, bytes: part.into(), size });
-        Ok(Received::Nothing)
+        self.partial.insert(number, PartialMessage { prefix, payload: PartialPayload::new(size) });
+        self.on_part(number, &part)
     }
 
     fn on_part(&mut self, number: u64, part: &[u8]) -> Result<Received, Violation> {
         // Parts of a cancelled or refused message may still be in flight.
         let Some(partial) = self.partial.get_mut(&number) else { return Ok(Received::Nothing) };
-        if partial.bytes.len() + part.len() > partial.size {
-            return Err(Violation);
-        }
-        partial.bytes.extend_from_slice(part);
-        if partial.bytes.len() < partial.size {
+        partial.payload.push(part)?;
+        if !partial.payload.is_complete() {
             return Ok(Received::Nothing);
         }
         let Some(whole) = self.forget(number) else { return Err(Violation) };
-        Ok(Received::Complete(whole.prefix, whole.bytes.freeze()))
+        Ok(Received::Complete(whole.prefix, whole.payload.finish()))
     }
 
     fn forget(&mut self, number: u64) -> Option<PartialMessage> {
         let partial = self.partial.remove(&number)?;
-        self.buffered -= partial.size;
+        self.buffered -= partial.payload.size();
         Some(partial)
     }
 }
@@ -459,7 +455,8 @@ impl Invariants for RpcChannel {
     fn check_invariants(&self, check: &Check) {
         self.flows.check_invariants(check);
         let peer = self.peer;
-        let buffered: usize = check.each(self.partial.values()).map(|message| message.size).sum();
+        let buffered: usize =
+            check.each(self.partial.values()).map(|message| message.payload.size()).sum();
         assert_eq!(self.buffered, buffered, "the size of partial messages from {peer}");
         assert!(buffered <= limits::CALLS_HELD, "{buffered} bytes from {peer} are partial");
 
