@@ -43,6 +43,7 @@ pub mod handler;
 pub(crate) mod loop_handler;
 mod metrics;
 mod outbox;
+mod payload;
 pub(crate) mod registry;
 mod stats;
 pub(crate) mod streaming_client;

@@ -4,8 +4,9 @@
 //! machines run on whichever thread is free, so each arena would grow to the size of the state.
 
 use std::{
+    hint::black_box,
     sync::{
-        LazyLock,
+        LazyLock, Once,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     thread,
@@ -20,6 +21,8 @@ const PAUSE_FACTOR: u32 = 19;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The wait for more data before the last trim. Removed data may be freed a moment later.
 const LINGER: Duration = Duration::from_secs(1);
+/// The size of the largest block that [`reuse_large_blocks`] applies to.
+const REUSED_BLOCK_BYTES: usize = 4 * 1024 * 1024;
 
 static TURNOVER: AtomicU64 = AtomicU64::new(0);
 static TRIM_AFTER: AtomicU64 = AtomicU64::new(TRIM_AFTER_BYTES);
@@ -48,6 +51,18 @@ pub fn set_room(bytes: u64) {
 pub fn trim_now() {
     if IS_ENABLED.load(Relaxed) {
         trim();
+    }
+}
+
+/// Makes glibc keep a few large blocks for reuse. Otherwise it returns them to the system as soon as
+/// two are free, and each page of the next causes a fault.
+///
+/// An arena keeps up to twice the largest mapped block that the process has freed (`M_MMAP_THRESHOLD` in
+/// mallopt(3)). Unlike a call of `mallopt`, freeing one overrides no setting of the program.
+pub fn reuse_large_blocks() {
+    static ONCE: Once = Once::new();
+    if IS_ENABLED.load(Relaxed) {
+        ONCE.call_once(|| drop(black_box(Vec::<u8>::with_capacity(REUSED_BLOCK_BYTES))));
     }
 }
 

@@ -30,6 +30,7 @@ use self::ext::CallerBuilderExt;
 use super::{
     caller_state::CallerState,
     metrics::CallerMetrics,
+    payload,
     registry::{Pending, Registry},
     wait_conditions::{HandlerConditions, When},
 };
@@ -272,7 +273,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     }
 
     pub(super) fn encode_request(&self, request: &Req) -> Result<Bytes, CallError<E>> {
-        let argument = request.encode().map_err(|error| CallError::Encode(Box::new(error)))?;
+        let argument =
+            payload::encode(request).map_err(|error| CallError::Encode(Box::new(error)))?;
         match argument.len() {
             ..=limits::CALL_BYTES => Ok(argument),
             bytes => Err(CallError::Encode(Box::new(TooLarge { bytes }))),
@@ -310,9 +312,9 @@ pub(super) fn decode_result<Res: Datum, E: Datum>(
 ) -> Result<Res, CallError<E>> {
     match result? {
         Returned::Ok(value) => {
-            Res::decode(&value).map_err(|error| CallError::Decode(Box::new(error)))
+            payload::decode(&value).map_err(|error| CallError::Decode(Box::new(error)))
         }
-        Returned::Err(value) => Err(match E::decode(&value) {
+        Returned::Err(value) => Err(match payload::decode(&value) {
             Ok(error) => CallError::Application(error),
             Err(error) => CallError::Decode(Box::new(error)),
         }),

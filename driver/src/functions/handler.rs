@@ -17,6 +17,7 @@ use super::{
     byte_pipe::PipeEnd,
     definition::{CallContext, Function, FunctionDef},
     metrics::HandlerMetrics,
+    payload,
     registry::{ErasedFunction, Outcome, Registry},
     stats::InFlightGuard,
 };
@@ -290,7 +291,7 @@ pub(super) fn decode_request<T: Datum>(
     bytes: &Bytes,
     context: &CallContext,
 ) -> Result<T, CloseCode> {
-    T::decode(bytes).map_err(|error| {
+    payload::decode(bytes).map_err(|error| {
         tracing::info!(
             caller = %context.caller.id(), %error,
             "rejected a call: the request could not be decoded as the function's request type"
@@ -304,7 +305,7 @@ pub(super) fn encode<T: Datum>(value: &T) -> Result<Bytes, CloseCode> {
         tracing::error!("a function's response cannot be sent, so the caller gets an error: {why}");
         CloseCode::FUNCTION_FAILED
     };
-    let bytes = value.encode().map_err(|error| refuse(&error))?;
+    let bytes = payload::encode(value).map_err(|error| refuse(&error))?;
     if bytes.len() > limits::CALL_BYTES {
         return Err(refuse(&format_args!(
             "its size of {} bytes exceeds the limit of {} bytes",
