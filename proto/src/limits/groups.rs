@@ -31,6 +31,9 @@ pub const COMMIT_WORD: Duration = Duration::from_millis(1);
 /// The interval between batched appends to a voter outside the fastest quorum, while commits are
 /// less than [`COMMIT_WORD`] apart.
 pub const SPARE_HOLD: Duration = Duration::from_millis(4);
+/// How many times longer that interval is for a durable leader, and the pause between the commits of
+/// its busy log may be. Each commit then takes a sync, and each batch costs one.
+pub(crate) const SPARE_DURABLE_FACTOR: u32 = 3;
 /// The consecutive fast commits after which appends to such voters are batched. A short burst
 /// reaches all voters immediately.
 pub const SPARE_AFTER: u32 = 16;

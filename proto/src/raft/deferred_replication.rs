@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use super::{
-    LogIndex, RaftCore,
+    Config, LogIndex, RaftCore,
     progress::{Progress, ReplicationMode},
 };
 use crate::{limits, time::Instant};
@@ -16,11 +16,41 @@ use crate::{limits, time::Instant};
 /// but a slow disk does.
 const SLOW_COMMIT_PENALTY: u32 = 4;
 
-/// The count of recent commits that came within [`limits::COMMIT_WORD`] of the one before.
-#[derive(Debug, Default)]
-pub(super) struct Streak(u32);
+/// The recent commits that followed each other quickly.
+#[derive(Debug)]
+pub(super) struct Streak {
+    count: u32,
+    /// The longest pause between two quick commits while the log is busy.
+    busy_pace: Duration,
+    /// The interval between the batches of a spare voter.
+    hold: Duration,
+    /// True if entries were waiting within [`limits::COMMIT_WORD`] of the last commit. The time until
+    /// the next one is then spent on them, instead of on waiting for callers.
+    is_busy: bool,
+}
 
 impl Streak {
+    pub(super) fn new(config: &Config) -> Self {
+        let factor = if config.durable { limits::SPARE_DURABLE_FACTOR } else { 1 };
+        Self {
+            count: 0,
+            busy_pace: limits::COMMIT_WORD * factor,
+            hold: limits::SPARE_HOLD * factor,
+            is_busy: false,
+        }
+    }
+
+    /// Records that the log has uncommitted entries, `pause` after the last commit.
+    pub(super) fn on_uncommitted(&mut self, pause: Duration) {
+        self.is_busy |= pause < limits::COMMIT_WORD;
+    }
+
+    /// Returns the interval between the batches of a spare voter, or `None` if the next commit is
+    /// overdue after `pause`.
+    pub(super) fn hold(&self, pause: Duration) -> Option<Duration> {
+        self.is_quick(pause).then_some(self.hold)
+    }
+
     /// Counts a commit that came `pause` after the previous one, and marks the voters that were not
     /// part of its quorum.
     pub(super) fn on_commit(
@@ -29,36 +59,42 @@ impl Streak {
         pause: Duration,
         members: &mut [Progress],
     ) {
-        self.0 = match pause {
+        self.count = match pause {
             // Commits at the same instant count once, or a host with a stopped clock would never
             // send the batched entries.
-            Duration::ZERO => self.0,
-            _ if pause < limits::COMMIT_WORD => (self.0 + 1).min(2 * limits::SPARE_AFTER),
-            _ if pause < limits::SPARE_HOLD => self.0.saturating_sub(SLOW_COMMIT_PENALTY),
+            Duration::ZERO => self.count,
+            _ if self.is_quick(pause) => (self.count + 1).min(2 * limits::SPARE_AFTER),
+            _ if pause < self.hold => self.count.saturating_sub(SLOW_COMMIT_PENALTY),
             _ => 0,
         };
+        self.is_busy = false;
         for member in members {
-            member.spare = self.0 >= limits::SPARE_AFTER && member.voter && member.durable < commit;
+            member.spare =
+                self.count >= limits::SPARE_AFTER && member.voter && member.durable < commit;
         }
+    }
+
+    fn is_quick(&self, pause: Duration) -> bool {
+        pause < if self.is_busy { self.busy_pace } else { limits::COMMIT_WORD }
     }
 }
 
 impl Progress {
     /// Returns `true` if this member's next entries are delayed for batching. Entries up to
     /// `urgent` never are.
-    pub(super) fn is_deferred(&self, urgent: LogIndex, now: Instant) -> bool {
+    pub(super) fn is_deferred(&self, urgent: LogIndex, hold: Duration, now: Instant) -> bool {
         self.spare
             && self.up_to_date
             && self.mode == ReplicationMode::Pipeline
             && self.commit_sent >= self.awaits.max(urgent)
-            && now < self.sent + limits::SPARE_HOLD
+            && now < self.sent + hold
     }
 }
 
 impl RaftCore {
     /// RAFT-22: enables thrifty replication. A busy leader then sends fewer and larger messages to
-    /// the voters outside the fastest quorum, which lag by about [`limits::SPARE_HOLD`]. Groups
-    /// enable this.
+    /// the voters outside the fastest quorum, which lag by about [`limits::SPARE_HOLD`], or three times
+    /// that if the leader is durable. Groups enable this.
     #[must_use]
     pub const fn thrifty(mut self) -> Self {
         self.thrifty = true;

@@ -55,7 +55,7 @@ impl Leader {
             urgent: LogIndex(0),
             advanced: now,
             commit_notice_at: None,
-            streak: Streak::default(),
+            streak: Streak::new(config),
         }
     }
 
@@ -282,10 +282,17 @@ impl RaftCore {
         let due = leader.commit_notice_is_due(now);
         let mut members = core::mem::take(&mut leader.members);
         let (round, urgent) = (leader.round, leader.urgent);
-        let may_hold = now < leader.advanced + limits::COMMIT_WORD && leader.transfer.is_none();
+        let mut hold = None;
+        if self.thrifty && leader.transfer.is_none() {
+            let pause = now.since(leader.advanced);
+            if self.commit < self.log.last().index {
+                leader.streak.on_uncommitted(pause);
+            }
+            hold = leader.streak.hold(pause);
+        }
         let (me, mut pending) = (self.config.seat, false);
         for member in members.iter_mut().filter(|member| member.linked && member.seat != me) {
-            if may_hold && member.is_deferred(urgent, now) {
+            if hold.is_some_and(|hold| member.is_deferred(urgent, hold, now)) {
                 pending = true;
                 continue;
             }

@@ -114,3 +114,49 @@ fn raft_22_a_spare_voter_is_not_limited_to_a_window_per_hold() {
     commit(&mut trio, 8, SPARE_HOLD / 8);
     assert!(trio.members[spare].log().last().index >= large);
 }
+
+/// Returns durable members whose caller has waited for `idle` before each command, and for `sync` after it.
+/// Their appends are those of the last 60 commands.
+fn synced(idle: Duration, sync: Duration) -> Trio {
+    let mut trio = Trio::durable(RaftCore::thrifty);
+    for commands in [2 * SPARE_AFTER, 60] {
+        trio.appends = [0; 3];
+        for _ in 0..commands {
+            trio.pass(idle);
+            trio.propose(None);
+            trio.pass(sync);
+            trio.sync();
+            assert_eq!(trio.members[0].commit(), trio.members[0].log().last().index);
+        }
+    }
+    trio
+}
+
+#[test]
+fn raft_22_a_busy_durable_log_has_a_spare_voter_until_it_rests() {
+    let mut trio = synced(QUICK, COMMIT_WORD * 2 - QUICK);
+    assert_eq!(trio.appends, [0, 60, 10]);
+    assert!(lacks(&trio, 2) > 0);
+    trio.pass(COMMIT_WORD);
+    assert_eq!(trio.behind(), [0, 0]);
+}
+
+#[test]
+fn raft_22_a_durable_log_that_waits_for_callers_or_for_a_slow_disk_has_no_spare_voter() {
+    for (idle, sync) in [(COMMIT_WORD, QUICK), (QUICK, COMMIT_WORD * 3)] {
+        assert_eq!(synced(idle, sync).appends, [0, 60, 60], "{idle:?}, {sync:?}");
+    }
+}
+
+#[test]
+fn raft_22_a_durable_spare_voter_stands_in_for_one_that_falls_silent() {
+    let mut trio = synced(QUICK, QUICK);
+    trio.deaf = Some(1);
+    let before = trio.members[0].commit();
+    trio.propose(None);
+    trio.sync();
+    assert_eq!(trio.members[0].commit(), before);
+    trio.pass(COMMIT_WORD * 3);
+    trio.sync();
+    assert_eq!(trio.members[0].commit(), before.next());
+}

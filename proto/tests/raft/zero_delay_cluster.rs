@@ -4,7 +4,9 @@ use std::{collections::VecDeque, time::Duration};
 
 use mosaik_proto::{
     Core as _, Outbox,
-    raft::{Action, Config, Input, Kind, LogIndex, Message, Origin, RaftCore, Seat, Stored},
+    raft::{
+        Action, Config, Input, Kind, LogIndex, Message, Origin, RaftCore, Seat, Stored, Ticket,
+    },
     rng::Rng,
     streams::item,
     time::Instant,
@@ -22,6 +24,8 @@ pub(crate) struct Trio {
     pub(crate) appends: [u32; 3],
     /// The member that receives no messages, if any.
     pub(crate) deaf: Option<usize>,
+    /// The writes of durable members that have not been synced.
+    writes: VecDeque<(usize, Ticket)>,
 }
 
 impl Trio {
@@ -31,21 +35,33 @@ impl Trio {
     }
 
     pub(crate) fn led_by(prepare: fn(RaftCore) -> RaftCore) -> Self {
+        Self::start(prepare, false)
+    }
+
+    /// Like [`led_by`](Self::led_by), with members whose writes wait for [`sync`](Self::sync).
+    pub(crate) fn durable(prepare: fn(RaftCore) -> RaftCore) -> Self {
+        Self::start(prepare, true)
+    }
+
+    fn start(prepare: fn(RaftCore) -> RaftCore, durable: bool) -> Self {
         let (now, rng) = (Instant::from_millis(1), Rng::new([3; 32]));
-        let config = |host| Config::new(seat(host, 0));
+        let config = |host| Config { durable, ..Config::new(seat(host, 0)) };
         let found = RaftCore::found(config(0), rng.fork("founder"), now);
         let empty = |host| RaftCore::new(config(host), Stored::default(), rng.fork("m"), now);
         let members = vec![prepare(found), empty(1), empty(2)];
         let (wires, words, appends, deaf) = Default::default();
-        let mut trio = Self { members, now, wires, words, appends, deaf };
+        let mut trio = Self { members, now, wires, words, appends, deaf, writes: VecDeque::new() };
         trio.feed(0, Input::Timeout);
+        trio.sync();
         for at in 0..3 {
             for other in (0..3).filter(|other| *other != at) {
                 trio.feed(at, Input::Linked { seat: seat(other, 0), can_vote: true });
             }
         }
         trio.deliver();
+        trio.sync();
         trio.propose(None);
+        trio.sync();
         assert_eq!(trio.members[0].membership().voters.len(), 3);
         assert_eq!(trio.commits(), [trio.members[0].commit(); 3], "changes are sent immediately");
         (trio.words, trio.appends) = Default::default();
@@ -56,7 +72,9 @@ impl Trio {
         let mut out = Outbox::new();
         self.members[at].handle(self.now, event, &mut out);
         for action in out.drain() {
-            if let Action::Send { to, message } = action {
+            if let Action::Persist { ticket, .. } = action {
+                self.writes.push_back((at, ticket));
+            } else if let Action::Send { to, message } = action {
                 let to = (0..3).find(|host| seat(*host, 0) == to).unwrap();
                 self.words[to] += u32::from(matches!(message, Message::Commit { .. }));
                 self.appends[to] += u32::from(matches!(message, Message::Append(_)));
@@ -70,6 +88,14 @@ impl Trio {
     pub(crate) fn deliver(&mut self) {
         while let Some((from, to, message)) = self.wires.pop_front() {
             self.feed(to, Input::Message { from: seat(from, 0), message });
+        }
+    }
+
+    /// Completes all writes, including those that follow from them.
+    pub(crate) fn sync(&mut self) {
+        while let Some((at, ticket)) = self.writes.pop_front() {
+            self.feed(at, Input::Persisted(ticket));
+            self.deliver();
         }
     }
 
