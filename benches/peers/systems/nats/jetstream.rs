@@ -15,7 +15,7 @@ use async_nats::{Client, ConnectOptions};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-use tokio::time::{interval, timeout};
+use tokio::time::{interval, sleep, timeout};
 
 use crate::{
     end::{End, spawn},
@@ -33,6 +33,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const API_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between pull requests. They overlap, and a new leader soon has one.
 const PULL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time between the starts of the founders. If they start together, some clusters elect a leader but
+/// do not create the stream within a minute.
+const START_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(crate) struct JetStream {
     client: Client,
@@ -81,6 +84,9 @@ impl Member for JetStream {
         server.args(["--name", &end.role.to_string(), "--cluster_name", "bench"]);
         server.args(["--cluster", &route(end.role)]);
         server.args(["--routes", &Vec::from_iter(Role::founders().map(route)).join(",")]);
+        if end.role != Role::JOINER {
+            sleep(START_INTERVAL * end.role.host().into()).await;
+        }
         let _server = Process::start(server.stdout(Stdio::null()).stderr(Stdio::null()))?;
         let connect = || async {
             let options = ConnectOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
