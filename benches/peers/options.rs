@@ -159,7 +159,11 @@ impl Options {
     pub(crate) fn time(&self, link: Link, workload: Workload) -> Duration {
         self.seconds.unwrap_or(Duration::from_millis(match workload {
             // With the default content, this spans two snapshots.
-            Workload::Cluster(load) if load.has_content() && !load.needs_fast_forward() => 80_000,
+            Workload::Cluster(load)
+                if load.has_content() && !load.needs_fast_forward(self.megabytes) =>
+            {
+                80_000
+            }
             Workload::Cluster(load) if load.phases().is_empty() => 3_000,
             Workload::Cluster(_) => 40_000,
             Workload::Leader => 30_000,

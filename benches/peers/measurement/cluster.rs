@@ -18,8 +18,7 @@ use crate::{
 
 /// The upper bound on the minimum length of a phase with an event.
 const EVENT_WINDOW_MAX: Duration = Duration::from_secs(10);
-/// The time after which a steady phase fails if a member has not completed a snapshot. It is enough
-/// for about 8 GB of large values.
+/// The time after which a steady phase fails if a member has not completed a snapshot.
 const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
 const SNAPSHOT_POLL: Duration = Duration::from_secs(1);
 /// How long a steady phase continues after the snapshots, while the members free the files that
@@ -36,7 +35,7 @@ pub(super) fn measure(round: &Round<'_>, load: Load, steady: Duration) -> Result
     cluster.ask(Role::CALLER, Request::Prepare)?;
     cluster.ask_founders(Request::Settle)?;
     if load.has_content() && phases.contains(&Phase::Steady) {
-        cluster.prepare_steady(load)?;
+        cluster.prepare_steady(load, round.options.megabytes)?;
     }
     round.scratch.sync()?;
     if load.phases().is_empty() {
@@ -79,9 +78,9 @@ struct Cluster(Vec<Agent>);
 
 impl Cluster {
     /// Makes the time until the next snapshot independent of where the last one fell in the load.
-    fn prepare_steady(&mut self, load: Load) -> Result<()> {
+    fn prepare_steady(&mut self, load: Load, megabytes: Option<u32>) -> Result<()> {
         self.ask(Role::OPERATOR, Request::Compact)?;
-        if load.needs_fast_forward() {
+        if load.needs_fast_forward(megabytes) {
             self.ask(Role::CALLER, Request::FastForward)?;
         }
         self.ask_founders(Request::Settle)

@@ -13,8 +13,8 @@
 //! other system then runs for as long. A snapshot is due when 5/4 of the content has been
 //! overwritten (GRP-109). At this rate, that takes 31 s for 200 MB of 8 KiB values, 305 s for 2 GB,
 //! and a quarter of an hour for a million small values. Both systems are compacted before the phase,
-//! so that it starts at a known point, and small values are then overwritten in batches until a
-//! snapshot is nearly due.
+//! so that it starts at a known point, and a map of more than 100,000 keys is then overwritten in
+//! batches until a snapshot is nearly due.
 //!
 //! In the steady phase, `snapshots` counts those that every member has begun and completed. In the
 //! other phases, it counts those that the third member has completed.
@@ -52,6 +52,8 @@ use clap::ValueEnum;
 /// The size of a small value, and of a job.
 const SMALL: usize = 256;
 const LARGE: usize = 8 << 10;
+/// The most keys for which the paced writes cause a snapshot within about two minutes.
+const PACED_KEYS_MAX: usize = 100_000;
 
 /// The work of the callers.
 #[derive(Clone, Copy, PartialEq)]
@@ -98,9 +100,11 @@ impl Load {
         matches!(self, Self::Overwrites { .. })
     }
 
-    /// True if the paced writes alone would take too long to cause a snapshot.
-    pub(crate) fn needs_fast_forward(self) -> bool {
-        self == Self::Overwrites { size: SMALL }
+    /// True if the paced writes alone would take too long to cause a snapshot, given the value
+    /// of `--megabytes`.
+    pub(crate) fn needs_fast_forward(self, option: Option<u32>) -> bool {
+        let Self::Overwrites { size } = self else { return false };
+        self.megabytes(option) as usize * 1_000_000 / size > PACED_KEYS_MAX
     }
 
     /// Returns the size of the content in MB, given the value of `--megabytes`.

@@ -34,7 +34,7 @@ const SLOTS: usize = 64;
 /// A prime, which spreads consecutive overwrites across the map.
 const STRIDE: usize = 7_919;
 /// The share of the content that [`Request::FastForward`] overwrites. A snapshot of mosaik is due at
-/// 125 % (GRP-109), which a million small values then reach in about 100 s.
+/// 125 % (GRP-109), which a million small values then reach in about 100 s, and 2 GB of large ones in 40 s.
 const FAST_FORWARD_PERCENT: usize = 110;
 
 /// Executes the requests of the parent process. Returns only if it fails.
