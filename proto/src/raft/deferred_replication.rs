@@ -24,31 +24,32 @@ pub(super) struct Streak {
     busy_pace: Duration,
     /// The interval between the batches of a spare voter.
     hold: Duration,
-    /// True if entries were waiting within [`limits::COMMIT_WORD`] of the last commit. The time until
-    /// the next one is then spent on them, instead of on waiting for callers.
-    is_busy: bool,
+    /// The time before which the next commit counts as quick.
+    quick_until: Instant,
 }
 
 impl Streak {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(now: Instant, config: &Config) -> Self {
         let factor = if config.durable { limits::SPARE_DURABLE_FACTOR } else { 1 };
         Self {
             count: 0,
             busy_pace: limits::COMMIT_WORD * factor,
             hold: limits::SPARE_HOLD * factor,
-            is_busy: false,
+            quick_until: now + limits::COMMIT_WORD,
         }
     }
 
-    /// Records that the log has uncommitted entries, `pause` after the last commit.
-    pub(super) fn on_uncommitted(&mut self, pause: Duration) {
-        self.is_busy |= pause < limits::COMMIT_WORD;
+    /// Records that the log has uncommitted entries. If they came soon after the last commit, the time
+    /// until the next is spent on them instead of on waiting for callers, and may be longer.
+    pub(super) fn on_uncommitted(&mut self, last_commit: Instant, now: Instant) {
+        if now < self.quick_until {
+            self.quick_until = last_commit + self.busy_pace;
+        }
     }
 
-    /// Returns the interval between the batches of a spare voter, or `None` if the next commit is
-    /// overdue after `pause`.
-    pub(super) fn hold(&self, pause: Duration) -> Option<Duration> {
-        self.is_quick(pause).then_some(self.hold)
+    /// Returns the interval between the batches of a spare voter, or `None` if a commit is overdue.
+    pub(super) fn hold(&self, now: Instant) -> Option<Duration> {
+        (now < self.quick_until).then_some(self.hold)
     }
 
     /// Counts a commit that came `pause` after the previous one, and marks the voters that were not
@@ -58,24 +59,21 @@ impl Streak {
         commit: LogIndex,
         pause: Duration,
         members: &mut [Progress],
+        now: Instant,
     ) {
         self.count = match pause {
             // Commits at the same instant count once, or a host with a stopped clock would never
             // send the batched entries.
             Duration::ZERO => self.count,
-            _ if self.is_quick(pause) => (self.count + 1).min(2 * limits::SPARE_AFTER),
+            _ if now < self.quick_until => (self.count + 1).min(2 * limits::SPARE_AFTER),
             _ if pause < self.hold => self.count.saturating_sub(SLOW_COMMIT_PENALTY),
             _ => 0,
         };
-        self.is_busy = false;
+        self.quick_until = now + limits::COMMIT_WORD;
         for member in members {
             member.spare =
                 self.count >= limits::SPARE_AFTER && member.voter && member.durable < commit;
         }
-    }
-
-    fn is_quick(&self, pause: Duration) -> bool {
-        pause < if self.is_busy { self.busy_pace } else { limits::COMMIT_WORD }
     }
 }
 

@@ -55,7 +55,7 @@ impl Leader {
             urgent: LogIndex(0),
             advanced: now,
             commit_notice_at: None,
-            streak: Streak::new(config),
+            streak: Streak::new(now, config),
         }
     }
 
@@ -269,7 +269,8 @@ impl RaftCore {
         self.commit_to(agreed, out);
         if let State::Leader(leader) = &mut self.state {
             if self.thrifty {
-                leader.streak.on_commit(agreed, now.since(leader.advanced), &mut leader.members);
+                let pause = now.since(leader.advanced);
+                leader.streak.on_commit(agreed, pause, &mut leader.members, now);
             }
             leader.advanced = now;
         }
@@ -284,11 +285,10 @@ impl RaftCore {
         let (round, urgent) = (leader.round, leader.urgent);
         let mut hold = None;
         if self.thrifty && leader.transfer.is_none() {
-            let pause = now.since(leader.advanced);
             if self.commit < self.log.last().index {
-                leader.streak.on_uncommitted(pause);
+                leader.streak.on_uncommitted(leader.advanced, now);
             }
-            hold = leader.streak.hold(pause);
+            hold = leader.streak.hold(now);
         }
         let (me, mut pending) = (self.config.seat, false);
         for member in members.iter_mut().filter(|member| member.linked && member.seat != me) {
