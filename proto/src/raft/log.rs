@@ -133,14 +133,13 @@ impl Log {
             return None;
         }
         // Most callers ask for one of the newest entries; a search would touch all of the log.
-        if self.runs.back()?.first <= index {
-            return Some(self.runs.len() - 1);
+        for age in 1..LINEAR_SCAN_RUNS + 1 {
+            let at = self.runs.len().checked_sub(age)?;
+            if self.runs[at].first <= index {
+                return Some(at);
+            }
         }
-        let mut newest = self.runs.iter().enumerate().rev().take(LINEAR_SCAN_RUNS);
-        match newest.find(|(_, run)| run.first <= index) {
-            Some((at, _)) => Some(at),
-            None => self.runs.partition_point(|run| run.first <= index).checked_sub(1),
-        }
+        self.runs.partition_point(|run| run.first <= index).checked_sub(1)
     }
 
     /// Appends a run after the last entry.

@@ -142,6 +142,11 @@ pub(super) fn agreed(
     value: impl Fn(usize) -> u64,
     superseded: impl Fn(usize) -> bool,
 ) -> u64 {
+    if len == 3 {
+        // The median of the usual set needs no sort.
+        let [first, second, third] = [value(0), value(1), value(2)];
+        return third.clamp(first.min(second), first.max(second));
+    }
     let mut values = [0; limits::VOTERS];
     let values = &mut values[..len];
     for (at, slot) in values.iter_mut().enumerate() {
@@ -335,6 +340,16 @@ mod tests {
         assert_eq!(agreed(&[0, 1, 2], &[7, 5, 3], &[]), 5);
         assert_eq!(agreed(&[0, 1, 2, 3], &[7, 5, 3, 1], &[]), 3);
         assert_eq!(agreed(&[0, 1, 2, 3, 4], &[7, 5, 3, 1, 0], &[]), 3);
+    }
+
+    #[test]
+    fn raft_08_three_voters_agree_on_their_median() {
+        for digits in 0..27 {
+            let mut values = [digits / 9, digits / 3 % 3, digits % 3];
+            let found = agreed(&[0, 1, 2], &values, &[]);
+            values.sort_unstable();
+            assert_eq!(found, values[1], "case {digits}");
+        }
     }
 
     #[test]
