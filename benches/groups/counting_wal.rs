@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     io,
+    ops::Range,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -174,5 +175,9 @@ impl DiskFile for CountingFile {
     fn sync(&self) -> io::Result<()> {
         self.counts.fsyncs.fetch_add(1, Relaxed);
         self.file.sync()
+    }
+
+    fn evict(&self, range: Range<u64>) {
+        self.file.evict(range);
     }
 }
