@@ -26,10 +26,8 @@ use super::{
 };
 use crate::{groups::apply::response_cache::EncodedResponse, sync::watch::lock};
 
-/// The open batch gets a new buffer when it has fewer free bytes than this.
-const ROOM: usize = 512;
-/// The size of a batch's buffer.
-const BUFFER: usize = limits::BATCH_BYTES as usize + ROOM;
+/// The largest buffer that is kept for the next batch. A buffer grows by doubling.
+const KEPT_BUFFER_BYTES: usize = 2 * limits::BATCH_BYTES as usize;
 /// The maximum number of commands in a batch. The core opens its flow-control window in quarters,
 /// so a batch of this size always fits.
 const BATCH_COMMANDS: u32 = limits::COMMANDS_IN_FLIGHT as u32 / 4;
@@ -101,6 +99,17 @@ struct Open {
 impl Open {
     fn is_full(&self) -> bool {
         self.data.len() >= limits::BATCH_BYTES as usize || self.count >= BATCH_COMMANDS
+    }
+
+    /// Takes the commands in an allocation of exactly their size. The log keeps that allocation, and
+    /// counts only the commands against its limit (MEM-11).
+    fn take_data(&mut self) -> Bytes {
+        if self.data.capacity() > KEPT_BUFFER_BYTES {
+            return Vec::from(std::mem::take(&mut self.data)).into_boxed_slice().into();
+        }
+        let data = Bytes::copy_from_slice(&self.data);
+        self.data.clear();
+        data
     }
 }
 
@@ -449,9 +458,6 @@ impl State {
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
     ) -> Result<(), E> {
         let long = self.open.long;
-        if self.open.data.capacity() - self.open.data.len() < ROOM {
-            self.open.data.reserve(BUFFER);
-        }
         let payload = write(&mut self.open.data, long)?;
         self.open.long = payload >= item::LONG_FROM;
         let form = if self.open.long || long { item::LONG } else { item::SHORT };
@@ -499,7 +505,7 @@ impl State {
         self.batching.woken.on_batch();
         self.batching.held = None;
         if count > 0 {
-            let data = self.open.data.split().freeze();
+            let data = self.open.take_data();
             self.full.push_back(Batch { first: self.accepted.0 - u64::from(count), count, data });
         }
     }

@@ -1,7 +1,7 @@
 //! Encodes a command into a batch.
 
 use bytes::{Bytes, BytesMut};
-use mosaik_proto::limits;
+use mosaik_proto::{limits, streams::item};
 
 use crate::{datum::Datum, sync::framing::frame, telemetry::trace::Tracer};
 
@@ -18,9 +18,11 @@ pub(crate) fn prepare<D: Datum>(
     tracer: &Tracer,
 ) -> impl FnOnce(&mut BytesMut, bool) -> Result<usize, Unsendable<D>> {
     let encoded = encode(command);
+    // Widening the prefix afterwards would move the command, and could double the buffer.
+    let is_long = encoded.as_ref().is_ok_and(|bytes| bytes.len() >= item::LONG_FROM);
     move |batch, long| {
         let append = |batch: &mut BytesMut| encoded.map(|bytes| batch.extend_from_slice(&bytes));
-        frame(batch, long, append, |_| Ok(())).inspect(|_| tracer.accepted())
+        frame(batch, long || is_long, append, |_| Ok(())).inspect(|_| tracer.accepted())
     }
 }
 

@@ -292,6 +292,23 @@ fn large_and_small_commands_share_a_batch() {
 }
 
 #[test]
+fn mem_11_a_batch_keeps_no_more_memory_than_its_commands() {
+    let calls = calls();
+    for lengths in [&[10][..], &[100_000], &[10], &[40_000, 40_000], &[10, 500_000], &[8_192]] {
+        for length in lengths {
+            calls.call(Until::Applied, bytes(&vec![1; *length])).expect("room");
+        }
+        let Batch { first, count, data } = take(&calls).expect("commands are queued");
+        ended(&calls, first, count, committed(first + 1));
+        let taken = Vec::from_iter(item::Items::new(data.clone()).map(|item| item.unwrap().len()));
+        assert_eq!(taken, lengths);
+        let data = data.try_into_mut().expect("the batch shares its allocation with no other");
+        assert_eq!(data.capacity(), data.len(), "{lengths:?}");
+        assert!(lock(&calls.state).open.data.capacity() <= KEPT_BUFFER_BYTES);
+    }
+}
+
+#[test]
 fn a_batch_waits_one_turn_for_woken_callers() {
     let calls = calls();
     let take = || calls.take(Instant::ZERO).map(|batch| batch.count);
