@@ -80,7 +80,8 @@ impl Cluster {
     /// Makes the time until the next snapshot independent of where the last one fell in the load.
     fn prepare_steady(&mut self, load: Load, megabytes: Option<u32>) -> Result<()> {
         self.ask(Role::OPERATOR, Request::Compact)?;
-        if load.needs_fast_forward(megabytes) {
+        // No other system's snapshot is awaited, and etcd would keep all the batches in memory.
+        if load.needs_fast_forward(megabytes) && self.snapshots(Role::CALLER)?.is_some() {
             self.ask(Role::CALLER, Request::FastForward)?;
         }
         self.ask_founders(Request::Settle)
