@@ -1,7 +1,9 @@
 //! Keeps the round-trip time of a connection current while it has little traffic (LINK-43, LINK-44).
 //!
 //! QUIC's estimate moves by an eighth per acknowledgement, so keep-alives reveal a change but would
-//! take minutes to measure it. The monitor sends probes for as long as the estimate keeps moving.
+//! take minutes to measure it. The monitor keeps its own estimate from the same samples. Queues and
+//! busy processors only add delay, so a confirmed shorter time replaces it. A longer one is probed
+//! until the estimate has followed it, which QUIC's timers need too.
 
 use core::time::Duration;
 
@@ -11,6 +13,8 @@ use crate::{limits, time::Instant};
 const SMOOTHING: u32 = 8;
 /// The multiple of the jitter up to which a deviation is no sign of a change.
 const JITTER_FACTOR: u32 = 6;
+/// The time by which a peer delays the acknowledgement of a single packet (RFC 9000, section 18.2).
+const ACK_DELAY: Duration = Duration::from_millis(25);
 
 /// Decides when a transport probes a connection's round-trip time, and what it reports.
 ///
@@ -18,6 +22,9 @@ const JITTER_FACTOR: u32 = 6;
 /// acknowledgement of a single one, and on a path that has become shorter, QUIC counts that delay.
 #[derive(Clone, Copy, Debug)]
 pub struct RttMonitor {
+    /// QUIC's estimate, whose changes reveal the samples.
+    smoothed: Duration,
+    /// At most `smoothed`.
     estimate: Duration,
     /// `None` if the transport may have reported another estimate since.
     reported: Option<Duration>,
@@ -33,6 +40,12 @@ pub struct RttMonitor {
     sampled: Instant,
     interval: Duration,
     probed: Instant,
+    /// What was sent at `sampled` and has not been acknowledged.
+    request: Option<Request>,
+    /// The end of the connection's setup, during which samples measure the processors.
+    settled: Instant,
+    /// True if a sample of the setup has deviated, and no probe has followed yet.
+    is_unverified: bool,
 }
 
 impl RttMonitor {
@@ -40,6 +53,7 @@ impl RttMonitor {
     #[must_use]
     pub fn new(now: Instant, estimate: Duration) -> Self {
         Self {
+            smoothed: estimate,
             estimate,
             reported: Some(estimate),
             changed: now,
@@ -50,22 +64,35 @@ impl RttMonitor {
             sampled: now,
             interval: limits::RTT_STALE,
             probed: now,
+            request: None,
+            settled: now + limits::RTT_CONFIRM,
+            is_unverified: false,
         }
     }
 
-    /// Takes the estimate after a received packet. `traffic` returns the bytes that the connection
-    /// has sent and received in all.
+    /// Takes QUIC's estimate and its lowest sample after each received packet. `traffic` returns the
+    /// bytes that the connection has sent and received in all.
     pub fn on_received(
         &mut self,
         now: Instant,
-        estimate: Duration,
+        smoothed: Duration,
+        min_rtt: Duration,
         traffic: impl FnOnce() -> u64,
     ) -> RttReport {
-        if estimate == self.estimate {
+        let before = core::mem::replace(&mut self.smoothed, smoothed);
+        if smoothed == before {
             return RttReport::default();
         }
-        let sample = (estimate * SMOOTHING).saturating_sub(self.estimate * (SMOOTHING - 1));
+        // On a new path, QUIC's estimate jumps, which looks like a sample below the lowest.
+        let sample = (smoothed * SMOOTHING).saturating_sub(before * (SMOOTHING - 1)).max(min_rtt);
+        let sample = if self.is_delayed_ack(now, sample) { self.estimate } else { sample };
+        let has_dropped = self.request.take() == Some(Request::DecidingProbe)
+            && sample + self.threshold() < self.estimate;
         self.on_sample(now, sample);
+        if has_dropped {
+            self.restart_from(sample);
+        }
+        let estimate = ((self.estimate * (SMOOTHING - 1) + sample) / SMOOTHING).min(smoothed);
         self.estimate = estimate;
         let floor = self.track_rise(now, sample, traffic);
         if self.rise.is_some() {
@@ -76,7 +103,7 @@ impl RttMonitor {
         let is_sparse = gap >= limits::RTT_FOLLOW;
         let has_moved =
             self.reported.is_none_or(|it| estimate.abs_diff(it) > tolerance(estimate) / 2);
-        let is_news = is_sparse && has_moved;
+        let is_news = has_dropped || is_sparse && has_moved;
         if is_news || !is_sparse {
             self.reported = is_news.then_some(estimate);
         }
@@ -85,12 +112,8 @@ impl RttMonitor {
 
     /// Records a keep-alive ping. Returns true if it should be a probe.
     pub fn on_ping(&mut self, now: Instant) -> bool {
-        self.sampled = now;
-        self.interval = limits::RTT_STALE;
         let is_probe = self.can_hide_change() && now.since(self.probed) >= limits::RTT_EXACT;
-        if is_probe {
-            self.probed = now;
-        }
+        self.on_request(now, if is_probe { Request::Probe } else { Request::Ping });
         is_probe
     }
 
@@ -98,8 +121,9 @@ impl RttMonitor {
     pub fn poll(&mut self, now: Instant) -> bool {
         let is_due = self.deadline() <= now;
         if is_due {
-            self.on_ping(now);
-            self.probed = now;
+            let is_falling = self.interval == limits::RTT_FOLLOW && !self.deviation.is_up;
+            let decides = core::mem::take(&mut self.is_unverified) || is_falling;
+            self.on_request(now, if decides { Request::DecidingProbe } else { Request::Probe });
         }
         is_due
     }
@@ -107,10 +131,51 @@ impl RttMonitor {
     /// Returns when [`poll`](Self::poll) must be called next.
     #[must_use]
     pub fn deadline(&self) -> Instant {
+        if self.is_unverified {
+            return self.settled;
+        }
         let stale = self.sampled + self.interval;
         // Turning a keep-alive into a probe is cheaper, so one is awaited first.
         let exact = self.probed + limits::RTT_EXACT + limits::RTT_STALE;
         if self.can_hide_change() { stale.min(exact) } else { stale }
+    }
+
+    /// Returns the round-trip time to report.
+    #[must_use]
+    pub const fn estimate(&self) -> Duration {
+        self.estimate
+    }
+
+    fn on_request(&mut self, now: Instant, request: Request) {
+        self.request = Some(request);
+        self.sampled = now;
+        self.interval = limits::RTT_STALE;
+        if request != Request::Ping {
+            self.probed = now;
+        }
+    }
+
+    /// Returns true if a sample is the estimate plus the peer's delay. QUIC subtracts that delay
+    /// unless the result would be its lowest sample, so it always does on a path that has grown.
+    fn is_delayed_ack(&self, now: Instant, sample: Duration) -> bool {
+        self.request == Some(Request::Ping)
+            && now.since(self.sampled).abs_diff(sample) < ACK_DELAY / 2
+            && sample.abs_diff(self.estimate + ACK_DELAY) <= 2 * limits::RTT_TOLERANCE
+    }
+
+    /// Returns the distance from the estimate beyond which a sample deviates.
+    fn threshold(&self) -> Duration {
+        tolerance(self.estimate).max(self.jitter * JITTER_FACTOR)
+    }
+
+    /// Replaces the estimate with a lower sample.
+    fn restart_from(&mut self, sample: Duration) {
+        // The jitter of the longer time would hide changes of the shorter one.
+        let ratio = self.estimate.as_nanos() / sample.as_nanos().max(1);
+        self.jitter /= u32::try_from(ratio).unwrap_or(u32::MAX);
+        self.estimate = sample;
+        self.deviation = Deviation::default();
+        self.interval = limits::RTT_STALE;
     }
 
     /// Returns true if the path can shrink by the delay of an acknowledgement, which leaves the
@@ -121,13 +186,17 @@ impl RttMonitor {
 
     fn on_sample(&mut self, now: Instant, sample: Duration) {
         let size = sample.abs_diff(self.estimate);
+        self.sampled = now;
+        if now < self.settled {
+            self.is_unverified |= size > self.threshold();
+            return;
+        }
         let is_up = sample > self.estimate;
         let before = core::mem::replace(&mut self.deviation, Deviation { size, is_up });
         let common = size.min(before.size);
         let contradicted = if is_up == before.is_up { Duration::ZERO } else { common };
         self.jitter = (self.jitter * (SMOOTHING - 1) + contradicted) / SMOOTHING;
-        let threshold = tolerance(self.estimate).max(self.jitter * JITTER_FACTOR);
-        self.sampled = now;
+        let threshold = self.threshold();
         self.interval = if size <= threshold {
             limits::RTT_STALE
         } else if is_up == before.is_up && common > threshold {
@@ -178,6 +247,15 @@ pub struct RttReport {
     pub floor: Option<Duration>,
 }
 
+/// What was sent to obtain a sample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Request {
+    Ping,
+    Probe,
+    /// A probe whose sample replaces the estimate if it is lower.
+    DecidingProbe,
+}
+
 /// The distance of a sample from the estimate before it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Deviation {
@@ -213,7 +291,8 @@ mod tests {
             now = monitor.deadline().min(now + 2 * limits::QUIET_PING_INTERVAL);
             probes += u32::from(monitor.poll(now) || monitor.on_ping(now));
             estimate = (estimate * 7 + Duration::from_millis(sample_ms())) / 8;
-            let report = monitor.on_received(now, estimate, || now.as_millis() * bytes_per_ms);
+            let traffic = || now.as_millis() * bytes_per_ms;
+            let report = monitor.on_received(now, estimate, Duration::ZERO, traffic);
             floor = report.floor.or(floor);
         }
         (probes, floor)
@@ -225,6 +304,80 @@ mod tests {
         let mut rng = Rng::new([1; 32]);
         let (probes, _) = run(0, || 2 + rng.below(17));
         assert!(probes < 30, "{probes} probes in an hour");
+    }
+
+    /// A monitor with the estimator of RFC 9002.
+    struct Connection {
+        now: Instant,
+        monitor: RttMonitor,
+        smoothed: Duration,
+        min_rtt: Duration,
+        reported: Duration,
+    }
+
+    impl Connection {
+        /// Returns a connection whose setup has waited for the processor.
+        fn after_slow_setup() -> Self {
+            let rtt = Duration::from_millis(170);
+            let monitor = RttMonitor::new(Instant::ZERO, rtt);
+            let mut it =
+                Self { now: Instant::ZERO, monitor, smoothed: rtt, min_rtt: rtt, reported: rtt };
+            for sample_ms in [60, 400, 70, 60] {
+                it.acknowledge(Duration::from_millis(sample_ms), Duration::ZERO);
+            }
+            it
+        }
+
+        fn acknowledge(&mut self, rtt: Duration, delay: Duration) {
+            self.now = self.now + rtt + delay;
+            self.min_rtt = self.min_rtt.min(rtt + delay);
+            let sample = if rtt < self.min_rtt { rtt + delay } else { rtt };
+            self.smoothed = (self.smoothed * 7 + sample) / 8;
+            let report = self.monitor.on_received(self.now, self.smoothed, self.min_rtt, || 0);
+            self.reported = report.estimate.unwrap_or(self.reported);
+        }
+
+        /// Idles on a path for two keep-alive intervals, and returns the number of probes.
+        fn idle(&mut self, rtt: Duration) -> u32 {
+            let end = self.now + 2 * limits::QUIET_PING_INTERVAL;
+            let mut probes = 0;
+            while self.now < end {
+                self.now = self.monitor.deadline().min(self.now + limits::QUIET_PING_INTERVAL);
+                let is_probe = self.monitor.poll(self.now) || self.monitor.on_ping(self.now);
+                probes += u32::from(is_probe);
+                self.acknowledge(rtt, if is_probe { Duration::ZERO } else { ACK_DELAY });
+            }
+            probes
+        }
+    }
+
+    #[test]
+    fn link_43_one_probe_corrects_a_slow_setup() {
+        for rtt in [Duration::from_micros(200), Duration::from_millis(50)] {
+            let mut connection = Connection::after_slow_setup();
+            assert_eq!(connection.idle(rtt), 1);
+            assert_eq!(connection.reported.abs_diff(rtt).as_micros(), 0);
+        }
+    }
+
+    #[test]
+    fn link_43_a_delayed_acknowledgement_differs_from_a_path_that_grew_as_much() {
+        let rtt = Duration::from_micros(200);
+        let mut connection = Connection::after_slow_setup();
+        connection.idle(rtt);
+        assert_eq!(connection.idle(rtt / 2), 0);
+        assert!(connection.monitor.estimate() <= rtt);
+        connection.idle(rtt + ACK_DELAY);
+        assert!(connection.reported > Duration::from_millis(22), "{:?}", connection.reported);
+    }
+
+    #[test]
+    fn link_43_a_migration_reports_no_time_below_that_of_the_new_path() {
+        let mut monitor = RttMonitor::new(Instant::ZERO, Duration::from_millis(333));
+        let now = monitor.deadline();
+        assert!(monitor.poll(now));
+        let rtt = Duration::from_millis(80);
+        assert_eq!(monitor.on_received(now + rtt, rtt, rtt, || 0).estimate, Some(rtt));
     }
 
     #[test]

@@ -417,10 +417,10 @@ impl PolledDriver {
     /// end.
     fn read(&mut self, id: LinkId, stream: StreamId) {
         let Some(link) = self.links.get_mut(&id) else { return };
-        let Some(conn) = self.engine.conn(id) else { return };
-        if let Some(rtt) = link.sample_rtt(conn, self.now) {
-            self.events.push_back(Event::LinkRtt { link: id, rtt });
+        if link.poll_rtt_report(self.now) {
+            self.events.extend(self.engine.rtt(id).map(|rtt| Event::LinkRtt { link: id, rtt }));
         }
+        let Some(conn) = self.engine.conn(id) else { return };
         if let Some(at) = link.flow.as_mut().and_then(|flow| flow.arrived(self.now)) {
             self.paths.stall_timers.set(id, Some(at));
         }

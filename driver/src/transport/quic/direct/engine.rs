@@ -237,6 +237,11 @@ impl Engine {
         self.losses.pop_first()
     }
 
+    /// Returns the round-trip time to report for a connection.
+    pub(super) fn rtt(&self, id: LinkId) -> Option<Duration> {
+        self.conns.get(&id).map(|conn| conn.rtt())
+    }
+
     /// Returns the next connection whose round-trip time has changed.
     pub(super) fn next_rtt(&mut self) -> Option<(LinkId, RttReport)> {
         self.rtts.pop_first()
@@ -473,7 +478,7 @@ impl Engine {
             self.on_packet(at, now, meta, data);
         }
         self.recv_buffers = recv_buffers;
-        self.receive_in_parallel();
+        self.receive_in_parallel(now);
         count
     }
 
@@ -515,10 +520,7 @@ impl Engine {
                         Some(parallelism) if parallelism.bulk || conn.inner.is_handshaking() => {
                             parallelism.arrived.entry(id).or_default().push(event);
                         }
-                        _ => conn.inner.handle_event(event),
-                    }
-                    if let Some(report) = conn.observe_rtt(now) {
-                        self.rtts.insert(id, report);
+                        _ => self.rtts.extend(conn.receive(now, event).map(|it| (id, it))),
                     }
                     if elsewhere && conn.inner.remote_address() == meta.addr {
                         conn.on_path_changed();

@@ -130,12 +130,12 @@ impl Link {
         }
     }
 
-    /// Returns the round-trip time if a new sample is due.
-    pub(super) fn sample_rtt(&mut self, conn: &Connection, now: Instant) -> Option<Duration> {
-        let due = now.since(self.rtt_at) >= RTT_INTERVAL;
-        due.then(|| {
+    /// Returns true if the round-trip time must be reported now.
+    pub(super) fn poll_rtt_report(&mut self, now: Instant) -> bool {
+        let is_due = now.since(self.rtt_at) >= RTT_INTERVAL;
+        if is_due {
             self.rtt_at = now;
-            conn.rtt()
-        })
+        }
+        is_due
     }
 }

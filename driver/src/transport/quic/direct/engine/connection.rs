@@ -12,7 +12,9 @@ use mosaik_proto::{
     time::Instant,
 };
 use quinn::VarInt;
-use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId, Transmit};
+use quinn_proto::{
+    Connection, ConnectionEvent, ConnectionHandle, Event, StreamEvent, StreamId, Transmit,
+};
 
 use super::handshake_timeout;
 use crate::transport::quic::{
@@ -220,18 +222,24 @@ impl Conn {
         action == Some(KeepAliveAction::Silent)
     }
 
-    /// Returns what a received packet has revealed about the round-trip time, if anything.
-    pub(super) fn observe_rtt(&mut self, now: Instant) -> Option<RttReport> {
+    /// Processes a packet. Returns what it has revealed about the round-trip time, if anything.
+    pub(super) fn receive(&mut self, now: Instant, packet: ConnectionEvent) -> Option<RttReport> {
+        self.inner.handle_event(packet);
         if self.inner.is_handshaking() || self.inner.is_closed() {
             return None;
         }
         let estimate = self.inner.rtt();
         let monitor = self.rtt.get_or_insert_with(|| RttMonitor::new(now, estimate));
-        let report = monitor.on_received(now, estimate, || {
+        let report = monitor.on_received(now, estimate, self.inner.min_rtt(), || {
             let stats = self.inner.stats();
             stats.udp_tx.bytes + stats.udp_rx.bytes
         });
         (report != RttReport::default()).then_some(report)
+    }
+
+    /// Returns the round-trip time to report.
+    pub(super) fn rtt(&self) -> Duration {
+        self.rtt.as_ref().map_or_else(|| self.inner.rtt(), RttMonitor::estimate)
     }
 
     /// Probes the round-trip time, if that is due.

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant as StdInstant};
 
-use mosaik_proto::ids::LinkId;
+use mosaik_proto::{ids::LinkId, time::Instant};
 use quinn_proto::ConnectionEvent;
 
 use super::{Engine, endpoint::burst, worker_pool::WorkerPool};
@@ -24,19 +24,23 @@ impl Engine {
     }
 
     /// Processes the packets that were set aside, with one parallel job per connection.
-    pub(super) fn receive_in_parallel(&mut self) {
+    pub(super) fn receive_in_parallel(&mut self, now: Instant) {
         let Some(parallelism) =
             self.parallelism.as_mut().filter(|parallelism| !parallelism.arrived.is_empty())
         else {
             return;
         };
         let arrived = std::mem::take(&mut parallelism.arrived).into_iter();
-        let jobs = arrived.filter_map(|(id, packets)| Some((id, self.conns.remove(&id)?, packets)));
-        let done = parallelism.workers.map(jobs.collect(), |(id, mut conn, packets)| {
-            packets.into_iter().for_each(|packet| conn.inner.handle_event(packet));
-            (id, conn)
+        let jobs =
+            arrived.filter_map(|(id, packets)| Some((id, self.conns.remove(&id)?, packets, now)));
+        let done = parallelism.workers.map(jobs.collect(), |(id, mut conn, packets, now)| {
+            let report = packets.into_iter().fold(None, |last, it| conn.receive(now, it).or(last));
+            (id, conn, report)
         });
-        self.conns.extend(done);
+        for (id, conn, report) in done {
+            self.conns.insert(id, conn);
+            self.rtts.extend(report.map(|report| (id, report)));
+        }
     }
 
     /// Sends in parallel if several connections have bulk data. Returns the number of connections
