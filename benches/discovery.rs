@@ -149,8 +149,10 @@ struct Cluster {
 impl Cluster {
     /// Returns the time of the change that makes `done` true.
     fn wait(&mut self, done: impl Fn(&[BTreeSet<String>]) -> bool) -> Result<Instant> {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            let change = self.events.recv_timeout(TIMEOUT).context("the views did not converge")?;
+            let left = deadline.checked_duration_since(Instant::now());
+            let change = left.and_then(|left| self.events.recv_timeout(left).ok()).context("the views did not converge")?;
             let view = &mut self.views[change.observer];
             if change.joined {
                 view.insert(change.member);
