@@ -36,7 +36,8 @@
 //! *unless* the hello is older than the connection. Hellos are ordered by (incarnation, serial): a
 //! later one replaces the connection, and an earlier one is refused as a duplicate. A peer that
 //! restarts with its clock set back has an earlier incarnation, so such a hello also makes the
-//! transport check at once that the connection is alive.
+//! transport check at once that the connection is alive. So does the record of a later process
+//! that arrives by gossip.
 //!
 //! **Channels.** A channel is an ordered byte stream that either side of an admitted connection can
 //! open. Its first byte names the protocol, and thus the core that owns it. Its events go to that
@@ -548,6 +549,7 @@ impl Core for LinksCore {
             Input::EntryChanged(peer) => {
                 self.track_member(env, peer);
                 self.on_entry_changed(env, &peer, out);
+                self.check_restart(env, &peer, out);
             }
             Input::Want { interest, peer, addrs } => self.on_want(env, interest, peer, &addrs, out),
             Input::Unwant { interest, peer } => self.on_unwant(env, interest, peer, out),

@@ -39,7 +39,7 @@ pub const CHANNEL_DEBT: u64 = 256 * 1024;
 pub const CREDIT_DEBT: u64 = 2 * DRAIN_REPORT;
 /// The maximum bytes that a driver may send on a channel before it reports them as `Drained`.
 pub const DRAIN_REPORT: u64 = 32 * 1024;
-/// How long a link is challenged after a hello from an earlier incarnation of its peer.
+/// How long a link is challenged after a sign that its peer has restarted.
 pub(crate) const CHALLENGE: Duration = Duration::from_secs(1);
 /// The idle time after which a challenged link is pinged.
 pub(crate) const CHALLENGE_PING_INTERVAL: Duration = Duration::from_millis(100);

@@ -143,8 +143,7 @@ impl LinksCore {
             // Either the hello is late, or the peer restarted with its clock set back. Only in the
             // second case is the connection dead.
             if self.links[&chosen].order.0 > order.0 {
-                self.timers.set(Timer::Challenge(chosen), Some(env.now.mono + limits::CHALLENGE));
-                self.review_keep_alive(chosen, out);
+                self.challenge(env, chosen, out);
             }
             return Err(CloseCode::DUPLICATE);
         }
@@ -158,6 +157,27 @@ impl LinksCore {
             self.replace(env, chosen, link, succession, out);
         }
         Ok(())
+    }
+
+    /// LINK-05: challenges a peer's connection if the catalog has the record of a later process.
+    /// That process may never dial this node, so no hello would replace the connection.
+    pub(super) fn check_restart(&mut self, env: Env<'_>, peer: &PeerId, out: &mut Outbox<Output>) {
+        let Some(link) = self.paths.get(peer).map(|path| path.link) else { return };
+        let Some(state) = self.links.get(&link) else { return };
+        let Some(entry) = env.catalog.signed(peer) else { return };
+        let is_later = entry.update_version().incarnation > state.order.0;
+        // A running process can raise its incarnation too.
+        let started = entry.started_at().timestamp_millis();
+        if is_later && self.paths.process_start(peer) != Some(started) {
+            // If the peer's clock was set back, the record is the old one and the connection works.
+            self.challenge(env, link, out);
+        }
+    }
+
+    /// LINK-26: makes the transport drop a connection unless its peer responds at once.
+    fn challenge(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
+        self.timers.set(Timer::Challenge(link), Some(env.now.mono + limits::CHALLENGE));
+        self.review_keep_alive(link, out);
     }
 
     /// Closes a connection in favour of a new one. If it still works, its calls finish first.

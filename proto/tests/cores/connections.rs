@@ -113,6 +113,29 @@ fn links_connect_carry_channels_and_report_refusals() {
     assert_reached_all(include_str!("../../src/links/events.rs"), ["Input", "Output"]);
 }
 
+#[test]
+fn link_05_only_the_record_of_a_later_process_challenges_a_link() {
+    use links::{Input, Output};
+    // The catalog has the record of a process that started at `WALL`.
+    for (started, expected) in [(WALL - 1, true), (WALL, false), (WALL + 1, false)] {
+        let mut pair = Pair::new(|me| LinksCore::new(network(), me, Rng::new([1; 32])), |_, _| ());
+        pair.send(0, Input::Local(record("a", |_| ())));
+        pair.send(1, Input::Local(local("b", network(), started).signed().clone()));
+        let peer = id("b");
+        let interest = CoreId::Functions;
+        pair.send(0, Input::Want { interest, peer, addrs: vec![addr(2)] }).wait(1);
+        let rtt = Duration::from_millis(1);
+        let up = |peer, side| Input::LinkUp { link: LINK, peer, side, rtt, binding: [7; 32] };
+        pair.send(1, up(id("a"), Side::Listener)).send(0, up(peer, Side::Dialer));
+        find!(pair.take(0), Output::Connected { link: LINK, .. });
+
+        let outputs = pair.send(0, Input::EntryChanged(peer)).take(0);
+        let is_challenged =
+            outputs.iter().any(|it| matches!(it, Output::KeepAlive(LINK, KeepAlive::Challenged)));
+        assert_eq!(is_challenged, expected, "connected to the process of {started}");
+    }
+}
+
 impl Wired for DiscoveryCore {
     const TIMEOUT: discovery::Input = discovery::Input::Timeout;
 

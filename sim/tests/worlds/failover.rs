@@ -7,7 +7,7 @@ use std::{
 };
 
 use mosaik_driver::discovery::ConfigBuilder;
-use mosaik_proto::time::Instant;
+use mosaik_proto::{inspect::GUEST, time::Instant};
 use mosaik_sim::{
     Failure, Fault, HostId,
     level2::{Bottleneck, Carrier, Host, Network, Paths, World},
@@ -144,5 +144,44 @@ fn restart_with_clock_set_back(carrier: Carrier) -> Result<(), Failure> {
         world.run_for(SECOND * 5 / 4)?;
         assert!(*answered.lock().expect("no panic") > restarted, "{back_ms} ms back, {carrier:?}");
     }
+    Ok(())
+}
+
+/// No node dials a guest, so only gossip tells it that its connection is dead.
+#[test]
+fn link_05_a_guest_is_soon_connected_to_a_node_that_has_restarted() -> Result<(), Failure> {
+    let mut world = World::new(1);
+    world.speak_quic_on_ethernet(Paths::default());
+    let seed = world.spawn_node("seed", |host| async move {
+        let _network = join(&host).await;
+        host.stopping().await;
+    });
+    let node = world.spawn_node("node", |host| async move {
+        let network = join(&host).await;
+        let _handler =
+            network.functions().handler().serve(|n: u8, _| async move { Ok::<_, ()>(n) });
+        host.stopping().await;
+    });
+    let answered = Arc::new(Mutex::new(false));
+    let shared = Arc::clone(&answered);
+    world.spawn_node("guest", move |host| {
+        let answered = Arc::clone(&shared);
+        async move {
+            let builder = host.network("failover").with_bootstrap(host.endpoint_of(seed));
+            let network = builder.with_tags(GUEST).build().await.expect("a node");
+            let caller = network.functions().caller::<u8, u8, ()>().build();
+            caller.call(1).await.expect("a response");
+            host.sleep(CALL_AT).await;
+            caller.call(2).await.expect("a response");
+            *answered.lock().expect("no panic") = true;
+            host.stopping().await;
+        }
+    });
+    world.run_for(CALL_AT - SECOND / 100)?;
+    world.inject(Fault::Crash(node));
+    world.place(node, [198, 51, 100, 1].into(), None);
+    world.inject(Fault::Start(node));
+    world.run_for(2 * SECOND)?;
+    assert!(*answered.lock().expect("no panic"), "the guest still uses the old connection");
     Ok(())
 }
