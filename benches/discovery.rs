@@ -152,7 +152,9 @@ impl Cluster {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let left = deadline.checked_duration_since(Instant::now());
-            let change = left.and_then(|left| self.events.recv_timeout(left).ok()).context("the views did not converge")?;
+            let change = left
+                .and_then(|left| self.events.recv_timeout(left).ok())
+                .context("the views did not converge")?;
             let view = &mut self.views[change.observer];
             if change.joined {
                 view.insert(change.member);

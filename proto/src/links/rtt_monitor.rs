@@ -2,7 +2,7 @@
 //!
 //! QUIC's estimate moves by an eighth per acknowledgement, so keep-alives reveal a change but would
 //! take minutes to measure it. The monitor keeps its own estimate from the same samples. Queues and
-//! busy processors only add delay, so a confirmed shorter time replaces it. A longer one is probed
+//! busy processors only add delay, so a clearly shorter time replaces it. A longer one is probed
 //! until the estimate has followed it, which QUIC's timers need too.
 
 use core::time::Duration;
@@ -13,6 +13,8 @@ use crate::{limits, time::Instant};
 const SMOOTHING: u32 = 8;
 /// The multiple of the jitter up to which a deviation is no sign of a change.
 const JITTER_FACTOR: u32 = 6;
+/// The factor by which a single sample must be below the estimate while the jitter is unknown.
+const SETUP_DROP: u32 = 4;
 /// The time by which a peer delays the acknowledgement of a single packet (RFC 9000, section 18.2).
 const ACK_DELAY: Duration = Duration::from_millis(25);
 
@@ -42,6 +44,8 @@ pub struct RttMonitor {
     probed: Instant,
     /// What was sent at `sampled` and has not been acknowledged.
     request: Option<Request>,
+    /// The consecutive samples that were taken for delayed acknowledgements.
+    delayed_acks: u8,
     /// The end of the connection's setup, during which samples measure the processors.
     settled: Instant,
     /// True if a sample of the setup has deviated, and no probe has followed yet.
@@ -65,6 +69,7 @@ impl RttMonitor {
             interval: limits::RTT_STALE,
             probed: now,
             request: None,
+            delayed_acks: 0,
             settled: now + limits::RTT_CONFIRM,
             is_unverified: false,
         }
@@ -85,14 +90,20 @@ impl RttMonitor {
         }
         // On a new path, QUIC's estimate jumps, which looks like a sample below the lowest.
         let sample = (smoothed * SMOOTHING).saturating_sub(before * (SMOOTHING - 1)).max(min_rtt);
-        let sample = if self.is_delayed_ack(now, sample) { self.estimate } else { sample };
-        let has_dropped = self.request.take() == Some(Request::DecidingProbe)
-            && sample + self.threshold() < self.estimate;
+        let is_delayed = self.is_delayed_ack(now, sample);
+        self.delayed_acks = if is_delayed { self.delayed_acks.saturating_add(1) } else { 0 };
+        let sample = if is_delayed { self.estimate } else { sample };
+        let has_dropped = match self.request.take() {
+            Some(Request::SetupProbe) => sample * SETUP_DROP < self.estimate,
+            Some(Request::DropProbe) => sample + self.threshold() < self.estimate,
+            Some(Request::Ping | Request::Probe) | None => false,
+        };
         self.on_sample(now, sample);
         if has_dropped {
             self.restart_from(sample);
         }
-        let estimate = ((self.estimate * (SMOOTHING - 1) + sample) / SMOOTHING).min(smoothed);
+        let estimate = (self.estimate * (SMOOTHING - 1) + sample) / SMOOTHING;
+        let estimate = estimate.max(min_rtt).min(smoothed);
         self.estimate = estimate;
         let floor = self.track_rise(now, sample, traffic);
         if self.rise.is_some() {
@@ -112,7 +123,9 @@ impl RttMonitor {
 
     /// Records a keep-alive ping. Returns true if it should be a probe.
     pub fn on_ping(&mut self, now: Instant) -> bool {
-        let is_probe = self.can_hide_change() && now.since(self.probed) >= limits::RTT_EXACT;
+        // A peer that acknowledges at once on a longer path looks like one that delays.
+        let is_in_doubt = self.can_hide_change() || self.delayed_acks > 1;
+        let is_probe = is_in_doubt && now.since(self.probed) >= limits::RTT_EXACT;
         self.on_request(now, if is_probe { Request::Probe } else { Request::Ping });
         is_probe
     }
@@ -121,9 +134,14 @@ impl RttMonitor {
     pub fn poll(&mut self, now: Instant) -> bool {
         let is_due = self.deadline() <= now;
         if is_due {
-            let is_falling = self.interval == limits::RTT_FOLLOW && !self.deviation.is_up;
-            let decides = core::mem::take(&mut self.is_unverified) || is_falling;
-            self.on_request(now, if decides { Request::DecidingProbe } else { Request::Probe });
+            let request = if core::mem::take(&mut self.is_unverified) {
+                Request::SetupProbe
+            } else if self.interval == limits::RTT_FOLLOW && !self.deviation.is_up {
+                Request::DropProbe
+            } else {
+                Request::Probe
+            };
+            self.on_request(now, request);
         }
         is_due
     }
@@ -247,13 +265,23 @@ pub struct RttReport {
     pub floor: Option<Duration>,
 }
 
+impl RttReport {
+    /// Adds a later report to one that has not been delivered.
+    pub fn merge(&mut self, later: Self) {
+        self.estimate = later.estimate.or(self.estimate);
+        self.floor = later.floor.or(self.floor);
+    }
+}
+
 /// What was sent to obtain a sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Request {
     Ping,
     Probe,
-    /// A probe whose sample replaces the estimate if it is lower.
-    DecidingProbe,
+    /// The probe after a setup whose samples deviated.
+    SetupProbe,
+    /// A probe after two downward deviations.
+    DropProbe,
 }
 
 /// The distance of a sample from the estimate before it.
@@ -313,6 +341,7 @@ mod tests {
         smoothed: Duration,
         min_rtt: Duration,
         reported: Duration,
+        ack_delay: Duration,
     }
 
     impl Connection {
@@ -320,8 +349,14 @@ mod tests {
         fn after_slow_setup() -> Self {
             let rtt = Duration::from_millis(170);
             let monitor = RttMonitor::new(Instant::ZERO, rtt);
-            let mut it =
-                Self { now: Instant::ZERO, monitor, smoothed: rtt, min_rtt: rtt, reported: rtt };
+            let mut it = Self {
+                now: Instant::ZERO,
+                monitor,
+                smoothed: rtt,
+                min_rtt: rtt,
+                reported: rtt,
+                ack_delay: ACK_DELAY,
+            };
             for sample_ms in [60, 400, 70, 60] {
                 it.acknowledge(Duration::from_millis(sample_ms), Duration::ZERO);
             }
@@ -345,17 +380,17 @@ mod tests {
                 self.now = self.monitor.deadline().min(self.now + limits::QUIET_PING_INTERVAL);
                 let is_probe = self.monitor.poll(self.now) || self.monitor.on_ping(self.now);
                 probes += u32::from(is_probe);
-                self.acknowledge(rtt, if is_probe { Duration::ZERO } else { ACK_DELAY });
+                self.acknowledge(rtt, if is_probe { Duration::ZERO } else { self.ack_delay });
             }
             probes
         }
     }
 
     #[test]
-    fn link_43_one_probe_corrects_a_slow_setup() {
-        for rtt in [Duration::from_micros(200), Duration::from_millis(50)] {
+    fn link_43_one_probe_corrects_a_slow_setup_unless_it_may_be_jitter() {
+        for (rtt, probes) in [(Duration::from_micros(200), 1), (Duration::from_millis(50), 3)] {
             let mut connection = Connection::after_slow_setup();
-            assert_eq!(connection.idle(rtt), 1);
+            assert_eq!(connection.idle(rtt), probes);
             assert_eq!(connection.reported.abs_diff(rtt).as_micros(), 0);
         }
     }
@@ -372,12 +407,22 @@ mod tests {
     }
 
     #[test]
+    fn link_43_a_peer_that_never_delays_cannot_hide_a_longer_path() {
+        let mut connection = Connection::after_slow_setup();
+        connection.idle(Duration::from_millis(1));
+        connection.ack_delay = Duration::ZERO;
+        connection.idle(Duration::from_millis(28));
+        connection.idle(Duration::from_millis(28));
+        assert!(connection.reported > Duration::from_millis(24), "{:?}", connection.reported);
+    }
+
+    #[test]
     fn link_43_a_migration_reports_no_time_below_that_of_the_new_path() {
-        let mut monitor = RttMonitor::new(Instant::ZERO, Duration::from_millis(333));
-        let now = monitor.deadline();
-        assert!(monitor.poll(now));
+        let mut connection = Connection::after_slow_setup();
+        connection.idle(Duration::from_millis(1));
         let rtt = Duration::from_millis(80);
-        assert_eq!(monitor.on_received(now + rtt, rtt, rtt, || 0).estimate, Some(rtt));
+        let report = connection.monitor.on_received(connection.now + 2 * rtt, rtt, rtt, || 0);
+        assert_eq!(report.estimate, Some(rtt));
     }
 
     #[test]

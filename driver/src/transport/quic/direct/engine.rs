@@ -520,7 +520,11 @@ impl Engine {
                         Some(parallelism) if parallelism.bulk || conn.inner.is_handshaking() => {
                             parallelism.arrived.entry(id).or_default().push(event);
                         }
-                        _ => self.rtts.extend(conn.receive(now, event).map(|it| (id, it))),
+                        _ => {
+                            if let Some(report) = conn.receive(now, event) {
+                                self.rtts.entry(id).or_default().merge(report);
+                            }
+                        }
                     }
                     if elsewhere && conn.inner.remote_address() == meta.addr {
                         conn.on_path_changed();

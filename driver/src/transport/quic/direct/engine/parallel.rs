@@ -34,12 +34,15 @@ impl Engine {
         let jobs =
             arrived.filter_map(|(id, packets)| Some((id, self.conns.remove(&id)?, packets, now)));
         let done = parallelism.workers.map(jobs.collect(), |(id, mut conn, packets, now)| {
-            let report = packets.into_iter().fold(None, |last, it| conn.receive(now, it).or(last));
-            (id, conn, report)
+            let reports: Vec<_> =
+                packets.into_iter().filter_map(|packet| conn.receive(now, packet)).collect();
+            (id, conn, reports)
         });
-        for (id, conn, report) in done {
+        for (id, conn, reports) in done {
             self.conns.insert(id, conn);
-            self.rtts.extend(report.map(|report| (id, report)));
+            for report in reports {
+                self.rtts.entry(id).or_default().merge(report);
+            }
         }
     }
 
