@@ -294,7 +294,11 @@ impl Repairs {
         };
         self.background.call_at(self.background.now() + time, cancel, move || alarm.send(()));
         async move {
-            fired.await;
+            // A runtime that shuts down drops its timers. If that ended a sleep, a loop of them
+            // would never yield, and the runtime would wait for it forever.
+            if fired.await.is_none() {
+                std::future::pending::<()>().await;
+            }
             drop(guard);
         }
     }
@@ -307,5 +311,34 @@ fn reading_time(bytes: u64) -> Duration {
 impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.path.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use mosaik_proto::time::Instant;
+    use mosaik_storage::internal::{Backend, Cancel, Work};
+
+    use super::*;
+
+    /// A runtime that drops all work.
+    struct ShuttingDown;
+
+    impl Backend for ShuttingDown {
+        fn now(&self) -> Instant {
+            Instant::ZERO
+        }
+
+        fn run(&self, _: Work) {}
+
+        fn call_at(&self, _: Instant, _: Cancel, _: Work) {}
+    }
+
+    #[test]
+    fn checks_yield_to_a_runtime_that_shuts_down() {
+        let repairs = Repairs::new(Background::new(ShuttingDown), None, Counter::noop());
+        assert_eq!(repairs.sleep(PATIENCE).now_or_never(), None);
+        assert_eq!(repairs.run(Vec::new).now_or_never(), None);
     }
 }
