@@ -18,5 +18,6 @@ mod test_scopes;
 mod ticket_clocks;
 mod tickets;
 mod trait_bounds;
+mod valgrind;
 mod watched_files;
 mod weak_validators;

@@ -44,6 +44,20 @@ pub fn in_own_namespace(module: &str, test: &str, setup: &str) -> bool {
     run_in_child(command, module, test)
 }
 
+/// Runs a test like [`in_own_process`], under Valgrind. Skips the test if that is not installed.
+pub fn under_valgrind(module: &str, test: &str) -> bool {
+    if env::var_os(CHILD_MARKER).is_some() {
+        return true;
+    }
+    if Command::new("valgrind").arg("--version").output().is_err() {
+        skip("needs valgrind");
+        return false;
+    }
+    let mut command = Command::new("valgrind");
+    command.arg("--tool=none").arg(env::current_exe().expect("the test binary has a path"));
+    run_in_child(command, module, test)
+}
+
 /// A command that runs its arguments in a new network namespace, inside a user namespace if this
 /// user needs one. `None` if neither is allowed; the test is then skipped.
 pub fn unshare_net() -> Option<Command> {
