@@ -60,6 +60,11 @@ pub mod invariants {
     pub use crate::support::invariants::*;
 }
 
+/// Maps, sets and sorting that compile to little code.
+pub mod sorted {
+    pub use crate::support::sorted::*;
+}
+
 /// Links and bulk data over TCP.
 pub mod tcp {
     pub use crate::tcp::*;

@@ -15,4 +15,5 @@ pub(crate) mod meter;
 pub(crate) mod paths;
 pub mod refusals;
 pub(crate) mod resources;
+pub(crate) mod sorted;
 pub(crate) mod token_bucket;
