@@ -4,7 +4,7 @@
 //! keys are `name ‖ family ‖ hash of the schema`, one for each version of the types that has
 //! written.
 
-use std::{collections::BTreeSet, ops::Bound, vec::Vec};
+use std::{ops::Bound, vec::Vec};
 
 use bytes::Bytes;
 use mosaik_driver::{Datum, internal::Versioned};
@@ -16,6 +16,7 @@ use mosaik_proto::{
     },
     groups::Schema,
     ids::StoreId,
+    internal::sorted::SortedSet,
     wire,
 };
 use serde::{Deserialize, Serialize};
@@ -127,7 +128,7 @@ impl Declaration {
     }
 
     /// Returns the ids of all collections in the catalog.
-    pub(crate) fn parts(catalog: &Table) -> BTreeSet<Part> {
+    pub(crate) fn parts(catalog: &Table) -> SortedSet<Part> {
         catalog.iter().filter_map(|(_, record)| Some(wire::decode_first(record).ok()?.0)).collect()
     }
 

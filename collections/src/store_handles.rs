@@ -1,7 +1,7 @@
 //! What the state machine of a store shares with the handles on its node.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     hash::Hash,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
@@ -11,7 +11,7 @@ use std::{
 };
 
 use mosaik_driver::groups::{self, Index};
-use mosaik_proto::{collections::Blob, inspect::Collection};
+use mosaik_proto::{collections::Blob, inspect::Collection, internal::sorted::SortedMap};
 
 use crate::{Version, part_id::Part};
 
@@ -31,7 +31,7 @@ pub(crate) struct StoreHandles {
     /// The current generation of each collection that has a binding, by its prefix in the catalog.
     generations: Mutex<HashMap<Blob, Weak<Generation>>>,
     /// The number of handles that read each collection.
-    readers: Mutex<BTreeMap<Part, usize>>,
+    readers: Mutex<SortedMap<Part, usize>>,
 }
 
 /// One collection of a store, from its creation to its deletion.

@@ -15,7 +15,6 @@ mod tests;
 
 use std::{
     any::Any,
-    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError, RwLock},
     vec::Vec,
 };
@@ -39,7 +38,11 @@ use mosaik_proto::{
     discovery::Abilities,
     ids::UniqueId,
     inspect::JobQueue,
-    internal::{encoded_len, invariants::Check},
+    internal::{
+        encoded_len,
+        invariants::Check,
+        sorted::{SortedMap, SortedSet},
+    },
     wire,
 };
 use serde::{Deserialize, Serialize};
@@ -290,7 +293,7 @@ fn bytes_of(replica: &dyn AnyReplica) -> Vec<u8> {
     bytes
 }
 
-type Parts = BTreeMap<Part, Box<dyn AnyReplica>>;
+type Parts = SortedMap<Part, Box<dyn AnyReplica>>;
 
 /// The state machine of a store on one member.
 pub(crate) struct StoreMachine {
@@ -311,7 +314,7 @@ pub(crate) struct StoreMachine {
     unchanged_since: Option<Index>,
     histories: HistoryBudget,
     /// The kinds of which all collections with data are in the catalog.
-    claimed_kinds: Mutex<BTreeSet<Kind>>,
+    claimed_kinds: Mutex<SortedSet<Kind>>,
 }
 
 impl StoreMachine {

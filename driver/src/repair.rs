@@ -12,7 +12,7 @@
 mod schedule;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     future::Future,
     path::{Path, PathBuf},
@@ -25,6 +25,7 @@ use futures_util::future::{Either, select};
 use metrics::Counter;
 use mosaik_proto::{
     ids::GroupId,
+    internal::sorted::SortedMap,
     raft::{Lineage, Run},
 };
 use mosaik_storage::internal::{Background, Directory, Request, Verifier};
@@ -53,13 +54,13 @@ pub(crate) struct Repairs {
     background: Background,
     data_dir: Option<PathBuf>,
     count: Counter,
-    open: Mutex<BTreeMap<GroupId, Entry>>,
+    open: Mutex<SortedMap<GroupId, Entry>>,
     /// The open stores in which a read has failed.
     suspects: Watched<BTreeSet<GroupId>>,
     /// The open stores whose repair has failed.
     retries: Watched<BTreeSet<GroupId>>,
     /// The stores with damage that was logged and remains.
-    unrepaired: Mutex<BTreeMap<GroupId, StoreError>>,
+    unrepaired: Mutex<SortedMap<GroupId, StoreError>>,
 }
 
 /// The store of a group or an eventual collection, whose contents are also in memory.

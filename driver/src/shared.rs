@@ -12,7 +12,7 @@ pub(crate) mod rankings;
 pub(crate) mod zones;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     fmt,
     panic::{RefUnwindSafe, UnwindSafe},
     pin::pin,
@@ -32,6 +32,7 @@ use mosaik_proto::{
     },
     groups::{Fact, MemberOptions},
     ids::{RequestId, StreamId, TypeMark},
+    internal::sorted::{SortedMap, SortedSet},
     links::{LinkLimits, Policy},
     node::{self, NodeCore},
     raft::Founders,
@@ -119,7 +120,7 @@ struct PendingInput {
     limits: Option<LinkLimits>,
     found: Vec<EndpointAddr>,
     /// The latest DNS and connection state of each seed host whose state changed.
-    seeds: BTreeMap<String, NamedSeed>,
+    seeds: SortedMap<String, NamedSeed>,
     /// The other events of the initial peer search, each of which happens only once.
     search: Vec<SearchEvent>,
     /// Pending queries from the application.
@@ -170,7 +171,7 @@ pub(crate) struct Shared {
     pub(crate) backoff: mosaik_proto::streams::Backoff,
     /// True if mistakes in the access settings are errors instead of warnings.
     pub(crate) strict: bool,
-    logged_weaknesses: Mutex<BTreeSet<String>>,
+    logged_weaknesses: Mutex<SortedSet<String>>,
     local: LocalState,
     queue: InputQueue,
 }

@@ -43,7 +43,7 @@ mod tail;
 mod transfer;
 mod vector;
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -65,7 +65,7 @@ use crate::{
     core::{Core, Outbox},
     ids::{ChannelId, GroupId, PeerId},
     rng::Rng,
-    support::{channels::Opened, resources::Resources},
+    support::{channels::Opened, resources::Resources, sorted::SortedMap},
     time::{Instant, TimerQueue, earliest},
     wire::CloseCode,
 };
@@ -73,7 +73,7 @@ use crate::{
 /// The replicas of eventual collections on one node. See the module's documentation.
 #[derive(Debug)]
 pub struct Replicas {
-    collections: BTreeMap<GroupId, Collection>,
+    collections: SortedMap<GroupId, Collection>,
     timers: TimerQueue<GroupId>,
     shared: Shared,
     phase: Phase,
@@ -92,7 +92,7 @@ impl Replicas {
     pub const fn new(me: PeerId, rng: Rng) -> Self {
         let shared = Shared::new(me, rng);
         Self {
-            collections: BTreeMap::new(),
+            collections: SortedMap::new(),
             timers: TimerQueue::new(),
             shared,
             phase: Phase::Running,

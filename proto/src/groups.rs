@@ -102,11 +102,7 @@ mod tombstone_delivery;
 mod tombstones;
 pub(crate) mod write_history;
 
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 use bytes::Bytes;
 
@@ -151,7 +147,7 @@ use crate::{
     ids::{ChannelId, GroupId, PeerId},
     limits, raft,
     rng::Rng,
-    support::{channels::Opened, refusals::By, resources::Resources},
+    support::{channels::Opened, refusals::By, resources::Resources, sorted::SortedMap},
     time::{Instant, earliest},
     wire::CloseCode,
 };
@@ -161,13 +157,13 @@ use crate::{
 #[derive(Debug)]
 pub struct GroupsCore {
     me: PeerId,
-    groups: BTreeMap<GroupId, Group>,
+    groups: SortedMap<GroupId, Group>,
     /// Maps legacy group ids and schema family ids to current group ids.
-    former: BTreeMap<GroupId, GroupId>,
+    former: SortedMap<GroupId, GroupId>,
     /// The schemas of groups that are about to be joined.
-    schemas: BTreeMap<GroupId, Versioned>,
+    schemas: SortedMap<GroupId, Versioned>,
     /// Groups to rejoin as soon as their pending leave completes.
-    rejoin: BTreeMap<GroupId, Box<GroupConfig>>,
+    rejoin: SortedMap<GroupId, Box<GroupConfig>>,
     shared: Shared,
     /// True once the node is shutting down and refuses to join groups.
     shutting_down: bool,
@@ -181,10 +177,10 @@ impl GroupsCore {
     pub const fn new(me: PeerId, rng: Rng) -> Self {
         Self {
             me,
-            groups: BTreeMap::new(),
-            former: BTreeMap::new(),
-            schemas: BTreeMap::new(),
-            rejoin: BTreeMap::new(),
+            groups: SortedMap::new(),
+            former: SortedMap::new(),
+            schemas: SortedMap::new(),
+            rejoin: SortedMap::new(),
             shared: Shared::new(rng),
             shutting_down: false,
             left_pending: false,

@@ -88,10 +88,7 @@ pub(crate) mod rtt_monitor;
 mod secrets;
 mod trial;
 
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, BTreeSet},
-};
+use alloc::{boxed::Box, collections::BTreeSet};
 
 #[doc(hidden)]
 pub use self::compat::{Action, Event, Interest, Links};
@@ -118,6 +115,7 @@ use crate::{
     support::{
         refusals::{By, Refusals},
         resources::Resources,
+        sorted::SortedMap,
     },
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader},
@@ -222,12 +220,12 @@ pub struct LinksCore {
     local: Option<SignedPeerEntry>,
     /// Serial number of our next hello.
     serial: u64,
-    links: BTreeMap<LinkId, Link>,
+    links: SortedMap<LinkId, Link>,
     /// The number of incoming connections still in their handshake. Outgoing ones are not counted,
     /// so that unadmitted peers cannot block our dials.
     pending_handshakes: usize,
     /// The chosen connection to each peer (INV-LINK-1).
-    chosen: BTreeMap<PeerId, LinkId>,
+    chosen: SortedMap<PeerId, LinkId>,
     draining: Draining,
     paths: Paths,
     channels: Channels,
@@ -245,7 +243,7 @@ pub struct LinksCore {
     /// True once the warning about another node using our key has been logged.
     warned_key_reuse: bool,
     /// Wanted peers whose last dial failed, with the error.
-    unreachable: BTreeMap<PeerId, (DialError, Instant)>,
+    unreachable: SortedMap<PeerId, (DialError, Instant)>,
     closed: bool,
 }
 
@@ -258,9 +256,9 @@ impl LinksCore {
             me,
             local: None,
             serial: 0,
-            links: BTreeMap::new(),
+            links: SortedMap::new(),
             pending_handshakes: 0,
-            chosen: BTreeMap::new(),
+            chosen: SortedMap::new(),
             draining: Draining::new(),
             paths: Paths::default(),
             channels: Channels::default(),
@@ -275,7 +273,7 @@ impl LinksCore {
             awaited_seeds: None,
             mismatch_log: MismatchLog::default(),
             warned_key_reuse: false,
-            unreachable: BTreeMap::new(),
+            unreachable: SortedMap::new(),
             closed: false,
         }
     }

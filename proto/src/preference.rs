@@ -23,10 +23,7 @@ mod damping;
 mod ranking;
 mod rtt_history;
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 pub use self::ranking::Ranking;
@@ -38,7 +35,7 @@ use crate::{
     discovery::{Catalog, Location, PeerEntry},
     ids::PeerId,
     limits,
-    support::paths::Paths,
+    support::{paths::Paths, sorted::SortedMap},
     time::Instant,
 };
 
@@ -48,7 +45,7 @@ pub(crate) struct Selection {
     ranking: Ranking,
     /// How many peers are used at a time.
     places: usize,
-    candidates: BTreeMap<PeerId, Candidate>,
+    candidates: SortedMap<PeerId, Candidate>,
     /// The best usable candidates, as of the last review.
     chosen: BTreeSet<PeerId>,
     /// The confirmed peers. One that fails or leaves stays here until another takes its place.
@@ -75,7 +72,7 @@ impl Selection {
         Self {
             ranking,
             places: places.max(1),
-            candidates: BTreeMap::new(),
+            candidates: SortedMap::new(),
             chosen: BTreeSet::new(),
             in_use: BTreeSet::new(),
             best_rank: u32::MAX,
@@ -209,8 +206,8 @@ impl Selection {
 
     /// PREF-08: returns the tier of each usable candidate. Calls try the lowest tier first, and are
     /// spread within it.
-    pub(crate) fn tiers(&self, me: &PeerId) -> BTreeMap<PeerId, u32> {
-        let mut tiers = BTreeMap::new();
+    pub(crate) fn tiers(&self, me: &PeerId) -> SortedMap<PeerId, u32> {
+        let mut tiers = SortedMap::new();
         let mut tier = 0;
         let mut first_of_tier = None;
         for peer in self.order(me) {

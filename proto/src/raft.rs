@@ -78,10 +78,7 @@ mod stored;
 mod throttle;
 mod voters;
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 #[doc(hidden)]
@@ -110,6 +107,7 @@ use crate::{
     core::{Core, Outbox},
     limits,
     rng::Rng,
+    support::sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -166,9 +164,9 @@ pub struct RaftCore {
     /// The initial send allowance in bytes for each follower, until its channel reports free room.
     /// Unlimited if pacing is off.
     first_channel_room: usize,
-    peers: BTreeMap<Seat, Peer>,
+    peers: SortedMap<Seat, Peer>,
     /// The replica ids of all connected peers, in any cluster of the group.
-    known_replicas: BTreeSet<Seat>,
+    known_replicas: SortedSet<Seat>,
     placement: Placement,
     store: Store,
     reads: Reads,
@@ -217,8 +215,8 @@ impl RaftCore {
             vote_floor: Position::default(),
             thrifty: false,
             first_channel_room: usize::MAX,
-            peers: BTreeMap::new(),
-            known_replicas: BTreeSet::new(),
+            peers: SortedMap::new(),
+            known_replicas: SortedSet::new(),
             placement: Placement::default(),
             store,
             reads,

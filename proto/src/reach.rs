@@ -65,8 +65,6 @@ mod status;
 mod tests;
 pub(crate) mod transports;
 
-use alloc::collections::BTreeMap;
-
 pub use self::address_votes::is_private;
 use self::{
     addresses::Addresses,
@@ -89,7 +87,7 @@ use crate::{
     core::{Core, Outbox},
     ids::{ChannelId, LinkId, PeerId},
     rng::Rng,
-    support::{channels::ChannelEvent, paths::DownReason, resources::Resources},
+    support::{channels::ChannelEvent, paths::DownReason, resources::Resources, sorted::SortedMap},
     time::{Instant, TimerQueue},
     wire::{self, CloseCode, Frame},
 };
@@ -103,7 +101,7 @@ pub struct ReachCore {
     addresses: Addresses,
     checks: Checks,
     publisher: Publisher,
-    attempts: BTreeMap<PeerId, Attempt>,
+    attempts: SortedMap<PeerId, Attempt>,
     rounds: Rounds,
     udp: UdpHistory,
     legs: Legs,
@@ -124,7 +122,7 @@ impl ReachCore {
             addresses: Addresses::default(),
             checks: Checks::default(),
             publisher: Publisher::default(),
-            attempts: BTreeMap::new(),
+            attempts: SortedMap::new(),
             rounds: Rounds::default(),
             udp: UdpHistory::default(),
             legs: Legs::default(),

@@ -104,10 +104,7 @@ mod unacked_jobs;
 mod unsent_items;
 mod withheld;
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -127,7 +124,13 @@ use crate::{
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId},
     limits,
     rng::Rng,
-    support::{channels::Opened, paths::DownReason, refusals::By, resources::Resources},
+    support::{
+        channels::Opened,
+        paths::DownReason,
+        refusals::By,
+        resources::Resources,
+        sorted::{SortedMap, SortedSet},
+    },
     time::{Instant, earliest},
     wire::CloseCode,
 };
@@ -150,13 +153,13 @@ pub use self::{
 #[derive(Debug)]
 pub struct StreamsCore {
     me: PeerId,
-    producers: BTreeMap<ProducerId, Producer>,
+    producers: SortedMap<ProducerId, Producer>,
     /// The open producer of each stream. Closing producers are not included.
-    serving: BTreeMap<StreamId, ProducerId>,
+    serving: SortedMap<StreamId, ProducerId>,
     /// Producers that are closing.
-    closing: BTreeSet<(StreamId, ProducerId)>,
-    consumers: BTreeMap<ConsumerId, Consumer>,
-    by_stream: BTreeSet<(StreamId, ConsumerId)>,
+    closing: SortedSet<(StreamId, ProducerId)>,
+    consumers: SortedMap<ConsumerId, Consumer>,
+    by_stream: SortedSet<(StreamId, ConsumerId)>,
     shared: Shared,
     last_incarnation: u64,
     /// True if a consumer has ever subscribed to this node's own producers.
@@ -169,11 +172,11 @@ impl StreamsCore {
     pub const fn new(me: PeerId, rng: Rng) -> Self {
         Self {
             me,
-            producers: BTreeMap::new(),
-            serving: BTreeMap::new(),
-            closing: BTreeSet::new(),
-            consumers: BTreeMap::new(),
-            by_stream: BTreeSet::new(),
+            producers: SortedMap::new(),
+            serving: SortedMap::new(),
+            closing: SortedSet::new(),
+            consumers: SortedMap::new(),
+            by_stream: SortedSet::new(),
             shared: Shared::new(rng),
             last_incarnation: 0,
             follows_own: false,
@@ -302,7 +305,7 @@ impl StreamsCore {
         if peer == self.me && !self.follows_own {
             return;
         }
-        let mut concerned: BTreeSet<_> = self.shared.followers.of(&peer).chain(ranking).collect();
+        let mut concerned: SortedSet<_> = self.shared.followers.of(&peer).chain(ranking).collect();
         if let Some(entry) = entry {
             for stream in entry.streams().iter().chain(entry.hidden_streams()) {
                 concerned.extend(self.consumers_of(*stream));

@@ -5,16 +5,14 @@
 //! that advertise [`Abilities::SPANS`]. Logs, storage and all other peers therefore see the same
 //! bytes with and without tracing.
 
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{collections::VecDeque, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     discovery::{Abilities, PeerEntry},
     limits,
+    support::sorted::SortedMap,
 };
 
 /// The maximum encoded size of a list of [`limits::SPANS_PER_FRAME`] spans.
@@ -41,7 +39,7 @@ pub(crate) fn wants_spans(peer: Option<&PeerEntry>) -> bool {
 /// number within it.
 #[derive(Debug, Default)]
 pub struct SpanTable {
-    spans: BTreeMap<(u64, u64), SpanContext>,
+    spans: SortedMap<(u64, u64), SpanContext>,
     /// Keys in the order of their arrival.
     order: VecDeque<(u64, u64)>,
 }

@@ -28,13 +28,12 @@ pub mod signals;
 pub mod stream_signals;
 pub mod versions;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use mosaik_proto::{
     PeerId,
     discovery::{Change as CatalogChange, Tombstone},
     groups::{Counter as GroupCounter, Output},
     ids::{ConsumerId, SubscriptionId},
+    internal::sorted::{SortedMap, SortedSet},
     links::Counter as LinkCounter,
     node::{Action, Event},
     streams::{Change, Counter as StreamCounter, Delivery, Owner, State},
@@ -73,12 +72,12 @@ pub struct Checkers {
     /// Checks the bounds of queues.
     pub bounds: bounds::Bounds,
     /// Leave messages that take effect once their process has left all of its groups.
-    farewells: BTreeMap<Process, Tombstone>,
+    farewells: SortedMap<Process, Tombstone>,
     /// The processes with an open eventual collection, which also delays their leave message.
-    pub(crate) replicas: BTreeSet<Process>,
+    pub(crate) replicas: SortedSet<Process>,
     refused: u64,
     /// Subscriptions to a hostile host, whose items are not checked for order.
-    strange: BTreeSet<Place>,
+    strange: SortedSet<Place>,
     /// True if some hosts break the protocol on purpose: nodes may then report them for it.
     pub hostile: bool,
 }

@@ -7,7 +7,7 @@
 
 mod frames;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -15,6 +15,7 @@ use mosaik_proto::{
     crypto::SecretKey,
     discovery::{EndpointAddr, LocalEntry, PeerEntry, PeerEntryVersion},
     ids::{ChannelId, LinkId, Side, StreamId},
+    internal::sorted::SortedMap,
     node::{Action, Event},
     rng::Rng,
     time::UnixMillis,
@@ -62,10 +63,10 @@ pub(crate) struct Hostile {
     entry: LocalEntry,
     rng: Rng,
     targets: Vec<EndpointAddr>,
-    links: BTreeMap<LinkId, Link>,
-    channels: BTreeMap<ChannelId, LinkId>,
+    links: SortedMap<LinkId, Link>,
+    channels: SortedMap<ChannelId, LinkId>,
     /// The next number on each channel where the host acts as a producer.
-    said: BTreeMap<ChannelId, u64>,
+    said: SortedMap<ChannelId, u64>,
     next_channel: u64,
     serial: u64,
     ghosts: Vec<LocalEntry>,
@@ -104,9 +105,9 @@ impl Hostile {
             entry,
             rng,
             targets,
-            links: BTreeMap::new(),
-            channels: BTreeMap::new(),
-            said: BTreeMap::new(),
+            links: SortedMap::new(),
+            channels: SortedMap::new(),
+            said: SortedMap::new(),
             next_channel: 0,
             serial: 0,
             ghosts: Vec::new(),

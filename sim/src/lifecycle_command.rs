@@ -1,8 +1,9 @@
 //! The command `lifecycle`.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use clap::Args;
+use mosaik_proto::internal::sorted::SortedMap;
 use mosaik_sim::{
     catch,
     level2::{Lifecycle, Step},
@@ -34,7 +35,7 @@ impl Sweep {
             (catch(|| run.run()), format!("{:?}", run.steps), arguments)
         });
         println!("{results}; {} acknowledged writes", results.sum(|it| it.acknowledged));
-        let mut outages = BTreeMap::<Step, Vec<Duration>>::new();
+        let mut outages = SortedMap::<Step, Vec<Duration>>::new();
         for (step, time) in results.passed.iter().flat_map(|report| &report.outages) {
             outages.entry(*step).or_default().push(*time);
         }

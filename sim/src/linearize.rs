@@ -36,7 +36,9 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, fmt, hash::Hash};
+use std::{fmt, hash::Hash};
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use self::search::{Found, Search};
 pub use self::{
@@ -238,7 +240,7 @@ pub fn check<M: Model>(
 /// Returns the first key whose history is not linearizable or exceeds `bounds`.
 pub fn check_each<K: Ord + Clone + fmt::Debug, M: Model>(
     model: &M,
-    histories: &BTreeMap<K, History<M>>,
+    histories: &SortedMap<K, History<M>>,
     bounds: &Bounds,
 ) -> Result<Effort, KeyComplaint<K>> {
     let mut effort = Effort::default();

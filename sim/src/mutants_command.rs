@@ -1,8 +1,9 @@
 //! The `mutants` command, which exists only in the build that `cargo xtask mutants` makes.
 
-use std::collections::BTreeSet;
-
-use mosaik_proto::mutant::{Mutant, select};
+use mosaik_proto::{
+    internal::sorted::SortedSet,
+    mutant::{Mutant, select},
+};
 use mosaik_sim::scenario::mutants::{Caught, hunt, hunt_orders, hunt_product, hunt_signals};
 
 /// The options of the `mutants` command.
@@ -56,8 +57,8 @@ impl Mutants {
         &self,
         mutants: &[Mutant],
         hunt: impl Fn(Mutant) -> Option<Caught>,
-    ) -> BTreeSet<Option<u64>> {
-        let mut seeds = BTreeSet::new();
+    ) -> SortedSet<Option<u64>> {
+        let mut seeds = SortedSet::new();
         for mutant in mutants.iter().copied() {
             let name = format!("{mutant:?}");
             if !name.contains(&self.only) {

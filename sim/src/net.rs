@@ -16,18 +16,13 @@ mod link;
 mod path;
 mod slow_link;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    net::SocketAddr,
-    ops::RangeInclusive,
-    time::Duration,
-};
+use std::{fmt, net::SocketAddr, ops::RangeInclusive, time::Duration};
 
 use bytes::Bytes;
 use mosaik_proto::{
     PeerId,
     ids::{ChannelId, LinkId},
+    internal::sorted::{SortedMap, SortedSet},
     node::Event,
     rng::Rng,
     time::Instant,
@@ -204,17 +199,17 @@ pub struct Net {
     seeds: Rng,
     rng: Rng,
     hosts: Vec<NetHost>,
-    by_addr: BTreeMap<SocketAddr, HostId>,
-    latencies: BTreeMap<(HostId, HostId), Duration>,
+    by_addr: SortedMap<SocketAddr, HostId>,
+    latencies: SortedMap<(HostId, HostId), Duration>,
     /// How many faults cut each path at the moment, and since when it is cut.
-    cuts: BTreeMap<(HostId, HostId), (u32, Instant)>,
+    cuts: SortedMap<(HostId, HostId), (u32, Instant)>,
     pub(crate) slow_links: SlowLinks,
-    links: BTreeMap<LinkKey, Link>,
-    dials: BTreeMap<DialKey, Dial>,
-    by_link: BTreeMap<(HostId, LinkId), (LinkKey, End)>,
-    by_channel: BTreeMap<(HostId, ChannelId), (LinkKey, u64, End)>,
+    links: SortedMap<LinkKey, Link>,
+    dials: SortedMap<DialKey, Dial>,
+    by_link: SortedMap<(HostId, LinkId), (LinkKey, End)>,
+    by_channel: SortedMap<(HostId, ChannelId), (LinkKey, u64, End)>,
     /// Ends with bytes to send that were written in this step.
-    dirty: BTreeSet<(LinkKey, End)>,
+    dirty: SortedSet<(LinkKey, End)>,
     numbers: u64,
     effects: Vec<Effect>,
 }
@@ -227,15 +222,15 @@ impl Net {
             seeds: rng.fork("latency"),
             rng: rng.fork("packets"),
             hosts: Vec::new(),
-            by_addr: BTreeMap::new(),
-            latencies: BTreeMap::new(),
-            cuts: BTreeMap::new(),
+            by_addr: SortedMap::new(),
+            latencies: SortedMap::new(),
+            cuts: SortedMap::new(),
             slow_links: SlowLinks::default(),
-            links: BTreeMap::new(),
-            dials: BTreeMap::new(),
-            by_link: BTreeMap::new(),
-            by_channel: BTreeMap::new(),
-            dirty: BTreeSet::new(),
+            links: SortedMap::new(),
+            dials: SortedMap::new(),
+            by_link: SortedMap::new(),
+            by_channel: SortedMap::new(),
+            dirty: SortedSet::new(),
             numbers: 0,
             effects: Vec::new(),
         }

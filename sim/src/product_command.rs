@@ -1,11 +1,9 @@
 //! The command `product`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
+use mosaik_proto::internal::sorted::SortedMap;
 use mosaik_sim::{ClusterReport, Failure, Plan, Product};
 
 use crate::seeds::{Results, Seeds, each};
@@ -102,7 +100,7 @@ fn print_totals(results: &Results<ClusterReport>) {
         results.sum(|report| report.time.as_secs()),
         results.sum(|report| report.acknowledged)
     );
-    let mut excused = BTreeMap::<_, u64>::new();
+    let mut excused = SortedMap::<_, u64>::new();
     for (excuse, count) in results.passed.iter().flat_map(|report| &report.excused) {
         *excused.entry(excuse).or_default() += count;
     }

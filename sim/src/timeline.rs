@@ -2,15 +2,13 @@
 
 mod html;
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, VecDeque},
-};
+use std::{cell::RefCell, collections::VecDeque};
 
 use mosaik_proto::{
     PeerId,
     groups::{Output, Status},
     ids::GroupId,
+    internal::sorted::SortedMap,
     node::{Action, Event},
     raft::Role,
     streams::Change,
@@ -45,8 +43,8 @@ thread_local! {
 /// ```
 #[derive(Debug, Default)]
 pub struct Timeline {
-    lanes: BTreeMap<HostId, Lane>,
-    hosts: BTreeMap<PeerId, HostId>,
+    lanes: SortedMap<HostId, Lane>,
+    hosts: SortedMap<PeerId, HostId>,
     entries: Vec<Entry>,
     omitted: u64,
     tail: VecDeque<String>,
@@ -62,7 +60,7 @@ struct Lane {
     group: Option<GroupId>,
     linked: Vec<PeerId>,
     /// Items delivered and commands applied, by bar.
-    work: BTreeMap<u64, u64>,
+    work: SortedMap<u64, u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,9 @@
 //! The command `unattended`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use clap::Args;
+use mosaik_proto::internal::sorted::SortedMap;
 use mosaik_sim::{Plan, Unattended, UnattendedReport};
 
 use crate::seeds::{Results, Seeds, each};
@@ -22,7 +23,7 @@ impl Sweep {
     /// Runs the seeds on all processors, and returns the exit code.
     pub(crate) fn run(&self, trace: bool) -> u8 {
         let mut results = Results { passed: Vec::new(), failed: Vec::new() };
-        let mut broken = BTreeMap::<String, Vec<u64>>::new();
+        let mut broken = SortedMap::<String, Vec<u64>>::new();
         let run = |seed| {
             let mut scenario = Unattended::new(seed);
             scenario.trace = trace;

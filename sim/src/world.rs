@@ -10,7 +10,7 @@ mod process;
 mod queries;
 mod signatures;
 
-use std::{collections::BTreeMap, fmt, mem, net::SocketAddr, time::Duration};
+use std::{fmt, mem, net::SocketAddr, time::Duration};
 
 use mosaik_proto::{
     Outbox, PeerId,
@@ -19,7 +19,7 @@ use mosaik_proto::{
     discovery::Draft,
     groups::Report,
     ids::{ConsumerId, GroupId, ProducerId, RequestId, StreamId},
-    internal::invariants::Invariants,
+    internal::{invariants::Invariants, sorted::SortedMap},
     limits,
     node::{Event, Output},
     rng::Rng,
@@ -97,7 +97,7 @@ pub struct World {
     /// The counter from which unique register values and command ids are drawn.
     values: u64,
     /// The results of requests that a test made directly, by request id.
-    answers: BTreeMap<u64, Answer>,
+    answers: SortedMap<u64, Answer>,
     /// How often a node has removed a peer from its catalog.
     removals: u64,
     steps: u64,
@@ -127,7 +127,7 @@ impl World {
             traps: Traps::default(),
             failure: None,
             values: 0,
-            answers: BTreeMap::new(),
+            answers: SortedMap::new(),
             removals: 0,
             steps: 0,
             steps_at_once: 0,

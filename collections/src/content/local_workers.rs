@@ -1,7 +1,7 @@
 //! The workers of a job queue on this node, and their commands that have not taken effect yet.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Mutex, MutexGuard, PoisonError},
     vec::Vec,
 };
@@ -12,6 +12,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     collections::queue::{Command, Failure, Queue, WorkerId},
+    internal::sorted::SortedMap,
     limits,
     time::{Instant, earliest},
 };
@@ -30,7 +31,7 @@ pub(crate) struct LocalWorkers(Mutex<State>);
 struct State {
     created: u32,
     /// The workers, each with the token of the last delivery that it has returned.
-    open: BTreeMap<WorkerId, u64>,
+    open: SortedMap<WorkerId, u64>,
     /// At most one for each worker, and one for each delivery since the last check.
     pending: Vec<Pending>,
     next_check: Instant,

@@ -1,7 +1,6 @@
 //! The replicated state of a lock: a table with one entry for each claim. See ADR 0034.
 
 use std::{
-    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     vec::Vec,
 };
@@ -16,7 +15,10 @@ use mosaik_proto::{
         Blob, Decoder, Encoder, Exchanged, Growth, Lease, Leased, RestoreError, Session, Table,
         table::v2::{Command, Condition},
     },
-    internal::invariants::{Check, Invariants},
+    internal::{
+        invariants::{Check, Invariants},
+        sorted::SortedSet,
+    },
     limits,
     time::{Instant, earliest},
 };
@@ -48,7 +50,7 @@ pub(crate) struct SharedClaims(Arc<Mutex<LocalClaims>>);
 #[derive(Default)]
 pub(crate) struct LocalClaims {
     /// The keys of the claims that have a waiting caller or a guard.
-    pub(crate) wanted: BTreeSet<Blob>,
+    pub(crate) wanted: SortedSet<Blob>,
 }
 
 impl LockContent {

@@ -1,9 +1,9 @@
 //! Refuses a transaction as a whole if one of its queues cannot take its steps (QUE-03, QUE-07).
 
-use std::{collections::BTreeMap, sync::PoisonError, vec::Vec};
+use std::{sync::PoisonError, vec::Vec};
 
 use bytes::Bytes;
-use mosaik_proto::{collections::queue::Refusal, wire};
+use mosaik_proto::{collections::queue::Refusal, internal::sorted::SortedMap, wire};
 
 use super::{REFUSED, StoreMachine};
 use crate::{Error, content::Kind, part_id::Part};
@@ -17,7 +17,7 @@ impl StoreMachine {
         &self,
         steps: impl Iterator<Item = (Part, &'a [u8])>,
     ) -> Result<(), Bytes> {
-        let mut by_part = BTreeMap::<_, Vec<_>>::new();
+        let mut by_part = SortedMap::<_, Vec<_>>::new();
         for (part, command) in steps.filter(|(part, _)| part.kind == Kind::Queue) {
             by_part.entry(part).or_default().push(command);
         }

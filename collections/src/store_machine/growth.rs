@@ -1,12 +1,12 @@
 //! The net effect of a store's command, by which a full volume and a full queue judge it.
 
-use std::{collections::BTreeMap, sync::PoisonError, vec::Vec};
+use std::{sync::PoisonError, vec::Vec};
 
 use bytes::Bytes;
 use mosaik_driver::Datum;
 use mosaik_proto::{
     collections::queue::{self, Queue},
-    internal::Steps,
+    internal::{Steps, sorted::SortedMap},
 };
 
 use super::{AnyReplica, Command, StoreMachine};
@@ -43,7 +43,7 @@ impl StoreMachine {
                 let holds = when.iter().all(|(part, condition)| {
                     self.inspect(part, |replica| replica.holds(condition))
                 });
-                let mut by_part = BTreeMap::<_, Vec<&[u8]>>::new();
+                let mut by_part = SortedMap::<_, Vec<&[u8]>>::new();
                 for (part, command) in if holds { then } else { or_else } {
                     by_part.entry(part).or_default().push(command);
                 }
@@ -65,7 +65,7 @@ impl StoreMachine {
         branch: &mut Vec<(Part, Bytes)>,
         source_limits: &[(Part, u64)],
     ) -> Result<(), EncodeError> {
-        let mut by_part = BTreeMap::<_, Vec<_>>::new();
+        let mut by_part = SortedMap::<_, Vec<_>>::new();
         for (part, step) in branch.extract_if(.., |(part, _)| part.kind == Kind::Queue) {
             by_part.entry(part).or_default().push(queue::Command::decode(&step)?);
         }

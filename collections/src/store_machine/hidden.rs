@@ -1,8 +1,8 @@
 //! Finds the collections that a change of types has made look empty.
 
-use std::{collections::BTreeSet, string::String, vec::Vec};
+use std::{string::String, vec::Vec};
 
-use mosaik_proto::{Short, collections::Blob};
+use mosaik_proto::{Short, collections::Blob, internal::sorted::SortedSet};
 
 use super::StoreMachine;
 use crate::catalog;
@@ -12,7 +12,7 @@ impl StoreMachine {
     /// name and other types has data and is not open.
     pub(crate) fn hiding_collections(&self) -> Vec<String> {
         let opened = self.handles.opened(usize::MAX);
-        let families: BTreeSet<&Blob> = opened.iter().map(|(family, _)| family).collect();
+        let families: SortedSet<&Blob> = opened.iter().map(|(family, _)| family).collect();
         let mut names = Vec::new();
         for (family, collection) in &opened {
             let name = catalog::name(family);

@@ -1,10 +1,10 @@
 //! Lists the collections of a store for inspection reports.
 
-use std::{collections::BTreeMap, sync::PoisonError};
+use std::sync::PoisonError;
 
 use mosaik_proto::{
     inspect::{Collection, Topic},
-    internal::InspectCollectionExt,
+    internal::{InspectCollectionExt, sorted::SortedMap},
 };
 
 use super::StoreMachine;
@@ -14,7 +14,7 @@ use crate::catalog;
 const REPORTED: usize = 256;
 
 pub(super) fn fill_topic(machine: &StoreMachine, topic: &mut Topic) {
-    let mut all: BTreeMap<_, _> = machine.handles().opened(REPORTED).into_iter().collect();
+    let mut all: SortedMap<_, _> = machine.handles().opened(REPORTED).into_iter().collect();
     machine.catalog(|table| {
         for (family, id, type_name) in catalog::collections(table) {
             if all.len() >= REPORTED {

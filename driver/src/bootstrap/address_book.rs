@@ -33,7 +33,7 @@
 
 use std::{
     any::Any,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     net::SocketAddr,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -41,7 +41,7 @@ use std::{
     sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
 };
 
-use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
+use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, internal::sorted::SortedMap};
 
 mod host;
 mod mdns;
@@ -225,7 +225,7 @@ impl Books {
 
     /// Returns the [isolated](Self::isolated) books that this process has under a name.
     pub(crate) fn of_scope(name: &str) -> Self {
-        static SCOPES: Mutex<BTreeMap<String, Books>> = Mutex::new(BTreeMap::new());
+        static SCOPES: Mutex<SortedMap<String, Books>> = Mutex::new(SortedMap::new());
         lock(&SCOPES).entry(name.to_owned()).or_insert_with(Self::isolated).clone()
     }
 

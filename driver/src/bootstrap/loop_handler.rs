@@ -1,12 +1,8 @@
 //! The event loop's use of the address books: publishing this node and subscribing to peers.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
-use mosaik_proto::{NetworkId, PeerId, discovery::SignedPeerEntry};
+use mosaik_proto::{NetworkId, PeerId, discovery::SignedPeerEntry, internal::sorted::SortedMap};
 
 use super::address_book::{
     AddressBook, Books, Found, Look, Looked, Publication, Record, countdown,
@@ -26,7 +22,7 @@ pub(crate) struct Handler {
     /// The subscription on this host, and the discovery ids that the node had when it began.
     look: Option<(BTreeSet<NetworkId>, Look)>,
     /// The node's mDNS publication and subscription for each of its discovery ids (LINK-24).
-    lan: BTreeMap<NetworkId, (Publication, Look)>,
+    lan: SortedMap<NetworkId, (Publication, Look)>,
 }
 
 impl Handler {
@@ -43,7 +39,7 @@ impl Handler {
             is_tcp_only,
             host_addrs: None,
             look: None,
-            lan: BTreeMap::new(),
+            lan: SortedMap::new(),
         }
     }
 

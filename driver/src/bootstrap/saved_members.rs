@@ -20,7 +20,7 @@ use futures_util::{
 use mosaik_proto::{
     PeerId,
     discovery::EndpointAddr,
-    internal::{NodeCoreExt, PeerEntryExt, address::Address},
+    internal::{NodeCoreExt, PeerEntryExt, address::Address, sorted::SortedMap},
     limits,
     node::NodeCore,
     time::Instant,
@@ -111,7 +111,7 @@ async fn serve(
         file::read(&source).unwrap_or_default()
     };
     let mut saved = shared.background.run_and_wait(read).await;
-    let (mut retry_at, mut probes) = (BTreeMap::<PeerId, Instant>::new(), FuturesUnordered::new());
+    let (mut retry_at, mut probes) = (SortedMap::<PeerId, Instant>::new(), FuturesUnordered::new());
     loop {
         let next = pin!(requests.until(|it| {
             (!it.save.is_empty() || !it.locate.is_empty()).then(|| std::mem::take(it))

@@ -1,7 +1,6 @@
 //! The test fixture that starts nodes, partitions them and shifts their clocks.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     future::Future,
     panic::Location,
@@ -9,7 +8,9 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{Digest, NetworkId, PeerId, crypto::SecretKey, time::UnixMillis};
+use mosaik_proto::{
+    Digest, NetworkId, PeerId, crypto::SecretKey, internal::sorted::SortedMap, time::UnixMillis,
+};
 
 use super::{
     Harness, Tap,
@@ -39,7 +40,7 @@ pub struct Bench<H: Harness> {
     network: NetworkId,
     books: Books,
     partitions: Partitions,
-    nodes: Mutex<BTreeMap<PeerId, Arc<Handles>>>,
+    nodes: Mutex<SortedMap<PeerId, Arc<Handles>>>,
 }
 
 impl<H: Harness> Bench<H> {

@@ -1,7 +1,7 @@
 //! A transport wrapper that can simulate network partitions.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     future::Future,
     net::SocketAddr,
@@ -16,6 +16,7 @@ use futures_util::future::{Either, select};
 use mosaik_proto::{
     PeerId,
     ids::LinkId,
+    internal::sorted::{SortedMap, SortedSet},
     links::{DialError, DownReason, LinkLimits},
     wire::{CloseCode, Head},
 };
@@ -34,8 +35,8 @@ pub(super) struct Partitions(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    cut: BTreeSet<(PeerId, PeerId)>,
-    ends: BTreeMap<u64, Arc<End>>,
+    cut: SortedSet<(PeerId, PeerId)>,
+    ends: SortedMap<u64, Arc<End>>,
     last: u64,
     /// Wakers of event loops that poll their transport directly and must notice new partitions.
     loops: Vec<Waker>,
@@ -133,13 +134,13 @@ impl Drop for Entry {
 struct PolledLinks {
     me: PeerId,
     partitions: Partitions,
-    links: BTreeMap<LinkId, Entry>,
+    links: SortedMap<LinkId, Entry>,
 }
 
 impl PolledLinks {
     fn new(me: PeerId, partitions: &Partitions, waker: Waker) -> Self {
         lock(&partitions.0).loops.push(waker);
-        Self { me, partitions: partitions.clone(), links: BTreeMap::new() }
+        Self { me, partitions: partitions.clone(), links: SortedMap::new() }
     }
 }
 

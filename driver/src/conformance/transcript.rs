@@ -1,12 +1,13 @@
 //! Renders a node's actions as text that is identical on every runtime. Times, addresses and
 //! measurements are omitted, and ids are numbered in order of appearance.
 
-use std::{collections::BTreeMap, fmt::Write as _, sync::Mutex};
+use std::{fmt::Write as _, sync::Mutex};
 
 use mosaik_proto::{
     PeerId,
     discovery::Change as CatalogChange,
     ids::{ChannelId, LinkId},
+    internal::sorted::SortedMap,
     node::{Action, Event},
     streams::{Change, Owner},
     time::Now,
@@ -27,9 +28,9 @@ pub(super) struct Transcript(Mutex<State>);
 struct State {
     text: String,
     lines: usize,
-    peers: BTreeMap<PeerId, usize>,
-    links: BTreeMap<LinkId, usize>,
-    channels: BTreeMap<ChannelId, Channel>,
+    peers: SortedMap<PeerId, usize>,
+    links: SortedMap<LinkId, usize>,
+    channels: SortedMap<ChannelId, Channel>,
 }
 
 /// A channel's number in the transcript, and its bytes that do not yet form a complete frame.

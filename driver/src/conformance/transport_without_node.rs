@@ -4,7 +4,7 @@
 //! the resulting events for the link and channel handles.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     fmt,
     future::poll_fn,
     io,
@@ -20,7 +20,7 @@ use mosaik_proto::{
     crypto::SecretKey,
     discovery::{self, LocalEntry},
     ids::{ChannelId, LinkId, Side},
-    internal::{Transports, address::Address},
+    internal::{Transports, address::Address, sorted::SortedMap},
     links::{DialError, DownReason, LinkLimits, Policy},
     node::Event,
     raft::Founders,
@@ -70,8 +70,8 @@ struct State {
     /// The results of dials that no caller has taken yet.
     dialled: Vec<(PeerId, Result<LinkId, DialError>)>,
     incoming: VecDeque<LinkId>,
-    links: BTreeMap<LinkId, LinkState>,
-    channels: BTreeMap<ChannelId, ChannelState>,
+    links: SortedMap<LinkId, LinkState>,
+    channels: SortedMap<ChannelId, ChannelState>,
 }
 
 struct LinkState {

@@ -3,12 +3,12 @@
 //! It has up to [`limits::TOMBSTONES`] slots with a checksum each. A tombstone is written into one
 //! slot, which lies within one disk sector, so a power failure cannot damage the others.
 
-use std::{collections::BTreeMap, io};
+use std::io;
 
 use mosaik_proto::{
     Digest,
     groups::{DeletionClaim, Tombstone},
-    internal::{DeletionClaimExt, TombstoneExt},
+    internal::{DeletionClaimExt, TombstoneExt, sorted::SortedMap},
     limits,
     raft::Lineage,
     time::UnixMillis,
@@ -36,7 +36,7 @@ impl StoredTombstones {
     /// Reads the tombstones, and completes them with the ends of their logs.
     pub(crate) fn load(disk: &dyn Disk) -> Self {
         let floors = log_end_file::load(disk);
-        let ends: BTreeMap<_, _> = floors.iter().map(|claim| (claim.id(), claim)).collect();
+        let ends: SortedMap<_, _> = floors.iter().map(|claim| (claim.id(), claim)).collect();
         let complete = |tombstone: Tombstone| {
             let end = ends.get(&tombstone.claim().id());
             end.map_or(tombstone, |claim| tombstone.with_end_of(claim, None))

@@ -1,13 +1,13 @@
 //! The tasks of a driver, which are polled in the order in which they became ready.
 
 use std::{
-    collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Mutex,
     task::Context,
 };
 
 use futures_util::future::BoxFuture;
+use mosaik_proto::internal::sorted::SortedMap;
 use mosaik_storage::internal::{Work, pool};
 
 use crate::{
@@ -25,7 +25,7 @@ pub(super) struct Executor {
 #[derive(Default)]
 struct State {
     /// All tasks except the one that is being polled.
-    tasks: BTreeMap<TaskId, (Job, Wakeup)>,
+    tasks: SortedMap<TaskId, (Job, Wakeup)>,
     spawned: u64,
     is_closed: bool,
 }

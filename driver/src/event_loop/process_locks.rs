@@ -6,15 +6,13 @@
 mod directory;
 mod host;
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, OnceLock},
-};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use mosaik_host::internal::fs::File;
 use mosaik_proto::{
     PeerId,
     groups::{Fact, ProcessId},
+    internal::sorted::SortedSet,
 };
 
 use self::{directory::Run, host::Host};
@@ -37,7 +35,7 @@ pub(super) struct ProcessLocks {
     /// `Some` once the lock was requested.
     held: Option<Arc<OnceLock<File>>>,
     /// One blocking job works these off, and runs exactly while there are any.
-    checks: Arc<Mutex<BTreeSet<Run>>>,
+    checks: Arc<Mutex<SortedSet<Run>>>,
 }
 
 impl ProcessLocks {

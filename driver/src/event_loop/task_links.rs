@@ -1,14 +1,11 @@
 //! The event loop's view of connections and channels whose I/O runs in tasks of their own.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
+    internal::sorted::{SortedMap, SortedSet},
     links::DownReason,
     node::Event,
     time::Instant,
@@ -33,13 +30,13 @@ const IDLE_RTT_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct TaskLinks {
     shared: Arc<Shared>,
     registry: Arc<Registry>,
-    links: BTreeMap<LinkId, Link>,
+    links: SortedMap<LinkId, Link>,
     /// Connections that the core has closed and the transport has not yet reported as down.
-    closing: BTreeMap<LinkId, Arc<SharedLink>>,
-    channels: BTreeMap<ChannelId, Arc<Channel>>,
-    of_link: BTreeSet<(LinkId, ChannelId)>,
+    closing: SortedMap<LinkId, Arc<SharedLink>>,
+    channels: SortedMap<ChannelId, Arc<Channel>>,
+    of_link: SortedSet<(LinkId, ChannelId)>,
     /// Closed channels whose last bytes the peer has not acknowledged yet.
-    settling: BTreeMap<ChannelId, Arc<Channel>>,
+    settling: SortedMap<ChannelId, Arc<Channel>>,
     idle_sampled: Instant,
 }
 
@@ -71,11 +68,11 @@ impl TaskLinks {
         Self {
             shared: Arc::clone(shared),
             registry: Arc::clone(registry),
-            links: BTreeMap::new(),
-            closing: BTreeMap::new(),
-            channels: BTreeMap::new(),
-            of_link: BTreeSet::new(),
-            settling: BTreeMap::new(),
+            links: SortedMap::new(),
+            closing: SortedMap::new(),
+            channels: SortedMap::new(),
+            of_link: SortedSet::new(),
+            settling: SortedMap::new(),
             idle_sampled: Instant::ZERO,
         }
     }

@@ -1,8 +1,8 @@
 //! Reports keys that accumulate concurrent values (EVT-41).
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use mosaik_proto::{eventual::Content, ids::GroupId, time::Instant};
+use mosaik_proto::{eventual::Content, ids::GroupId, internal::sorted::SortedMap, time::Instant};
 
 /// The number of concurrent values of one key from which they are reported.
 const MANY_VALUES: usize = 16;
@@ -24,7 +24,7 @@ pub(super) fn warning(content: &Content) -> Option<String> {
 pub(super) struct WarningLimiter {
     /// The number of values in each collection's last warning, and its time. Each warning removes
     /// the entries that are older than the interval.
-    warned: BTreeMap<GroupId, (usize, Instant)>,
+    warned: SortedMap<GroupId, (usize, Instant)>,
 }
 
 impl WarningLimiter {

@@ -2,7 +2,6 @@
 //! reports, and publishes the result to the handles once per round.
 
 use std::{
-    collections::BTreeMap,
     mem::{replace, take},
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -12,7 +11,7 @@ use mosaik_proto::{
     eventual::{Change, Collection, Input, Report, State, WriteError, Written},
     groups::{Blocked, StoreFault},
     ids::GroupId,
-    internal::{EventualCollectionExt, EventualStateExt},
+    internal::{EventualCollectionExt, EventualStateExt, sorted::SortedMap},
     limits,
     node::NodeCore,
     time::Instant,
@@ -40,7 +39,7 @@ const BURST_CHANGES: usize = 4_096;
 /// The event loop's state for all eventual collections that have been started.
 pub(crate) struct LoopHandler {
     registry: Arc<Registry>,
-    running: BTreeMap<GroupId, Running>,
+    running: SortedMap<GroupId, Running>,
     /// The collections that have something to publish.
     dirty: Vec<GroupId>,
     /// The collections to poll again after yielding to other tasks.
@@ -90,7 +89,7 @@ impl LoopHandler {
         let (dirty, deferred) = (Vec::new(), Vec::new());
         Self {
             registry,
-            running: BTreeMap::new(),
+            running: SortedMap::new(),
             dirty,
             deferred,
             has_burst: false,

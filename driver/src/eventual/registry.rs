@@ -1,7 +1,7 @@
 //! The registry of the eventual collections that this node has open.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     sync::{Arc, Mutex, Weak},
 };
 
@@ -12,6 +12,7 @@ use mosaik_proto::{
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
     inspect::{Cause, Membership, Role, Topic},
+    internal::sorted::SortedMap,
     limits,
     streams::Predicate,
     tickets::{TicketValidator, Zone},
@@ -73,7 +74,7 @@ pub struct Registry {
     pub(super) shared: Arc<Shared>,
     /// The registry of groups, which has the label cache and the simulated stores.
     groups: Arc<groups::registry::Registry>,
-    open: Mutex<BTreeMap<GroupId, Slot>>,
+    open: Mutex<SortedMap<GroupId, Slot>>,
 }
 
 /// The members of one collection. One that is opened while another closes waits behind it.

@@ -1,7 +1,7 @@
 //! The byte pipes that carry streaming calls between handles and the event loop.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     future::poll_fn,
     pin::pin,
     sync::{Arc, Mutex},
@@ -12,6 +12,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::Stream;
 use mosaik_proto::{
     functions::{Flow, Request},
+    internal::sorted::SortedMap,
     limits,
     streams::item,
 };
@@ -34,7 +35,7 @@ const CREDIT_REPORT_BYTES: u64 = limits::FLOW_WINDOW / 4;
 /// The pipes of all streaming calls on this node.
 #[derive(Debug)]
 pub(super) struct Pipes {
-    open: Mutex<BTreeMap<Flow, Arc<Pipe>>>,
+    open: Mutex<SortedMap<Flow, Arc<Pipe>>>,
     outbox: Arc<Outbox>,
     monitor: Arc<LoopMonitor>,
 }

@@ -2,7 +2,7 @@
 
 use std::{
     any::Any,
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     panic::AssertUnwindSafe,
     sync::{Arc, LazyLock},
     task::{Context, Poll, Wake, Waker},
@@ -15,6 +15,7 @@ use futures_util::{
 use mosaik_proto::{
     functions::{Flow, Form, Report, Request},
     ids::{FunctionId, InvocationId},
+    internal::sorted::SortedMap,
     node::Event,
     wire::CloseCode,
 };
@@ -36,7 +37,7 @@ pub(crate) struct LoopHandler {
     registry: Arc<Registry>,
     /// Requests taken from handles; empty between turns.
     requests: VecDeque<Request>,
-    running: BTreeMap<InvocationId, AbortHandle>,
+    running: SortedMap<InvocationId, AbortHandle>,
     /// Invocations to spawn at the end of the current step.
     invoked: Vec<Invoked>,
     drained: bool,

@@ -3,7 +3,6 @@
 mod inspect;
 
 use std::{
-    collections::BTreeMap,
     fmt,
     sync::{
         Arc, Mutex,
@@ -19,6 +18,7 @@ use mosaik_proto::{
     Digest,
     functions::{Demands, Failure, Flow, Form, Ranking, Request, Returned, Terms},
     ids::{CallId, CallerId, FunctionId},
+    internal::sorted::SortedMap,
     tickets::Zone,
     wire::CloseCode,
 };
@@ -74,9 +74,9 @@ pub(super) trait ErasedFunction: Send + Sync {
 pub(crate) struct Registry {
     pub(super) shared: Arc<Shared>,
     pub(super) outbox: Arc<Outbox>,
-    served: Mutex<BTreeMap<FunctionId, Arc<dyn ErasedFunction>>>,
-    callers: Mutex<BTreeMap<CallerId, Arc<CallerState>>>,
-    calls: Mutex<BTreeMap<CallId, Arc<Pending>>>,
+    served: Mutex<SortedMap<FunctionId, Arc<dyn ErasedFunction>>>,
+    callers: Mutex<SortedMap<CallerId, Arc<CallerState>>>,
+    calls: Mutex<SortedMap<CallId, Arc<Pending>>>,
     pub(super) pipes: Arc<Pipes>,
     last: AtomicU64,
     /// True once the loop handles no more requests, which is some time before the node has stopped.

@@ -14,7 +14,6 @@ pub(crate) mod write_options;
 pub(crate) mod write_scope;
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex},
     task::Waker,
 };
@@ -22,6 +21,7 @@ use std::{
 use mosaik_proto::{
     groups::{Fact, Index, Input, OperatorError, Outcome, Rejection},
     ids::RequestId,
+    internal::sorted::SortedMap,
     limits,
     raft::Founders,
     time::Instant,
@@ -52,7 +52,7 @@ pub(crate) type Answer = Arc<Watched<Option<Result<(), OperatorError>>>>;
 #[derive(Debug, Default)]
 struct Requests {
     last: u64,
-    waiting: BTreeMap<RequestId, Answer>,
+    waiting: SortedMap<RequestId, Answer>,
 }
 
 /// This node's pending writes, reads and admin requests in one group.

@@ -1,7 +1,7 @@
 //! The event loop's handler for groups: passes their inputs to the core and executes its outputs.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     future::Future,
     sync::Arc,
 };
@@ -9,6 +9,7 @@ use std::{
 use mosaik_proto::{
     groups::{Blocked, Counter, Fact, Input, Output, Report},
     ids::GroupId,
+    internal::sorted::SortedMap,
     limits::BATCH_BYTES,
     node::Event,
     time::Instant,
@@ -39,14 +40,14 @@ const INPUTS_PER_TURN: usize = 64;
 pub(crate) struct LoopHandler {
     runtime: DynRuntime,
     registry: Arc<Registry>,
-    groups: BTreeMap<GroupId, Arc<LocalMember>>,
+    groups: SortedMap<GroupId, Arc<LocalMember>>,
     /// Groups to poll again after yielding to other tasks.
     deferred: Vec<GroupId>,
     /// Groups with a delayed batch, to poll again at `held_until`.
     held: BTreeSet<GroupId>,
     held_until: Option<Instant>,
     /// The stores of groups that were left, until they are closed.
-    leaving: BTreeMap<GroupId, Arc<Store>>,
+    leaving: SortedMap<GroupId, Arc<Store>>,
     /// Groups that wait until another version of their types is closed.
     waiting: BTreeSet<GroupId>,
     pub(crate) diskless_voters: DisklessVoters,
@@ -79,11 +80,11 @@ impl LoopHandler {
         Self {
             runtime: runtime.clone(),
             registry,
-            groups: BTreeMap::new(),
+            groups: SortedMap::new(),
             deferred: Vec::new(),
             held: BTreeSet::new(),
             held_until: None,
-            leaving: BTreeMap::new(),
+            leaving: SortedMap::new(),
             waiting: BTreeSet::new(),
             diskless_voters: DisklessVoters::default(),
             eventual,

@@ -5,7 +5,7 @@ mod file_checks;
 mod inspect;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     io,
     path::Path,
     sync::{
@@ -20,6 +20,7 @@ use mosaik_proto::{
     discovery::EntryError,
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
+    internal::sorted::SortedMap,
     limits,
     time::Instant,
 };
@@ -44,7 +45,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Registry {
     pub(crate) shared: Arc<Shared>,
-    groups: Mutex<BTreeMap<GroupId, Arc<LocalMember>>>,
+    groups: Mutex<SortedMap<GroupId, Arc<LocalMember>>>,
     stored: Mutex<StoredGroups>,
     deletions: Deletions,
     started: Instant,
@@ -268,7 +269,7 @@ impl Registry {
 
 /// Counts another handle of the group's member, if there is one that is not leaving.
 fn adopt<M: StateMachine>(
-    groups: &BTreeMap<GroupId, Arc<LocalMember>>,
+    groups: &SortedMap<GroupId, Arc<LocalMember>>,
     id: GroupId,
     access: Access,
 ) -> Option<(Arc<LocalMember>, Arc<MachineLock<M>>)> {
@@ -285,7 +286,7 @@ fn adopt<M: StateMachine>(
 /// GRP-01: lists a group in this node's discovery record. If the record is full, legacy ids and key
 /// hashes are dropped first, and the ids that versions of a collection share are dropped last.
 fn advertise(
-    groups: &BTreeMap<GroupId, Arc<LocalMember>>,
+    groups: &SortedMap<GroupId, Arc<LocalMember>>,
     member: &LocalMember,
     shared: &Shared,
 ) -> Result<(), EntryError> {
@@ -349,7 +350,7 @@ fn remains(member: &LocalMember) -> Remains {
 
 /// Removes a group from this node's discovery record or its zone. The id that versions of a
 /// collection share stays if another version is open.
-fn unlist(groups: &BTreeMap<GroupId, Arc<LocalMember>>, member: &LocalMember, shared: &Shared) {
+fn unlist(groups: &SortedMap<GroupId, Arc<LocalMember>>, member: &LocalMember, shared: &Shared) {
     let settings = &member.settings;
     let keeps = settings.family().is_some()
         && groups.values().any(|other| other.settings.is_other_version(settings));

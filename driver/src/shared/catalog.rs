@@ -1,7 +1,6 @@
 //! The application's view of the catalog: cheap, consistent snapshots.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Mutex,
         atomic::{AtomicI64, Ordering::Relaxed},
@@ -14,6 +13,7 @@ use mosaik_proto::{
     discovery::{
         Change, Config, EntryRules, News, PeerEntry, PeerEntryVersion, Refused, SignedPeerEntry,
     },
+    internal::sorted::SortedMap,
     limits,
     time::{Instant, UnixMillis},
 };
@@ -166,7 +166,7 @@ struct State {
     catalog: Catalog,
     /// The last entry version of each departed peer, so that it is not added again. Bounded like
     /// the catalog.
-    departed_versions: BTreeMap<PeerId, PeerEntryVersion>,
+    departed_versions: SortedMap<PeerId, PeerEntryVersion>,
 }
 
 /// The driver's copy of the catalog, from which snapshots are taken. The event loop updates it, and
@@ -201,7 +201,7 @@ impl CatalogMirror {
             max_rtt: config.max_rtt,
         };
         Self {
-            state: Mutex::new(State { catalog, departed_versions: BTreeMap::new() }),
+            state: Mutex::new(State { catalog, departed_versions: SortedMap::new() }),
             version: Watched::new(0),
             events: Broadcast::new(backlog),
             purge_after: config.purge_after,

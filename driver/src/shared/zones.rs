@@ -1,11 +1,12 @@
 //! Tracks the zones (ticket-protected namespaces) in which this node has streams, groups or
 //! functions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use mosaik_proto::{
     discovery::Presence,
     ids::{CallerId, ConsumerId, FunctionId, GroupId, StreamId, UniqueId},
+    internal::sorted::SortedMap,
     tickets::Zone,
 };
 
@@ -30,8 +31,8 @@ pub(crate) enum ZoneResource {
 pub(crate) struct Zones {
     /// The zones by signature. Two definitions with the same name are separate zones, so neither
     /// weakens the other's access control.
-    zones: BTreeMap<UniqueId, Zone>,
-    resources: BTreeMap<ZoneResource, UniqueId>,
+    zones: SortedMap<UniqueId, Zone>,
+    resources: SortedMap<ZoneResource, UniqueId>,
 }
 
 impl Zones {
@@ -64,7 +65,7 @@ impl Zones {
 
     /// Returns what the core must advertise in each zone.
     pub(crate) fn presences(&self) -> Vec<Presence> {
-        let mut all: BTreeMap<_, _> = self
+        let mut all: SortedMap<_, _> = self
             .zones
             .iter()
             .map(|(signature, zone)| {

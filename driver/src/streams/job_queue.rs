@@ -1,7 +1,7 @@
 //! A worker's job queue, shared between its handle and the event loop.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::VecDeque,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use mosaik_proto::{
     PeerId,
     ids::{ConsumerId, SubscriptionId},
+    internal::sorted::{SortedMap, SortedSet},
     node,
     streams::{Claim, JobStatus, JobUpdate, Jobs, Request, item},
 };
@@ -74,9 +75,9 @@ struct Bookkeeping {
     /// Requests to start or release jobs that have not been passed to the core yet, in order.
     updates: Vec<(Claim, JobUpdate)>,
     /// Acknowledgement deadlines that have not been passed to the core yet.
-    deadlines: BTreeMap<Claim, Duration>,
+    deadlines: SortedMap<Claim, Duration>,
     /// Jobs that the application has and whose deadline is running.
-    timed: BTreeSet<Claim>,
+    timed: SortedSet<Claim>,
     /// Subscriptions whose jobs were released. They move to `resumed` when the application asks for a job.
     paused: Vec<SubscriptionId>,
     resumed: Vec<SubscriptionId>,

@@ -1,15 +1,12 @@
 //! The event loop's handler for streams: produces the events of producers and consumers, and
 //! executes the core's actions.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mosaik_proto::{
     ids::{ConsumerId, ProducerId, StreamId},
+    internal::sorted::SortedMap,
     limits::BATCH_BYTES,
     node::{Event, NodeCore},
     streams::{Change, Counter, Delivery, Owner, Report, Request},
@@ -40,17 +37,17 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct LoopHandler {
     registry: Arc<Registry>,
-    producers: BTreeMap<ProducerId, Arc<ProducerState>>,
+    producers: SortedMap<ProducerId, Arc<ProducerState>>,
     /// One producer of each stream, whose metrics count the items sent.
-    sending: BTreeMap<StreamId, Arc<ProducerState>>,
-    consumers: BTreeMap<ConsumerId, Arc<ConsumerState>>,
+    sending: SortedMap<StreamId, Arc<ProducerState>>,
+    consumers: SortedMap<ConsumerId, Arc<ConsumerState>>,
     /// Queued consumer events, or an offer that follows its tracing spans; empty between turns.
     events: VecDeque<Event>,
     /// The time of the next progress report of consumers; `None` while no consumer has unread
     /// items.
     report_at: Option<Instant>,
     /// Subscription changes from the current event, which are published to handles together.
-    changes: BTreeMap<Owner, Vec<Change>>,
+    changes: SortedMap<Owner, Vec<Change>>,
     /// The consumers' events that follow those of the changes.
     later_events: Vec<(ConsumerId, StreamEvent)>,
     /// Requests that the core gets before the next event of any producer.
@@ -85,12 +82,12 @@ impl LoopHandler {
         Self {
             registry: streams.registry,
             new_corridor_parts: streams.new_corridor_parts,
-            producers: BTreeMap::new(),
-            sending: BTreeMap::new(),
-            consumers: BTreeMap::new(),
+            producers: SortedMap::new(),
+            sending: SortedMap::new(),
+            consumers: SortedMap::new(),
             events: VecDeque::new(),
             report_at: None,
-            changes: BTreeMap::new(),
+            changes: SortedMap::new(),
             later_events: Vec::new(),
             requests: VecDeque::new(),
             corridors: Corridors::default(),

@@ -1,12 +1,16 @@
 //! Samples the consumer groups of producers for their metrics.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use mosaik_proto::{ids::ProducerId, internal::NodeCoreQueues, node::NodeCore, time::Instant};
+use mosaik_proto::{
+    ids::ProducerId,
+    internal::{
+        NodeCoreQueues,
+        sorted::{SortedMap, SortedSet},
+    },
+    node::NodeCore,
+    time::Instant,
+};
 
 use super::producer::shared_state::ProducerState;
 use crate::telemetry::{job_queues::QueueMetrics, metrics::NodeMetrics};
@@ -17,9 +21,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The metrics of the producers that have consumer groups. Without any, it sets no timer.
 #[derive(Debug, Default)]
 pub(super) struct QueueSampler {
-    sampled: BTreeMap<ProducerId, QueueMetrics>,
+    sampled: SortedMap<ProducerId, QueueMetrics>,
     /// The producers whose subscriptions have changed, which may have added a consumer group.
-    changed: BTreeSet<ProducerId>,
+    changed: SortedSet<ProducerId>,
     pub(super) next: Option<Instant>,
 }
 
@@ -37,7 +41,7 @@ impl QueueSampler {
     pub(super) fn sample(
         &mut self,
         node: &NodeCore,
-        producers: &BTreeMap<ProducerId, Arc<ProducerState>>,
+        producers: &SortedMap<ProducerId, Arc<ProducerState>>,
         metrics: &NodeMetrics,
         now: Instant,
     ) {

@@ -4,7 +4,6 @@ mod inspect;
 
 use std::{
     any::{TypeId, type_name},
-    collections::BTreeMap,
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicU64, Ordering},
@@ -13,6 +12,7 @@ use std::{
 
 use mosaik_proto::{
     ids::{ConsumerId, ProducerId, StreamId},
+    internal::sorted::SortedMap,
     limits,
     streams::{ConsumerConfig, ProducerConfig, StreamType},
     tickets::Zone,
@@ -35,20 +35,20 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Registry {
     pub(crate) shared: Arc<Shared>,
-    producers: Mutex<BTreeMap<StreamId, Arc<ProducerState>>>,
-    consumers: Mutex<BTreeMap<ConsumerId, Weak<ConsumerState>>>,
+    producers: Mutex<SortedMap<StreamId, Arc<ProducerState>>>,
+    consumers: Mutex<SortedMap<ConsumerId, Weak<ConsumerState>>>,
     /// Producers and consumers that are open, and that the loop has not seen yet.
     opened: Mutex<Opened>,
     /// The item type names for inspection reports, by producer or consumer id. Streams in zones are
     /// omitted.
-    types: Mutex<BTreeMap<u64, &'static str>>,
+    types: Mutex<SortedMap<u64, &'static str>>,
     last: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Opened {
-    producers: BTreeMap<ProducerId, Arc<ProducerState>>,
-    consumers: BTreeMap<ConsumerId, Arc<ConsumerState>>,
+    producers: SortedMap<ProducerId, Arc<ProducerState>>,
+    consumers: SortedMap<ConsumerId, Arc<ConsumerState>>,
 }
 
 impl Registry {

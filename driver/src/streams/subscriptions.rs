@@ -3,7 +3,7 @@
 mod loss_reports;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     sync::{
         Arc, Mutex, OnceLock, Weak,
@@ -16,6 +16,7 @@ use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,
     ids::{StreamId, SubscriptionId},
+    internal::sorted::SortedMap,
     streams::{Change, Condition, Criteria, EndReason, State, StreamKind, Terms},
     time::Instant,
 };
@@ -318,7 +319,7 @@ pub(crate) struct Status {
     pub(crate) closing: bool,
     /// True once the handle's node has ended, or the producer was closed.
     pub(crate) closed: bool,
-    pub(crate) subscriptions: BTreeMap<SubscriptionId, ChannelInfo>,
+    pub(crate) subscriptions: SortedMap<SubscriptionId, ChannelInfo>,
 }
 
 impl Status {

@@ -1,19 +1,19 @@
 //! Tells one task which of its many sockets are ready, so that it polls only those.
 
 use std::{
-    collections::BTreeSet,
     sync::{Arc, Mutex},
     task::{Wake, Waker},
 };
 
 use futures_util::task::AtomicWaker;
+use mosaik_proto::internal::sorted::SortedSet;
 
 use super::watch::lock;
 
 /// The keys whose wakers have been woken.
 #[derive(Debug)]
 pub(crate) struct ReadySet<K> {
-    keys: Mutex<BTreeSet<K>>,
+    keys: Mutex<SortedSet<K>>,
     owner: Arc<AtomicWaker>,
 }
 
@@ -28,7 +28,7 @@ impl<K: Copy + Ord + Send + Sync + 'static> ReadySet<K> {
     }
 
     /// Removes and returns all keys.
-    pub(crate) fn take(&self) -> BTreeSet<K> {
+    pub(crate) fn take(&self) -> SortedSet<K> {
         std::mem::take(&mut lock(&self.keys))
     }
 }

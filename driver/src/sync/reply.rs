@@ -1,7 +1,6 @@
 //! One-shot replies to requests that handles send to the event loop.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     future::Future,
     pin::Pin,
@@ -9,7 +8,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use mosaik_proto::{discovery::CommandError, ids::RequestId, limits};
+use mosaik_proto::{discovery::CommandError, ids::RequestId, internal::sorted::SortedMap, limits};
 
 use super::{primitives::Mutex, watch::lock};
 
@@ -29,7 +28,7 @@ pub(crate) struct Replies {
 
 #[derive(Debug, Default)]
 struct State {
-    slots: BTreeMap<RequestId, Slot>,
+    slots: SortedMap<RequestId, Slot>,
     last: u64,
     closed: bool,
 }

@@ -3,12 +3,9 @@
 //! A name stays while a stream, function or network has its id, and a little longer, because a
 //! builder learns the name before its product exists.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Mutex,
-};
+use std::{collections::VecDeque, sync::Mutex};
 
-use mosaik_proto::Digest;
+use mosaik_proto::{Digest, internal::sorted::SortedMap};
 
 use crate::sync::watch::lock;
 
@@ -18,12 +15,12 @@ const RECENT: usize = 256;
 pub(crate) const NAME_BYTES: usize = 128;
 
 /// An id is the hash of its name, so all nodes of the process share one table.
-static TABLE: Mutex<Table> = Mutex::new(Table { names: BTreeMap::new(), recent: VecDeque::new() });
+static TABLE: Mutex<Table> = Mutex::new(Table { names: SortedMap::new(), recent: VecDeque::new() });
 
 #[derive(Debug)]
 struct Table {
     /// Each name, and how often it is held or listed in `recent`.
-    names: BTreeMap<Digest, (String, usize)>,
+    names: SortedMap<Digest, (String, usize)>,
     recent: VecDeque<Digest>,
 }
 

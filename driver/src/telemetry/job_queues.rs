@@ -1,9 +1,7 @@
 //! The metrics of job queues, which mirror the queues of an inspection report.
 
-use std::collections::BTreeMap;
-
 use metrics::{Counter, Gauge, SharedString, counter, gauge};
-use mosaik_proto::{Digest, Short, inspect::JobQueue};
+use mosaik_proto::{Digest, Short, inspect::JobQueue, internal::sorted::SortedMap};
 
 use super::id_names;
 
@@ -12,7 +10,7 @@ use super::id_names;
 pub struct QueueMetrics {
     network: SharedString,
     name: SharedString,
-    queues: BTreeMap<String, Series>,
+    queues: SortedMap<String, Series>,
 }
 
 impl QueueMetrics {
@@ -22,7 +20,7 @@ impl QueueMetrics {
     }
 
     pub(crate) const fn named(network: SharedString, name: SharedString) -> Self {
-        Self { network, name, queues: BTreeMap::new() }
+        Self { network, name, queues: SortedMap::new() }
     }
 
     /// Records the status of all queues, and removes the series of those that no longer exist.

@@ -1,8 +1,6 @@
 //! The budget that the stores on one device share (STORE-77, STORE-78).
 
-use alloc::collections::{BTreeMap, btree_map::Entry};
-
-use crate::limits;
+use crate::{limits, support::sorted::SortedMap};
 
 /// The free space of a device, and the sums of what its stores need.
 #[derive(Debug)]
@@ -15,7 +13,7 @@ pub struct Volume {
     snapshots: usize,
     expected: u64,
     /// The number of stores that need each amount of free space.
-    needs: BTreeMap<u64, usize>,
+    needs: SortedMap<u64, usize>,
     is_short: bool,
 }
 
@@ -27,7 +25,7 @@ impl Default for Volume {
             staged: 0,
             snapshots: 0,
             expected: 0,
-            needs: BTreeMap::new(),
+            needs: SortedMap::new(),
             is_short: false,
         }
     }
@@ -63,10 +61,10 @@ impl Volume {
     }
 
     pub(super) fn remove_need(&mut self, bytes: u64) {
-        if let Entry::Occupied(mut stores) = self.needs.entry(bytes) {
-            *stores.get_mut() -= 1;
-            if *stores.get() == 0 {
-                stores.remove();
+        if let Some(stores) = self.needs.get_mut(&bytes) {
+            *stores -= 1;
+            if *stores == 0 {
+                self.needs.remove(&bytes);
             }
         }
     }

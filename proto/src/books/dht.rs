@@ -7,10 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 use crate::{
@@ -19,6 +16,7 @@ use crate::{
     limits,
     reach::{Reachability, RelayMode, is_private},
     rng::Rng,
+    support::sorted::SortedMap,
     time::{Instant, TimerQueue},
 };
 
@@ -147,7 +145,7 @@ pub struct Schedule {
     /// True if the pending publication has already had its random delay.
     publish_delayed: bool,
     /// For each peer whose record was read: the number of reads and the earliest time of the next.
-    sought: BTreeMap<PeerId, (usize, Instant)>,
+    sought: SortedMap<PeerId, (usize, Instant)>,
 }
 
 impl Schedule {

@@ -8,12 +8,7 @@ mod sampler;
 #[cfg(test)]
 mod tests;
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    format,
-    string::String,
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 use self::{
@@ -26,7 +21,10 @@ use crate::{
     ids::PeerId,
     limits,
     links::DialError,
-    support::address::{Address, TCP_PREFIX},
+    support::{
+        address::{Address, TCP_PREFIX},
+        sorted::{SortedMap, SortedSet},
+    },
     time::Instant,
 };
 
@@ -133,18 +131,18 @@ pub struct SeedFinder {
     /// The peers behind the name that need no probe.
     present: BTreeSet<PeerId>,
     /// The addresses that have answered, each of which may lead to several peers.
-    samplers: BTreeMap<SocketAddr, Sampler>,
+    samplers: SortedMap<SocketAddr, Sampler>,
     /// True if the driver executes [`Operation::IdentifyInNewFlow`].
     has_new_flows: bool,
     resolving: bool,
     /// The number of running probes of each address that has any.
-    probes: BTreeMap<SocketAddr, usize>,
+    probes: SortedMap<SocketAddr, usize>,
     /// The doubt that was last logged.
     doubt: Option<Doubt>,
     /// The current search, while a peer is missing.
     search: Option<Search>,
     /// The problems that were logged during the current search.
-    logged: BTreeSet<String>,
+    logged: SortedSet<String>,
     /// When the first and the latest lookup began.
     lookups: Option<(Instant, Instant)>,
     next_check: Instant,
@@ -165,13 +163,13 @@ impl SeedFinder {
         Self {
             seed,
             present: BTreeSet::new(),
-            samplers: BTreeMap::new(),
+            samplers: SortedMap::new(),
             has_new_flows: false,
             resolving: false,
-            probes: BTreeMap::new(),
+            probes: SortedMap::new(),
             doubt: None,
             search: None,
-            logged: BTreeSet::new(),
+            logged: SortedSet::new(),
             lookups: None,
             next_check: Instant::ZERO,
         }
@@ -192,7 +190,7 @@ impl SeedFinder {
         let complete = self.seed.pinned.is_some()
             || self.seed.missing(|peer| self.present.contains(peer)).is_empty();
         if complete && !alone && !self.present.is_empty() {
-            (self.search, self.logged) = (None, BTreeSet::new());
+            (self.search, self.logged) = (None, SortedSet::new());
             if self.is_refresh_due(now, large) {
                 self.resolve(now, out);
             }

@@ -4,7 +4,7 @@
 //! may replace such a log. The decision reads only the log, so that a command on a stopped node, which
 //! knows no types, makes the same one as a member. Whatever it does not understand counts as content.
 
-use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use super::{
     queue::{self, Queue},
     table::v2::{self, Condition, Step},
 };
-use crate::{Digest, groups::Index, raft::Run, wire};
+use crate::{Digest, groups::Index, raft::Run, support::sorted::SortedSet, wire};
 
 /// The cell in which a store lists the names that clients have created, and how its type ends.
 const SERVED_NAMES: (&str, &str) = ("_names", "Entry>>>");
@@ -58,7 +58,7 @@ struct Part {
 
 /// The collections of a store that never hold content: its locks, and the list of its names.
 #[derive(Default)]
-struct Auxiliary(BTreeSet<Part>);
+struct Auxiliary(SortedSet<Part>);
 
 impl Housekeeping {
     /// Returns the kind of a collection type as users write it, such as `Queue<Mail>`.

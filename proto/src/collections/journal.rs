@@ -1,8 +1,8 @@
 //! A bounded log of a collection's recent changes, for watchers.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 
-use crate::{groups::Index, limits};
+use crate::{groups::Index, limits, support::sorted::SortedMap};
 
 /// A limit in bytes also allows one change per so many bytes, which covers a change's own size.
 const CHANGE_BYTES: usize = limits::JOURNAL_BYTES / limits::JOURNAL_CHANGES;
@@ -18,7 +18,7 @@ pub struct Journal<C> {
     /// The limit in bytes for changes that nobody claims.
     history: usize,
     /// The limit in bytes of each claim, oldest position first.
-    claims: BTreeMap<Claim, usize>,
+    claims: SortedMap<Claim, usize>,
     next_claim: u64,
 }
 
@@ -46,7 +46,7 @@ impl<C> Journal<C> {
             changes: VecDeque::new(),
             bytes: 0,
             history: limits::JOURNAL_BYTES,
-            claims: BTreeMap::new(),
+            claims: SortedMap::new(),
             next_claim: 0,
         }
     }

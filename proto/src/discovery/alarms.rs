@@ -2,21 +2,21 @@
 //! which reaches every node at once. Neither is trusted: each node checks for itself (DISC-32,
 //! DISC-48).
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use super::{PeerEntryVersion, context::Cx, send_queue::Gossip, timer::Timer};
 use crate::{
     ids::{LinkId, PeerId},
     limits,
-    support::token_bucket::Bucket,
+    support::{sorted::SortedMap, token_bucket::Bucket},
     time::Instant,
 };
 
 /// The recent failure reports.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
-    by_peer: BTreeMap<PeerId, Report>,
+    by_peer: SortedMap<PeerId, Report>,
     /// The peers whose check has not started.
     backlog: BTreeSet<PeerId>,
     /// The rate limit of checks; see [`limits::CHECKS_PER_SECOND`].

@@ -1,15 +1,13 @@
 //! Clock skew detection, and a common time that all peers accept for timestamps in records.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 use core::{fmt, time::Duration};
 
 use super::{Abilities, Output, SignedPeerEntry, context::Cx, timer::Timer};
 use crate::{
     ids::LinkId,
     limits,
+    support::sorted::{SortedMap, SortedSet},
     time::{Instant, Now, UnixMillis},
 };
 
@@ -37,11 +35,11 @@ const WARN_SKEW_MS: u64 = 10_000;
 pub(super) struct Clocks {
     own: Option<i64>,
     /// The clock readings that peers sent, at most [`limits::CLOCKS`].
-    reported: BTreeMap<LinkId, i64>,
+    reported: SortedMap<LinkId, i64>,
     /// Estimated clocks of peers whose version does not send its time.
-    estimates: BTreeMap<LinkId, Estimate>,
+    estimates: SortedMap<LinkId, Estimate>,
     /// Connections that delivered records dated too far in the future.
-    late: BTreeSet<LinkId>,
+    late: SortedSet<LinkId>,
     /// The offset from the local wall clock to the common time.
     common: i64,
     /// How far the latest known clock is ahead of the common time.
@@ -219,10 +217,10 @@ impl Clocks {
 
     /// Recomputes the common time, then re-signs this node's record or warns as needed. Returns the
     /// connections to sync again, because the records that they delivered may now be accepted.
-    pub(super) fn review(&mut self, cx: &mut Cx<'_>) -> BTreeSet<LinkId> {
+    pub(super) fn review(&mut self, cx: &mut Cx<'_>) -> SortedSet<LinkId> {
         let signed = self.signed;
         self.adopt_estimates(cx.now.mono);
-        let late = if self.settle() { core::mem::take(&mut self.late) } else { BTreeSet::new() };
+        let late = if self.settle() { core::mem::take(&mut self.late) } else { SortedSet::new() };
         if self.signed != signed
             && let Some(entry) = cx.catalog.local()
         {

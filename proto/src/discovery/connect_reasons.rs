@@ -1,10 +1,10 @@
 //! Tracks the peers that discovery needs connections to, and why.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::Output;
-use crate::{core::Outbox, ids::PeerId};
+use crate::{core::Outbox, ids::PeerId, support::sorted::SortedMap};
 
 /// A reason why discovery needs a connection to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) enum ConnectReason {
 /// reason or loses its last.
 #[derive(Debug, Default)]
 pub(super) struct Wants {
-    reasons: BTreeMap<PeerId, u16>,
+    reasons: SortedMap<PeerId, u16>,
 }
 
 impl Wants {

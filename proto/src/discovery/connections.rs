@@ -1,27 +1,28 @@
 //! The admitted connections, each with its send queue.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 
 use super::{Catalog, Output, send_queue::SendQueue};
 use crate::{
     core::Outbox,
     ids::{LinkId, PeerId},
-    support::{invariants::Check, paths::LinkRole},
+    support::{
+        invariants::Check,
+        paths::LinkRole,
+        sorted::{SortedMap, SortedSet},
+    },
     time::Now,
 };
 
 /// The connection of each peer, and what is waiting to be sent on it.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
-    links: BTreeMap<PeerId, LinkId>,
-    queues: BTreeMap<LinkId, SendQueue>,
+    links: SortedMap<PeerId, LinkId>,
+    queues: SortedMap<LinkId, SendQueue>,
     /// Connections whose send queue may have a frame to send.
-    ready: BTreeSet<LinkId>,
+    ready: SortedSet<LinkId>,
     /// The changes of connection roles in this step, of which only the last is output.
-    roles: BTreeMap<LinkId, LinkRole>,
+    roles: SortedMap<LinkId, LinkRole>,
 }
 
 impl Connections {

@@ -1,10 +1,7 @@
 //! Joining a large network: the seed redirects a new node to random contacts, which serve it the
 //! catalog (DISC-61 to DISC-63).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
     Catalog, EndpointAddr, SignedPeerEntry,
@@ -20,6 +17,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId},
     limits,
+    support::sorted::SortedMap,
 };
 
 /// The random peers that are considered for each contact.
@@ -32,7 +30,7 @@ pub(super) struct Join {
     redirectors: BTreeSet<PeerId>,
     /// The rounds of other nodes that end with the join, so that no node takes an incomplete
     /// catalog for the whole network.
-    waiting: BTreeMap<LinkId, u64>,
+    waiting: SortedMap<LinkId, u64>,
 }
 
 impl Join {
@@ -44,7 +42,7 @@ impl Join {
     ) -> Self {
         cx.arm(Timer::Join, limits::JOIN_TIMEOUT);
         topology.follow(contacts, cx);
-        Self { redirectors: BTreeSet::new(), waiting: BTreeMap::new() }
+        Self { redirectors: BTreeSet::new(), waiting: SortedMap::new() }
     }
 
     /// Returns true if a round with `peer` completes the join. A contact may know too little

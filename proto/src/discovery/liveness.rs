@@ -1,7 +1,7 @@
 //! Suspected peers and their deadlines. A connected peer is alive, and one that this node cannot
 //! reach is marked down.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
 use crate::{
     ids::PeerId,
     limits,
-    support::paths::DownReason,
+    support::{paths::DownReason, sorted::SortedMap},
     time::{Instant, Now},
     wire::CloseCode,
 };
@@ -32,7 +32,7 @@ const ALARM_ROUNDS: u8 = 16;
 #[derive(Debug)]
 pub(super) struct Liveness {
     /// Suspected peers, which are marked down unless they connect in time.
-    silent: BTreeMap<PeerId, Suspect>,
+    silent: SortedMap<PeerId, Suspect>,
     /// The times at which connections were lost within the last [`STORM_WINDOW`].
     losses: VecDeque<Instant>,
     storm_until: Instant,
@@ -92,7 +92,7 @@ pub(super) enum Verdict {
 impl Liveness {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
-            silent: BTreeMap::new(),
+            silent: SortedMap::new(),
             losses: VecDeque::new(),
             storm_until: Instant::ZERO,
             late: Duration::ZERO,

@@ -1,7 +1,6 @@
 //! Admission of received peer records and tombstones to the catalog, and the response to those that
 //! are rejected.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use super::{
@@ -17,6 +16,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId},
     limits,
+    support::sorted::SortedMap,
     time::{Backoff, Instant},
     why::{Findings, Reason},
     wire::CloseCode,
@@ -34,7 +34,7 @@ const RAISE_RESET: Duration = Duration::from_secs(600);
 pub(super) struct Intake {
     verify: Verifier,
     /// Peers whose latest record was rejected, with the reason.
-    refused: BTreeMap<PeerId, (Refused, Instant)>,
+    refused: SortedMap<PeerId, (Refused, Instant)>,
     clash: VersionConflict,
 }
 
@@ -79,7 +79,7 @@ impl Intake {
             asked,
             pending: None,
         };
-        Self { verify: UnverifiedEntry::verify, refused: BTreeMap::new(), clash }
+        Self { verify: UnverifiedEntry::verify, refused: SortedMap::new(), clash }
     }
 
     pub(super) const fn set_verifier(&mut self, verify: Verifier) {

@@ -1,13 +1,10 @@
 //! The gossip overlay: which peers this node stays connected to for discovery. Small networks form
 //! a full mesh, and large ones a ring with random chords.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::ops::Bound;
 
-use crate::{ids::PeerId, limits, rng::Rng};
+use crate::{ids::PeerId, limits, rng::Rng, support::sorted::SortedMap};
 
 /// The size above which a full mesh is given up. The hysteresis keeps a node near the threshold
 /// from switching back and forth.
@@ -22,7 +19,7 @@ type RingPosition = [u8; 32];
 pub(super) struct Overlay {
     me: PeerId,
     /// The visible peers, keyed by ring position.
-    ring: BTreeMap<RingPosition, PeerId>,
+    ring: SortedMap<RingPosition, PeerId>,
     /// The current overlay neighbours.
     chosen: BTreeSet<PeerId>,
     /// The neighbours that were chosen at random.
@@ -46,7 +43,7 @@ impl Overlay {
     pub(super) const fn new(me: PeerId) -> Self {
         Self {
             me,
-            ring: BTreeMap::new(),
+            ring: SortedMap::new(),
             chosen: BTreeSet::new(),
             drawn: BTreeSet::new(),
             mesh: true,
@@ -171,6 +168,8 @@ fn position(peer: &PeerId) -> RingPosition {
 
 #[cfg(test)]
 mod tests {
+    use alloc::collections::BTreeMap;
+
     use super::*;
 
     fn peer(n: u64) -> PeerId {

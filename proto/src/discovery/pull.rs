@@ -1,17 +1,14 @@
 //! Gossip outside small networks: neighbours announce the hashes of new items, and each item is pulled
 //! from one of them (DISC-23, DISC-24).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 use super::{
     Abilities, PeerEntry, context::Cx, frames::ItemHash, redials::Redials, repair,
     send_queue::SyncFrame, timer::Timer,
 };
-use crate::{ids::LinkId, limits, wire::CloseCode};
+use crate::{ids::LinkId, limits, support::sorted::SortedMap, wire::CloseCode};
 
 /// How long a record that was held back waits after a neighbour announces it, for each connection
 /// beyond a full mesh. The busier a seed is, the more it leaves to others.
@@ -21,7 +18,7 @@ const HOLD_PER_LINK: Duration = Duration::from_micros(500);
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     /// The connections that have announced such items, or owe a response.
-    sources: BTreeMap<LinkId, Source>,
+    sources: SortedMap<LinkId, Source>,
     /// The items that are being pulled, so that no other connection is asked for them.
     claimed: BTreeSet<ItemHash>,
     /// True if a connection may have a request to send.
@@ -131,7 +128,7 @@ impl Pulls {
                 requests.push((*link, hashes));
             }
         }
-        let done = sources.extract_if(.., |_, it| it.asked.is_none() && it.offered.is_empty());
+        let done = sources.extract_if(|_, it| it.asked.is_none() && it.offered.is_empty());
         let synced: Vec<_> = done.filter(|(_, it)| it.ends_round).map(|(link, _)| link).collect();
         for (link, hashes) in requests {
             cx.arm(Timer::Pull(link), limits::PULL_TIMEOUT);

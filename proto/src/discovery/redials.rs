@@ -1,27 +1,27 @@
 //! Redials of the peers that are marked down, within one budget per node (DISC-33, DISC-38).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{connect_reasons::ConnectReason, context::Cx, timer::Timer};
 use crate::{
     ids::PeerId,
     limits,
-    support::address::Address,
+    support::{
+        address::Address,
+        sorted::{SortedMap, SortedSet},
+    },
     time::{Backoff, Instant},
 };
 
 /// The peers that are marked down, and the schedule of their redials.
 #[derive(Debug, Default)]
 pub(super) struct Redials {
-    down: BTreeMap<PeerId, Down>,
+    down: SortedMap<PeerId, Down>,
     /// The number of peers that are being redialled, at most [`limits::REVIVALS`].
     trying: usize,
     /// The peers whose redial waits for the budget, ordered by when they were marked down.
-    due: BTreeSet<(Instant, PeerId)>,
+    due: SortedSet<(Instant, PeerId)>,
     /// The redials taken from the budget, at most [`limits::REDIALS_AT_ONCE`].
     spent: u32,
     /// The earliest time for the next redial that a report causes.

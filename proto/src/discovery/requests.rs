@@ -1,9 +1,6 @@
 //! The application's `sync_with` calls, each of which is answered once (INV-DISC-10).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 
 use super::{
     CommandError, EndpointAddr, Output, connect_reasons::ConnectReason, context::Cx, timer::Timer,
@@ -11,13 +8,14 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId, RequestId},
     limits,
+    support::sorted::{SortedMap, SortedSet},
 };
 
 /// The pending `sync_with` calls.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    waiting: BTreeMap<RequestId, Waiting>,
-    by_peer: BTreeSet<(PeerId, RequestId)>,
+    waiting: SortedMap<RequestId, Waiting>,
+    by_peer: SortedSet<(PeerId, RequestId)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -57,8 +55,8 @@ impl Requests {
 
     /// Attaches the requests waiting for `peer` to the sync round that is starting, and returns
     /// them.
-    pub(super) fn attach(&mut self, peer: PeerId) -> BTreeSet<RequestId> {
-        let mut attached: BTreeSet<RequestId> = self.of(peer).collect();
+    pub(super) fn attach(&mut self, peer: PeerId) -> SortedSet<RequestId> {
+        let mut attached: SortedSet<RequestId> = self.of(peer).collect();
         attached.retain(|request| {
             self.waiting
                 .get_mut(request)

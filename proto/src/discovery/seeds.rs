@@ -9,15 +9,15 @@ use alloc::{
 use core::net::SocketAddr;
 
 use super::address::EndpointAddr;
-use crate::ids::PeerId;
+use crate::{ids::PeerId, support::sorted::SortedMap};
 
 /// The configured seed (bootstrap) peers of a node, and which of them it has reached.
 #[derive(Debug, Default)]
 pub(super) struct Seeds {
     by_id: Vec<EndpointAddr>,
-    by_name: BTreeMap<String, NamedSeed>,
+    by_name: SortedMap<String, NamedSeed>,
     /// Seeds whose ids are known, with their configured text.
-    known: BTreeMap<PeerId, String>,
+    known: SortedMap<PeerId, String>,
     /// Seeds that have never answered, as text.
     unknown: Vec<String>,
     /// Known seeds that have admitted this node and synced with it.

@@ -1,7 +1,7 @@
 //! The per-connection send queue of discovery, with its flow control and rate limits.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 
@@ -14,7 +14,7 @@ use super::{
 use crate::{
     ids::PeerId,
     limits,
-    support::paths::LinkRole,
+    support::{paths::LinkRole, sorted::SortedMap},
     time::{Instant, Now},
     wire::{self, HEADER_LEN},
 };
@@ -53,8 +53,8 @@ pub(super) struct SendQueue {
     /// The peers whose items are to be announced, and whether their batch is due.
     announcements: BTreeSet<PeerId>,
     announce_now: bool,
-    alarms: BTreeMap<PeerId, PeerEntryVersion>,
-    suspects: BTreeMap<PeerId, PeerEntryVersion>,
+    alarms: SortedMap<PeerId, PeerEntryVersion>,
+    suspects: SortedMap<PeerId, PeerEntryVersion>,
     unsent: u64,
     /// The remaining budget of catalog records that the peer's syncs may scan; see
     /// [`limits::SYNC_WALK`].
@@ -127,8 +127,8 @@ impl SendQueue {
             dirty: BTreeSet::new(),
             announcements: BTreeSet::new(),
             announce_now: false,
-            alarms: BTreeMap::new(),
-            suspects: BTreeMap::new(),
+            alarms: SortedMap::new(),
+            suspects: SortedMap::new(),
             unsent: 0,
             walk: limits::SYNC_WALK,
             walk_at: now,

@@ -1,9 +1,6 @@
 //! Anti-entropy sync, which merges two catalogs in two round trips.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 
 use super::{
     Catalog, CommandError, PeerEntryVersion,
@@ -20,6 +17,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId, RequestId},
     limits,
+    support::sorted::{SortedMap, SortedSet},
     time::Now,
     wire::CloseCode,
 };
@@ -27,7 +25,7 @@ use crate::{
 /// The sync rounds that this node has started, at most one on each connection.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
-    by_link: BTreeMap<LinkId, Round>,
+    by_link: SortedMap<LinkId, Round>,
 }
 
 #[derive(Debug)]
@@ -36,7 +34,7 @@ struct Round {
     /// True while only the fingerprint was sent.
     probed: bool,
     /// The requests that complete with this round.
-    requests: BTreeSet<RequestId>,
+    requests: SortedSet<RequestId>,
 }
 
 /// The result of comparing our version of one peer's record with the remote list.
@@ -114,7 +112,7 @@ impl Rounds {
     }
 
     /// Ends a round that the peer has confirmed, and returns the requests that complete with it.
-    pub(super) fn end(&mut self, link: LinkId, cx: &mut Cx<'_>) -> BTreeSet<RequestId> {
+    pub(super) fn end(&mut self, link: LinkId, cx: &mut Cx<'_>) -> SortedSet<RequestId> {
         cx.timers.cancel(&Timer::Round(link));
         if let Some(queue) = cx.connections.queue_mut(link) {
             queue.served = true;

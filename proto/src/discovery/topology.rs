@@ -1,7 +1,7 @@
 //! The connections that discovery keeps for itself, to overlay neighbours and to seeds, and what
 //! each connection is needed for.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId},
     limits,
-    support::paths::LinkRole,
+    support::{paths::LinkRole, sorted::SortedMap},
 };
 
 /// How long catalog changes are batched before the overlay neighbours are recomputed.
@@ -38,7 +38,7 @@ const GOSSIP_REASONS: [ConnectReason; 5] = [
 #[derive(Debug)]
 pub(super) struct Topology {
     overlay: Overlay,
-    seeds: BTreeMap<PeerId, Seed>,
+    seeds: SortedMap<PeerId, Seed>,
 }
 
 /// A configured seed.
@@ -51,7 +51,7 @@ struct Seed {
 
 impl Topology {
     pub(super) const fn new(me: PeerId) -> Self {
-        Self { overlay: Overlay::new(me), seeds: BTreeMap::new() }
+        Self { overlay: Overlay::new(me), seeds: SortedMap::new() }
     }
 
     pub(super) const fn overlay(&self) -> &Overlay {

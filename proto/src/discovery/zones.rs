@@ -1,9 +1,6 @@
 //! Zones: advertising streams, groups and functions only to peers with valid tickets (TKT-10).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
     Abilities, Output, connect_reasons::ConnectReason, context::Cx, timer::Timer, zone_only::Hidden,
@@ -11,7 +8,7 @@ use super::{
 use crate::{
     ids::{FunctionId, GroupId, LinkId, PeerId, StreamId},
     limits,
-    support::resources::Resources,
+    support::{resources::Resources, sorted::SortedMap},
     tickets::Zone,
 };
 
@@ -32,7 +29,7 @@ pub struct Presence {
 #[derive(Debug)]
 pub(super) struct Zones {
     ours: Vec<Presence>,
-    told: BTreeMap<LinkId, Hidden>,
+    told: SortedMap<LinkId, Hidden>,
     /// Peers that received a zone-only advertisement on any connection, and must be told when it is
     /// withdrawn.
     knowing: BTreeSet<PeerId>,
@@ -45,7 +42,7 @@ impl Zones {
     pub(super) fn new() -> Self {
         Self {
             ours: Vec::new(),
-            told: BTreeMap::new(),
+            told: SortedMap::new(),
             knowing: BTreeSet::new(),
             members: BTreeSet::new(),
             resources: Resources::unshared(0),

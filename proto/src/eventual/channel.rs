@@ -2,7 +2,6 @@
 
 use alloc::{
     boxed::Box,
-    collections::BTreeMap,
     format,
     string::{String, ToString},
     vec::Vec,
@@ -26,12 +25,13 @@ use crate::{
     discovery::Abilities,
     ids::{ChannelId, PeerId},
     limits,
+    support::sorted::SortedMap,
     time::Instant,
     wire::{self, CloseCode, FrameReader},
 };
 
 /// The channels of a replica.
-pub(super) type Channels = BTreeMap<PeerId, Box<Channel>>;
+pub(super) type Channels = SortedMap<PeerId, Box<Channel>>;
 
 /// One end of the channel to a neighbour.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ pub(super) struct Channel {
     is_staging: bool,
     binding: [u8; 32],
     /// Announced rows that this replica may lack.
-    ahead: BTreeMap<ReplicaId, u64>,
+    ahead: SortedMap<ReplicaId, u64>,
     frames: FrameReader,
     parts: PartReader,
 }
@@ -142,7 +142,7 @@ impl Channel {
             sync_ticket: None,
             is_staging: false,
             binding,
-            ahead: BTreeMap::new(),
+            ahead: SortedMap::new(),
             frames: FrameReader::new(),
             parts: PartReader::default(),
         }
@@ -228,10 +228,10 @@ impl Channel {
 
     /// Forgets announced rows up to the first that is missing, so that it is found at once.
     pub(super) fn forget_seen(&mut self, seen: &Vector) {
-        while let Some(row) = self.ahead.first_entry()
-            && seen.get(*row.key()) >= *row.get()
+        while let Some((replica, announced)) = self.ahead.first_key_value()
+            && seen.get(*replica) >= *announced
         {
-            row.remove();
+            self.ahead.pop_first();
         }
     }
 

@@ -1,7 +1,5 @@
 //! The state that all replicas of a node share, and the context of one step.
 
-use alloc::collections::BTreeMap;
-
 use super::events::{Action, Config, Env, Report};
 use crate::{
     authorization::{Requirements, Stage, Subject},
@@ -10,7 +8,7 @@ use crate::{
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     rng::Rng,
-    support::{by_peer::ByPeer, channels::ChannelTable, resources::Resources},
+    support::{by_peer::ByPeer, channels::ChannelTable, resources::Resources, sorted::SortedMap},
     time::Instant,
     wire::{CloseCode, Protocol},
 };
@@ -26,7 +24,7 @@ pub(super) struct Shared {
     pub(super) rng: Rng,
     pub(super) channels: ChannelTable<(GroupId, PeerId)>,
     /// The connection to each peer, with its binding.
-    pub(super) links: BTreeMap<PeerId, (LinkId, [u8; 32])>,
+    pub(super) links: SortedMap<PeerId, (LinkId, [u8; 32])>,
     /// The collections that need a connection to each peer.
     pub(super) wants: ByPeer<GroupId>,
     pub(super) search: Search,
@@ -56,7 +54,7 @@ impl Shared {
             me,
             rng,
             channels: ChannelTable::new(limits::EVENTUAL_HANDSHAKE),
-            links: BTreeMap::new(),
+            links: SortedMap::new(),
             wants: ByPeer::new(),
             search: Search { looking: false, seeds_until: None },
             resources: Resources::unshared(FIRST_UNSHARED),

@@ -1,20 +1,20 @@
 //! What writes and merges changed: a delta for other replicas, and changes for watchers.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use super::{
     content::{Content, Shown, Slot, number},
     delta::{Encoder, Fact},
     vector::{Dot, ReplicaId},
 };
-use crate::{collections::Blob, limits};
+use crate::{collections::Blob, limits, support::sorted::SortedMap};
 
 /// The effects of some writes or merges on a state, as deltas (EVT-12).
 #[derive(Debug, Default)]
 pub(super) struct Effects {
     pub(super) encoder: Encoder,
     /// The rows of the version vector that were raised.
-    pub(super) raised: BTreeMap<ReplicaId, u64>,
+    pub(super) raised: SortedMap<ReplicaId, u64>,
 }
 
 /// Where a write or a merge records what it does. Either half is skipped if it is absent.

@@ -1,9 +1,12 @@
 //! Predicts how writes change the size of an eventual collection (STORE-76).
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::vec::Vec;
 
 use super::{Content, Write};
-use crate::collections::{Blob, Growth};
+use crate::{
+    collections::{Blob, Growth},
+    support::sorted::SortedSet,
+};
 
 impl Growth for Content {
     type Command = Write;
@@ -32,7 +35,7 @@ fn added(write: &Write) -> u64 {
 }
 
 fn freed(content: &Content, write: &Write) -> u64 {
-    let keys: BTreeSet<&Blob> = match write {
+    let keys: SortedSet<&Blob> = match write {
         Write::Insert(key, _) | Write::Replace(key, _) | Write::Remove(key) => [key].into(),
         Write::Extend(pairs) => pairs.iter().map(|(key, _)| key).collect(),
         Write::RemoveMany(keys) => keys.iter().collect(),

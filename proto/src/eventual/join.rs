@@ -1,7 +1,7 @@
 //! Decides when a replica has all that the reachable members had when it joined (EVT-23).
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 
@@ -15,6 +15,7 @@ use super::{
 use crate::{
     ids::{ChannelId, PeerId},
     limits,
+    support::sorted::SortedMap,
     time::{Instant, earliest},
 };
 
@@ -25,7 +26,7 @@ pub(super) struct Join {
     /// All members that were queued.
     known: BTreeSet<PeerId>,
     queue: VecDeque<PeerId>,
-    awaited: BTreeMap<PeerId, Wait>,
+    awaited: SortedMap<PeerId, Wait>,
     /// True once the replica has had all of a neighbour that has data and has joined.
     confirmed: bool,
     /// True once a join has ended, or has found no member.

@@ -1,9 +1,6 @@
 //! The other members of a collection, and which of them a replica connects to (EVT-16).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::context::Cx;
 use crate::{
@@ -11,7 +8,10 @@ use crate::{
     discovery::Abilities,
     ids::PeerId,
     limits,
-    support::refusals::Refusal,
+    support::{
+        refusals::Refusal,
+        sorted::{SortedMap, SortedSet},
+    },
     time::{Backoff, Instant, earliest},
     wire::CloseCode,
 };
@@ -19,17 +19,17 @@ use crate::{
 /// The peers whose records list a collection.
 #[derive(Debug, Default)]
 pub(super) struct Members {
-    all: BTreeMap<PeerId, Member>,
+    all: SortedMap<PeerId, Member>,
     /// The members in an order that is random, but different for each replica.
-    shuffled: BTreeSet<(u64, PeerId)>,
+    shuffled: SortedSet<(u64, PeerId)>,
     /// The members that this replica wants channels to.
     chosen: BTreeSet<PeerId>,
     /// The chosen members that form the mesh.
     mesh: BTreeSet<PeerId>,
     /// Neighbours that are no longer in the mesh, and until when they stay chosen.
-    kept: BTreeMap<PeerId, Instant>,
+    kept: SortedMap<PeerId, Instant>,
     /// Chosen members that discovery has lost, and until when they are dialled.
-    lost: BTreeMap<PeerId, Instant>,
+    lost: SortedMap<PeerId, Instant>,
 }
 
 /// The attempts to connect to one member.
@@ -120,7 +120,7 @@ impl Members {
         self.lost.insert(peer, cx.now() + limits::EVENTUAL_REDIAL);
         if self.lost.len() > limits::EVENTUAL_MESH {
             let oldest = self.lost.values().min().copied();
-            let oldest = self.lost.extract_if(.., |_, until| Some(*until) == oldest).next();
+            let oldest = self.lost.extract_if(|_, until| Some(*until) == oldest).next();
             oldest.into_iter().for_each(|(peer, _)| cx.want(peer, false));
         }
     }
@@ -133,7 +133,7 @@ impl Members {
         cx: &mut Cx<'_>,
     ) {
         let now = cx.now();
-        for (peer, _) in self.lost.extract_if(.., |_, until| *until <= now) {
+        for (peer, _) in self.lost.extract_if(|_, until| *until <= now) {
             cx.want(peer, false);
         }
         let counts = |peer: &PeerId| match contact(peer) {

@@ -1,6 +1,6 @@
 //! The sending half of a channel: announcements, pushes and answers to pulls.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::{Buf as _, Bytes};
@@ -17,6 +17,7 @@ use super::{
 use crate::{
     ids::ChannelId,
     limits,
+    support::sorted::SortedSet,
     time::{Instant, earliest},
     wire::{self, HEADER_LEN, Head, header},
 };
@@ -37,7 +38,7 @@ pub(super) struct Sender {
     /// What the peer has, or will have once it has read all that was sent.
     pub(super) theirs: Vector,
     /// The rows of our vector that changed since the last announcement. `None` if none is due.
-    untold: Option<BTreeSet<ReplicaId>>,
+    untold: Option<SortedSet<ReplicaId>>,
     announce_from: Instant,
     /// A batch of the tail before which the peer lacks nothing.
     cursor: Option<u64>,

@@ -1,11 +1,11 @@
 //! A caller's calls that wait because all their handlers are at capacity (FUN-11).
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 use crate::{
     ids::{CallId, CallerId, PeerId},
     limits,
+    support::sorted::{SortedMap, SortedSet},
     time::Backoff,
 };
 
@@ -17,7 +17,7 @@ pub(super) type PinnedHandler = Option<PeerId>;
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// The waiting calls by pinned handler. Empty queues are removed.
-    queues: BTreeMap<PinnedHandler, BTreeSet<CallId>>,
+    queues: SortedMap<PinnedHandler, SortedSet<CallId>>,
     /// The number of times that full handlers were probed since the backlog was last empty.
     probes: u32,
 }
@@ -28,7 +28,7 @@ impl Backlog {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.queues.values().map(BTreeSet::len).sum()
+        self.queues.values().map(SortedSet::len).sum()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &CallId> {
@@ -57,7 +57,7 @@ impl Backlog {
     /// Returns the oldest waiting call that is not in one of the `blocked` queues.
     pub(super) fn oldest(
         &self,
-        blocked: &BTreeSet<PinnedHandler>,
+        blocked: &SortedSet<PinnedHandler>,
     ) -> Option<(CallId, PinnedHandler)> {
         let open = self.queues.iter().filter(|(pin, _)| !blocked.contains(pin));
         open.filter_map(|(pin, queue)| Some((*queue.first()?, *pin))).min()

@@ -9,10 +9,7 @@ mod queueing;
 mod responses;
 mod root_cause;
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -33,7 +30,11 @@ use crate::{
     discovery::{Abilities, PeerEntry},
     ids::{CallId, CallerId, ChannelId, FunctionId, LinkId, PeerId},
     limits,
-    support::{by_peer::ByPeer, refusals::Refusal},
+    support::{
+        by_peer::ByPeer,
+        refusals::Refusal,
+        sorted::{SortedMap, SortedSet},
+    },
     time::{Backoff, Instant},
     trace::wants_spans,
     wire::CloseCode,
@@ -42,28 +43,28 @@ use crate::{
 /// The callers and calls of this node.
 #[derive(Debug)]
 pub(super) struct Client {
-    callers: BTreeMap<CallerId, Caller>,
-    by_function: BTreeSet<(FunctionId, CallerId)>,
+    callers: SortedMap<CallerId, Caller>,
+    by_function: SortedSet<(FunctionId, CallerId)>,
     /// The callers for which each peer is a handler; links with these peers are wanted.
     known: ByPeer<CallerId>,
     /// The last known records of former handlers that may still have calls (FUN-21).
-    former: BTreeMap<(PeerId, CallerId), PeerEntry>,
-    calls: BTreeMap<CallId, Call>,
-    attempts: BTreeMap<u64, Attempt>,
+    former: SortedMap<(PeerId, CallerId), PeerEntry>,
+    calls: SortedMap<CallId, Call>,
+    attempts: SortedMap<u64, Attempt>,
     keys: KeyBindings,
     /// The functions that this node serves itself.
     own: BTreeSet<FunctionId>,
     /// Peers that are shutting down, with the connection on which they announced it. A restarted
     /// peer has a different one.
-    draining: BTreeMap<PeerId, Option<LinkId>>,
+    draining: SortedMap<PeerId, Option<LinkId>>,
     probes: Probes,
     rtt_probes: RttProbes,
     /// Peers that became usable or unusable in this step.
     changed: BTreeSet<PeerId>,
     /// Callers whose backlog may be able to advance.
-    ready: BTreeSet<CallerId>,
+    ready: SortedSet<CallerId>,
     /// Calls that this node's own shutdown waits for.
-    awaited: BTreeSet<CallId>,
+    awaited: SortedSet<CallId>,
     last: u64,
 }
 
@@ -79,7 +80,7 @@ struct Call {
     /// The handlers that had no capacity for this call since it was last queued.
     full: BTreeSet<PeerId>,
     /// The numbers of the attempts in flight.
-    attempts: BTreeSet<u64>,
+    attempts: SortedSet<u64>,
     /// The close code of the most recent refusal.
     refusal: Option<CloseCode>,
     /// True if a handler disconnected while it had the call.
@@ -159,20 +160,20 @@ struct Attempt {
 impl Client {
     pub(super) const fn new() -> Self {
         Self {
-            callers: BTreeMap::new(),
-            by_function: BTreeSet::new(),
+            callers: SortedMap::new(),
+            by_function: SortedSet::new(),
             known: ByPeer::new(),
-            former: BTreeMap::new(),
-            calls: BTreeMap::new(),
-            attempts: BTreeMap::new(),
+            former: SortedMap::new(),
+            calls: SortedMap::new(),
+            attempts: SortedMap::new(),
             keys: KeyBindings::new(),
             own: BTreeSet::new(),
-            draining: BTreeMap::new(),
+            draining: SortedMap::new(),
             probes: Probes::new(),
             rtt_probes: RttProbes::new(),
             changed: BTreeSet::new(),
-            ready: BTreeSet::new(),
-            awaited: BTreeSet::new(),
+            ready: SortedSet::new(),
+            awaited: SortedSet::new(),
             last: 0,
         }
     }
@@ -192,7 +193,7 @@ impl Client {
             begun: cx.now(),
             tried: BTreeSet::new(),
             full: BTreeSet::new(),
-            attempts: BTreeSet::new(),
+            attempts: SortedSet::new(),
             refusal: None,
             lost: false,
             denial: None,

@@ -1,6 +1,6 @@
 //! The state that callers and handlers share within a step: RPC channels and timers.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use crate::{
     support::{
         refusals::{By, Refusals},
         resources::Resources,
+        sorted::SortedMap,
     },
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader, Head, Protocol, header},
@@ -64,10 +65,10 @@ pub(super) const LOOPBACK: [ChannelId; 2] = [ChannelId(u64::MAX - 1), ChannelId(
 /// The RPC channels, timers and other state that callers and handlers share.
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) channels: BTreeMap<ChannelId, RpcChannel>,
+    pub(super) channels: SortedMap<ChannelId, RpcChannel>,
     /// The RPC channel for new calls to each peer. Older calls may still use one on a link that has
     /// been replaced (LINK-41).
-    pub(super) ours: BTreeMap<PeerId, ChannelId>,
+    pub(super) ours: SortedMap<PeerId, ChannelId>,
     pub(super) resources: Resources,
     /// The most recent refusal for each function and peer, in either direction.
     pub(super) refusals: Refusals<(Direction, FunctionId, PeerId)>,
@@ -79,8 +80,8 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) const fn new() -> Self {
         Self {
-            channels: BTreeMap::new(),
-            ours: BTreeMap::new(),
+            channels: SortedMap::new(),
+            ours: SortedMap::new(),
             resources: Resources::unshared(0),
             refusals: Refusals::new(),
             timers: TimerQueue::new(),

@@ -3,7 +3,7 @@
 //! A flow is a byte stream in both directions; the host splits it into items. Its parts are
 //! interleaved with the other messages of the RPC channel.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::{
         budget::{Budget, Reservation},
         invariants::{Check, Invariants},
         meter::Meter,
+        sorted::{SortedMap, SortedSet},
     },
     time::Instant,
 };
@@ -23,9 +24,9 @@ use crate::{
 /// The streams of one RPC channel, by call number.
 #[derive(Debug, Default)]
 pub(super) struct Flows {
-    all: BTreeMap<u64, Flow>,
+    all: SortedMap<u64, Flow>,
     /// The streams that have more credit than was reported to the host.
-    capped: BTreeSet<u64>,
+    capped: SortedSet<u64>,
 }
 
 #[derive(Debug, Default)]

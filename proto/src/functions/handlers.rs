@@ -1,9 +1,6 @@
 //! The handlers that a caller knows, and which of them is the best for the next call.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{
@@ -18,7 +15,10 @@ use crate::{
     inspect::{Partner, Topic},
     limits,
     preference::{Ranking, Selection},
-    support::paths::Paths,
+    support::{
+        paths::Paths,
+        sorted::{SortedMap, SortedSet},
+    },
     time::Instant,
 };
 
@@ -38,9 +38,9 @@ pub(super) struct Caller {
     pub(super) demands: Demands,
     /// The order of the handlers, if the caller has a preference.
     pub(super) selection: Option<Selection>,
-    pub(super) handlers: BTreeMap<PeerId, Handler>,
+    pub(super) handlers: SortedMap<PeerId, Handler>,
     /// Calls that are waiting for a handler to become available.
-    pub(super) waiting: BTreeSet<CallId>,
+    pub(super) waiting: SortedSet<CallId>,
     pub(super) backlog: Backlog,
     /// True if the caller may use a handler on this node.
     pub(super) own: bool,

@@ -1,7 +1,7 @@
 //! The caller's table of idempotency keys, which binds each key to the handler that may have run
 //! it.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 
 use super::idempotency_key::Key;
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
     support::{
         invariants::{Check, Invariants},
         paths::Paths,
+        sorted::SortedMap,
     },
 };
 
@@ -24,7 +25,7 @@ pub(super) fn process_start(entry: &PeerEntry, paths: &Paths) -> i64 {
 /// it.
 #[derive(Debug)]
 pub(super) struct KeyBindings {
-    bound: BTreeMap<Key, Binding>,
+    bound: SortedMap<Key, Binding>,
     /// Keys whose calls have ended, the oldest first.
     ended: VecDeque<Key>,
 }
@@ -46,7 +47,7 @@ pub(super) struct Binding {
 
 impl KeyBindings {
     pub(super) const fn new() -> Self {
-        Self { bound: BTreeMap::new(), ended: VecDeque::new() }
+        Self { bound: SortedMap::new(), ended: VecDeque::new() }
     }
 
     pub(super) fn get(&self, key: &Key) -> Option<Binding> {

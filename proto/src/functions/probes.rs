@@ -4,8 +4,6 @@
 //! have their own channel, where they do not wait behind a large request. They are counted rather
 //! than timed, so a stall of this node never makes it suspect another.
 
-use alloc::collections::BTreeMap;
-
 use super::{
     Output, Report,
     context::{Cx, Timer},
@@ -14,6 +12,7 @@ use super::{
 use crate::{
     ids::{ChannelId, LinkId, PeerId},
     limits,
+    support::sorted::SortedMap,
     time::Instant,
     wire::{self, CloseCode, Head, header},
 };
@@ -21,9 +20,9 @@ use crate::{
 /// The nodes at which calls are pending or were recently, and their probes.
 #[derive(Debug)]
 pub(super) struct Probes {
-    watched: BTreeMap<PeerId, Watch>,
-    by_channel: BTreeMap<ChannelId, PeerId>,
-    by_link: BTreeMap<LinkId, PeerId>,
+    watched: SortedMap<PeerId, Watch>,
+    by_channel: SortedMap<ChannelId, PeerId>,
+    by_link: SortedMap<LinkId, PeerId>,
 }
 
 /// The state of one watched node. Its timer runs for as long as this exists.
@@ -43,7 +42,7 @@ struct Watch {
 
 impl Probes {
     pub(super) const fn new() -> Self {
-        Self { watched: BTreeMap::new(), by_channel: BTreeMap::new(), by_link: BTreeMap::new() }
+        Self { watched: SortedMap::new(), by_channel: SortedMap::new(), by_link: SortedMap::new() }
     }
 
     /// Returns `true` if a node has left its probes unanswered, and has not responded since.

@@ -1,15 +1,15 @@
 //! The handler's table of idempotency keys and their cached responses (FUN-09).
 
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, VecDeque},
-};
+use alloc::{boxed::Box, collections::VecDeque};
 
 use super::{Returned, idempotency_key::Key};
 use crate::{
     ids::InvocationId,
     limits,
-    support::invariants::{Check, Invariants},
+    support::{
+        invariants::{Check, Invariants},
+        sorted::SortedMap,
+    },
     wire::CloseCode,
 };
 
@@ -30,10 +30,10 @@ pub(super) enum KeyState {
 /// function.
 #[derive(Debug, Default)]
 pub(super) struct ResponseCache {
-    calls: BTreeMap<Key, KeyState>,
+    calls: SortedMap<Key, KeyState>,
     /// For a key that was stored with only its first 16 bytes, the second half of the first full
     /// key that matched it.
-    claimed: BTreeMap<Key, [u8; 16]>,
+    claimed: SortedMap<Key, [u8; 16]>,
     /// Keys with a cached response and its size, oldest first.
     cached: VecDeque<(Key, usize)>,
     bytes: usize,

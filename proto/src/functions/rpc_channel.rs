@@ -3,7 +3,7 @@
 //! Messages are split into parts that are interleaved, so a large message does not block small
 //! ones.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use crate::{
     support::{
         budget::Budget,
         invariants::{Check, Invariants},
+        sorted::SortedMap,
     },
     time::Instant,
     trace::SpanContext,
@@ -46,7 +47,7 @@ pub(super) struct RpcChannel {
     unfinished: usize,
     /// Bytes written and not yet taken by the transport.
     undrained: u64,
-    partial: BTreeMap<u64, PartialMessage>,
+    partial: SortedMap<u64, PartialMessage>,
     /// The announced size of all partly received messages.
     buffered: usize,
     flows: Flows,
@@ -95,7 +96,7 @@ impl RpcChannel {
             waiting: SendQueue::default(),
             unfinished: 0,
             undrained: 0,
-            partial: BTreeMap::new(),
+            partial: SortedMap::new(),
             buffered: 0,
             flows: Flows::default(),
             span: None,

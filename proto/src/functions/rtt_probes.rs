@@ -3,8 +3,6 @@
 //! The transport's estimate does not serve: an idle connection updates it rarely, and delayed
 //! acknowledgements hide that a path has become shorter. A liveness probe is answered at once.
 
-use alloc::collections::BTreeMap;
-
 use super::{
     Output,
     context::{Cx, Timer},
@@ -14,6 +12,7 @@ use crate::{
     discovery::Abilities,
     ids::{ChannelId, LinkId, PeerId},
     limits,
+    support::sorted::SortedMap,
     time::Instant,
     wire::CloseCode,
 };
@@ -21,8 +20,8 @@ use crate::{
 /// The peers that were measured recently, each on a channel of its own.
 #[derive(Debug)]
 pub(super) struct RttProbes {
-    by_peer: BTreeMap<PeerId, ProbeChannel>,
-    by_channel: BTreeMap<ChannelId, PeerId>,
+    by_peer: SortedMap<PeerId, ProbeChannel>,
+    by_channel: SortedMap<ChannelId, PeerId>,
 }
 
 #[derive(Debug)]
@@ -35,7 +34,7 @@ struct ProbeChannel {
 
 impl RttProbes {
     pub(super) const fn new() -> Self {
-        Self { by_peer: BTreeMap::new(), by_channel: BTreeMap::new() }
+        Self { by_peer: SortedMap::new(), by_channel: SortedMap::new() }
     }
 
     /// Probes a connected peer, unless a probe is on its way.

@@ -4,7 +4,7 @@ mod access;
 mod call_queue;
 mod invariants;
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use crate::{
     discovery::{Abilities, PeerEntry},
     ids::{ChannelId, FunctionId, InvocationId, PeerId},
     limits,
-    support::refusals::By,
+    support::{refusals::By, sorted::SortedMap},
     time::Instant,
     wire::CloseCode,
 };
@@ -30,12 +30,12 @@ use crate::{
 /// The functions that this node serves, and the calls that run.
 #[derive(Debug)]
 pub(super) struct Server {
-    served: BTreeMap<FunctionId, Served>,
-    running: BTreeMap<InvocationId, Running>,
+    served: SortedMap<FunctionId, Served>,
+    running: SortedMap<InvocationId, Running>,
     /// The invocation that each pending call waits for, by channel and call number.
-    waiting: BTreeMap<(ChannelId, u64), InvocationId>,
+    waiting: SortedMap<(ChannelId, u64), InvocationId>,
     /// The number of pending calls on each channel.
-    counts: BTreeMap<ChannelId, usize>,
+    counts: SortedMap<ChannelId, usize>,
     callers: Callers,
     responses: ResponseCache,
     queue: Queue,
@@ -92,10 +92,10 @@ struct Running {
 impl Server {
     pub(super) fn new() -> Self {
         Self {
-            served: BTreeMap::new(),
-            running: BTreeMap::new(),
-            waiting: BTreeMap::new(),
-            counts: BTreeMap::new(),
+            served: SortedMap::new(),
+            running: SortedMap::new(),
+            waiting: SortedMap::new(),
+            counts: SortedMap::new(),
             callers: Callers::default(),
             responses: ResponseCache::default(),
             queue: Queue::default(),

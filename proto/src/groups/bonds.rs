@@ -18,7 +18,7 @@ mod stored;
 mod zone;
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::time::Duration;
@@ -44,11 +44,10 @@ use super::{
 };
 use crate::{
     authorization::Stage,
-    discovery::Abilities,
-    discovery::PeerEntry,
+    discovery::{Abilities, PeerEntry},
     ids::{ChannelId, GroupId, PeerId},
     limits,
-    support::refusals::By,
+    support::{refusals::By, sorted::SortedMap},
     time::Instant,
     wire::{self, CloseCode, FrameReader},
 };
@@ -95,15 +94,15 @@ pub(super) struct Bonds {
     heartbeat: Duration,
     /// This member's announcement. No bond is opened or accepted until it is set.
     mine: Option<Announcement>,
-    peers: BTreeMap<PeerId, Peer>,
+    peers: SortedMap<PeerId, Peer>,
     /// Voters that are dialled whether or not the catalog has them.
     pinned: BTreeSet<PeerId>,
     /// Peers that the bootstrap waits for, with the time at which each wait began.
-    awaited: BTreeMap<PeerId, peers::Awaited>,
+    awaited: SortedMap<PeerId, peers::Awaited>,
     stored: StoredPeers,
     zone: ZoneAccess,
     /// Writers that are being probed.
-    probed: BTreeMap<PeerId, ProbeSeries>,
+    probed: SortedMap<PeerId, ProbeSeries>,
     /// The number of bonds that are up.
     up: usize,
     events: VecDeque<BondEvent>,
@@ -122,12 +121,12 @@ impl Bonds {
             admission: Admission::new(config),
             heartbeat: config.timing.heartbeat_interval,
             mine: None,
-            peers: BTreeMap::new(),
+            peers: SortedMap::new(),
             pinned: BTreeSet::new(),
-            awaited: BTreeMap::new(),
+            awaited: SortedMap::new(),
             stored: StoredPeers::new(config),
             zone: ZoneAccess::default(),
-            probed: BTreeMap::new(),
+            probed: SortedMap::new(),
             up: 0,
             events: VecDeque::new(),
         }

@@ -1,9 +1,6 @@
 //! The context that all groups of a node share within a step: connections, channels and timers.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use bytes::Bytes;
 
@@ -25,6 +22,7 @@ use crate::{
         channels::ChannelTable,
         refusals::{By, Refusals},
         resources::Resources,
+        sorted::SortedMap,
     },
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
@@ -77,7 +75,7 @@ pub(super) struct Shared {
     /// The group and peer that own each channel. A channel is listed exactly as long as their bond
     /// uses it.
     pub(super) channels: ChannelTable<(GroupId, PeerId)>,
-    pub(super) links: BTreeMap<PeerId, Link>,
+    pub(super) links: SortedMap<PeerId, Link>,
     pub(super) rng: Rng,
     pub(super) resources: Resources,
     pub(super) search: Search,
@@ -102,7 +100,7 @@ pub(super) struct Shared {
     /// The reports of the current step, which are output at its end.
     pub(super) reports: Vec<Report>,
     /// The longest unanswered wait in the latest incarnation of each peer.
-    unnamed_stores: BTreeMap<PeerId, UnnamedWait>,
+    unnamed_stores: SortedMap<PeerId, UnnamedWait>,
     next_serial: u64,
 }
 
@@ -111,7 +109,7 @@ impl Shared {
         Self {
             timers: TimerQueue::new(),
             channels: ChannelTable::new(limits::BOND_TIMEOUT),
-            links: BTreeMap::new(),
+            links: SortedMap::new(),
             rng,
             resources: Resources::unshared(0),
             search: Search::Unknown,
@@ -127,7 +125,7 @@ impl Shared {
             scratch: Vec::new(),
             concerned: ByPeer::new(),
             reports: Vec::new(),
-            unnamed_stores: BTreeMap::new(),
+            unnamed_stores: SortedMap::new(),
             next_serial: 0,
         }
     }

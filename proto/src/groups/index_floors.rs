@@ -4,17 +4,17 @@
 //! So a node keeps and passes on the floors of groups that it has never opened. It cannot check who
 //! may speak for those, but a false floor only leaves a gap in the indexes.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 
 use super::{DeletionClaim, tombstone::DeletionClaimExt};
-use crate::{ids::PeerId, limits, time::UnixMillis};
+use crate::{ids::PeerId, limits, support::sorted::SortedMap, time::UnixMillis};
 
 /// The highest floor that is taken from a peer outside the group. It leaves room for later gaps.
 const UNCHECKED_MAX: u64 = limits::RESTORE_INDEX / 4 * 3;
 
 /// The floors of the latest [`limits::TOMBSTONES`] keys, by their [tags](DeletionClaim::tag).
 #[derive(Debug)]
-pub(super) struct IndexFloors(BTreeMap<[u8; 8], Floor>);
+pub(super) struct IndexFloors(SortedMap<[u8; 8], Floor>);
 
 #[derive(Debug, Default)]
 struct Floor {
@@ -28,7 +28,7 @@ struct Floor {
 
 impl IndexFloors {
     pub(super) const fn new() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 
     pub(super) fn last(&self, tag: [u8; 8]) -> Option<u64> {

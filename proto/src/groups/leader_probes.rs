@@ -3,21 +3,19 @@
 //! One probe per peer serves all groups that the peer leads. Probes are counted rather than timed, so a
 //! stall of this node never makes it suspect another.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 use crate::{
     ids::{GroupId, PeerId},
     limits,
+    support::sorted::SortedMap,
     time::Instant,
 };
 
 /// The probes of this node, by peer.
 #[derive(Debug)]
-pub(super) struct Probes(BTreeMap<PeerId, Probe>);
+pub(super) struct Probes(SortedMap<PeerId, Probe>);
 
 #[derive(Debug, Default)]
 struct Probe {
@@ -43,7 +41,7 @@ pub(super) enum ProbeAction {
 
 impl Probes {
     pub(super) const fn new() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 
     /// Watches the leader of a group. True if the peer's timer has to be started.

@@ -3,11 +3,12 @@
 //! A connection outlives its peer by seconds, and an idle disk shows no fault. A check therefore
 //! counts only the voters that store something after it began.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use crate::{
     ids::{PeerId, RequestId},
     raft::{LogIndex, Ticket},
+    support::sorted::SortedMap,
     time::Instant,
 };
 
@@ -18,7 +19,7 @@ pub(super) struct Check {
     /// Increases with each check, so a response also counts for all earlier ones.
     pub(super) id: u64,
     pub(super) until: Instant,
-    pub(super) voters: BTreeMap<PeerId, Evidence>,
+    pub(super) voters: SortedMap<PeerId, Evidence>,
 }
 
 /// What a check still needs from a voter.
@@ -37,8 +38,8 @@ pub(super) enum Evidence {
 #[derive(Debug, Default)]
 pub(super) struct Responses {
     /// The latest check of each member, if it arrived after the running response began.
-    waiting: BTreeMap<PeerId, u64>,
-    running: Option<(Stage, BTreeMap<PeerId, u64>)>,
+    waiting: SortedMap<PeerId, u64>,
+    running: Option<(Stage, SortedMap<PeerId, u64>)>,
 }
 
 impl Responses {

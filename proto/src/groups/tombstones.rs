@@ -12,16 +12,17 @@ use crate::{
     ids::{ChannelId, PeerId, UniqueId},
     limits,
     raft::Lineage,
+    support::sorted::SortedMap,
     wire,
 };
 
 /// The latest [`limits::TOMBSTONES`] tombstones, and what each peer has been sent.
 #[derive(Debug)]
 pub(super) struct Tombstones {
-    held: BTreeMap<(UniqueId, Lineage), Held>,
+    held: SortedMap<(UniqueId, Lineage), Held>,
     /// The number of tombstones that were ever added.
     pub(super) added: u64,
-    pub(super) deliveries: BTreeMap<PeerId, Delivery>,
+    pub(super) deliveries: SortedMap<PeerId, Delivery>,
     pub(super) floors: IndexFloors,
 }
 
@@ -48,9 +49,9 @@ pub(super) struct Delivery {
 impl Tombstones {
     pub(super) const fn new() -> Self {
         Self {
-            held: BTreeMap::new(),
+            held: SortedMap::new(),
             added: 0,
-            deliveries: BTreeMap::new(),
+            deliveries: SortedMap::new(),
             floors: IndexFloors::new(),
         }
     }

@@ -1,9 +1,6 @@
 //! The table of open channels, with the connection and protocol of each.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 
 use bytes::{Buf as _, Bytes};
 
@@ -11,7 +8,10 @@ use super::{Counter, LinkLimits, Output};
 use crate::{
     core::Outbox,
     ids::{ChannelId, LinkId},
-    support::invariants::{Check, Invariants},
+    support::{
+        invariants::{Check, Invariants},
+        sorted::{SortedMap, SortedSet},
+    },
     wire::{CloseCode, Protocol},
 };
 
@@ -59,12 +59,12 @@ struct Count {
 /// All open channels of a node.
 #[derive(Debug, Default)]
 pub(super) struct Channels {
-    by_id: BTreeMap<ChannelId, Channel>,
-    by_link: BTreeSet<(LinkId, ChannelId)>,
+    by_id: SortedMap<ChannelId, Channel>,
+    by_link: SortedSet<(LinkId, ChannelId)>,
     /// The number of channels per connection, cached so that limit checks need no scan.
-    counts: BTreeMap<LinkId, Count>,
+    counts: SortedMap<LinkId, Count>,
     /// The channels that carry calls.
-    calls: BTreeSet<(LinkId, ChannelId)>,
+    calls: SortedSet<(LinkId, ChannelId)>,
 }
 
 impl Channels {

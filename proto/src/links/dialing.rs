@@ -1,7 +1,7 @@
 //! The dial schedule: which peers need a connection, and when to dial each.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::{net::SocketAddr, time::Duration};
@@ -11,7 +11,10 @@ use crate::{
     ids::{LinkId, PeerId},
     limits,
     rng::Rng,
-    support::invariants::{Check, Invariants},
+    support::{
+        invariants::{Check, Invariants},
+        sorted::SortedMap,
+    },
     time::{Backoff, Instant},
 };
 
@@ -53,14 +56,14 @@ struct Target {
 /// The wanted peers, with the connection attempt and backoff of each.
 #[derive(Debug)]
 pub(super) struct Dialing {
-    targets: BTreeMap<PeerId, Target>,
+    targets: SortedMap<PeerId, Target>,
     /// The peers being dialled, at most [`limits::DIALS`]. The value is true for low-priority
     /// dials.
-    dialing: BTreeMap<PeerId, bool>,
+    dialing: SortedMap<PeerId, bool>,
     /// The number of low-priority dials in progress, at most [`limits::STRANGER_DIALS`].
     low_priority_dials: usize,
     /// The peers whose dial is queued, in the order in which they will start.
-    queue: BTreeMap<QueuePosition, PeerId>,
+    queue: SortedMap<QueuePosition, PeerId>,
     next_position: u64,
     pacer: Pacer,
     /// True if the latest dial had low priority.
@@ -74,10 +77,10 @@ pub(super) struct Dialing {
 impl Dialing {
     pub(super) const fn new(rng: Rng) -> Self {
         Self {
-            targets: BTreeMap::new(),
-            dialing: BTreeMap::new(),
+            targets: SortedMap::new(),
+            dialing: SortedMap::new(),
             low_priority_dials: 0,
-            queue: BTreeMap::new(),
+            queue: SortedMap::new(),
             next_position: 0,
             pacer: Pacer::new(),
             was_low_priority: true,

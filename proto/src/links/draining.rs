@@ -4,27 +4,27 @@
 //! To all other cores such a connection has closed. Only its call channels remain, which include
 //! those of workers.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use super::{DownReason, Env, LinksCore, Output, Timer};
 use crate::{
     core::Outbox,
     ids::{LinkId, PeerId},
     limits,
-    support::by_peer::ByPeer,
+    support::{by_peer::ByPeer, sorted::SortedMap},
     wire::CloseCode,
 };
 
 /// The draining connections of a node.
 #[derive(Debug)]
 pub(super) struct Draining {
-    peers: BTreeMap<LinkId, PeerId>,
+    peers: SortedMap<LinkId, PeerId>,
     by_peer: ByPeer<LinkId>,
 }
 
 impl Draining {
     pub(super) const fn new() -> Self {
-        Self { peers: BTreeMap::new(), by_peer: ByPeer::new() }
+        Self { peers: SortedMap::new(), by_peer: ByPeer::new() }
     }
 
     pub(super) fn contains(&self, link: LinkId) -> bool {

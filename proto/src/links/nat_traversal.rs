@@ -1,12 +1,11 @@
 //! Connections that NAT traversal creates or replaces, such as hole-punched and relayed ones.
 
-use alloc::collections::BTreeMap;
-
 use super::{DownReason, Env, LinksCore, Output, Policy};
 use crate::{
     core::{CoreId, Outbox},
     discovery::{Abilities, PeerEntry},
     ids::{LinkId, PeerId},
+    support::sorted::SortedMap,
     wire::CloseCode,
 };
 
@@ -44,7 +43,7 @@ pub(super) struct Steering {
     /// The instruction for the next connection that is reported.
     pub(super) next: Option<Steer>,
     /// Connections opened by NAT traversal that are waiting for the peer's hello.
-    pub(super) invited: BTreeMap<PeerId, LinkId>,
+    pub(super) invited: SortedMap<PeerId, LinkId>,
 }
 
 impl Steering {

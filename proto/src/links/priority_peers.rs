@@ -1,9 +1,13 @@
 //! Group members and seeds, which are dialled without backoff for as long as they are wanted (LINK-19).
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 
 use super::{Env, LinksCore};
-use crate::{ids::PeerId, limits, support::address::Address};
+use crate::{
+    ids::PeerId,
+    limits,
+    support::{address::Address, sorted::SortedMap},
+};
 
 /// The group members and seeds, which are redialled without backoff because a group may depend on
 /// them.
@@ -11,7 +15,7 @@ use crate::{ids::PeerId, limits, support::address::Address};
 pub(super) struct Urgent {
     seeds: BTreeSet<PeerId>,
     /// Peers that groups want, with their last addresses, which outlive their catalog entries.
-    pub(super) members: BTreeMap<PeerId, BTreeSet<Address>>,
+    pub(super) members: SortedMap<PeerId, BTreeSet<Address>>,
     version: u64,
 }
 
@@ -29,7 +33,7 @@ impl LinksCore {
         self
     }
 
-    pub(crate) const fn members(&self) -> &BTreeMap<PeerId, BTreeSet<Address>> {
+    pub(crate) const fn members(&self) -> &SortedMap<PeerId, BTreeSet<Address>> {
         &self.urgent.members
     }
 

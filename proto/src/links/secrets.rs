@@ -6,13 +6,14 @@ mod shape;
 mod tests;
 mod warning;
 
-use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 use core::{fmt, str::FromStr};
 
 pub use self::warning::SecretWarning;
 use crate::{
     ids::{Digest, Hex, NetworkId, trim},
     limits,
+    support::sorted::SortedSet,
 };
 
 /// The length of one MAC in a proof, in bytes.
@@ -45,7 +46,7 @@ const KEYBOARD: &str = "qwertyuiopasdfghjklzxcvbnm";
 /// ```
 #[derive(Clone)]
 pub struct Secrets {
-    keys: BTreeSet<Keys>,
+    keys: SortedSet<Keys>,
     warnings: Vec<SecretWarning>,
 }
 
@@ -137,7 +138,7 @@ impl Secrets {
     /// Returns true if the sets have no secret in common.
     #[must_use]
     pub fn is_disjoint(&self, other: &Self) -> bool {
-        self.keys.is_disjoint(&other.keys)
+        !self.keys.iter().any(|keys| other.keys.contains(keys))
     }
 
     /// Returns four hexadecimal digits for each secret, sorted, for comparing the nodes of a network.
@@ -194,7 +195,7 @@ impl Secrets {
         }
         let keys =
             entries.iter().map(|(it, line)| Keys::derive(it).map_err(|error| (error, Some(*line))));
-        let keys: BTreeSet<_> = keys.collect::<Result<_, _>>()?;
+        let keys: SortedSet<_> = keys.collect::<Result<_, _>>()?;
         let alone = keys.len() == 1;
         let mut warnings: Vec<_> =
             entries.iter().filter_map(|(it, line)| SecretWarning::of(*line, it, alone)).collect();
@@ -267,7 +268,7 @@ fn unpredictable_chars(chars: &[char]) -> usize {
     let continues = |a: char, b: char| {
         u32::from(a).abs_diff(b.into()) <= 1 || key(a).zip(key(b)).is_some_and(|(a, b)| a + 1 == b)
     };
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let fresh = chars.windows(3).filter(|it| seen.insert(*it) && !continues(it[1], it[2]));
     2 + fresh.count()
 }

@@ -1,29 +1,28 @@
 //! Leader election: pre-votes, votes and the conditions for granting them.
 
-use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use super::{
     Action, HardState, Membership, Message, Position, RaftCore, Seat, State, Term,
     replication::Leader, store::Deferred,
 };
-use crate::{core::Outbox, limits, time::Instant};
+use crate::{core::Outbox, limits, support::sorted::SortedSet, time::Instant};
 
 /// The votes that this member has collected in an election.
 #[derive(Debug)]
 pub(super) struct VoteTally {
-    granted: BTreeSet<Seat>,
-    refused: BTreeSet<Seat>,
+    granted: SortedSet<Seat>,
+    refused: SortedSet<Seat>,
     /// The other candidates in the same term.
-    rivals: BTreeSet<Seat>,
+    rivals: SortedSet<Seat>,
     /// True once this member's own vote is durable, after which it requests votes from others.
     votes_requested: bool,
 }
 
 impl VoteTally {
     fn of(me: Seat) -> Self {
-        let (refused, rivals) = (BTreeSet::new(), BTreeSet::new());
-        Self { granted: BTreeSet::from([me]), refused, rivals, votes_requested: false }
+        let (refused, rivals) = (SortedSet::new(), SortedSet::new());
+        Self { granted: SortedSet::from([me]), refused, rivals, votes_requested: false }
     }
 
     fn wins(&self, membership: &Membership, superseded: impl Fn(&Seat) -> bool) -> bool {

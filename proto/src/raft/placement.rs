@@ -1,10 +1,11 @@
 //! What the host knows about the members beyond their logs, for the choice of voters.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
 use super::Seat;
+use crate::support::sorted::SortedMap;
 
 /// The fewest failure domains over which voters can be spread so that any one may fail.
 const MIN_DOMAINS: usize = 3;
@@ -15,7 +16,7 @@ pub struct Placement {
     /// True if the rules of RAFT-41 apply.
     pub(crate) autopilot: bool,
     /// This member and the connected ones.
-    pub(crate) members: BTreeMap<Seat, Profile>,
+    pub(crate) members: SortedMap<Seat, Profile>,
     /// The replicas that are proven never to act again (GRP-140).
     pub(crate) dead: Vec<Seat>,
 }

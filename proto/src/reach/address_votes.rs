@@ -1,16 +1,13 @@
 //! Determines this node's public addresses by a vote among the addresses that peers observe
 //! (REACH-02).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::{
     cmp::Reverse,
     net::{IpAddr, SocketAddr},
 };
 
-use crate::limits;
+use crate::{limits, support::sorted::SortedMap};
 
 /// The address at which one peer sees this node.
 #[derive(Clone, Copy, Debug)]
@@ -63,7 +60,7 @@ pub const fn is_private(ip: IpAddr) -> bool {
 }
 
 fn largest_groups_first<K: Ord>(votes: &[Vote], key: impl Fn(&Vote) -> K) -> Vec<Vec<Vote>> {
-    let mut groups = BTreeMap::<K, Vec<Vote>>::new();
+    let mut groups = SortedMap::<K, Vec<Vote>>::new();
     votes.iter().for_each(|vote| groups.entry(key(vote)).or_default().push(*vote));
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|group| Reverse(group.len()));

@@ -1,11 +1,11 @@
 //! The backoff between hole punching attempts, and which end dials first in each (REACH-08).
 
-use alloc::collections::BTreeMap;
 use core::net::SocketAddr;
 
 use crate::{
     ids::PeerId,
     limits,
+    support::sorted::SortedMap,
     time::{Backoff, Instant},
 };
 
@@ -40,7 +40,7 @@ impl History {
 
 /// The recent hole punching attempts with up to [`limits::LINKS`] peers.
 #[derive(Debug, Default)]
-pub(super) struct Rounds(BTreeMap<PeerId, History>);
+pub(super) struct Rounds(SortedMap<PeerId, History>);
 
 impl Rounds {
     /// Returns which end dials first in an attempt that starts now, or `None` while the NAT state

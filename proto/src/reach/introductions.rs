@@ -1,10 +1,7 @@
 //! The caller and the callee of an introduction: signalling, hole punching, and the fallback to a
 //! relay tunnel.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
@@ -19,6 +16,7 @@ use crate::{
     ids::{ChannelId, LinkId, PeerId},
     limits,
     links::Steer,
+    support::sorted::{SortedMap, SortedSet},
     time::Instant,
     wire::{CloseCode, Frame},
 };
@@ -51,8 +49,8 @@ struct Call {
 /// The introductions in which this node is the caller or the callee.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    all: BTreeMap<ChannelId, Call>,
-    by_peer: BTreeSet<(PeerId, ChannelId)>,
+    all: SortedMap<ChannelId, Call>,
+    by_peer: SortedSet<(PeerId, ChannelId)>,
 }
 
 impl Calls {

@@ -1,6 +1,6 @@
 //! Tracks the node's neighbours (peers with an admitted link) and the path of each link.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
@@ -20,6 +20,7 @@ use crate::{
     support::{
         invariants::{Check, Invariants},
         paths::DownReason,
+        sorted::SortedMap,
         token_bucket::Bucket,
     },
     time::Instant,
@@ -108,13 +109,13 @@ struct PendingLink {
 /// The node's admitted and not yet admitted connections.
 #[derive(Debug, Default)]
 pub(super) struct Neighbours {
-    all: BTreeMap<PeerId, Neighbour>,
-    by_link: BTreeMap<LinkId, PeerId>,
-    arriving: BTreeMap<LinkId, PendingLink>,
+    all: SortedMap<PeerId, Neighbour>,
+    by_link: SortedMap<LinkId, PeerId>,
+    arriving: SortedMap<LinkId, PendingLink>,
     /// The tunnels of relayed links that were replaced, and stay open for their calls (LINK-41).
-    draining: BTreeMap<LinkId, ChannelId>,
+    draining: SortedMap<LinkId, ChannelId>,
     /// For each peer, an address that completed a handshake but then went silent (REACH-10).
-    silent_addrs: BTreeMap<PeerId, SocketAddr>,
+    silent_addrs: SortedMap<PeerId, SocketAddr>,
     /// The best introducers on other hosts, as of the last review.
     pub(super) nearest: Vec<PeerId>,
 }

@@ -1,7 +1,7 @@
 //! Chooses between UDP, TCP and a relay by how each has worked (TCP-03, TCP-04, TCP-24, TCP-25,
 //! TCP-35 and REACH-33).
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
@@ -16,7 +16,7 @@ use crate::{
     discovery::Abilities,
     ids::{LinkId, PeerId, Side},
     limits,
-    support::address::Address,
+    support::{address::Address, sorted::SortedMap},
     time::Instant,
 };
 
@@ -29,7 +29,7 @@ pub(super) struct UdpHistory {
     /// True once a link over UDP has passed a trial.
     has_passed: bool,
     /// The failures with up to [`limits::LOST_PEERS`] peers.
-    failures: BTreeMap<PeerId, Failures>,
+    failures: SortedMap<PeerId, Failures>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

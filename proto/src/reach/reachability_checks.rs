@@ -1,7 +1,7 @@
 //! Reachability checks: a peer dials this node from an unused socket to test whether it accepts
 //! unsolicited connections (REACH-03).
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     frames::{self, Checked},
     status::RelayMode,
 };
-use crate::{ids::PeerId, limits, time::Instant};
+use crate::{ids::PeerId, limits, support::sorted::SortedMap, time::Instant};
 
 #[derive(Debug, Default)]
 struct Check {
@@ -26,7 +26,7 @@ struct Check {
 
 /// The state of the reachability check of each of this node's addresses.
 #[derive(Debug, Default)]
-pub(super) struct Checks(BTreeMap<SocketAddr, Check>);
+pub(super) struct Checks(SortedMap<SocketAddr, Check>);
 
 impl Checks {
     /// Returns the addresses whose last check succeeded.
@@ -46,7 +46,7 @@ impl ReachCore {
     /// not last.
     pub(super) fn ask_for_check(&mut self, cx: &mut Cx<'_>) {
         self.checks.0.retain(|addr, _| self.addresses.has(addr));
-        let mut checkers = BTreeMap::<SocketAddr, Vec<_>>::new();
+        let mut checkers = SortedMap::<SocketAddr, Vec<_>>::new();
         // A seed that has redirected this node is spared the work (DISC-62).
         let asked = |peer| self.mode != RelayMode::Only && !cx.env.paths.is_redirected(peer);
         for (peer, neighbour) in self.neighbours.iter().filter(|(peer, _)| asked(*peer)) {

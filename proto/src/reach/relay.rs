@@ -1,6 +1,5 @@
 //! The introducer's role: introduces two neighbours to each other and relays their packets.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use super::{
@@ -14,7 +13,7 @@ use super::{
 use crate::{
     ids::{ChannelId, PeerId, Side},
     limits,
-    support::{invariants::Check, token_bucket::Bucket},
+    support::{invariants::Check, sorted::SortedMap, token_bucket::Bucket},
     time::Instant,
     wire::{CloseCode, Frame},
 };
@@ -32,7 +31,7 @@ struct Splice {
 /// The pairs of peers that this node has introduced or is relaying for.
 #[derive(Debug)]
 pub(super) struct Relay {
-    splices: BTreeMap<ChannelId, Splice>,
+    splices: SortedMap<ChannelId, Splice>,
     /// The relay rate limit in bytes per second for all pairs together. Zero disables relaying.
     rate: u64,
     bucket: Bucket,
@@ -40,7 +39,7 @@ pub(super) struct Relay {
 
 impl Relay {
     pub(super) fn new(rate: u64) -> Self {
-        Self { splices: BTreeMap::new(), rate, bucket: Bucket::default() }
+        Self { splices: SortedMap::new(), rate, bucket: Bucket::default() }
     }
 
     pub(super) fn has(&self, channel: ChannelId) -> bool {

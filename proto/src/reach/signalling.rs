@@ -1,8 +1,6 @@
 //! Signalling channels, which carry introductions and relayed packets. An introduction has two such
 //! *legs*, one on each side of the introducer.
 
-use alloc::collections::BTreeMap;
-
 use bytes::Bytes;
 use serde::Serialize;
 
@@ -13,6 +11,7 @@ use crate::{
     support::{
         invariants::{Check, Invariants},
         resources::Resources,
+        sorted::SortedMap,
     },
     wire::{self, CloseCode, Frame, FrameReader, Head, Protocol, header},
 };
@@ -28,8 +27,8 @@ struct Leg {
 /// All signalling channels of a node.
 #[derive(Debug, Default)]
 pub(super) struct Legs {
-    all: BTreeMap<ChannelId, Leg>,
-    per_peer: BTreeMap<PeerId, usize>,
+    all: SortedMap<ChannelId, Leg>,
+    per_peer: SortedMap<PeerId, usize>,
     pub(super) resources: Resources,
 }
 
@@ -121,7 +120,7 @@ impl Legs {
 
 impl Invariants for Legs {
     fn check_invariants(&self, check: &Check) {
-        let mut per_peer = BTreeMap::new();
+        let mut per_peer = SortedMap::new();
         for leg in check.each(self.all.values()) {
             *per_peer.entry(leg.peer).or_insert(0) += 1;
         }

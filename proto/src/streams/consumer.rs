@@ -10,7 +10,7 @@ mod window;
 mod worker;
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     string::String,
     vec::Vec,
 };
@@ -34,7 +34,7 @@ use crate::{
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
     preference::Selection,
-    support::{paths::DownReason, refusals::By},
+    support::{paths::DownReason, refusals::By, sorted::SortedMap},
     wire::{CloseCode, FrameReader},
 };
 
@@ -43,9 +43,9 @@ use crate::{
 pub(super) struct Consumer {
     id: ConsumerId,
     pub(super) config: ConsumerConfig,
-    producers: BTreeMap<PeerId, Incoming>,
+    producers: SortedMap<PeerId, Incoming>,
     /// The producer of each subscription. Hosts know producers by the subscription's id.
-    subscriptions: BTreeMap<SubscriptionId, PeerId>,
+    subscriptions: SortedMap<SubscriptionId, PeerId>,
     /// The resume positions for producers that left the catalog, oldest first.
     left: VecDeque<(PeerId, Position, Remainder)>,
     /// The producers that were refused since their last accepted subscription (STR-50).
@@ -78,8 +78,8 @@ impl Consumer {
             fixed_window: cx.shared.fixed_windows.remove(&id),
             smallest_window: config.window_bytes,
             config,
-            producers: BTreeMap::new(),
-            subscriptions: BTreeMap::new(),
+            producers: SortedMap::new(),
+            subscriptions: SortedMap::new(),
             left: VecDeque::new(),
             excluded: BTreeSet::new(),
             selection: cx.shared.selections.remove(&id),

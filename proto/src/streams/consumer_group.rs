@@ -15,10 +15,7 @@ mod invariants;
 mod redelivery;
 mod stalled_workers;
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -35,6 +32,7 @@ use crate::{
     ids::{PeerId, SubscriptionId},
     inspect::JobQueue,
     limits,
+    support::sorted::{SortedMap, SortedSet},
     time::{Instant, earliest},
     why::Reason,
 };
@@ -52,20 +50,20 @@ pub(super) struct ConsumerGroup {
     pub(super) lost_from: Option<u64>,
     pub(super) vacancy: Option<Vacancy>,
     pub(super) withheld: Withheld,
-    jobs: BTreeMap<u64, Job>,
+    jobs: SortedMap<u64, Job>,
     /// Payload bytes of all jobs.
     bytes: u64,
     /// The number and the payload bytes of the jobs that have failed before.
     failing: Credit,
     /// Unassigned jobs, ordered by their redelivery time. A late acknowledgement leaves a stale
     /// entry here and in `undecoded`.
-    retry_queue: BTreeSet<(Instant, u64)>,
+    retry_queue: SortedSet<(Instant, u64)>,
     /// Jobs that wait for a worker that can decode them, keyed by an increasing queue number.
-    undecoded: BTreeMap<u64, u64>,
+    undecoded: SortedMap<u64, u64>,
     next_position: u64,
     /// The nodes that are running a suspect job on its own, with the job's number and the end of
     /// that isolation.
-    isolating: BTreeMap<PeerId, (u64, Instant)>,
+    isolating: SortedMap<PeerId, (u64, Instant)>,
     /// When to look for stalled workers, expired isolations and undecodable jobs.
     pub(super) check_at: Option<Instant>,
     /// The delivery limit. Without one, no job is dead-lettered.
@@ -74,9 +72,9 @@ pub(super) struct ConsumerGroup {
     pub(super) dead: Vec<DeadLetter>,
     /// The number of jobs that were ever dead-lettered.
     dead_letters: u64,
-    workers: BTreeMap<SubscriptionId, Worker>,
+    workers: SortedMap<SubscriptionId, Worker>,
     /// The workers with free capacity, ordered by fewest jobs and then longest wait.
-    ready: BTreeSet<ReadyKey>,
+    ready: SortedSet<ReadyKey>,
     /// The number of assignments so far, which orders the workers' turns.
     turns: u64,
     /// When the last worker left, if the group is empty.
@@ -119,7 +117,7 @@ pub(super) struct DeadLetter {
 struct Worker {
     peer: PeerId,
     window: Credit,
-    jobs: BTreeSet<u64>,
+    jobs: SortedSet<u64>,
     bytes: u64,
     turn: u64,
     /// When the worker joined or last got a job.
@@ -166,19 +164,19 @@ impl ConsumerGroup {
             lost_from: None,
             vacancy: None,
             withheld: Withheld::new(),
-            jobs: BTreeMap::new(),
+            jobs: SortedMap::new(),
             bytes: 0,
             failing: Credit { items: 0, bytes: 0 },
-            retry_queue: BTreeSet::new(),
-            undecoded: BTreeMap::new(),
+            retry_queue: SortedSet::new(),
+            undecoded: SortedMap::new(),
             next_position: 0,
-            isolating: BTreeMap::new(),
+            isolating: SortedMap::new(),
             check_at: None,
             max_deliveries,
             dead: Vec::new(),
             dead_letters: 0,
-            workers: BTreeMap::new(),
-            ready: BTreeSet::new(),
+            workers: SortedMap::new(),
+            ready: SortedSet::new(),
             turns: 0,
             empty_since: None,
             applies_backpressure: true,
@@ -197,7 +195,7 @@ impl ConsumerGroup {
         let worker = Worker {
             peer,
             window,
-            jobs: BTreeSet::new(),
+            jobs: SortedSet::new(),
             bytes: 0,
             turn: self.turns,
             served_at: now,

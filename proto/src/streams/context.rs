@@ -1,10 +1,7 @@
 //! The context that producers and consumers share within a step: timers, channels and connection
 //! requests.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    string::String,
-};
+use alloc::string::String;
 
 use bytes::Bytes;
 
@@ -25,6 +22,7 @@ use crate::{
         channels::ChannelTable,
         refusals::{By, Refusals},
         resources::Resources,
+        sorted::{SortedMap, SortedSet},
     },
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
@@ -102,13 +100,13 @@ pub(super) struct Shared {
     pub(super) audiences: ByPeer<ProducerId>,
     pub(super) history: PeerHistory,
     /// The consumer group names of workers that are about to be opened.
-    pub(super) groups: BTreeMap<ConsumerId, String>,
+    pub(super) groups: SortedMap<ConsumerId, String>,
     /// The workers that are about to be opened with job tracking enabled (STR-34).
-    pub(super) tracked: BTreeSet<ConsumerId>,
+    pub(super) tracked: SortedSet<ConsumerId>,
     /// Consumers about to be opened whose window must keep its configured size.
-    pub(super) fixed_windows: BTreeSet<ConsumerId>,
+    pub(super) fixed_windows: SortedSet<ConsumerId>,
     /// The preferences of consumers that are about to be opened.
-    pub(super) selections: BTreeMap<ConsumerId, Selection>,
+    pub(super) selections: SortedMap<ConsumerId, Selection>,
     next_subscription: u64,
 }
 
@@ -128,10 +126,10 @@ impl Shared {
             subscribers: ByPeer::new(),
             audiences: ByPeer::new(),
             history: PeerHistory::new(),
-            groups: BTreeMap::new(),
-            tracked: BTreeSet::new(),
-            fixed_windows: BTreeSet::new(),
-            selections: BTreeMap::new(),
+            groups: SortedMap::new(),
+            tracked: SortedSet::new(),
+            fixed_windows: SortedSet::new(),
+            selections: SortedMap::new(),
             next_subscription: 0,
         }
     }

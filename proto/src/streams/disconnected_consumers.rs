@@ -1,14 +1,13 @@
 //! Consumers that disconnected with undelivered items, and that the producer expects to reconnect
 //! (STR-28).
 
-use alloc::collections::BTreeMap;
-
 use chrono::{DateTime, Utc};
 
 use crate::{
     discovery::PeerEntry,
     ids::{PeerId, SubscriptionId},
     limits,
+    support::sorted::SortedMap,
 };
 
 /// A disconnected consumer that is expected to reconnect.
@@ -32,7 +31,7 @@ impl DisconnectedConsumer {
 
 /// The disconnected consumers that a producer is waiting for, by their former subscription.
 #[derive(Debug, Default)]
-pub(super) struct DisconnectedConsumers(BTreeMap<SubscriptionId, DisconnectedConsumer>);
+pub(super) struct DisconnectedConsumers(SortedMap<SubscriptionId, DisconnectedConsumer>);
 
 impl DisconnectedConsumers {
     /// Adds a disconnected consumer. Returns `false` if the limit is reached.

@@ -3,7 +3,7 @@
 //! Both ends are in this core and use the normal frames. What one end writes is queued until the
 //! current event is done, and then delivered to the other end.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -12,6 +12,7 @@ use crate::{
     core::Outbox,
     ids::ChannelId,
     links::DownReason,
+    support::sorted::SortedMap,
     wire::{CloseCode, Head},
 };
 
@@ -31,13 +32,13 @@ pub(super) enum LoopbackEvent {
 pub(super) struct LoopbackChannels {
     opened: u64,
     /// Maps each open end to the other one.
-    ends: BTreeMap<ChannelId, ChannelId>,
+    ends: SortedMap<ChannelId, ChannelId>,
     due: VecDeque<(ChannelId, LoopbackEvent)>,
 }
 
 impl LoopbackChannels {
     pub(super) const fn new() -> Self {
-        Self { opened: 0, ends: BTreeMap::new(), due: VecDeque::new() }
+        Self { opened: 0, ends: SortedMap::new(), due: VecDeque::new() }
     }
 
     /// Opens a loopback channel and returns the consumer's end.

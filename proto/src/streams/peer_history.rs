@@ -3,17 +3,17 @@
 //! A producer checks only the peers that ask for its stream. When one asks for the first time, its
 //! history shows which items of the replay buffer were not meant for it (STR-49).
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
-use crate::{discovery::PeerEntry, ids::PeerId, limits, time::Instant};
+use crate::{discovery::PeerEntry, ids::PeerId, limits, support::sorted::SortedMap, time::Instant};
 
 /// The latest periods of each peer in the catalog, oldest first.
 #[derive(Debug)]
-pub(super) struct PeerHistory(BTreeMap<PeerId, Vec<Period>>);
+pub(super) struct PeerHistory(SortedMap<PeerId, Vec<Period>>);
 
 impl PeerHistory {
     pub(super) const fn new() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 
     /// Records a peer's current entry. Returns `true` if its tags or tickets are new.

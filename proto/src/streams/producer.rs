@@ -11,7 +11,7 @@ mod migration;
 mod retention;
 mod window;
 
-use alloc::{collections::BTreeMap, sync::Arc};
+use alloc::sync::Arc;
 
 use bytes::Bytes;
 
@@ -39,7 +39,7 @@ use crate::{
     authorization::{Requirements, Stage},
     discovery::PeerEntry,
     ids::{ChannelId, ProducerId, SubscriptionId},
-    support::{paths::DownReason, refusals::By},
+    support::{paths::DownReason, refusals::By, sorted::SortedMap},
     trace::SpanTable,
     wire::{CloseCode, FrameReader},
 };
@@ -55,12 +55,12 @@ pub(super) struct Producer {
     retention: Option<Retention>,
     /// The spans of the latest items that are traced.
     pub(super) spans: SpanTable,
-    consumers: BTreeMap<SubscriptionId, Outgoing>,
+    consumers: SortedMap<SubscriptionId, Outgoing>,
     disconnected: DisconnectedConsumers,
     audience: Audience,
     reported_gaps: ReportedGaps,
     /// The consumer groups, by name (STR-29).
-    groups: BTreeMap<Arc<str>, ConsumerGroup>,
+    groups: SortedMap<Arc<str>, ConsumerGroup>,
     evicted: EvictedGroups,
     /// The job counts that were last reported to the host.
     work: Work,
@@ -105,11 +105,11 @@ impl Producer {
             incarnation,
             log: Log::default(),
             spans: SpanTable::default(),
-            consumers: BTreeMap::new(),
+            consumers: SortedMap::new(),
             disconnected: DisconnectedConsumers::default(),
             audience: Audience::default(),
             reported_gaps: ReportedGaps::default(),
-            groups: BTreeMap::new(),
+            groups: SortedMap::new(),
             evicted: EvictedGroups::default(),
             work: Work::default(),
             repeats: 0,

@@ -1,9 +1,6 @@
 //! Matches a consumer's stream to a peer's by item type, when their stream ids differ (STR-22).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    string::{String, ToString},
-};
+use alloc::string::{String, ToString};
 
 use super::type_mismatch::Difference;
 use crate::{
@@ -11,6 +8,7 @@ use crate::{
     discovery::PeerEntry,
     ids::{PeerId, StreamId, TypeMark},
     limits,
+    support::sorted::{SortedMap, SortedSet},
 };
 
 /// The item type that a stream id is derived from.
@@ -70,16 +68,16 @@ pub(super) fn find(entry: &PeerEntry, stream: &StreamId, mark: Option<&TypeMark>
 /// The item types of the streams that this node consumes.
 #[derive(Debug, Default)]
 pub(super) struct Types {
-    known: BTreeMap<StreamId, StreamType>,
+    known: SortedMap<StreamId, StreamType>,
     /// The known streams, ordered by the fingerprints of their types.
-    by_mark: BTreeSet<(TypeMark, StreamId)>,
+    by_mark: SortedSet<(TypeMark, StreamId)>,
     /// The streams and peers for which a type mismatch has been logged.
-    logged: BTreeSet<(StreamId, PeerId)>,
+    logged: SortedSet<(StreamId, PeerId)>,
 }
 
 impl Types {
     pub(super) const fn new() -> Self {
-        Self { known: BTreeMap::new(), by_mark: BTreeSet::new(), logged: BTreeSet::new() }
+        Self { known: SortedMap::new(), by_mark: SortedSet::new(), logged: SortedSet::new() }
     }
 
     pub(super) fn learn(&mut self, stream: StreamId, of: StreamType) {

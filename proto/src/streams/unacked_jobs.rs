@@ -1,6 +1,6 @@
 //! A worker's unacknowledged jobs from one producer.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use crate::{
     support::{
         invariants::{Check, Invariants},
         meter::Meter,
+        sorted::{SortedMap, SortedSet},
     },
     time::Instant,
     wire::Head,
@@ -23,15 +24,15 @@ pub(super) struct UnackedJobs {
     window: Credit,
     /// The state for resizing the window, or `None` if its size is fixed.
     prefetch: Option<Prefetch>,
-    jobs: BTreeMap<u64, Job>,
+    jobs: SortedMap<u64, Job>,
     bytes: u64,
     /// Messages waiting for room in the channel; at most a few per job.
     outbox: VecDeque<Message>,
     /// Jobs that were confirmed while disconnected. If they are redelivered, they are acknowledged
     /// without running.
-    confirmed_offline: BTreeSet<u64>,
+    confirmed_offline: SortedSet<u64>,
     /// Acknowledgement deadlines with their jobs.
-    deadlines: BTreeSet<(Instant, u64)>,
+    deadlines: SortedSet<(Instant, u64)>,
     /// True if the channel was opened with `SHARE_TRACKED`.
     pub(super) tracked: bool,
 }
@@ -66,11 +67,11 @@ impl UnackedJobs {
         Self {
             window,
             prefetch: None,
-            jobs: BTreeMap::new(),
+            jobs: SortedMap::new(),
             bytes: 0,
             outbox: VecDeque::new(),
-            confirmed_offline: BTreeSet::new(),
-            deadlines: BTreeSet::new(),
+            confirmed_offline: SortedSet::new(),
+            deadlines: SortedSet::new(),
             tracked: false,
         }
     }

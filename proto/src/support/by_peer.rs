@@ -1,18 +1,20 @@
 //! An index from peers to the consumers, groups or other objects that depend on them.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::RangeInclusive;
 
-use crate::ids::PeerId;
+use crate::{
+    ids::PeerId,
+    support::sorted::{SortedMap, SortedSet},
+};
 
 /// Maps each peer to the objects of a core (consumers, groups, …) that depend on it, so that a
 /// peer's events visit only those.
 #[derive(Debug)]
-pub(crate) struct ByPeer<P>(BTreeMap<PeerId, BTreeSet<P>>);
+pub(crate) struct ByPeer<P>(SortedMap<PeerId, SortedSet<P>>);
 
 impl<P: Copy + Ord> ByPeer<P> {
     pub(crate) const fn new() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 
     /// Associates `part` with `peer`. Returns true if it is the peer's first.

@@ -13,7 +13,6 @@
 //!
 //! The table never closes a channel. The core decides that, and chooses the close code.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +22,7 @@ use crate::{
     support::{
         invariants::{Check, Invariants},
         paths::DownReason,
+        sorted::SortedMap,
     },
     time::{Instant, TimerQueue},
     wire::{Frame, FrameError, FrameReader},
@@ -33,8 +33,8 @@ use crate::{
 pub(crate) struct ChannelTable<O> {
     /// The timeout for the first frame of an incoming channel.
     timeout: Duration,
-    owners: BTreeMap<ChannelId, O>,
-    pending: BTreeMap<ChannelId, PendingChannel>,
+    owners: SortedMap<ChannelId, O>,
+    pending: SortedMap<ChannelId, PendingChannel>,
     deadlines: TimerQueue<ChannelId>,
 }
 
@@ -76,8 +76,8 @@ impl<O: Copy> ChannelTable<O> {
     pub(crate) const fn new(timeout: Duration) -> Self {
         Self {
             timeout,
-            owners: BTreeMap::new(),
-            pending: BTreeMap::new(),
+            owners: SortedMap::new(),
+            pending: SortedMap::new(),
             deadlines: TimerQueue::new(),
         }
     }

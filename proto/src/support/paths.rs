@@ -1,12 +1,13 @@
 //! The other cores' view of the established connections, and the reasons for disconnects and failed
 //! dials.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use crate::{
     ids::{LinkId, PeerId, Side},
     limits,
+    support::sorted::SortedMap,
     time::Instant,
     wire::CloseCode,
 };
@@ -57,16 +58,16 @@ pub enum DialError {
 /// A read-only view of the established connections, at most one per peer.
 #[derive(Clone, Debug, Default)]
 pub struct Paths {
-    by_peer: BTreeMap<PeerId, Path>,
-    min_rtts: BTreeMap<PeerId, MinRtt>,
+    by_peer: SortedMap<PeerId, Path>,
+    min_rtts: SortedMap<PeerId, MinRtt>,
     /// The latest round-trip time that a probe has measured on each connection (PREF-07).
-    probed_rtts: BTreeMap<PeerId, Duration>,
+    probed_rtts: SortedMap<PeerId, Duration>,
     /// When the process at the other end of each connection started, in Unix milliseconds.
-    process_starts: BTreeMap<PeerId, i64>,
+    process_starts: SortedMap<PeerId, i64>,
     /// The connected peers that have redirected this node's join, and want the connection back.
     redirected: BTreeSet<PeerId>,
     /// When each dial that has not been answered yet began.
-    dials: BTreeMap<PeerId, Instant>,
+    dials: SortedMap<PeerId, Instant>,
     pub(crate) refused: RefusedPeers,
 }
 
@@ -74,7 +75,7 @@ pub struct Paths {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RefusedPeers {
     /// How the last connection to each peer was closed, for up to [`limits::REFUSALS`] peers.
-    pub(crate) by_peer: BTreeMap<PeerId, DownReason>,
+    pub(crate) by_peer: SortedMap<PeerId, DownReason>,
     /// The peer whose refusal keeps this node out of its network.
     pub(crate) lockout: Option<PeerId>,
     /// True until the change has been reported.

@@ -1,6 +1,5 @@
 //! Records of which side refused a connection or channel, and why. Each is logged once.
 
-use alloc::collections::BTreeMap;
 use core::{fmt, ops::RangeInclusive, time::Duration};
 
 use crate::{
@@ -8,6 +7,7 @@ use crate::{
     limits,
     support::{
         paths::{DownReason, Paths},
+        sorted::SortedMap,
         token_bucket::Bucket,
     },
     tickets,
@@ -179,13 +179,13 @@ impl fmt::Display for Refusal {
 #[derive(Debug)]
 pub(crate) struct Refusals<K> {
     /// Each refusal, and when it was last repeated.
-    latest: BTreeMap<K, (Refusal, Instant)>,
+    latest: SortedMap<K, (Refusal, Instant)>,
     log_rate: Bucket,
 }
 
 impl<K: Ord + Copy> Refusals<K> {
     pub(crate) const fn new() -> Self {
-        Self { latest: BTreeMap::new(), log_rate: Bucket::FULL }
+        Self { latest: SortedMap::new(), log_rate: Bucket::FULL }
     }
 
     /// Records a refusal. Returns it if it should be logged: it differs from the previous one, and
@@ -229,7 +229,7 @@ impl<K: Ord + Copy> Refusals<K> {
 /// Records the latest failure of a key. A table of [`limits::REFUSALS`] drops its oldest, so that
 /// peers and topics that are long gone do not hide a new failure.
 pub(crate) fn remember<K: Ord + Copy, V>(
-    table: &mut BTreeMap<K, (V, Instant)>,
+    table: &mut SortedMap<K, (V, Instant)>,
     key: K,
     failure: V,
     now: Instant,

@@ -14,7 +14,7 @@ mod tests;
 mod tree;
 
 pub use self::{
-    iter::{Items, ItemsMut, Pairs, PairsMut},
+    iter::{InRange, Items, ItemsMut, Pairs, PairsMut},
     map::{Entry, IntoPairs, SortedMap},
     set::{IntoItems, SortedSet},
     sort::{sort, sort_by, sort_by_key},

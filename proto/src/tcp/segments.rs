@@ -8,19 +8,19 @@
 //! trial with the smallest segments counts only if the usual size then fails again. Several
 //! connections to an address may be open, so each counts only for the stage in which it was dialled.
 
-use alloc::collections::BTreeMap;
 use core::{net::SocketAddr, time::Duration};
 
 use crate::{
     core::{Core, Outbox},
     limits,
+    support::sorted::SortedMap,
     time::Instant,
 };
 
 /// The addresses whose connections have stalled.
 #[derive(Debug, Default)]
 pub struct Segments {
-    paths: BTreeMap<SocketAddr, Path>,
+    paths: SortedMap<SocketAddr, Path>,
 }
 
 /// What has happened to a connection that this node has dialled.

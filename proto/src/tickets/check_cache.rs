@@ -1,11 +1,11 @@
 //! A cache of ticket signature checks, with a rate limit per peer.
 
-use alloc::collections::BTreeMap;
 use core::mem;
 
 use crate::{
     ids::{Digest, PeerId},
     limits,
+    support::sorted::SortedMap,
     time::UnixMillis,
 };
 
@@ -18,10 +18,10 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Recent<V> {
     /// The current cache generation: results used since the last rotation.
-    young: BTreeMap<Digest, V>,
-    old: BTreeMap<Digest, V>,
+    young: SortedMap<Digest, V>,
+    old: SortedMap<Digest, V>,
     limit: usize,
-    budgets: BTreeMap<PeerId, Budget>,
+    budgets: SortedMap<PeerId, Budget>,
     /// The number of budgets at which the full ones are dropped next.
     sweep_at: usize,
 }
@@ -38,10 +38,10 @@ impl<V: Clone> Recent<V> {
     #[must_use]
     pub const fn new(limit: usize) -> Self {
         Self {
-            young: BTreeMap::new(),
-            old: BTreeMap::new(),
+            young: SortedMap::new(),
+            old: SortedMap::new(),
             limit,
-            budgets: BTreeMap::new(),
+            budgets: SortedMap::new(),
             sweep_at: 0,
         }
     }

@@ -1,9 +1,6 @@
 //! Tracks ticket expiry on the monotonic clock.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use alloc::sync::Arc;
 use core::time::Duration;
 
 use super::{Refusal, TicketValidator, Verdict, validator::judge_with};
@@ -11,6 +8,7 @@ use crate::{
     discovery::PeerEntry,
     ids::PeerId,
     limits,
+    support::sorted::{SortedMap, SortedSet},
     time::{Instant, Now, UnixMillis},
 };
 
@@ -20,15 +18,15 @@ use crate::{
 pub(crate) struct TicketDeadlines {
     /// The monotonic deadlines, keyed by ticket owner and wall-clock expiration. A deadline never
     /// changes, because a later reading of the wall clock may be the wrong one.
-    ends: BTreeMap<(PeerId, UnixMillis), Instant>,
+    ends: SortedMap<(PeerId, UnixMillis), Instant>,
     /// The same entries by deadline, which is the order of eviction.
-    by_end: BTreeSet<(Instant, PeerId, UnixMillis)>,
+    by_end: SortedSet<(Instant, PeerId, UnixMillis)>,
 }
 
 impl TicketDeadlines {
     /// Creates an empty table.
     pub(crate) const fn new() -> Self {
-        Self { ends: BTreeMap::new(), by_end: BTreeSet::new() }
+        Self { ends: SortedMap::new(), by_end: SortedSet::new() }
     }
 
     /// Validates a peer's tickets against both clocks, and returns their expiration.

@@ -1,9 +1,8 @@
 //! Checks that every queue keeps to its bound.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use mosaik_proto::{
     ids::{ChannelId, LinkId, ProducerId},
+    internal::sorted::{SortedMap, SortedSet},
     limits,
     node::{Action, Event},
     streams::item::Items,
@@ -38,13 +37,13 @@ struct Debt {
 /// Checks the limits on unsent bytes per channel, producer windows and actions per step.
 #[derive(Debug, Default)]
 pub struct Bounds {
-    debts: BTreeMap<(Process, ChannelId), Debt>,
-    channels: BTreeMap<(Process, LinkId, ChannelId), ()>,
+    debts: SortedMap<(Process, ChannelId), Debt>,
+    channels: SortedMap<(Process, LinkId, ChannelId), ()>,
     /// Channels of groups, which have a bound of their own.
-    groups: BTreeSet<(Process, ChannelId)>,
+    groups: SortedSet<(Process, ChannelId)>,
     /// Incoming channels whose first byte, which names the protocol, has not arrived yet.
-    unnamed: BTreeSet<(Process, ChannelId)>,
-    producers: BTreeMap<(Process, ProducerId), Producer>,
+    unnamed: SortedSet<(Process, ChannelId)>,
+    producers: SortedMap<(Process, ProducerId), Producer>,
     actions: u64,
     most_debt: u64,
     /// Set if batches are offered whole, as drivers do: the last may exceed the window.

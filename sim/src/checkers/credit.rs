@@ -4,9 +4,11 @@
 //! the consumer's window. With half the window's bytes free, one item above what is left may come
 //! (STR-06).
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use mosaik_proto::{ids::ConsumerId, limits};
+use mosaik_proto::{
+    ids::ConsumerId,
+    internal::sorted::{SortedMap, SortedSet},
+    limits,
+};
 
 use super::{Place, order::Arrived};
 use crate::net::Process;
@@ -20,11 +22,11 @@ struct Account {
 /// Compares what waits in each subscription with its window.
 #[derive(Debug, Default)]
 pub struct Credit {
-    windows: BTreeMap<(Process, ConsumerId), (u64, u64)>,
-    accounts: BTreeMap<Place, Account>,
+    windows: SortedMap<(Process, ConsumerId), (u64, u64)>,
+    accounts: SortedMap<Place, Account>,
     most: (u64, u64),
     /// Processes that have had a path on which default windows may grow.
-    distant: BTreeSet<Process>,
+    distant: SortedSet<Process>,
 }
 
 impl Credit {

@@ -8,15 +8,13 @@
 //! - A consumer is not disconnected as too slow if it was sent items within the lag timeout
 //!   (STR-08).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,
     ids::{ChannelId, ConsumerId, ProducerId, StreamId, SubscriptionId},
+    internal::sorted::{SortedMap, SortedSet},
     streams::{ProducerConfig, item::Items},
     time::Instant,
 };
@@ -39,27 +37,27 @@ struct Offers {
     next: u64,
     bytes: u64,
     /// For each consumer, the producer's next item number when it last registered that consumer.
-    edges: BTreeMap<PeerId, u64>,
-    gaps: BTreeSet<(PeerId, u64, u64)>,
+    edges: SortedMap<PeerId, u64>,
+    gaps: SortedSet<(PeerId, u64, u64)>,
 }
 
 /// Compares what producers and consumers report of the same subscription.
 #[derive(Debug, Default)]
 pub struct Ends {
-    peers: BTreeMap<HostId, PeerId>,
-    offers: BTreeMap<Key, Offers>,
-    consumers: BTreeMap<(Process, ConsumerId), StreamId>,
+    peers: SortedMap<HostId, PeerId>,
+    offers: SortedMap<Key, Offers>,
+    consumers: SortedMap<(Process, ConsumerId), StreamId>,
     /// The peer that each subscription of a producer serves.
-    serves: BTreeMap<(Process, SubscriptionId), PeerId>,
+    serves: SortedMap<(Process, SubscriptionId), PeerId>,
     /// The peer that each subscription of a consumer follows.
-    follows: BTreeMap<Place, PeerId>,
+    follows: SortedMap<Place, PeerId>,
     /// Consumers that have received at least one item from a producer incarnation.
-    begun: BTreeSet<(Process, ConsumerId, Key)>,
+    begun: SortedSet<(Process, ConsumerId, Key)>,
     /// Subscriptions whose producer has just restarted.
-    restarted: BTreeSet<Place>,
+    restarted: SortedSet<Place>,
     /// When items were written last, per channel.
-    written: BTreeMap<(Process, ChannelId), Instant>,
-    lag: BTreeMap<Process, Duration>,
+    written: SortedMap<(Process, ChannelId), Instant>,
+    lag: SortedMap<Process, Duration>,
     cut_off: u64,
     /// True if items carry no producer id. Only slow-consumer disconnects are checked then.
     pub anonymous: bool,
@@ -106,8 +104,8 @@ impl Ends {
             batches: Vec::new(),
             next: 0,
             bytes: 0,
-            edges: BTreeMap::new(),
-            gaps: BTreeSet::new(),
+            edges: SortedMap::new(),
+            gaps: SortedSet::new(),
         };
         self.offers.insert(key, offers);
     }

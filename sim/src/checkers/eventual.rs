@@ -1,16 +1,17 @@
 //! Checks replicas of an eventual map against the history of all writes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use mosaik_proto::{
     collections::Blob,
     eventual::{Content, Dot, Vector, Write},
+    internal::sorted::{SortedMap, SortedSet},
 };
 
 /// The history of the writes to an eventual map, from which the content of any replica follows.
 #[derive(Debug, Default)]
 pub struct History {
-    writes: BTreeMap<Dot, Record>,
+    writes: SortedMap<Dot, Record>,
 }
 
 /// A write, under its last dot.
@@ -19,8 +20,8 @@ struct Record {
     /// What the writer had seen.
     past: Vector,
     /// The keys that the write replaces or removes; `None` for all.
-    keys: Option<BTreeSet<Blob>>,
-    entries: BTreeMap<Blob, (Dot, Blob)>,
+    keys: Option<SortedSet<Blob>>,
+    entries: SortedMap<Blob, (Dot, Blob)>,
 }
 
 impl History {
@@ -46,7 +47,7 @@ impl History {
             other => return Err(format!("the history cannot model {other:?}")),
         };
         let dots = (past.get(last.replica) + 1..).map(|counter| Dot { counter, ..last });
-        let entries: BTreeMap<_, _> =
+        let entries: SortedMap<_, _> =
             entries.into_iter().zip(dots).map(|((key, value), dot)| (key, (dot, value))).collect();
         let keys = removed.map(|keys| keys.into_iter().chain(entries.keys().cloned()).collect());
         self.writes.insert(last, Record { past, keys, entries });

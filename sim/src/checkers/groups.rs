@@ -25,6 +25,7 @@ use mosaik_proto::{
     Digest,
     groups::{Applying, Blocked, Index, Input, Notice, Output, Rejection, Status},
     ids::GroupId,
+    internal::sorted::SortedMap,
     node::{Action, Event},
     raft::{Lineage, Role, Seat},
     time::Instant,
@@ -94,7 +95,7 @@ impl fmt::Display for Figures {
 /// Checks every member's actions against those of all others.
 #[derive(Debug, Default)]
 pub struct Groups {
-    members: BTreeMap<Part, Member>,
+    members: SortedMap<Part, Member>,
     lineages: Lineages,
     logs: Logs,
     stops: Stops,

@@ -7,12 +7,11 @@
 //! consumer subscribes again. Duplicates are still errors then, but items produced in between are
 //! only counted in [`Counts::between`], unless [`Order::strict`] is set.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use mosaik_proto::{
     PeerId,
     ids::ConsumerId,
+    internal::sorted::SortedMap,
     streams::item::{self, Items},
 };
 
@@ -115,10 +114,10 @@ struct Cursor {
 /// Compares the numbers of items with their stamps.
 #[derive(Debug, Default)]
 pub struct Order {
-    producers: BTreeMap<Place, u64>,
-    cursors: BTreeMap<(Process, ConsumerId, u64), Cursor>,
+    producers: SortedMap<Place, u64>,
+    cursors: SortedMap<(Process, ConsumerId, u64), Cursor>,
     /// The number after the last item or gap of each producer `start` that has reached a host.
-    received: BTreeMap<(HostId, u64), u64>,
+    received: SortedMap<(HostId, u64), u64>,
     counts: Counts,
     /// The number of producer restarts that were reported.
     pub restarts: u64,

@@ -1,15 +1,13 @@
 //! Checks that a node never removes a connected peer from its catalog (INV-DISC-5).
 
-use std::collections::BTreeSet;
-
-use mosaik_proto::PeerId;
+use mosaik_proto::{PeerId, internal::sorted::SortedSet};
 
 use crate::net::Process;
 
 /// Tracks connections and checks that no connected peer is removed from a catalog.
 #[derive(Debug, Default)]
 pub struct Presence {
-    linked: BTreeSet<(Process, PeerId)>,
+    linked: SortedSet<(Process, PeerId)>,
 }
 
 impl Presence {

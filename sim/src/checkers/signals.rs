@@ -7,15 +7,13 @@
 mod member;
 mod status;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
     PeerId,
     groups::{Blocked, Index, Input, Output, Status},
     ids::GroupId,
+    internal::sorted::SortedMap,
     node::{Action, Event},
     raft::{Lineage, Role, Seat, Term},
     time::Instant,
@@ -46,10 +44,10 @@ pub struct Signals {
     /// One record for each time that a replica was opened.
     members: Vec<Member>,
     /// The positions in `members` of those that are still open.
-    open: BTreeMap<MemberId, usize>,
+    open: SortedMap<MemberId, usize>,
     /// The peer id of each host, and whether it runs a version before 0.1.3.
-    hosts: BTreeMap<HostId, (PeerId, bool)>,
-    clusters: BTreeMap<Lineage, Cluster>,
+    hosts: SortedMap<HostId, (PeerId, bool)>,
+    clusters: SortedMap<Lineage, Cluster>,
 }
 
 /// What has happened in one lineage.
@@ -57,7 +55,7 @@ pub struct Signals {
 struct Cluster {
     /// The times at which the highest acknowledged index rose, and its new values.
     acknowledged: Vec<(Instant, Index)>,
-    leaders: BTreeMap<Term, PeerId>,
+    leaders: SortedMap<Term, PeerId>,
     /// When a member first applied the decision that this lineage lost a split brain.
     stopped: Option<Instant>,
     /// True once an operator has made a request that can resume this lineage.
@@ -101,7 +99,7 @@ impl Signals {
 
     /// Records that the process of a host has exited.
     pub fn ended(&mut self, now: Instant, host: HostId) {
-        for (_, at) in self.open.extract_if(.., |(of, _), _| *of == host) {
+        for (_, at) in self.open.extract_if(|(of, _), _| *of == host) {
             self.members[at].close(now);
         }
     }

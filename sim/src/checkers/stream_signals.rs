@@ -4,12 +4,9 @@
 //! drop. Nothing that a node reports is taken as a fact, except where a consumer says that it
 //! started, because items before that are not owed to it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
 
 /// The time in which a node must notice that the other end of a subscription is gone. It is well
 /// above the link timeout, because packets may be lost and hosts frozen meanwhile.
@@ -48,7 +45,7 @@ struct Handle {
     items: u64,
     bytes: u64,
     /// What a consumer has read from each producer.
-    read: BTreeMap<HandleId, Read>,
+    read: SortedMap<HandleId, Read>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +109,7 @@ pub struct Subscriber {
 impl StreamSignals {
     /// Records a new handle.
     pub fn open(&mut self, now: Instant, opened: Opened) -> HandleId {
-        let read = BTreeMap::new();
+        let read = SortedMap::new();
         let handle =
             Handle { opened, since: now, lost: None, closed: false, items: 0, bytes: 0, read };
         self.handles.push(handle);

@@ -1,10 +1,11 @@
 //! Checks that peer entries are authentic, versions never decrease and leave messages are final.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use mosaik_proto::{
     Digest, PeerId,
     discovery::{PeerEntry, PeerEntryVersion},
+    internal::sorted::{SortedMap, SortedSet},
     node::Event,
 };
 
@@ -15,13 +16,13 @@ use crate::net::Process;
 pub struct Versions {
     /// Two processes of a host may sign the same version, if the second raises its own above an
     /// entry of the first that was not the last.
-    signed: BTreeSet<(PeerId, PeerEntryVersion, Digest)>,
-    seen: BTreeMap<(Process, PeerId), PeerEntryVersion>,
+    signed: SortedSet<(PeerId, PeerEntryVersion, Digest)>,
+    seen: SortedMap<(Process, PeerId), PeerEntryVersion>,
     departed: BTreeMap<PeerId, PeerEntryVersion>,
     /// Pairs of a process and a peer that it removed because of a leave message.
-    let_go: BTreeSet<(Process, PeerId)>,
+    let_go: SortedSet<(Process, PeerId)>,
     /// Processes whose current step handles data from a peer.
-    told: BTreeSet<Process>,
+    told: SortedSet<Process>,
 }
 
 impl Versions {

@@ -1,17 +1,15 @@
 //! Where a cluster runs, how it is configured, and what goes wrong there.
 
-use std::collections::BTreeSet;
-
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{internal::sorted::SortedSet, rng::Rng};
 
 use super::plan;
 
 /// A set of [`Factor`]s. The default is a LAN without faults, with the settings of the runbook.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
-    fixed: BTreeSet<Factor>,
+    fixed: SortedSet<Factor>,
     /// The factors of which each seed draws a subset.
-    drawn: BTreeSet<Factor>,
+    drawn: SortedSet<Factor>,
 }
 
 /// A property of an [`Environment`].
@@ -79,7 +77,7 @@ impl Environment {
     /// Returns an environment in which each seed draws a subset of the factors.
     #[must_use]
     pub fn swarm() -> Self {
-        Self { fixed: BTreeSet::new(), drawn: Factor::ALL.iter().copied().collect() }
+        Self { fixed: SortedSet::new(), drawn: Factor::ALL.iter().copied().collect() }
     }
 
     /// Adds a factor to every seed.
@@ -225,8 +223,8 @@ impl Factor {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Factors {
     /// Incidents are drawn from these, so that shrinking does not renumber the plan.
-    pub(super) drawn: BTreeSet<Factor>,
-    kept: BTreeSet<Factor>,
+    pub(super) drawn: SortedSet<Factor>,
+    kept: SortedSet<Factor>,
 }
 
 impl Factors {
@@ -237,7 +235,7 @@ impl Factors {
     /// Returns only the factors that configure the hosts.
     pub(super) fn settings(&self) -> Self {
         let kept = self.iter().filter(|factor| factor.is_setting()).collect();
-        Self { drawn: BTreeSet::new(), kept }
+        Self { drawn: SortedSet::new(), kept }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Factor> {

@@ -1,7 +1,6 @@
 //! The hosts of a cluster, and the supervisor that keeps their processes running.
 
 use std::{
-    collections::BTreeMap,
     future::poll_fn,
     sync::{
         Arc, Mutex, OnceLock, Weak,
@@ -11,7 +10,7 @@ use std::{
 };
 
 use mosaik_driver::Network;
-use mosaik_proto::time::Instant;
+use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
 
 use super::{
     administration,
@@ -36,7 +35,7 @@ const NEVER_RAN: &str = "returned right after it spawned a task, which never ran
 
 pub(super) struct Hosts {
     shared: Shared,
-    machines: BTreeMap<HostId, Machine>,
+    machines: SortedMap<HostId, Machine>,
 }
 
 struct Machine {
@@ -74,12 +73,12 @@ struct Process {
     program_version: u32,
     network: OnceLock<Network>,
     /// The runs of the workloads, once they have been started.
-    runs: Mutex<Option<BTreeMap<usize, Scope>>>,
+    runs: Mutex<Option<SortedMap<usize, Scope>>>,
 }
 
 impl Hosts {
     pub(super) const fn new(shared: Shared) -> Self {
-        Self { shared, machines: BTreeMap::new() }
+        Self { shared, machines: SortedMap::new() }
     }
 
     /// Adds a host whose process is not started yet.
@@ -330,7 +329,7 @@ impl Hosts {
     fn start_workloads(&self, world: &World, host: HostId, workloads: &[Slot]) {
         let Some(process) = self.process(host).filter(|_| !self.is_up(host)) else { return };
         let Some(network) = process.network.get() else { return };
-        *lock(&process.runs) = Some(BTreeMap::new());
+        *lock(&process.runs) = Some(SortedMap::new());
         if self.shared.lock().settings.has_zone && self.role(host) != Role::Outsider {
             let host = world.host(host);
             host.spawn(renew_ticket(host.clone(), network.clone(), self.shared.clone()));

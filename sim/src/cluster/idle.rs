@@ -1,8 +1,8 @@
 //! What a cluster costs while nothing happens.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use mosaik_proto::limits;
+use mosaik_proto::{internal::sorted::SortedMap, limits};
 
 use super::{
     action::Action,
@@ -204,8 +204,8 @@ fn tasks(world: &World, host: HostId) -> u64 {
 }
 
 /// Counts the members' tasks by name.
-fn count_tasks(deployment: &Deployment) -> BTreeMap<&'static str, usize> {
-    let mut counts = BTreeMap::new();
+fn count_tasks(deployment: &Deployment) -> SortedMap<&'static str, usize> {
+    let mut counts = SortedMap::new();
     for host in deployment.members.all() {
         for name in deployment.world.task_names(host) {
             *counts.entry(name).or_default() += 1;

@@ -4,13 +4,14 @@ mod history;
 mod violation;
 mod wrong_read;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::{collections::BTreeMap, fmt};
 
 use mosaik_collections::Error;
-use mosaik_proto::{groups::Rejection, time::Instant};
+use mosaik_proto::{
+    groups::Rejection,
+    internal::sorted::{SortedMap, SortedSet},
+    time::Instant,
+};
 
 pub use self::violation::Rule;
 pub(crate) use self::{
@@ -26,11 +27,11 @@ pub(crate) struct Ledger {
     /// One history for each workload.
     pub(super) histories: Vec<History>,
     /// The last time at which an operation of a workload completed on a host.
-    pub(super) progress: BTreeMap<(usize, HostId), Instant>,
+    pub(super) progress: SortedMap<(usize, HostId), Instant>,
     /// The last error of a workload on a host since then, which explains a lack of progress.
-    pub(super) errors: BTreeMap<(usize, HostId), String>,
+    pub(super) errors: SortedMap<(usize, HostId), String>,
     /// The workloads and hosts whose last error is that of an operation which adds no data.
-    pub(super) needs_no_room: BTreeSet<(usize, HostId)>,
+    pub(super) needs_no_room: SortedSet<(usize, HostId)>,
     /// The incidents that have begun, and the hosts that were lost permanently.
     pub(super) disruptions: usize,
     /// The time at which the quorum was last lost permanently.

@@ -1,6 +1,8 @@
 //! The operator's inventory of hosts, and the seeds that follow from it.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::net::SocketAddr;
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::{
     environment::{Factor, Factors},
@@ -17,7 +19,7 @@ pub(super) struct Members {
     pub(super) seed: usize,
     balancer: Option<SocketAddr>,
     /// The address that is forwarded to each server.
-    forwarded: BTreeMap<HostId, SocketAddr>,
+    forwarded: SortedMap<HostId, SocketAddr>,
 }
 
 impl Members {

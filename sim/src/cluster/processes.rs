@@ -1,20 +1,19 @@
 //! The state that a workload has in each running process.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, Weak},
-};
+use std::sync::{Arc, Mutex, Weak};
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::{node::Node, shared::lock, workload::CheckError};
 use crate::net::HostId;
 
 /// Lets checks reach the handles of running processes, without keeping them alive.
 #[derive(Debug)]
-pub(crate) struct Processes<T>(Mutex<BTreeMap<HostId, Weak<T>>>);
+pub(crate) struct Processes<T>(Mutex<SortedMap<HostId, Weak<T>>>);
 
 impl<T> Processes<T> {
     pub(crate) const fn new() -> Self {
-        Self(Mutex::new(BTreeMap::new()))
+        Self(Mutex::new(SortedMap::new()))
     }
 
     /// Lists `state` until the result is dropped.

@@ -1,11 +1,9 @@
 //! Tasks that end together.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, Weak},
-};
+use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::future::{AbortHandle, abortable};
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::shared::lock;
 use crate::executor::Host;
@@ -20,7 +18,7 @@ pub(super) struct Spawner(Weak<Mutex<Tasks>>);
 
 #[derive(Default)]
 struct Tasks {
-    running: BTreeMap<u64, AbortHandle>,
+    running: SortedMap<u64, AbortHandle>,
     spawned: u64,
 }
 

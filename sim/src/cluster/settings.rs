@@ -1,9 +1,9 @@
 //! The configuration that the operator gives to each process at its start.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::net::SocketAddr;
 
 use mosaik_driver::book::Books;
-use mosaik_proto::crypto::SecretKey;
+use mosaik_proto::{crypto::SecretKey, internal::sorted::SortedMap};
 
 use super::{
     environment::{Factor, Factors},
@@ -24,7 +24,7 @@ const NETWORK: &str = "cluster";
 pub(super) struct Settings {
     pub(super) seeds: Vec<String>,
     /// The external addresses of hosts, for the transport of the seeds.
-    pub(super) external: BTreeMap<HostId, SocketAddr>,
+    pub(super) external: SortedMap<HostId, SocketAddr>,
     founders: Option<usize>,
     listens_on_tcp: bool,
     is_tcp_only: bool,
@@ -39,7 +39,7 @@ impl Settings {
     pub(super) fn new(factors: &Factors, servers: usize) -> Self {
         Self {
             seeds: Vec::new(),
-            external: BTreeMap::new(),
+            external: SortedMap::new(),
             founders: (servers > 1 && !factors.has(Factor::NoFounders)).then_some(servers / 2 + 1),
             listens_on_tcp: factors.iter().any(Factor::needs_tcp) || factors.has(Factor::Balancer),
             is_tcp_only: factors.has(Factor::TcpOnly),

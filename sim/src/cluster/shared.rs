@@ -1,12 +1,12 @@
 //! The state that a cluster shares with its processes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
-};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use mosaik_collections::LockGuard;
-use mosaik_proto::time::Instant;
+use mosaik_proto::{
+    internal::sorted::{SortedMap, SortedSet},
+    time::Instant,
+};
 
 use super::{ledger::Ledger, role::Role, settings::Settings};
 use crate::net::HostId;
@@ -22,14 +22,14 @@ pub(super) struct SharedState {
     /// True once workloads begin no more operations.
     pub(super) is_quiet: bool,
     /// The workloads and roles of which progress is expected.
-    pub(super) active: BTreeSet<(usize, Role)>,
+    pub(super) active: SortedSet<(usize, Role)>,
     /// True while the volumes are small.
     pub(super) is_cramped: bool,
     /// The hosts that cannot reach the issuer of tickets.
-    pub(super) without_issuer: BTreeSet<HostId>,
-    pub(super) frozen_until: BTreeMap<HostId, Instant>,
+    pub(super) without_issuer: SortedSet<HostId>,
+    pub(super) frozen_until: SortedMap<HostId, Instant>,
     /// The latest holder of each workload's lock.
-    pub(super) holders: BTreeMap<usize, Holder>,
+    pub(super) holders: SortedMap<usize, Holder>,
 }
 
 /// A process that has taken a lock.
@@ -54,11 +54,11 @@ impl Shared {
             settings,
             program_version: 0,
             is_quiet: false,
-            active: BTreeSet::new(),
+            active: SortedSet::new(),
             is_cramped: false,
-            without_issuer: BTreeSet::new(),
-            frozen_until: BTreeMap::new(),
-            holders: BTreeMap::new(),
+            without_issuer: SortedSet::new(),
+            frozen_until: SortedMap::new(),
+            holders: SortedMap::new(),
         })))
     }
 

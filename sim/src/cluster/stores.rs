@@ -1,11 +1,8 @@
 //! The files of the servers' stores, as the checks see them from outside.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-use mosaik_proto::internal::compaction::room_needed;
+use mosaik_proto::internal::{compaction::room_needed, sorted::SortedMap};
 
 use super::{
     action::Action,
@@ -65,9 +62,9 @@ pub(super) fn holds_data(path: &Path) -> bool {
 }
 
 /// Returns the bytes of the log and the snapshot in each store's directory.
-fn sizes(world: &World, host: HostId) -> BTreeMap<PathBuf, u64> {
+fn sizes(world: &World, host: HostId) -> SortedMap<PathBuf, u64> {
     let volume = world.volume(host);
-    let mut sizes = BTreeMap::new();
+    let mut sizes = SortedMap::new();
     for path in volume.files() {
         if let Some(store) =
             path.parent().filter(|_| path.starts_with(DATA_DIR) && holds_data(&path))

@@ -1,12 +1,11 @@
 //! The end of a run: progress with a healthy quorum, progress everywhere, and the final checks.
 
 use std::{
-    collections::BTreeSet,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use mosaik_proto::{groups::Rejection, rng::Rng, time::Instant};
+use mosaik_proto::{groups::Rejection, internal::sorted::SortedSet, rng::Rng, time::Instant};
 
 use super::{
     command::Command,
@@ -209,7 +208,7 @@ fn stuck(deployment: &Deployment, hosts: &[HostId], since: Instant) -> Vec<(usiz
 
 pub(super) fn run_checks(deployment: &mut Deployment) -> Flow {
     let scope = Scope::default();
-    let pending = Arc::new(Mutex::new(BTreeSet::new()));
+    let pending = Arc::new(Mutex::new(SortedSet::new()));
     for workload in deployment.workloads_in(&[State::Open]) {
         for host in deployment.members.all() {
             lock(&pending).insert((workload, host));
@@ -257,7 +256,7 @@ pub(super) fn run_checks(deployment: &mut Deployment) -> Flow {
 
 /// Enlarges small volumes if one is nearly full, and has refused data that each of these checks has to
 /// add.
-fn make_room_for_checks(deployment: &mut Deployment, checks: &BTreeSet<(usize, HostId)>) -> bool {
+fn make_room_for_checks(deployment: &mut Deployment, checks: &SortedSet<(usize, HostId)>) -> bool {
     let refusal = Rejection::DiskFull.to_string();
     let lacks_room = |check| {
         let ledger = &deployment.shared.lock().ledger;

@@ -1,11 +1,8 @@
 //! Records writes and observed states, and searches for an order that explains them.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::{cmp::Reverse, ops::Range};
 
+use mosaik_proto::internal::sorted::{SortedMap, SortedSet};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -91,13 +88,13 @@ struct Call {
 /// All events reported for one collection.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    calls: BTreeMap<u64, Call>,
-    seen: BTreeMap<u64, Vec<Entry>>,
+    calls: SortedMap<u64, Call>,
+    seen: SortedMap<u64, Vec<Entry>>,
     /// The contents of the maps of a store, by version and map.
-    parts: BTreeMap<(u64, i64), Vec<Entry>>,
+    parts: SortedMap<(u64, i64), Vec<Entry>>,
     settled: Option<Settled>,
     /// The expiry commands that the collection issued, by version.
-    ends: BTreeMap<u64, Call>,
+    ends: SortedMap<u64, Call>,
     /// The highest version observed by any member.
     known: u64,
     wrong: Option<String>,
@@ -194,7 +191,7 @@ impl History {
         if let Some(what) = &self.wrong {
             return Err(Failure::Safety(what.clone()));
         }
-        let (mut placed, mut loose) = (BTreeMap::new(), Vec::new());
+        let (mut placed, mut loose) = (SortedMap::new(), Vec::new());
         for call in self.calls.values().chain(self.ends.values()) {
             match call.end {
                 End::At(version, _) => {
@@ -227,7 +224,7 @@ impl History {
             parts: &self.parts,
             settled: self.settled.as_ref(),
             last,
-            tried: BTreeSet::new(),
+            tried: SortedSet::new(),
             found: (0, String::new()),
         };
         search.run(Model::new(kind), &mut used)?;
@@ -237,15 +234,15 @@ impl History {
 
 /// A backtracking search that assigns writes with unknown versions to unclaimed versions.
 struct Search<'a> {
-    placed: BTreeMap<u64, &'a Call>,
+    placed: SortedMap<u64, &'a Call>,
     /// The writes whose version is unknown.
     loose: Vec<&'a Call>,
-    seen: &'a BTreeMap<u64, Vec<Entry>>,
-    parts: &'a BTreeMap<(u64, i64), Vec<Entry>>,
+    seen: &'a SortedMap<u64, Vec<Entry>>,
+    parts: &'a SortedMap<(u64, i64), Vec<Entry>>,
     settled: Option<&'a Settled>,
     last: u64,
     /// The visited search states: a version, the writes used before it, and the model's state.
-    tried: BTreeSet<(u64, Vec<bool>, Model)>,
+    tried: SortedSet<(u64, Vec<bool>, Model)>,
     /// The contradiction at the highest version.
     found: (u64, String),
 }

@@ -27,7 +27,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik_proto::{rng::Rng, wire};
+use mosaik_proto::{internal::sorted::SortedMap, rng::Rng, wire};
 
 use super::{Checked, Event, History, Kind};
 use crate::{failure::Failure, scenario::generator, swarm::millis};
@@ -156,8 +156,8 @@ impl Soak {
     }
 }
 
-type Versions = BTreeMap<Kind, u64>;
-type Histories = Arc<Mutex<BTreeMap<Kind, History>>>;
+type Versions = SortedMap<Kind, u64>;
+type Histories = Arc<Mutex<SortedMap<Kind, History>>>;
 
 /// The member processes and the histories that they reported.
 struct Fleet<'a> {
@@ -270,10 +270,10 @@ impl Fleet<'_> {
 
     /// Waits until all members stay at the same versions. Returns these, and the histories of that
     /// moment: an entry may still expire afterwards, which adds a version.
-    fn settle(&mut self) -> Result<(Versions, BTreeMap<Kind, History>), Failure> {
+    fn settle(&mut self) -> Result<(Versions, SortedMap<Kind, History>), Failure> {
         let mut last = None;
         let mut since = Instant::now();
-        let mut settled = BTreeMap::new();
+        let mut settled = SortedMap::new();
         self.wait("do not agree", |fleet| {
             let histories = lock(&fleet.histories);
             let known: Vec<_> = histories.values().map(History::known).collect();

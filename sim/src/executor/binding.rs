@@ -1,15 +1,16 @@
 //! The rules for the local addresses of sockets, which UDP and TCP share.
 
 use std::{
-    collections::BTreeMap,
     io::{self, ErrorKind},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+use mosaik_proto::internal::sorted::SortedMap;
+
 use crate::net::HostId;
 
 /// The sockets of one protocol, by their host and the address to which they are bound.
-pub(super) type Bindings<T> = BTreeMap<(HostId, SocketAddr), T>;
+pub(super) type Bindings<T> = SortedMap<(HostId, SocketAddr), T>;
 
 /// Adds a socket, unless another one of its host has that address.
 pub(super) fn bind<T>(

@@ -1,13 +1,14 @@
 //! The name server of a world.
 
 use std::{
-    collections::BTreeMap,
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
+use mosaik_proto::internal::sorted::SortedMap;
+
 /// The addresses of each name. All hosts see a change at once.
-pub(super) struct Dns(BTreeMap<String, Vec<IpAddr>>);
+pub(super) struct Dns(SortedMap<String, Vec<IpAddr>>);
 
 impl Default for Dns {
     fn default() -> Self {

@@ -4,7 +4,6 @@ pub(super) mod handles;
 pub(super) mod inodes;
 
 use std::{
-    collections::BTreeMap,
     ffi::OsString,
     io::{self, ErrorKind},
     path::{Component, Path, PathBuf},
@@ -13,6 +12,7 @@ use std::{
 
 use mosaik_proto::{
     host::fs::{DirEntry, Metadata, OpenOptions},
+    internal::sorted::SortedMap,
     rng::Rng,
 };
 
@@ -265,7 +265,7 @@ impl FileSystem {
 
     /// Durably replaces all that is on the data device, with a snapshot or with nothing.
     pub(super) fn replace(&mut self, snapshot: Option<&Subtree>) {
-        let old = self.inodes.entries(ROOT).into_iter().flat_map(BTreeMap::keys);
+        let old = self.inodes.entries(ROOT).into_iter().flat_map(SortedMap::keys);
         let old = old.filter(|name| *name != BACKUP);
         let mut edits: Vec<_> =
             old.map(|name| Edit { directory: ROOT, name: name.clone(), target: None }).collect();

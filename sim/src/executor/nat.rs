@@ -1,12 +1,11 @@
 //! Simulated NATs, with the mapping and filtering behaviours of RFC 4787.
 
 use std::{
-    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
 
 use crate::nat::{Gateway, Nat};
 
@@ -19,16 +18,22 @@ pub(super) struct NatBox {
     gateway: Gateway,
     pub(super) public: IpAddr,
     /// The external port and last packet time of each flow, by internal port and remote address.
-    flows: BTreeMap<(u16, SocketAddr), (u16, Instant)>,
+    flows: SortedMap<(u16, SocketAddr), (u16, Instant)>,
     /// Unsolicited flows that were delivered to the gateway itself, by external port and remote
     /// address.
-    strays: BTreeMap<(u16, SocketAddr), Instant>,
+    strays: SortedMap<(u16, SocketAddr), Instant>,
     last_port: u16,
 }
 
 impl NatBox {
     pub(super) const fn new(gateway: Gateway, public: IpAddr) -> Self {
-        Self { gateway, public, flows: BTreeMap::new(), strays: BTreeMap::new(), last_port: 20_000 }
+        Self {
+            gateway,
+            public,
+            flows: SortedMap::new(),
+            strays: SortedMap::new(),
+            last_port: 20_000,
+        }
     }
 
     /// Translates an outgoing packet and returns its external source address.

@@ -4,15 +4,15 @@
 //! was not [placed](super::World::place) is behind a default NAT. That NAT forwards the host's
 //! listen port, and may change the source port of an outgoing flow with any packet.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use mosaik_driver::internal::PacketQueue;
-use mosaik_proto::{rng::Rng, time::Instant};
+use mosaik_proto::{
+    internal::sorted::{SortedMap, SortedSet},
+    rng::Rng,
+    time::Instant,
+};
 
 use super::{binding::Bindings, nat::NatBox, quic_links::NodeLinks, udp_limit::Firewall};
 use crate::net::{HostId, Process};
@@ -82,21 +82,21 @@ pub(super) struct Packets {
     /// The receive queue of each socket.
     pub(super) mailboxes: Bindings<Mailbox>,
     /// The links of each host's latest node.
-    pub(super) links: BTreeMap<HostId, NodeLinks>,
+    pub(super) links: SortedMap<HostId, NodeLinks>,
     /// The hosts that were placed explicitly, each with its NAT if it has one.
-    pub(super) placed: BTreeMap<HostId, Option<NatBox>>,
+    pub(super) placed: SortedMap<HostId, Option<NatBox>>,
     /// The hosts whose firewall drops all UDP.
-    pub(super) blocked: BTreeSet<HostId>,
+    pub(super) blocked: SortedSet<HostId>,
     /// The hosts whose firewall drops some UDP.
-    pub(super) limited: BTreeMap<HostId, Firewall>,
+    pub(super) limited: SortedMap<HostId, Firewall>,
     /// The rate-limited paths, each with the time at which its queue will be empty.
-    pub(super) bottlenecks: BTreeMap<(HostId, HostId), (Bottleneck, Instant)>,
+    pub(super) bottlenecks: SortedMap<(HostId, HostId), (Bottleneck, Instant)>,
     /// The bytes that each host has sent, including the UDP and IP headers.
-    pub(super) sent: BTreeMap<HostId, u64>,
+    pub(super) sent: SortedMap<HostId, u64>,
     /// The external port that the default NAT assigned to each outgoing flow.
-    ports: BTreeMap<(HostId, SocketAddr), u16>,
+    ports: SortedMap<(HostId, SocketAddr), u16>,
     /// The flows that a remote address started, which use the host's listen port.
-    guests: BTreeSet<(HostId, SocketAddr)>,
+    guests: SortedSet<(HostId, SocketAddr)>,
     last_port: u16,
 }
 
@@ -106,15 +106,15 @@ impl Packets {
             paths,
             ethernet: false,
             rng,
-            mailboxes: BTreeMap::new(),
-            links: BTreeMap::new(),
-            placed: BTreeMap::new(),
-            blocked: BTreeSet::new(),
-            limited: BTreeMap::new(),
-            bottlenecks: BTreeMap::new(),
-            sent: BTreeMap::new(),
-            ports: BTreeMap::new(),
-            guests: BTreeSet::new(),
+            mailboxes: SortedMap::new(),
+            links: SortedMap::new(),
+            placed: SortedMap::new(),
+            blocked: SortedSet::new(),
+            limited: SortedMap::new(),
+            bottlenecks: SortedMap::new(),
+            sent: SortedMap::new(),
+            ports: SortedMap::new(),
+            guests: SortedSet::new(),
             last_port: 10_000,
         }
     }

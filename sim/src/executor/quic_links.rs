@@ -1,13 +1,12 @@
 //! The links of a node that runs real QUIC, as faults see them.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::Waker,
 };
 
 use mosaik_driver::internal::LinkHook;
-use mosaik_proto::{PeerId, ids::LinkId};
+use mosaik_proto::{PeerId, ids::LinkId, internal::sorted::SortedMap};
 
 /// The QUIC links of one node, which its event loop shares with the world.
 #[derive(Clone, Debug)]
@@ -25,7 +24,7 @@ impl NodeLinks {
     /// Breaks this node's ends of its links to another node, and returns the task to wake.
     pub(super) fn reset(&self, other: &Self) -> Waker {
         let LinkTable { open, broken } = &mut *self.table();
-        broken.extend(open.extract_if(.., |_, peer| *peer == other.node).map(|(link, _)| link));
+        broken.extend(open.extract_if(|_, peer| *peer == other.node).map(|(link, _)| link));
         self.waker.clone()
     }
 
@@ -36,7 +35,7 @@ impl NodeLinks {
 
 #[derive(Debug, Default)]
 struct LinkTable {
-    open: BTreeMap<LinkId, PeerId>,
+    open: SortedMap<LinkId, PeerId>,
     /// The links that a fault has broken, and that the event loop has not closed yet.
     broken: Vec<LinkId>,
 }

@@ -1,7 +1,7 @@
 //! The shared state of a simulation: time, network, hosts, timers and trace.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     future::Future,
     net::SocketAddr,
     pin::Pin,
@@ -15,6 +15,7 @@ use mosaik_driver::{Network, book::Books};
 use mosaik_proto::{
     PeerId,
     crypto::SecretKey,
+    internal::sorted::SortedMap,
     rng::Rng,
     time::{Instant, Now},
 };
@@ -143,7 +144,7 @@ pub(super) struct State {
     pub(super) queue: Queue<Due>,
     pub(super) net: Net,
     pub(super) hosts: Vec<HostState>,
-    pub(super) timers: BTreeMap<u64, TimerState>,
+    pub(super) timers: SortedMap<u64, TimerState>,
     pub(super) numbers: u64,
     pub(super) spawned: VecDeque<Spawned>,
     pub(super) trace: Trace,
@@ -189,7 +190,7 @@ impl Kernel {
             queue: Queue::new(),
             net: Net::new(&rng.fork("net"), net),
             hosts: Vec::new(),
-            timers: BTreeMap::new(),
+            timers: SortedMap::new(),
             numbers: 0,
             spawned: VecDeque::new(),
             trace: Trace::new(options.trace),

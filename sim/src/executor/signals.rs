@@ -1,6 +1,6 @@
 //! Awaits every signal of a group's handles again and again, and checks each when it fires.
 
-use std::{collections::BTreeMap, future::pending};
+use std::future::pending;
 
 use futures_util::{
     FutureExt as _,
@@ -9,6 +9,7 @@ use futures_util::{
 use mosaik_driver::groups::{Admin, GroupFuture, SyncError};
 use mosaik_proto::{
     groups::{Blocked, Index, Outcome, Output, Status},
+    internal::sorted::SortedMap,
     node::Action,
     raft::Role,
     rng::Rng,
@@ -83,7 +84,7 @@ impl Signal {
 pub(super) struct Oracles {
     pub(super) signals: Signals,
     /// When each signal last fired on each host.
-    fired: BTreeMap<(HostId, Signal), Instant>,
+    fired: SortedMap<(HostId, Signal), Instant>,
     /// True once the watchers should stop.
     over: bool,
 }

@@ -1,7 +1,6 @@
 //! The operating system of a simulated host: its files, and which of its processes run.
 
 use std::{
-    collections::BTreeSet,
     future::Future,
     pin::Pin,
     sync::{
@@ -12,7 +11,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use mosaik_proto::{host::simulation, rng::Rng};
+use mosaik_proto::{host::simulation, internal::sorted::SortedSet, rng::Rng};
 
 use super::file_system::FileSystem;
 
@@ -26,7 +25,7 @@ pub(super) struct System {
     is_simulated: Arc<AtomicBool>,
     /// The latest process of the host's program, which may have ended.
     pub(super) program: Option<ProcessHandle>,
-    running: BTreeSet<u32>,
+    running: SortedSet<u32>,
     last_process: u32,
     pub(super) reboots: u64,
 }
@@ -52,7 +51,7 @@ impl System {
             files: Arc::new(Mutex::new(FileSystem::new(rng))),
             is_simulated: Arc::default(),
             program: None,
-            running: BTreeSet::new(),
+            running: SortedSet::new(),
             last_process: 1,
             reboots: 0,
         }

@@ -5,14 +5,10 @@
 //! drops acknowledgements. A host behind a NAT accepts no connection. When a process ends, its host
 //! closes its connections.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    net::SocketAddr,
-    task::Waker,
-};
+use std::{collections::VecDeque, net::SocketAddr, task::Waker};
 
 use bytes::Bytes;
-use mosaik_proto::time::Instant;
+use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
 
 use super::{binding::Bindings, carrier::Carrier};
 use crate::net::HostId;
@@ -40,8 +36,8 @@ pub enum TcpFault {
 pub(super) struct TcpNet {
     pub(super) listeners: Bindings<Backlog>,
     /// The pipe towards each open end. The ends of a connection are `2n` and `2n + 1`.
-    pub(super) pipes: BTreeMap<u64, Pipe>,
-    pub(super) proxies: BTreeMap<HostId, Proxy>,
+    pub(super) pipes: SortedMap<u64, Pipe>,
+    pub(super) proxies: SortedMap<HostId, Proxy>,
     pub(super) has_firewall: bool,
     /// The largest segment that the paths carry.
     pub(super) black_hole: Option<u16>,
@@ -50,7 +46,7 @@ pub(super) struct TcpNet {
     /// The bytes that have been read from all connections.
     pub(super) delivered: u64,
     /// The bytes that each host has written to its connections.
-    pub(super) sent: BTreeMap<HostId, u64>,
+    pub(super) sent: SortedMap<HostId, u64>,
     /// True if nodes may move the bulk data of their links to TCP.
     pub(super) carries_bulk: bool,
     pub(super) carrier: Carrier,

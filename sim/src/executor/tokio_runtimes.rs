@@ -1,11 +1,11 @@
 //! The tokio runtimes of a world, and which of them have work.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{
+    internal::sorted::{SortedMap, SortedSet},
+    time::Instant,
+};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{
@@ -20,9 +20,9 @@ use crate::failure::Failure;
 /// One runtime for each running program, and one for the test. The default has none.
 #[derive(Default)]
 pub(super) struct TokioRuntimes {
-    runtimes: BTreeMap<Owner, TokioRuntime>,
+    runtimes: SortedMap<Owner, TokioRuntime>,
     /// The runtimes that may have tasks or timers. The others cost a step nothing.
-    active: BTreeSet<Owner>,
+    active: SortedSet<Owner>,
     pub(super) panics: Arc<Panics>,
     hook: Option<HookUser>,
     /// The tasks that the runtime around the test had before the simulation.

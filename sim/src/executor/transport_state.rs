@@ -1,15 +1,12 @@
 //! The state of one node's simulated transport: connections, channels, dials and their wakers.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    task::Waker,
-    time::Duration,
-};
+use std::{collections::VecDeque, task::Waker, time::Duration};
 
 use bytes::Bytes;
 use mosaik_proto::{
     PeerId,
     ids::{ChannelId, LinkId, Side},
+    internal::sorted::SortedMap,
     links::{DialError, DownReason},
     node::Event,
     wire::CloseCode,
@@ -71,12 +68,12 @@ impl ChannelPort {
 /// The dials, links and channels of one node's transport.
 #[derive(Debug, Default)]
 pub(super) struct Port {
-    pub(super) dials: BTreeMap<u64, DialPort>,
+    pub(super) dials: SortedMap<u64, DialPort>,
     /// Links that others dialled and that the node has not accepted.
     pub(super) incoming: VecDeque<LinkId>,
     pub(super) acceptor: Option<Waker>,
-    pub(super) links: BTreeMap<LinkId, LinkPort>,
-    pub(super) channels: BTreeMap<ChannelId, ChannelPort>,
+    pub(super) links: SortedMap<LinkId, LinkPort>,
+    pub(super) channels: SortedMap<ChannelId, ChannelPort>,
     pub(super) next_channel: u64,
     pub(super) closed: Option<CloseCode>,
     /// Bytes of chunks that arrived without a reader, for the transport to credit.

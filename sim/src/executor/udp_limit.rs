@@ -1,8 +1,8 @@
 //! Firewalls that let some UDP packets pass, and drop the rest.
 
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
 
 /// The idle time after which a firewall forgets a flow.
 const FLOW_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,12 +25,12 @@ pub(super) struct Firewall {
     /// The time up to which the rate has been used.
     used_until: Instant,
     /// The packets from each source, and when the last one arrived.
-    flows: BTreeMap<SocketAddr, (u32, Instant)>,
+    flows: SortedMap<SocketAddr, (u32, Instant)>,
 }
 
 impl Firewall {
     pub(super) const fn new(limit: UdpLimit) -> Self {
-        Self { limit, used_until: Instant::ZERO, flows: BTreeMap::new() }
+        Self { limit, used_until: Instant::ZERO, flows: SortedMap::new() }
     }
 
     /// Counts a packet, and returns true if it passes.

@@ -8,7 +8,6 @@ mod tcp;
 mod tokio_tasks;
 
 use std::{
-    collections::BTreeMap,
     fmt,
     future::Future,
     net::IpAddr,
@@ -17,7 +16,9 @@ use std::{
 };
 
 use mosaik_driver::internal::ready_queue::{Ready, TaskId, Wakeup};
-use mosaik_proto::{Digest, crypto::SecretKey, rng::Rng, time::Instant};
+use mosaik_proto::{
+    Digest, crypto::SecretKey, internal::sorted::SortedMap, rng::Rng, time::Instant,
+};
 
 use super::{
     Options,
@@ -59,10 +60,10 @@ pub struct World {
     seed: u64,
     kernel: Kernel,
     ready: Ready,
-    tasks: BTreeMap<TaskId, Running>,
+    tasks: SortedMap<TaskId, Running>,
     /// Ready tasks of hosts that are frozen, and of nodes that are stalled.
     frozen: Vec<TaskId>,
-    programs: BTreeMap<HostId, Program>,
+    programs: SortedMap<HostId, Program>,
     scheduler: Rng,
     tokio: TokioRuntimes,
     tokio_scheduler: Rng,
@@ -89,9 +90,9 @@ impl World {
             seed,
             kernel,
             ready: Ready::default(),
-            tasks: BTreeMap::new(),
+            tasks: SortedMap::new(),
             frozen: Vec::new(),
-            programs: BTreeMap::new(),
+            programs: SortedMap::new(),
             scheduler,
             tokio: TokioRuntimes::default(),
             tokio_scheduler,

@@ -1,14 +1,11 @@
 //! Fake applications: producers that number their items, consumers that take them at a speed.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    ops::RangeInclusive,
-    time::Duration,
-};
+use std::{collections::VecDeque, ops::RangeInclusive, time::Duration};
 
 use bytes::Bytes;
 use mosaik_proto::{
     ids::{ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
+    internal::sorted::SortedMap,
     limits,
     node::Event,
     rng::Rng,
@@ -147,7 +144,7 @@ pub(crate) struct ConsumerApp {
     pub(crate) spec: ConsumerSpec,
     /// The unconsumed items: each one's subscription, payload size and sender, if known.
     waiting: VecDeque<(SubscriptionId, u64, Option<PeerId>)>,
-    taken: BTreeMap<SubscriptionId, (u64, u64)>,
+    taken: SortedMap<SubscriptionId, (u64, u64)>,
     /// The time until which the application stops consuming.
     pub(crate) paused_until: Instant,
     pub(crate) ticking: bool,
@@ -158,7 +155,7 @@ impl ConsumerApp {
         Self {
             spec,
             waiting: VecDeque::new(),
-            taken: BTreeMap::new(),
+            taken: SortedMap::new(),
             paused_until: Instant::ZERO,
             ticking: false,
         }
@@ -185,7 +182,7 @@ impl ConsumerApp {
 
     /// Takes items and reports it: one event per subscription concerned.
     pub(crate) fn tick(&mut self, consumer: ConsumerId) -> Vec<Event> {
-        let mut touched = BTreeMap::new();
+        let mut touched = SortedMap::new();
         for (subscription, size, _) in self.waiting.drain(..self.spec.batch.min(self.waiting.len()))
         {
             let taken = self.taken.entry(subscription).or_default();

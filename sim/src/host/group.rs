@@ -4,12 +4,13 @@ mod clients;
 mod executor;
 mod machine;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     groups::{GroupConfig, SnapshotDigest, Status, StoreFault, head_length},
     ids::RequestId,
+    internal::sorted::SortedMap,
     raft::Snapshot,
     rng::Rng,
     time::Instant,
@@ -111,7 +112,7 @@ pub(crate) struct GroupApp {
     pub(crate) staging: Option<Frozen>,
     pub(crate) status: Option<Status>,
     /// The pending requests to confirm redundancy, with the times of their calls.
-    pub(crate) redundancy: BTreeMap<RequestId, Instant>,
+    pub(crate) redundancy: SortedMap<RequestId, Instant>,
     /// The number of bytes that are added to each snapshot.
     pub(crate) ballast: usize,
     pub(crate) leaving: bool,
@@ -137,7 +138,7 @@ impl GroupApp {
             fetched: None,
             staging: None,
             status: None,
-            redundancy: BTreeMap::new(),
+            redundancy: SortedMap::new(),
             ballast: 0,
             leaving: false,
             again: false,

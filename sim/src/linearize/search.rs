@@ -1,6 +1,8 @@
 //! The backtracking search for a linearization.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::{Bounds, Effort, Model, Operation};
 
@@ -91,7 +93,7 @@ pub(super) struct Search<'a, M: Model> {
 impl<'a, M: Model> Search<'a, M> {
     pub(super) fn new(model: &'a M, operations: &'a [Operation<M>], bounds: &Bounds) -> Self {
         let (events, answered, kinds) = list(model, operations);
-        let mut classes: BTreeMap<&M::Op, Vec<usize>> = BTreeMap::new();
+        let mut classes: SortedMap<&M::Op, Vec<usize>> = SortedMap::new();
         for (at, operation) in operations.iter().enumerate() {
             if operation.ended.is_none() {
                 classes.entry(&operation.op).or_default().push(at);
@@ -316,7 +318,7 @@ impl<'a, M: Model> Search<'a, M> {
 /// their kinds. Events of the same moment may be in any order: beginnings come first.
 fn list<M: Model>(model: &M, operations: &[Operation<M>]) -> (Vec<Event>, usize, usize) {
     let mut order = Vec::new();
-    let mut kinds: BTreeMap<(&M::Op, &M::Ret), usize> = BTreeMap::new();
+    let mut kinds: SortedMap<(&M::Op, &M::Ret), usize> = SortedMap::new();
     for (at, Operation { op, begun, ended, .. }) in operations.iter().enumerate() {
         if let Some((ended, ret)) = ended {
             let next = kinds.len();

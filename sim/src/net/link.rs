@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     Digest,
     ids::{ChannelId, LinkId},
+    internal::sorted::SortedMap,
     links::{DownReason, KeepAlive, KeepAliveTimer},
     node::Event,
     time::Instant,
@@ -99,7 +100,7 @@ pub(super) struct Pipe {
     in_flight: usize,
     sent: u64,
     pub(super) arrived: u64,
-    pub(super) early: BTreeMap<u64, Burst>,
+    pub(super) early: SortedMap<u64, Burst>,
     /// Set once the end of this direction has arrived.
     pub(super) over: bool,
 }

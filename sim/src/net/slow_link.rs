@@ -3,9 +3,9 @@
 //! A real sender keeps the queue of such a path short and shares it among its channels. Here, each
 //! channel has only a fraction of a second's worth of bytes in flight.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{ops::Range, time::Duration};
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
 
 use super::HostId;
 
@@ -18,7 +18,7 @@ pub(crate) struct SlowLinks {
     /// The receiving host, its bytes per second from each sender, and the period of the limit.
     limits: Vec<(HostId, u64, Range<Instant>)>,
     /// The time until which each path is busy.
-    busy: BTreeMap<(HostId, HostId), Instant>,
+    busy: SortedMap<(HostId, HostId), Instant>,
 }
 
 impl SlowLinks {

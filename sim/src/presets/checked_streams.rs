@@ -1,7 +1,6 @@
 //! Producers and consumers whose signals are checked against what all programs did.
 
 use std::{
-    collections::BTreeMap,
     pin::pin,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
@@ -19,7 +18,7 @@ use mosaik_driver::{
         producer::{Error, Producer},
     },
 };
-use mosaik_proto::{streams::EndReason, time::Instant};
+use mosaik_proto::{internal::sorted::SortedMap, streams::EndReason, time::Instant};
 
 use crate::{
     checkers::{
@@ -204,9 +203,9 @@ type Awaited = [u64; 2];
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     /// The number of connected subscriptions of each peer.
-    connected: BTreeMap<u64, usize>,
+    connected: SortedMap<u64, usize>,
     /// The first item of the first subscription of each peer.
-    firsts: BTreeMap<u64, u64>,
+    firsts: SortedMap<u64, u64>,
     gap_items: u64,
     unknown_gaps: u64,
     restarts: u64,

@@ -2,7 +2,6 @@
 //! unsynced data. Afterwards, all replicas must converge and match the sequential model.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     future::pending,
     pin::pin,
@@ -16,7 +15,7 @@ use futures_util::{
 };
 use mosaik_collections::{StoreId, Version};
 use mosaik_driver::groups::{Admin, GroupFuture, SyncError};
-use mosaik_proto::{Digest, groups::Index, rng::Rng, time::Instant};
+use mosaik_proto::{Digest, groups::Index, internal::sorted::SortedMap, rng::Rng, time::Instant};
 
 use super::settings::{LOG, draw_options, seeds};
 use crate::{
@@ -153,9 +152,9 @@ struct Users {
 struct State {
     history: History,
     /// The position of each change feed follower, by host and map.
-    bookmarks: BTreeMap<(HostId, Option<i64>), Arc<Bookmark>>,
+    bookmarks: SortedMap<(HostId, Option<i64>), Arc<Bookmark>>,
     /// The last session of each host.
-    sessions: BTreeMap<HostId, u64>,
+    sessions: SortedMap<HostId, u64>,
     /// True once faults have ended, after which members keep the collection open.
     calm: bool,
     /// True once writers should stop.

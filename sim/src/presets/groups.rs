@@ -4,7 +4,7 @@
 mod journal;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     pin::pin,
     sync::{Arc, Mutex},
@@ -16,7 +16,7 @@ use futures_util::{
     future::{Either, select},
 };
 use mosaik_driver::groups::{CommandError, Consistency, Group, GroupKey, Wal};
-use mosaik_proto::{Digest, time::Instant};
+use mosaik_proto::{Digest, internal::sorted::SortedMap, time::Instant};
 
 use self::journal::Journal;
 use super::settings::{draw_options, other_seeds, seeds};
@@ -138,7 +138,7 @@ impl Groups {
 struct Users {
     groups: Processes<Group<Journal>>,
     /// The index at which each command was acknowledged.
-    indexes: Mutex<BTreeMap<u64, u64>>,
+    indexes: Mutex<SortedMap<u64, u64>>,
     /// The longest journal that a read has returned.
     longest: Mutex<Vec<u64>>,
 }

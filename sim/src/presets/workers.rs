@@ -2,7 +2,6 @@
 //! marked as one, and every bad job must become a dead letter.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     pin::pin,
     sync::{
@@ -17,7 +16,7 @@ use mosaik_driver::{
     Network,
     streams::{DeadLetter, DeadLetterReason},
 };
-use mosaik_proto::{Digest, time::Instant};
+use mosaik_proto::{Digest, internal::sorted::SortedMap, time::Instant};
 
 use crate::{
     cluster::{Cluster, Load, Node, Role, Rule, lock},
@@ -87,7 +86,7 @@ pub struct WorkersReport {
 /// The outcome of each job and the state that all hosts share.
 #[derive(Default)]
 struct Ledger {
-    jobs: Mutex<BTreeMap<u64, Outcome>>,
+    jobs: Mutex<SortedMap<u64, Outcome>>,
     calm: AtomicBool,
     finished: Mutex<Option<u64>>,
     every: Duration,

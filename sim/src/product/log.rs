@@ -1,13 +1,12 @@
 //! Writers of an event log, and consumers that keep their cursors elsewhere.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use mosaik_collections::{Log, LogError};
-use mosaik_proto::{groups::Blocked, rng::Rng};
+use mosaik_proto::{groups::Blocked, internal::sorted::SortedMap, rng::Rng};
 
 use super::{
     Draw,
@@ -22,7 +21,7 @@ const ABSENCE: Duration = Duration::from_secs(20);
 /// The offset of an event, and the id of its write.
 type Entry = (u64, u64);
 /// What the consumer of each host has read since it last got a reset. The last offset is its cursor.
-type Seen = Arc<Mutex<BTreeMap<HostId, Vec<Entry>>>>;
+type Seen = Arc<Mutex<SortedMap<HostId, Vec<Entry>>>>;
 
 /// Appends events, alone and in batches. Nothing is trimmed, so a consumer sees the whole log.
 #[derive(Debug)]

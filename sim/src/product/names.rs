@@ -2,12 +2,7 @@
 
 mod members;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    pin::pin,
-    sync::Mutex,
-    time::Duration,
-};
+use std::{collections::BTreeSet, pin::pin, sync::Mutex, time::Duration};
 
 use futures_util::{
     FutureExt, TryStreamExt,
@@ -15,7 +10,7 @@ use futures_util::{
 };
 use mosaik_collections::Store;
 use mosaik_json::{Api, Audience, Client, Error, ErrorKind, Kind};
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{internal::sorted::SortedMap, rng::Rng};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -40,7 +35,7 @@ pub(super) struct NameUsers {
     /// True if only the servers may be members, as with `--members`.
     limits_members: bool,
     /// The ids of all writes to each name, whatever kind it had. A restore can bring any of them back.
-    items: Mutex<BTreeMap<String, Vec<u64>>>,
+    items: Mutex<SortedMap<String, Vec<u64>>>,
 }
 
 /// A line of a map's `list`, a queue's `jobs` or a log's `read`.

@@ -3,7 +3,7 @@
 mod steering;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     pin::pin,
     sync::{Arc, Mutex, Weak},
     time::Duration,
@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use mosaik_collections::{Job, JobId, NewJob, Queue, Store};
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{internal::sorted::SortedMap, rng::Rng};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -50,7 +50,7 @@ struct Starts {
     begun: BTreeSet<u64>,
     missed: BTreeSet<u64>,
     /// The latest delivery of each order that a worker has worked on.
-    deliveries: BTreeMap<u64, Weak<Job<Order>>>,
+    deliveries: SortedMap<u64, Weak<Job<Order>>>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -279,7 +279,7 @@ impl Shop {
 
 /// Checks that the jobs of each customer took effect in the order of their ids.
 fn check_order(node: &Node, shipments: impl Iterator<Item = Shipment>) {
-    let mut latest = BTreeMap::new();
+    let mut latest = SortedMap::new();
     for Shipment { order, customer, job } in shipments {
         if latest.insert(customer, job).is_some_and(|previous| previous > job) {
             return node.fail(

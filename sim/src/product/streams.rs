@@ -3,7 +3,6 @@
 mod preferring;
 
 use std::{
-    collections::BTreeMap,
     ops::{Range, RangeInclusive},
     sync::{Arc, Mutex},
     time::Duration,
@@ -18,7 +17,7 @@ use mosaik_driver::{
         producer::{self, Producer},
     },
 };
-use mosaik_proto::{PeerId, rng::Rng};
+use mosaik_proto::{PeerId, internal::sorted::SortedMap, rng::Rng};
 use serde::{Deserialize, Serialize};
 
 use self::preferring::Preferring;
@@ -69,9 +68,9 @@ struct Run {
 struct View {
     peer: PeerId,
     events: Events<StreamEvent>,
-    sources: BTreeMap<PeerId, Source>,
+    sources: SortedMap<PeerId, Source>,
     /// For each run of which an item has arrived, the number after the latest.
-    next: BTreeMap<usize, u64>,
+    next: SortedMap<usize, u64>,
     /// True if an item has arrived since the last progress.
     has_news: bool,
 }
@@ -222,8 +221,8 @@ impl View {
         Self {
             peer: node.network().local().id(),
             events: consumer.events().with_history(),
-            sources: BTreeMap::new(),
-            next: BTreeMap::new(),
+            sources: SortedMap::new(),
+            next: SortedMap::new(),
             has_news: false,
         }
     }

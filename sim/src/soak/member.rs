@@ -1,7 +1,6 @@
 //! A member process and the request-response connection to it.
 
 use std::{
-    collections::BTreeMap,
     io::{BufRead, BufReader, Write},
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
     sync::{
@@ -12,6 +11,8 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::{
     lock,
@@ -42,7 +43,7 @@ struct Heard {
     address: Option<String>,
     online: bool,
     ended: bool,
-    waiting: BTreeMap<u64, SyncSender<Answer>>,
+    waiting: SortedMap<u64, SyncSender<Answer>>,
     /// The last output line that could not be parsed.
     nonsense: Option<String>,
 }

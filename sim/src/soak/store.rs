@@ -1,6 +1,8 @@
 //! The state on which the members of a soak run agree.
 
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{fmt, str::FromStr};
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::command::{Command, NoLine, Update};
 
@@ -11,8 +13,8 @@ const REMEMBERED: usize = 16;
 /// so that it serves as a snapshot too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
-    values: BTreeMap<u64, u64>,
-    clients: BTreeMap<u64, Client>,
+    values: SortedMap<u64, u64>,
+    clients: SortedMap<u64, Client>,
     /// Commands that were applied again, by client and number.
     twice: Vec<(u64, u64)>,
 }

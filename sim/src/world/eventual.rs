@@ -1,6 +1,6 @@
 //! Hosts with a replica of one eventual collection, and their disks.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -8,6 +8,7 @@ use mosaik_proto::{
         Collection, Config, DeltaError, Dot, Input, Loader, Report, State, Vector, Write,
         WriteError,
     },
+    internal::sorted::SortedMap,
     node::Event,
     rng::Rng,
 };
@@ -26,7 +27,7 @@ use crate::{
 /// The replicas of a world.
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
-    hosts: BTreeMap<HostId, Replica>,
+    hosts: SortedMap<HostId, Replica>,
     history: History,
     pub(super) lives: Lives,
     /// The write of the current step, and what its replica had seen.

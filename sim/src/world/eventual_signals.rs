@@ -2,12 +2,11 @@
 //!
 //! Each oracle checks a definition in `docs/reference/signals.md`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use mosaik_proto::{
     Digest, PeerId,
     eventual::{Dot, Status, Vector},
     ids::GroupId,
+    internal::sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -25,9 +24,9 @@ const ASKED_MEMBERS: usize = 32;
 /// The history of all replicas of a world.
 #[derive(Debug, Default)]
 pub(super) struct Lives {
-    all: BTreeMap<Process, Life>,
+    all: SortedMap<Process, Life>,
     /// All that was ever synced to each host's disk, as far as an oracle has needed to know.
-    synced: BTreeMap<HostId, Vector>,
+    synced: SortedMap<HostId, Vector>,
     /// True while there are no faults, so that every member is reachable.
     calm: bool,
 }
@@ -48,9 +47,9 @@ struct Life {
     /// The writes that it has, or is loading.
     seen: Vector,
     /// What the other open replicas had when it was opened.
-    others: BTreeMap<Process, Vector>,
+    others: SortedMap<Process, Vector>,
     /// The members in its catalog when it first had a neighbour.
-    listed: Option<BTreeSet<HostId>>,
+    listed: Option<SortedSet<HostId>>,
     progress: Progress,
     last_step: Instant,
     closing: Option<Instant>,
@@ -202,7 +201,7 @@ impl World {
     }
 
     /// Returns the hosts whose records in this host's catalog list the collection.
-    fn listed(&self, host: HostId) -> BTreeSet<HostId> {
+    fn listed(&self, host: HostId) -> SortedSet<HostId> {
         let catalog = self.hosts[host.0].running.as_ref().map(|running| running.node.catalog());
         let lists = |other: &HostId| {
             catalog

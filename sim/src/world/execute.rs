@@ -1,16 +1,13 @@
 //! Executes the actions of nodes, in place of a real driver.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-    time::Duration,
-};
+use std::{mem, time::Duration};
 
 use mosaik_proto::{
     NetworkId,
     discovery::Change,
     groups::Fact,
     ids::RequestId,
+    internal::sorted::{SortedMap, SortedSet},
     node::{Action, Event},
     streams,
     wire::CloseCode,
@@ -28,7 +25,7 @@ const BOOK_DELAY: Duration = Duration::from_millis(50);
 /// A simulated address source that lists hosts by network. Crashed hosts stay listed.
 #[derive(Debug, Default)]
 pub(super) struct Book {
-    listed: BTreeMap<NetworkId, BTreeSet<HostId>>,
+    listed: SortedMap<NetworkId, SortedSet<HostId>>,
 }
 
 impl World {

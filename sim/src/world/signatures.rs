@@ -1,11 +1,12 @@
 //! Shares signature checks, and the decoded records, between the nodes of a simulation. Without
 //! that, a network of n nodes checks n² signatures and stores as many records.
 
-use std::{cell::RefCell, collections::BTreeMap};
+use std::cell::RefCell;
 
 use bytes::Bytes;
 use mosaik_proto::{
     discovery::{SignedPeerEntry, UnverifiedEntry},
+    internal::sorted::SortedMap,
     wire,
 };
 
@@ -13,7 +14,7 @@ use mosaik_proto::{
 const RECORDS: usize = 16 * 1024;
 
 thread_local! {
-    static VERIFIED: RefCell<BTreeMap<Bytes, SignedPeerEntry>> = RefCell::default();
+    static VERIFIED: RefCell<SortedMap<Bytes, SignedPeerEntry>> = RefCell::default();
 }
 
 /// Has the same result as [`UnverifiedEntry::verify`].

@@ -44,7 +44,7 @@
 //! subscriptions.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt, fs, io,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -52,7 +52,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
+use mosaik_proto::{
+    NetworkId, PeerId,
+    discovery::EndpointAddr,
+    internal::sorted::{SortedMap, SortedSet},
+};
 
 mod directories;
 mod file;
@@ -98,10 +102,10 @@ struct Inner {
 struct Requests {
     tokens: u64,
     /// The latest record of each changed publication, or `None` if it was withdrawn.
-    changes: BTreeMap<u64, Option<Record>>,
+    changes: SortedMap<u64, Option<Record>>,
     /// The network of each publication that specified one.
-    networks: BTreeMap<u64, NetworkId>,
-    subscriptions: BTreeMap<u64, Arc<Subscription>>,
+    networks: SortedMap<u64, NetworkId>,
+    subscriptions: SortedMap<u64, Arc<Subscription>>,
     /// True if a new subscription is waiting for its first scan.
     fresh: bool,
     flush: bool,
@@ -110,9 +114,9 @@ struct Requests {
 /// The published files and the scan results after the background thread's last pass.
 #[derive(Default)]
 struct Files {
-    nodes: BTreeMap<u64, Node>,
+    nodes: SortedMap<u64, Node>,
     /// The peers that the last scan found, by network.
-    listed: BTreeMap<NetworkId, Arc<Listing>>,
+    listed: SortedMap<NetworkId, Arc<Listing>>,
     refresh_at: Option<Instant>,
     read_at: Option<Instant>,
 }
@@ -138,7 +142,7 @@ struct Subscription {
     looked: Mutex<Option<Looked>>,
 }
 
-type Listing = BTreeMap<PeerId, BTreeSet<SocketAddr>>;
+type Listing = SortedMap<PeerId, BTreeSet<SocketAddr>>;
 
 impl HostBook {
     /// Returns the book in the user's runtime directory, which the whole process shares.
@@ -188,7 +192,7 @@ impl HostBook {
     #[must_use]
     pub fn nodes(&self) -> Vec<(NetworkId, EndpointAddr)> {
         let mut nodes = Vec::new();
-        self.0.read("", &BTreeSet::new(), |Contents { record, network, .. }, same_netns| {
+        self.0.read("", &SortedSet::new(), |Contents { record, network, .. }, same_netns| {
             let node = EndpointAddr::new(record.peer, record.addrs);
             nodes.extend(network.filter(|_| same_netns).map(|network| (network, node)));
         });
@@ -279,7 +283,7 @@ impl Requests {
 impl Inner {
     fn resolve(&self, peer: &PeerId, counts: impl Fn(&Contents) -> bool) -> BTreeSet<SocketAddr> {
         let mut addrs = BTreeSet::new();
-        self.read(&peer.to_string(), &BTreeSet::new(), |text, same_netns| {
+        self.read(&peer.to_string(), &SortedSet::new(), |text, same_netns| {
             if counts(&text) {
                 let all = text.record.addrs.into_iter();
                 addrs.extend(all.filter(|addr| same_netns || !addr.ip().is_loopback()));
@@ -290,7 +294,7 @@ impl Inner {
 
     /// Calls `each` for every live record whose file name starts with `prefix`. The second argument
     /// is true if the record is from our network namespace.
-    fn read(&self, prefix: &str, except: &BTreeSet<Name>, mut each: impl FnMut(Contents, bool)) {
+    fn read(&self, prefix: &str, except: &SortedSet<Name>, mut each: impl FnMut(Contents, bool)) {
         let dirs: Vec<_> = self.directories.existing().collect();
         for dir in &dirs {
             read_records(dir, prefix, except, |text| {
@@ -303,7 +307,7 @@ impl Inner {
 
     /// Scans the directory and reports changes to the subscriptions.
     fn serve(&self, subscriptions: &[Arc<Subscription>], files: &mut Files) {
-        let mut listed: BTreeMap<_, _> = subscriptions
+        let mut listed: SortedMap<_, _> = subscriptions
             .iter()
             .map(|subscription| (subscription.network, Listing::new()))
             .collect();
@@ -380,7 +384,12 @@ impl Inner {
 }
 
 /// Calls `each` for the live records in one directory, as [`Inner::read`] selects them.
-fn read_records(dir: &Path, prefix: &str, except: &BTreeSet<Name>, mut each: impl FnMut(Contents)) {
+fn read_records(
+    dir: &Path,
+    prefix: &str,
+    except: &SortedSet<Name>,
+    mut each: impl FnMut(Contents),
+) {
     let mut seen = BTreeSet::new();
     for _ in 0..LISTINGS_MAX {
         let Ok(entries) = fs::read_dir(dir) else { return };

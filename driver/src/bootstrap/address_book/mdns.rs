@@ -31,6 +31,7 @@ use mosaik_proto::{
         is_listed_on_lan,
         mdns::{Browse, Operation},
     },
+    internal::sorted::SortedMap,
     limits, time,
 };
 
@@ -60,7 +61,7 @@ struct State {
     /// The listed nodes of this process, by network and publication token.
     listings: BTreeMap<(NetworkId, u64), Listing>,
     /// The networks that have subscriptions.
-    searches: BTreeMap<NetworkId, Search>,
+    searches: SortedMap<NetworkId, Search>,
 }
 
 #[derive(Default)]
@@ -87,7 +88,7 @@ struct Search {
     /// The callbacks that wait for the initial scan to finish.
     waiting: Vec<Looked>,
     /// The discovered peers, by full service name.
-    seen: BTreeMap<String, (PeerId, Publication)>,
+    seen: SortedMap<String, (PeerId, Publication)>,
 }
 
 impl LanBook {
@@ -188,7 +189,7 @@ impl State {
             subscriptions: 1,
             complete: events.is_none(),
             waiting: Vec::new(),
-            seen: BTreeMap::new(),
+            seen: SortedMap::new(),
         };
         let search = self.searches.entry(network).or_insert(search);
         let Some(events) = events else { return Some(looked) };

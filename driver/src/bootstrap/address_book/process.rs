@@ -1,13 +1,13 @@
 //! The process address book: an in-memory table of the nodes in this process.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     net::SocketAddr,
     sync::{Arc, LazyLock, Mutex},
 };
 
-use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
+use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, internal::sorted::SortedMap};
 
 use super::{AddressBook, Found, Look, Publication, Published, Record, lock, report};
 
@@ -23,10 +23,10 @@ pub struct ProcessBook(Arc<Mutex<Table>>);
 #[derive(Default)]
 struct Table {
     tokens: u64,
-    records: BTreeMap<(PeerId, u64), Record>,
+    records: SortedMap<(PeerId, u64), Record>,
     /// The network of each publication, whether or not it is listed.
-    networks: BTreeMap<u64, NetworkId>,
-    subscriptions: BTreeMap<(NetworkId, u64), Arc<Subscription>>,
+    networks: SortedMap<u64, NetworkId>,
+    subscriptions: SortedMap<(NetworkId, u64), Arc<Subscription>>,
 }
 
 struct Subscription {

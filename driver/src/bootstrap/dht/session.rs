@@ -4,13 +4,13 @@
 //! a session is reused while any node holds it, and a new one starts from the last routing table.
 
 use std::{
-    collections::BTreeMap,
     net::{SocketAddr, ToSocketAddrs as _},
     sync::{Arc, Mutex, Weak},
     time::{Duration, Instant},
 };
 
 use mainline::{MutableItem, SigningKey, async_dht::AsyncDht};
+use mosaik_proto::internal::sorted::SortedMap;
 
 use crate::sync::watch::lock;
 
@@ -45,7 +45,7 @@ pub(super) struct Session {
 impl Sessions {
     /// Returns the process's sessions with the DHT that has these bootstrap nodes.
     pub(super) fn shared(names: &[String]) -> Arc<Self> {
-        static ALL: Mutex<BTreeMap<Vec<String>, Weak<Sessions>>> = Mutex::new(BTreeMap::new());
+        static ALL: Mutex<SortedMap<Vec<String>, Weak<Sessions>>> = Mutex::new(SortedMap::new());
         let mut all = lock(&ALL);
         all.retain(|_, sessions| sessions.strong_count() > 0);
         all.get(names).and_then(Weak::upgrade).unwrap_or_else(|| {

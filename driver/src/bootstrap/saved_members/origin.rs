@@ -5,7 +5,6 @@
 //! further line is a seed.
 
 use std::{
-    collections::BTreeSet,
     io::{self, Read as _, Write as _},
     path::Path,
     time::Duration,
@@ -15,7 +14,7 @@ use mosaik_host::internal::{
     Fsync,
     fs::{self, File},
 };
-use mosaik_proto::discovery::EndpointAddr;
+use mosaik_proto::{discovery::EndpointAddr, internal::sorted::SortedSet};
 use mosaik_storage::internal::copy_detection::{self, FileId, file_id};
 
 use crate::{bootstrap::seed::Name, data_dir::SEEDS};
@@ -27,7 +26,7 @@ const COPY: &str = "copy";
 
 /// The hosts and ports of a node's seeds. Keys are left out, because a clone has the same ones.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct SeedAddresses(BTreeSet<String>);
+pub(crate) struct SeedAddresses(SortedSet<String>);
 
 impl SeedAddresses {
     pub(crate) fn new<'a>(
@@ -54,7 +53,8 @@ pub(super) fn forget_if_cloned(members: &Path, seeds: &SeedAddresses) -> bool {
         return false;
     }
     let inherited = recorded.and_then(|(is_copy, recorded)| is_copy.then_some(recorded));
-    let is_clone = inherited.as_ref().is_some_and(|inherited| inherited.0.is_disjoint(&seeds.0));
+    let is_gone = |seed| !seeds.0.contains(seed);
+    let is_clone = inherited.as_ref().is_some_and(|inherited| inherited.0.iter().all(is_gone));
     let updated = if is_clone {
         tracing::warn!(
             file = ?members,
@@ -81,7 +81,7 @@ fn read(path: &Path) -> Option<(bool, SeedAddresses)> {
     let mut lines = text.lines();
     let is_copy = parse_identity(lines.next()?)
         .is_none_or(|recorded| copy_detection::is_copy(recorded, found));
-    let seeds: BTreeSet<_> = lines.map(str::to_owned).collect();
+    let seeds: SortedSet<_> = lines.map(str::to_owned).collect();
     (!seeds.is_empty()).then_some((is_copy, SeedAddresses(seeds)))
 }
 

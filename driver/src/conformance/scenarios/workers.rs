@@ -1,6 +1,8 @@
 //! Shared streams: each item goes to one of several workers.
 
-use std::{collections::BTreeMap, sync::mpsc, time::Duration};
+use std::{sync::mpsc, time::Duration};
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::{Bench, Harness, connect, numbers, pair, produce, send_all};
 use crate::streams::{
@@ -29,7 +31,7 @@ pub async fn str_29_each_item_goes_to_one_worker<H: Harness>(bench: Bench<H>) {
         (worker(&b), worker(&b), worker(&b), worker(&c));
     bench.soon(producer.when().subscribed().minimum_of(4)).await;
     send_all(&bench, &producer, 0..ITEMS / 2).await;
-    let mut done: BTreeMap<u64, u32> = BTreeMap::new();
+    let mut done: SortedMap<u64, u32> = SortedMap::new();
     let mut finish = |job: Job<u64>| {
         assert_eq!(job.repeated(), job.deliveries() > 1);
         *done.entry(job.confirm()).or_default() += 1;

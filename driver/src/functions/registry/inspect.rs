@@ -1,8 +1,11 @@
 //! Lists a node's functions for inspection reports.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use mosaik_proto::inspect::{FUNCTION, Role, Topic};
+use mosaik_proto::{
+    inspect::{FUNCTION, Role, Topic},
+    internal::sorted::SortedMap,
+};
 
 use super::Registry;
 use crate::sync::watch::lock;
@@ -20,7 +23,7 @@ impl Registry {
                     (stats.served(), stats.inflight(), stats.failed());
                 Some(topic)
             });
-        let mut called: BTreeMap<_, _> =
+        let mut called: SortedMap<_, _> =
             lock(&self.callers).values().filter_map(|state| state.reported).collect();
         called.remove(&FUNCTION);
         served

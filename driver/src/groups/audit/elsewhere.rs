@@ -12,7 +12,7 @@ use mosaik_proto::{
     PeerId,
     discovery::{PeerEntry, StoredGroup},
     ids::GroupId,
-    internal::{PeerEntryExt, abilities},
+    internal::{PeerEntryExt, abilities, sorted::SortedSet},
 };
 use serde::{Deserialize, Serialize};
 
@@ -43,7 +43,7 @@ pub struct Elsewhere {
 struct Own {
     /// All ids under which a peer may list them.
     ids: BTreeSet<GroupId>,
-    stores: BTreeSet<StoredGroup>,
+    stores: SortedSet<StoredGroup>,
     /// The open groups whose types may change: their ids, family ids and key fingerprints.
     versioned: Vec<(GroupId, GroupId, [u8; 11])>,
 }

@@ -2,12 +2,11 @@
 //! request.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex},
     task::{Context, Poll, Waker},
 };
 
-use mosaik_proto::limits;
+use mosaik_proto::{internal::sorted::SortedMap, limits};
 
 use super::wake_batch::WakeBatch;
 use crate::sync::watch::lock;
@@ -50,7 +49,7 @@ struct State {
     opened: usize,
     woken: WakeBatch,
     /// In-flight requests and their number of reads, which [`limits::GROUP_READS`] bounds in total.
-    asked: BTreeMap<u64, (Arc<Batch>, usize)>,
+    asked: SortedMap<u64, (Arc<Batch>, usize)>,
     waiting: usize,
     ended: bool,
 }

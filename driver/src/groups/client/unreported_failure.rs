@@ -1,14 +1,14 @@
 //! The failures of writes that were not awaited, until a later write reports them (GRP-70).
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
+use std::sync::{
+    Mutex,
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
-use mosaik_proto::ids::{GroupId, StoreId};
+use mosaik_proto::{
+    ids::{GroupId, StoreId},
+    internal::sorted::SortedMap,
+};
 
 use crate::sync::watch::lock;
 
@@ -30,7 +30,7 @@ pub(super) struct UnreportedFailures {
     pub(super) unclaimed: AtomicU64,
 }
 
-pub(super) type Records = BTreeMap<Key, Failure>;
+pub(super) type Records = SortedMap<Key, Failure>;
 
 /// The handle that has to report a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,8 +1,8 @@
 //! Remembers that a group has shrunk because voters failed. Its status omits them (RAFT-19).
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use mosaik_proto::{groups::Status, raft::Seat, time::Instant};
+use mosaik_proto::{groups::Status, internal::sorted::SortedMap, raft::Seat, time::Instant};
 
 /// The absence after which a removed voter counts as failed. An online member may be 6 s behind, so
 /// it can see a voter disconnect before it learns that the voter has handed over.
@@ -11,7 +11,7 @@ const MIN_ABSENCE: Duration = Duration::from_secs(6);
 /// Tells the removal of unreachable voters from a graceful departure, by one member's statuses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LostVoters {
-    absent: BTreeMap<Seat, Absence>,
+    absent: SortedMap<Seat, Absence>,
     /// The number of voters before the loss, or zero if there is none.
     expected: usize,
     voters: usize,

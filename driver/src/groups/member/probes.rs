@@ -1,14 +1,16 @@
 //! Passes a state machine's liveness probes of other members to the core, and caches the results.
 
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use std::{sync::Mutex, time::Duration};
 
-use mosaik_proto::{PeerId, groups::SessionState, limits, time::Instant};
+use mosaik_proto::{
+    PeerId, groups::SessionState, internal::sorted::SortedMap, limits, time::Instant,
+};
 
 use crate::sync::watch::lock;
 
 /// The recent liveness probes of one group. The collections of a store share them.
 #[derive(Debug, Default)]
-pub(crate) struct Probes(Mutex<BTreeMap<PeerId, Probe>>);
+pub(crate) struct Probes(Mutex<SortedMap<PeerId, Probe>>);
 
 #[derive(Debug)]
 struct Probe {

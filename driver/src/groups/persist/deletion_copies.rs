@@ -1,10 +1,8 @@
 //! Copies in memory of the files that record deletions, from which those are repaired (STORE-82).
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
+use mosaik_proto::internal::sorted::SortedSet;
 use mosaik_storage::internal::kept_files::KeptFiles;
 
 use crate::data_dir::{check_in_place, log_end_file, tombstone_file};
@@ -15,13 +13,13 @@ pub(crate) struct Copies {
     dir: PathBuf,
     files: KeptFiles,
     /// The files that were repaired before a write, until that is reported.
-    repaired: BTreeSet<PathBuf>,
+    repaired: SortedSet<PathBuf>,
 }
 
 impl Copies {
     pub(crate) fn new(dir: &Path) -> Self {
         let mut copies =
-            Self { dir: dir.to_owned(), files: KeptFiles::default(), repaired: BTreeSet::new() };
+            Self { dir: dir.to_owned(), files: KeptFiles::default(), repaired: SortedSet::new() };
         copies.read();
         copies
     }

@@ -1,7 +1,7 @@
 //! The groups that this node has on its disk, which it advertises from its start (GRP-90).
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     panic::catch_unwind,
     path::{Path, PathBuf},
     sync::Arc,
@@ -12,7 +12,10 @@ use mosaik_proto::{
     PeerId,
     discovery::StoredGroup,
     ids::{GroupId, UniqueId},
-    internal::closed_stores::Summary,
+    internal::{
+        closed_stores::Summary,
+        sorted::{SortedMap, SortedSet},
+    },
     limits,
 };
 use mosaik_storage::internal::{Background, Directory};
@@ -34,10 +37,10 @@ const LARGE_STORE_BYTES: u64 = 4 * 1024 * 1024;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredGroups {
     /// The stores of Raft groups, by directory name. Only the advertised list is truncated.
-    stores: BTreeMap<GroupId, Store>,
+    stores: SortedMap<GroupId, Store>,
     /// The items of eventual collections, which get the room that groups leave. At most
     /// [`limits::STORED_GROUPS`].
-    eventual: BTreeMap<GroupId, StoredGroup>,
+    eventual: SortedMap<GroupId, StoredGroup>,
     /// True once the program has opened a durable group.
     pub(crate) has_opened: bool,
     /// The open groups that have commands while this node is outside their zone (GRP-91).
@@ -94,8 +97,8 @@ impl StoredGroups {
     }
 
     /// Returns what to advertise. Closed stores come first, because nothing else reveals them.
-    pub(crate) fn advertised(&self) -> BTreeSet<StoredGroup> {
-        let mut listed = BTreeSet::new();
+    pub(crate) fn advertised(&self) -> SortedSet<StoredGroup> {
+        let mut listed = SortedSet::new();
         let mut list = |item| {
             let fits = listed.len() < limits::STORED_GROUPS || listed.contains(&item);
             if fits {
@@ -133,7 +136,7 @@ impl StoredGroups {
     }
 
     /// Returns the stores that need not be read: with their summaries, or `None` if they are released.
-    pub(crate) fn known(&self) -> BTreeMap<GroupId, Option<Arc<Summary>>> {
+    pub(crate) fn known(&self) -> SortedMap<GroupId, Option<Arc<Summary>>> {
         let known = self.stores.iter().filter(|(_, store)| {
             store.state == State::Released || store.is_closed() && store.summary.is_some()
         });

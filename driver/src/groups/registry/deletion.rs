@@ -2,7 +2,6 @@
 //! that are not open. See ADR 0030.
 
 use std::{
-    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
@@ -13,7 +12,7 @@ use mosaik_proto::{
     PeerId,
     groups::{DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone},
     ids::{GroupId, UniqueId},
-    internal::{DeletionClaimExt, TombstoneExt, WriteHistory},
+    internal::{DeletionClaimExt, TombstoneExt, WriteHistory, sorted::SortedMap},
     limits,
 };
 use mosaik_storage::internal::{Directory, Scan};
@@ -40,7 +39,7 @@ pub(in crate::groups) const NO_GROUP: GroupId = GroupId::zero();
 const LOCK_ATTEMPTS: usize = 20;
 
 /// Claims by their tags. A claim without a sender is one of this node's own tombstones.
-type Claims = BTreeMap<[u8; 8], Vec<(Option<PeerId>, DeletionClaim)>>;
+type Claims = SortedMap<[u8; 8], Vec<(Option<PeerId>, DeletionClaim)>>;
 
 /// A node's tombstone file, and the deletions that are in progress.
 #[derive(Debug, Default)]
@@ -52,9 +51,9 @@ pub(super) struct Deletions {
     /// Tombstones that the core has not been given yet.
     unreported: Mutex<StoredTombstones>,
     /// The index floors to store, or `None` while no work stores any. At most [`limits::TOMBSTONES`].
-    unstored: Mutex<Option<BTreeMap<[u8; 8], DeletionClaim>>>,
+    unstored: Mutex<Option<SortedMap<[u8; 8], DeletionClaim>>>,
     /// The claims of voters that have not sufficed to delete a closed store (GRP-130).
-    declined: Mutex<BTreeMap<GroupId, BTreeMap<PeerId, DeletionClaim>>>,
+    declined: Mutex<SortedMap<GroupId, SortedMap<PeerId, DeletionClaim>>>,
     /// The claims to check against closed stores, or `None` while no task checks any. At most
     /// [`limits::DELETION_CLAIMS`].
     unchecked: Mutex<Option<Claims>>,
@@ -122,7 +121,7 @@ impl Deletions {
     fn next_floors(&self) -> Option<Vec<DeletionClaim>> {
         let unstored = &mut *lock(&self.unstored);
         let floors = unstored.take().filter(|floors| !floors.is_empty())?;
-        *unstored = Some(BTreeMap::new());
+        *unstored = Some(SortedMap::new());
         Some(floors.into_values().collect())
     }
 
@@ -327,7 +326,7 @@ impl Registry {
             Tombstone::new(key, [id; 2], lineage, at).with_end_of(claim, Some(was_voter))
         };
         let is_about_store = |claim: &DeletionClaim| claim.verify(&key, lineage).is_some();
-        let mut of_voters = BTreeMap::new();
+        let mut of_voters = SortedMap::new();
         for (peer, claim) in claims.iter().filter(|(_, claim)| is_about_store(claim)) {
             match peer {
                 None => return Ok(Some(tombstone(claim))),

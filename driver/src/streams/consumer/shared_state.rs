@@ -1,7 +1,7 @@
 //! The state that a consumer's handle and the loop share.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -10,6 +10,7 @@ use mosaik_proto::{
     PeerId,
     functions::Ranking,
     ids::{ConsumerId, SubscriptionId},
+    internal::sorted::SortedMap,
     node,
     streams::{Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Request, StreamType},
 };
@@ -46,7 +47,7 @@ struct Totals {
 /// The consumer's counters, protected by the same lock as its received batches.
 #[derive(Debug, Default)]
 struct Consumption {
-    totals_by_id: BTreeMap<SubscriptionId, Totals>,
+    totals_by_id: SortedMap<SubscriptionId, Totals>,
     /// The items and bytes consumed from all subscriptions, including those whose totals were
     /// dropped.
     counted: (u64, u64),

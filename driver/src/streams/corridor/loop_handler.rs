@@ -1,7 +1,7 @@
 //! Runs the sources, stages and sinks of a node's corridors in the event loop, and stops them in order.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::VecDeque,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -10,6 +10,7 @@ use std::{
 
 use mosaik_proto::{
     ids::ProducerId,
+    internal::sorted::{SortedMap, SortedSet},
     streams::{Owner, Request},
     time::{Instant, TimerQueue},
 };
@@ -26,10 +27,10 @@ use crate::{
 /// The producers and consumers of all corridors on a node.
 #[derive(Debug, Default)]
 pub(crate) struct Corridors {
-    parts: BTreeMap<Owner, Part>,
+    parts: SortedMap<Owner, Part>,
     /// The parts that depend on each producer or consumer.
-    dependents: BTreeMap<Owner, BTreeSet<Owner>>,
-    ready: BTreeSet<Owner>,
+    dependents: SortedMap<Owner, SortedSet<Owner>>,
+    ready: SortedSet<Owner>,
     timers: TimerQueue<Owner>,
     /// When the stages must have stopped, once the node is shutting down.
     stop_by: Option<Instant>,
@@ -67,7 +68,7 @@ impl Corridors {
     }
 
     /// Returns the producers that stay open during a shutdown, until their parts have ended.
-    pub(crate) fn held_producers(&self) -> BTreeSet<ProducerId> {
+    pub(crate) fn held_producers(&self) -> SortedSet<ProducerId> {
         let held = self.parts.values().flat_map(|part| match part {
             Part::Output { reporter, .. } => [Some(reporter.producer()), None],
             Part::Input { reporter, stage, .. } => {

@@ -4,13 +4,14 @@
 //! for every item.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     task::{Context, Poll, Waker},
 };
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use crate::sync::watch::lock;
 
@@ -29,7 +30,7 @@ type WaiterKey = (usize, u64);
 #[derive(Debug, Default)]
 struct Queue {
     /// The wakers of blocked sends. A skipped send is absent until it is polled again.
-    waiting: BTreeMap<WaiterKey, Waker>,
+    waiting: SortedMap<WaiterKey, Waker>,
     tickets: u64,
     ended: bool,
 }

@@ -4,7 +4,6 @@
 //! so this one removes a series when its last handle is dropped.
 
 use std::{
-    collections::BTreeMap,
     fmt::Write as _,
     sync::{
         Arc, Mutex,
@@ -15,6 +14,7 @@ use std::{
 
 use metrics::{Counter, Gauge, Histogram, Key};
 use metrics_exporter_prometheus::formatting::{sanitize_label_key, sanitize_metric_name};
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::histogram::Samples;
 use crate::{sync::watch::lock, telemetry::metrics::help};
@@ -46,7 +46,7 @@ impl Metric {
 
 /// The metrics of all open streams, functions and groups.
 #[derive(Debug, Default)]
-pub(super) struct TopicRegistry(Mutex<BTreeMap<Key, Metric>>);
+pub(super) struct TopicRegistry(Mutex<SortedMap<Key, Metric>>);
 
 impl TopicRegistry {
     /// Returns true if `key` is a mosaik metric with a `stream`, `function`, `group`, `collection`

@@ -1,15 +1,13 @@
 //! Assigns ids to new connections and hands them from the transport to the event loop.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicU64, Ordering},
 };
 
 use mosaik_proto::{
     ids::{ChannelId, LinkId, Side},
+    internal::sorted::SortedMap,
     node::Event,
 };
 
@@ -24,7 +22,7 @@ use crate::{
 pub(crate) struct Registry {
     pub(crate) inbox: Arc<Inbox>,
     /// New connections that the event loop has not taken yet. `None` once it has ended.
-    fresh: Mutex<Option<BTreeMap<LinkId, Arc<SharedLink>>>>,
+    fresh: Mutex<Option<SortedMap<LinkId, Arc<SharedLink>>>>,
     links: AtomicU64,
     channels: AtomicU64,
 }
@@ -32,7 +30,7 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) fn new(inbox: Arc<Inbox>) -> Self {
         let (links, channels) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { inbox, fresh: Mutex::new(Some(BTreeMap::new())), links, channels }
+        Self { inbox, fresh: Mutex::new(Some(SortedMap::new())), links, channels }
     }
 
     /// Registers a new connection and notifies the event loop.
@@ -62,6 +60,6 @@ impl Registry {
     /// Abandons the connections that the event loop has not taken, and all later ones.
     pub(crate) fn end(&self) {
         let fresh = lock(&self.fresh).take();
-        fresh.iter().flat_map(BTreeMap::values).for_each(|slot| slot.abandon());
+        fresh.iter().flat_map(SortedMap::values).for_each(|slot| slot.abandon());
     }
 }

@@ -50,16 +50,13 @@ mod tcp_links;
 mod tcp_source;
 mod transport;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-    task::Waker,
-};
+use std::{collections::VecDeque, sync::Arc, task::Waker};
 
 use bytes::Bytes;
 use mosaik_proto::{
     discovery::SearchEvent,
     ids::{ChannelId, LinkId, Side},
+    internal::sorted::SortedMap,
     links::{DialError, DownReason},
     node::Event,
     reach::Request,
@@ -106,7 +103,7 @@ pub(crate) struct PolledDriver {
     incoming: IncomingHandshakes,
     dials: Dials,
     flows: Flows,
-    links: BTreeMap<LinkId, Link>,
+    links: SortedMap<LinkId, Link>,
     channels: Channels,
     windows: Windows,
     /// Events that the node has not handled.
@@ -132,7 +129,7 @@ impl PolledDriver {
             local,
             shared: Arc::clone(shared),
             dials: Dials::default(),
-            links: BTreeMap::new(),
+            links: SortedMap::new(),
             channels: Channels::default(),
             events: VecDeque::new(),
             faults,

@@ -1,13 +1,13 @@
 //! Limits concurrent incoming handshakes, in total and per source.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     net::IpAddr,
     sync::{Arc, Mutex, OnceLock},
 };
 
 use mosaik_proto::{
+    internal::sorted::SortedMap,
     links::{LinkLimits, Seat as Verdict},
     wire::CloseCode,
 };
@@ -45,7 +45,7 @@ struct Table {
     limits: LinkLimits,
     taken: usize,
     /// The number of permits held by each source that holds any.
-    by_origin: BTreeMap<Origin, usize>,
+    by_origin: SortedMap<Origin, usize>,
 }
 
 /// The reason why a handshake permit was denied.

@@ -6,7 +6,6 @@
 //! is invisible to the layers above the socket.
 
 use std::{
-    collections::BTreeMap,
     io::IoSliceMut,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{Arc, LazyLock, Mutex, Weak},
@@ -14,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use mosaik_proto::internal::sorted::SortedMap;
 use quinn::udp::{RecvMeta, Transmit};
 
 use super::{packet_queue::PacketQueue, route_check::has_route};
@@ -22,7 +22,7 @@ use crate::sync::watch::lock;
 /// The maximum number of packets queued for one socket. Further packets are dropped.
 const PACKETS: usize = 1_024;
 
-static SOCKETS: LazyLock<Mutex<BTreeMap<u16, Weak<Mailbox>>>> = LazyLock::new(Mutex::default);
+static SOCKETS: LazyLock<Mutex<SortedMap<u16, Weak<Mailbox>>>> = LazyLock::new(Mutex::default);
 
 /// The in-memory receive queue of one socket.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ mod connection;
 mod segments;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     fmt,
     io::{self, IoSliceMut},
     net::SocketAddr,
@@ -22,10 +22,13 @@ use std::{
 use bytes::BytesMut;
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
-    internal::tcp::{
-        expiry,
-        segments::{Event, Segments},
-        watchdog::WatchdogAction,
+    internal::{
+        sorted::SortedMap,
+        tcp::{
+            expiry,
+            segments::{Event, Segments},
+            watchdog::WatchdogAction,
+        },
     },
     time::Instant,
     wire::CloseCode,
@@ -72,12 +75,12 @@ enum Source {
 #[derive(Default)]
 struct State {
     listeners: Vec<(Box<dyn Listener>, Waker)>,
-    connections: BTreeMap<SocketAddr, Connection>,
+    connections: SortedMap<SocketAddr, Connection>,
     /// The second connection to each address whose first is silent.
-    spares: BTreeMap<SocketAddr, Connection>,
+    spares: SortedMap<SocketAddr, Connection>,
     /// The last small packet to each dialled address. A new connection starts with it, because a
     /// link whose congestion window is full cannot send a ping.
-    last_sent: BTreeMap<SocketAddr, Vec<u8>>,
+    last_sent: SortedMap<SocketAddr, Vec<u8>>,
     /// The sources that may have input, in the order of their turns.
     turns: VecDeque<Source>,
     /// The dialled addresses whose connections have broken after they had worked.

@@ -3,9 +3,9 @@
 //! Periodic checkpoints are accurate to a sixteenth of a TTL, which is two days of a month. The timers
 //! of a running member are exact, so it only has to send them once.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
-use crate::{groups::Index, limits, time::Instant};
+use crate::{groups::Index, limits, support::sorted::SortedMap, time::Instant};
 
 /// Leases that began within this many milliseconds share a sample.
 const PRECISION_MS: i64 = 250;
@@ -20,9 +20,9 @@ pub(super) struct ExactAges {
     /// Until when answers are expected.
     listening: Option<Instant>,
     /// The starts that others have sent, until they are in the timers.
-    received: BTreeMap<Index, i64>,
+    received: SortedMap<Index, i64>,
     /// The newest sample of each period, while the timers are being read and then sent.
-    answer: BTreeMap<i64, (Index, i64)>,
+    answer: SortedMap<i64, (Index, i64)>,
     next_send: Instant,
 }
 
@@ -79,7 +79,7 @@ impl ExactAges {
     /// Forgets the answers once no more are expected. Call it when all are in the timers.
     pub(super) fn forget_if_done(&mut self, now: Instant) {
         if self.listening.take_if(|until| *until <= now).is_some() {
-            self.received = BTreeMap::new();
+            self.received = SortedMap::new();
         }
     }
 

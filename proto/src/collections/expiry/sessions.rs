@@ -1,12 +1,11 @@
 //! The sessions that hold ephemeral entries, and whether they have ended (COL-04, COL-06, COL-18).
 
-use alloc::collections::BTreeMap;
-
 use super::{Env, Member, batch::Batch};
 use crate::{
     collections::{Blob, Session, Table},
     groups::Index,
     limits,
+    support::sorted::SortedMap,
     time::{Instant, earliest},
 };
 
@@ -17,7 +16,7 @@ const FIRST: (Index, Blob) = (Index::ZERO, Blob::new());
 /// cannot tell from the current one.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
-    sessions: BTreeMap<Session, Holder>,
+    sessions: SortedMap<Session, Holder>,
     /// When the sessions are checked next; `None` if the table had none.
     next_check: Option<Instant>,
 }

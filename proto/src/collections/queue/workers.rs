@@ -1,6 +1,5 @@
 //! The workers of a queue, and the order in which they get jobs.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::num::NonZeroU8;
 
 use serde::{Deserialize, Serialize};
@@ -8,17 +7,20 @@ use serde::{Deserialize, Serialize};
 use super::{WorkerId, jobs::words};
 use crate::{
     collections::{Session, checksum::Checksum},
-    support::invariants::{Check, Invariants},
+    support::{
+        invariants::{Check, Invariants},
+        sorted::{SortedMap, SortedSet},
+    },
 };
 
 /// The workers of a queue.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Workers {
-    all: BTreeMap<WorkerId, Worker>,
+    all: SortedMap<WorkerId, Worker>,
     /// The active workers with a free slot, by their number of jobs and then by their last token.
-    free: BTreeSet<(u32, u64, WorkerId)>,
+    free: SortedSet<(u32, u64, WorkerId)>,
     /// The processes that hold a suspect job.
-    with_suspect: BTreeSet<Session>,
+    with_suspect: SortedSet<Session>,
     checksum: Checksum,
 }
 

@@ -13,7 +13,7 @@ use crate::{
     },
     ids::{CallerId, FunctionId, PeerId},
     limits,
-    support::paths::DownReason,
+    support::{paths::DownReason, sorted::SortedSet},
     wire::CloseCode,
 };
 
@@ -91,7 +91,7 @@ impl Client {
         if entry.is_none() {
             self.draining.remove(peer);
         }
-        let mut concerned: BTreeSet<CallerId> = self.known.of(peer).collect();
+        let mut concerned: SortedSet<CallerId> = self.known.of(peer).collect();
         let former = self.former.range((*peer, CallerId(0))..=(*peer, CallerId(u64::MAX)));
         concerned.extend(former.map(|((_, id), _)| *id));
         let served: Vec<FunctionId> = match entry {

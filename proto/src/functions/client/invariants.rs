@@ -1,13 +1,14 @@
 //! The invariants of the calling side.
 
-use alloc::collections::BTreeMap;
-
 use super::Client;
 use crate::{
     functions::context::{Shared, Timer},
     ids::{CallId, CallerId},
     limits,
-    support::invariants::{Check, Invariants},
+    support::{
+        invariants::{Check, Invariants},
+        sorted::SortedMap,
+    },
 };
 
 impl Client {
@@ -35,7 +36,7 @@ impl Client {
     }
 
     fn check_callers(&self, check: &Check) {
-        let mut in_flight = BTreeMap::new();
+        let mut in_flight = SortedMap::new();
         for attempt in check.each(self.attempts.values()) {
             let caller = self.calls.get(&attempt.call).map(|call| call.caller);
             *in_flight.entry((caller, attempt.peer)).or_insert(0) += 1;

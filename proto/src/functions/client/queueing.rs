@@ -1,7 +1,5 @@
 //! Backpressure: calls wait in order while their handlers are at capacity (FUN-11).
 
-use alloc::collections::BTreeSet;
-
 use super::{Client, is_overload};
 use crate::{
     functions::{
@@ -10,6 +8,7 @@ use crate::{
     },
     ids::{CallId, CallerId, PeerId},
     limits,
+    support::sorted::SortedSet,
     wire::CloseCode,
 };
 
@@ -64,7 +63,7 @@ impl Client {
     }
 
     fn advance_backlog(&mut self, of: CallerId, cx: &mut Cx<'_>) {
-        let mut blocked = BTreeSet::new();
+        let mut blocked = SortedSet::new();
         while let Some((id, pin)) = self.callers.get(&of).and_then(|it| it.backlog.oldest(&blocked))
         {
             let unchanged = |call: &&_| {

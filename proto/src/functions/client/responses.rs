@@ -1,6 +1,6 @@
 //! The caller's handling of responses, refusals and closed channels.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -14,7 +14,10 @@ use crate::{
         rpc_channel::RpcChannel,
     },
     ids::{CallId, ChannelId, PeerId},
-    support::refusals::{By, Refusal},
+    support::{
+        refusals::{By, Refusal},
+        sorted::SortedSet,
+    },
     wire::CloseCode,
 };
 
@@ -123,7 +126,7 @@ impl Client {
         denial: Option<Refusal>,
         cx: &mut Cx<'_>,
     ) {
-        let unsent: BTreeSet<u64> = Cx::unsent(rpc).into_iter().collect();
+        let unsent: SortedSet<u64> = Cx::unsent(rpc).into_iter().collect();
         for number in self.attempts_on(channel) {
             self.interrupt(&rpc.peer, number, !unsent.contains(&number), denial, cx);
         }

@@ -1,9 +1,6 @@
 //! Ends the calls of a caller that no longer meets a function's requirements (FUN-21).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 
 use super::Server;
 use crate::{
@@ -14,17 +11,20 @@ use crate::{
         context::{Cx, Direction, LOOPBACK},
     },
     ids::{ChannelId, FunctionId, PeerId},
-    support::refusals::By,
+    support::{
+        refusals::By,
+        sorted::{SortedMap, SortedSet},
+    },
     wire::CloseCode,
 };
 
 /// The peers that have an RPC channel to this node.
 #[derive(Debug, Default)]
-pub(super) struct Callers(BTreeMap<PeerId, Caller>);
+pub(super) struct Callers(SortedMap<PeerId, Caller>);
 
 #[derive(Debug, Default)]
 struct Caller {
-    channels: BTreeSet<ChannelId>,
+    channels: SortedSet<ChannelId>,
     /// The last known record, which is checked while the catalog has none.
     record: Option<PeerEntry>,
 }
@@ -69,7 +69,7 @@ impl Server {
     pub(in crate::functions) fn recheck(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some((record, channels)) = self.callers.update(peer, cx) else { return };
         let calls: Vec<_> = channels.into_iter().flat_map(|it| self.open_calls(it, cx)).collect();
-        let mut outcomes = BTreeMap::new();
+        let mut outcomes = SortedMap::new();
         for (call, function) in calls {
             let Some(served) = self.served.get(&function) else { continue };
             let check = || cx.check_peer(&served.demands, &record, Stage::Open);

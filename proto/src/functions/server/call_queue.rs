@@ -1,12 +1,15 @@
 //! Calls that wait at a handler for a free slot (FUN-11).
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use super::Incoming;
 use crate::{
     ids::{ChannelId, FunctionId},
     limits,
-    support::invariants::{Check, Invariants},
+    support::{
+        invariants::{Check, Invariants},
+        sorted::SortedMap,
+    },
     time::Instant,
 };
 
@@ -21,9 +24,9 @@ const LAST: Number = (ChannelId(u64::MAX), u64::MAX);
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// Each call, with its arrival time.
-    calls: BTreeMap<(FunctionId, Number), (Incoming, Instant)>,
-    functions: BTreeMap<Number, FunctionId>,
-    counts: BTreeMap<(FunctionId, ChannelId), usize>,
+    calls: SortedMap<(FunctionId, Number), (Incoming, Instant)>,
+    functions: SortedMap<Number, FunctionId>,
+    counts: SortedMap<(FunctionId, ChannelId), usize>,
     bytes: usize,
 }
 
@@ -89,7 +92,7 @@ impl Queue {
 impl Invariants for Queue {
     fn check_invariants(&self, check: &Check) {
         let mut bytes = 0;
-        let mut counts = BTreeMap::new();
+        let mut counts = SortedMap::new();
         for ((function, number), (incoming, _)) in check.each(&self.calls) {
             assert_eq!(self.functions.get(number), Some(function), "the function of {number:?}");
             *counts.entry((*function, number.0)).or_insert(0) += 1;

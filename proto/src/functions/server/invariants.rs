@@ -1,13 +1,14 @@
 //! The invariants of the serving side.
 
-use alloc::collections::BTreeMap;
-
 use super::Server;
 use crate::{
     functions::context::{Shared, Timer},
     ids::{ChannelId, InvocationId},
     limits,
-    support::invariants::{Check, Invariants},
+    support::{
+        invariants::{Check, Invariants},
+        sorted::SortedMap,
+    },
 };
 
 impl Server {
@@ -15,8 +16,8 @@ impl Server {
         self.responses.check_invariants(check);
         self.queue.check_invariants(check);
 
-        let mut by_function = BTreeMap::new();
-        let mut by_channel = BTreeMap::new();
+        let mut by_function = SortedMap::new();
+        let mut by_channel = SortedMap::new();
         for (id, running) in check.each(&self.running) {
             assert!(self.serves(&running.function), "{id:?} runs a withdrawn function");
             *by_function.entry(running.function).or_insert(0) += 1;

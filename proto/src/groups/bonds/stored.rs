@@ -1,9 +1,6 @@
 //! Tracks the peers that have the group on their disk but have not joined it yet (GRP-91).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 use super::Bonds;
@@ -16,6 +13,7 @@ use crate::{
     },
     ids::{GroupId, PeerId, UniqueId},
     limits,
+    support::sorted::SortedMap,
     time::Instant,
 };
 
@@ -26,7 +24,7 @@ pub(super) struct StoredPeers {
     /// opened, whichever version of a collection's types wrote that store.
     pub(super) key: GroupId,
     timeout: Duration,
-    waits: BTreeMap<PeerId, Wait>,
+    waits: SortedMap<PeerId, Wait>,
     /// The peers in `waits` that lack a ticket (GRP-91).
     unadmitted: BTreeSet<PeerId>,
     /// The common end of their waits, once one has begun.
@@ -53,7 +51,7 @@ impl StoredPeers {
         Self {
             key: GroupKey::new(config.secret).group_of(&UniqueId::zero()),
             timeout: config.timing.dead_voter_timeout,
-            waits: BTreeMap::new(),
+            waits: SortedMap::new(),
             unadmitted: BTreeSet::new(),
             unadmitted_until: None,
         }

@@ -1,9 +1,9 @@
 //! Tracks the boot numbers of other members. A member restarted from an older copy of its storage
 //! reuses a boot number, which reveals the rollback.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
-use crate::{groups::bonds::frames::BootId, limits, raft::Seat};
+use crate::{groups::bonds::frames::BootId, limits, raft::Seat, support::sorted::SortedMap};
 
 /// The latest boot seen from one replica.
 #[derive(Clone, Copy, Debug)]
@@ -30,14 +30,14 @@ pub(in crate::groups) enum BootCheck {
 /// The highest boot number seen from each replica.
 #[derive(Debug)]
 pub(in crate::groups) struct BootNumbers {
-    seen: BTreeMap<Seat, LastBoot>,
+    seen: SortedMap<Seat, LastBoot>,
     changes: u64,
 }
 
 impl BootNumbers {
     /// Creates an empty table.
     pub(super) const fn new() -> Self {
-        Self { seen: BTreeMap::new(), changes: 0 }
+        Self { seen: SortedMap::new(), changes: 0 }
     }
 
     /// Creates the table from the boot numbers in storage.

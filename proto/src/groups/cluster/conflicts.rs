@@ -2,7 +2,7 @@
 //! result (GRP-14). The decision rule and its safety argument are in
 //! [`split_brain`](crate::groups::split_brain).
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use super::{ClusterState, replica::Replica};
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{Lineage, Role},
+    support::sorted::SortedMap,
 };
 
 /// A leader's negotiation state with conflicting lineages. It is reset on every leader change.
@@ -29,14 +30,14 @@ use crate::{
 pub(super) struct Conflicts {
     /// This lineage's weight against each other lineage, set when their leaders first exchange
     /// messages. It never decreases.
-    weighs: BTreeMap<Lineage, Weight>,
+    weighs: SortedMap<Lineage, Weight>,
     /// The last message sent to each conflicting leader.
-    sent: BTreeMap<PeerId, Negotiation>,
+    sent: SortedMap<PeerId, Negotiation>,
     /// The last message received from each conflicting leader.
-    received: BTreeMap<PeerId, Negotiation>,
+    received: SortedMap<PeerId, Negotiation>,
     /// The lineages that were discarded in favour of this one, each with the index at which this
     /// one continued, or `None` if it could not skip any (GRP-95).
-    skipped: BTreeMap<Lineage, Option<Index>>,
+    skipped: SortedMap<Lineage, Option<Index>>,
     /// True if Raft refused a decision, which has to be retried.
     again: bool,
     /// A member too old to decode decisions. No decision is made while it is connected.
@@ -61,10 +62,10 @@ impl Conflicts {
     /// Creates the state with no known conflicts.
     pub(super) const fn new() -> Self {
         Self {
-            weighs: BTreeMap::new(),
-            sent: BTreeMap::new(),
-            received: BTreeMap::new(),
-            skipped: BTreeMap::new(),
+            weighs: SortedMap::new(),
+            sent: SortedMap::new(),
+            received: SortedMap::new(),
+            skipped: SortedMap::new(),
             again: false,
             blocked_by: None,
         }
@@ -117,7 +118,7 @@ impl ClusterState {
 
     /// GRP-95: returns the lineages whose indexes this leader has to skip, each with its last known
     /// index.
-    pub(in crate::groups) fn discarded_rivals(&self, bonds: &Bonds) -> BTreeMap<Lineage, u64> {
+    pub(in crate::groups) fn discarded_rivals(&self, bonds: &Bonds) -> SortedMap<Lineage, u64> {
         let discarded = |(peer, word): (&PeerId, &Negotiation)| {
             let (rival, announced) = (word.weight.lineage.0, bonds.get(peer)?);
             let stays = announced.lineage == Some(rival);

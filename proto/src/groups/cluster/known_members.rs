@@ -5,12 +5,13 @@
 //! member that lost its leader bootstraps again only if it reaches at least half of them (GRP-10).
 //! At most one side of a partition can satisfy its condition.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 
 use crate::{
     groups::{Blocked, ConsensusConfig, bonds::Bonds, lifecycle::Census},
     ids::PeerId,
     limits,
+    support::sorted::SortedMap,
     time::Instant,
 };
 
@@ -26,7 +27,7 @@ enum Reachability {
 
 /// The voting members that this member has been connected to, with their reachability.
 #[derive(Debug)]
-pub(super) struct KnownMembers(BTreeMap<PeerId, Reachability>);
+pub(super) struct KnownMembers(SortedMap<PeerId, Reachability>);
 
 impl KnownMembers {
     /// Records that exactly the members in `here` are connected now.
@@ -122,7 +123,7 @@ impl KnownMembers {
 impl KnownMembers {
     /// Creates an empty set of known members.
     pub(super) const fn new() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 
     /// Records which voting members are currently connected.

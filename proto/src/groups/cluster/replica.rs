@@ -1,6 +1,6 @@
 //! A member's replica: its Raft instance, and what it knows about its lineage beyond Raft's state.
 
-use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
+use alloc::{boxed::Box, vec::Vec};
 use core::time::Duration;
 
 use crate::{
@@ -15,6 +15,7 @@ use crate::{
         Action, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore, Role, Run, Seat,
         SeatId, Snapshot,
     },
+    support::sorted::SortedMap,
     time::Instant,
     wire,
 };
@@ -49,7 +50,7 @@ pub(in crate::groups) struct Replica {
     /// True if that leader's lineage was provisional, which a learner's log does not show.
     pub(super) had_provisional_leader: bool,
     /// The connected members that run from older copies, and with which Raft must not talk (GRP-18).
-    pub(in crate::groups) stale_copies: BTreeMap<PeerId, StaleCopy>,
+    pub(in crate::groups) stale_copies: SortedMap<PeerId, StaleCopy>,
     /// True if the lineage is never discarded automatically: its log has listed a second voter, or
     /// has commands that must be kept (GRP-12).
     established: bool,
@@ -105,7 +106,7 @@ impl Replica {
             inherited: None,
             has_durable_voter: false,
             had_provisional_leader: false,
-            stale_copies: BTreeMap::new(),
+            stale_copies: SortedMap::new(),
             established: false,
             founded: false,
             commit_unknown: false,

@@ -3,7 +3,7 @@
 //! A survivor's log may not show to whom the dead have handed their votes. It therefore recovers only
 //! when every member of this roster is connected.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use crate::{
@@ -11,12 +11,13 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{Seat, SeatId},
+    support::sorted::SortedMap,
     time::Instant,
 };
 
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Roster {
-    members: BTreeMap<PeerId, Entry>,
+    members: SortedMap<PeerId, Entry>,
     /// The latest proofs, oldest first.
     dead: VecDeque<Death>,
 }

@@ -4,8 +4,6 @@
 //! sequence numbers in the rest of the log, committed or not. Its state is rebuilt after every
 //! election, and a batch of commands costs the same as a single command.
 
-use alloc::collections::BTreeMap;
-
 use super::{
     control::Control,
     sequence_ranges::{SequenceRange, SequenceRanges},
@@ -16,6 +14,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{Kind, Log, LogIndex, Run},
+    support::sorted::SortedMap,
 };
 
 /// Identifies the commands that a member proposes.
@@ -67,7 +66,7 @@ struct SessionState {
 /// The leader's deduplication state. See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Deduplicator {
-    seen: BTreeMap<u64, SessionState>,
+    seen: SortedMap<u64, SessionState>,
     /// The log index of the last fork entry. Sessions up to this index belong to the parent
     /// lineage.
     fork: LogIndex,

@@ -3,7 +3,7 @@
 //! Every member updates its table only from log entries, in order, so all tables are equal at the
 //! same log index. The table is part of every snapshot.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{Lineage, LogIndex, Origin},
+    support::sorted::SortedMap,
     wire,
 };
 
@@ -38,7 +39,7 @@ struct Session {
 /// documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sessions {
-    table: BTreeMap<u64, Session>,
+    table: SortedMap<u64, Session>,
     /// The split-brain state (GRP-14).
     pub(super) split_brain: SplitBrainState,
 }

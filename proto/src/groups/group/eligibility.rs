@@ -2,7 +2,7 @@
 //!
 //! A member that runs an older version gets no log that it cannot read (COL-12, QUE-21).
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use crate::{
     Short,
@@ -10,6 +10,7 @@ use crate::{
     groups::{OperatorError, context::Cx, dirty_flags::Changes, member::LocalMember},
     ids::{GroupId, PeerId},
     raft::{self, Placement, Profile, Seat},
+    support::sorted::SortedMap,
 };
 
 /// The abilities that a log can require, and the features that require them.
@@ -25,7 +26,7 @@ const FEATURES: [(Abilities, &str); 5] = [
 #[derive(Debug, Default)]
 pub(super) struct Eligibility {
     /// The abilities that each voter last advertised. Its record goes when it stops.
-    last_known: BTreeMap<PeerId, Abilities>,
+    last_known: SortedMap<PeerId, Abilities>,
 }
 
 impl Eligibility {

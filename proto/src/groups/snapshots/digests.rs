@@ -1,15 +1,13 @@
 //! Compares state digests, so that a member whose state has diverged stops serving (GRP-48).
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use crate::{
     Digest,
     ids::PeerId,
     limits,
     raft::{LogIndex, Membership},
+    support::sorted::SortedMap,
 };
 
 /// The result of a comparison.
@@ -24,9 +22,9 @@ pub(super) enum Verdict {
 /// The state digests of this member and others, by log index.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
-    mine: BTreeMap<LogIndex, Digest>,
+    mine: SortedMap<LogIndex, Digest>,
     /// The digests of others, which only a leader has: at most [`limits::DIGESTS`] of each.
-    theirs: BTreeMap<PeerId, BTreeMap<LogIndex, Digest>>,
+    theirs: SortedMap<PeerId, SortedMap<LogIndex, Digest>>,
     /// The members that were notified that their state has diverged.
     notified: BTreeSet<PeerId>,
 }
@@ -111,7 +109,7 @@ impl Digests {
 }
 
 /// Inserts a digest, and evicts the oldest beyond the limit.
-fn keep(all: &mut BTreeMap<LogIndex, Digest>, at: LogIndex, digest: Digest) {
+fn keep(all: &mut SortedMap<LogIndex, Digest>, at: LogIndex, digest: Digest) {
     all.insert(at, digest);
     while all.len() > limits::DIGESTS {
         all.pop_first();

@@ -15,7 +15,7 @@
 mod source;
 mod target;
 
-use alloc::{borrow::ToOwned as _, boxed::Box, collections::BTreeMap, string::String, vec::Vec};
+use alloc::{borrow::ToOwned as _, boxed::Box, string::String, vec::Vec};
 
 use bytes::Bytes;
 
@@ -34,6 +34,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{Lineage, LogIndex, Position},
+    support::sorted::SortedMap,
     time::{Backoff, Instant},
 };
 
@@ -67,7 +68,7 @@ pub(super) struct Fetch {
     /// The leader that names the snapshot, and the entry that the snapshot must cover.
     leader: Option<(PeerId, Position)>,
     target: Option<Target>,
-    sources: BTreeMap<PeerId, Source>,
+    sources: SortedMap<PeerId, Source>,
     /// The number of the current attempt, which increases on every restart of the fetch.
     attempt: u64,
     /// The member that was last asked for its manifest; the search continues after it.

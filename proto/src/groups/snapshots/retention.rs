@@ -3,19 +3,18 @@
 //! A member fetches a snapshot and then replays the log after it. If that log were compacted
 //! meanwhile, the member would have to start again, and under steady writes it would never finish.
 
-use alloc::collections::BTreeMap;
-
 use crate::{
     ids::PeerId,
     limits,
     raft::{Lag, Log, LogIndex},
+    support::sorted::SortedMap,
     time::Instant,
 };
 
 /// The members for which a leader delays compaction.
 #[derive(Debug, Default)]
 pub(super) struct Retention {
-    members: BTreeMap<PeerId, Hold>,
+    members: SortedMap<PeerId, Hold>,
     refresh: Refresh,
 }
 

@@ -1,10 +1,6 @@
 //! Serving a snapshot to members that fetch it.
 
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
 use bytes::Bytes;
 
@@ -19,6 +15,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{LogIndex, Term},
+    support::sorted::SortedMap,
 };
 
 /// A request from a member that is fetching a snapshot.
@@ -34,9 +31,9 @@ pub(super) enum Request {
 /// member (GRP-46).
 #[derive(Debug, Default)]
 pub(super) struct Serving {
-    asked: BTreeMap<PeerId, VecDeque<Request>>,
+    asked: SortedMap<PeerId, VecDeque<Request>>,
     /// The disk reads in progress, at most one per member, for its oldest request.
-    reads: BTreeMap<u64, PeerId>,
+    reads: SortedMap<u64, PeerId>,
     last_read: u64,
     /// The member that was served last, for round-robin fairness.
     turn: Option<PeerId>,
@@ -159,6 +156,7 @@ fn has(held: Option<&Manifest>, last: LogIndex, digest: Digest, chunk: u64) -> b
 
 #[cfg(test)]
 mod tests {
+    use alloc::collections::BTreeMap;
     use core::cell::RefCell;
 
     use super::*;

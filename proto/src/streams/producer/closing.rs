@@ -58,7 +58,9 @@ impl Producer {
     pub(in crate::streams) fn withdraw(&mut self, cx: &mut Cx<'_>) {
         self.groups.clear();
         self.awaited = None;
-        while let Some((&subscription, consumer)) = self.consumers.iter_mut().next() {
+        while let Some(&subscription) = self.consumers.keys().next()
+            && let Some(consumer) = self.consumers.get_mut(&subscription)
+        {
             if !consumer.migrating {
                 let end = if consumer.group.is_some() { 0 } else { consumer.cursor.seq };
                 consumer.notify(frames::END, &end, cx);

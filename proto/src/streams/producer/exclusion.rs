@@ -2,10 +2,7 @@
 //!
 //! A consumer chooses the position at which it resumes or replays, so the producer enforces this.
 
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{collections::VecDeque, vec::Vec};
 use core::time::Duration;
 
 use super::Producer;
@@ -15,6 +12,7 @@ use crate::{
     ids::{PeerId, SubscriptionId},
     limits,
     streams::{Report, context::Cx, withheld::Withheld},
+    support::sorted::SortedMap,
     time::{Instant, earliest},
 };
 
@@ -22,7 +20,7 @@ use crate::{
 /// the node's own requirements.
 #[derive(Debug, Default)]
 pub(super) struct Audience {
-    peers: BTreeMap<PeerId, Peer>,
+    peers: SortedMap<PeerId, Peer>,
     /// When a peer without a subscription may have lost access. There is no timer for this, because
     /// it matters only to the next item.
     review_at: Option<Instant>,

@@ -10,6 +10,8 @@ use super::tree::{LEFT, RIGHT, Tree};
 pub(super) struct Slots<'a> {
     pub(super) tree: Option<&'a Tree>,
     pub(super) positions: Range<usize>,
+    /// The number of slots that remain. Within [`InRange`], it is only an upper bound.
+    pub(super) len: usize,
 }
 
 impl<'a> Slots<'a> {
@@ -19,7 +21,7 @@ impl<'a> Slots<'a> {
             None => 0,
             Some(tree) => tree.neighbour(len, RIGHT),
         };
-        Self { tree, positions: first..len }
+        Self { tree, positions: first..len, len }
     }
 
     #[inline]
@@ -28,6 +30,7 @@ impl<'a> Slots<'a> {
         if slot == self.positions.end {
             return None;
         }
+        self.len -= 1;
         self.positions.start = match self.tree {
             None => slot + 1,
             Some(tree) => tree.neighbour(slot, RIGHT),
@@ -40,6 +43,7 @@ impl<'a> Slots<'a> {
         if self.positions.start == self.positions.end {
             return None;
         }
+        self.len -= 1;
         self.positions.end = match self.tree {
             None => self.positions.end - 1,
             Some(tree) => tree.neighbour(self.positions.end, LEFT),
@@ -49,7 +53,7 @@ impl<'a> Slots<'a> {
 
     #[inline]
     fn size_hint(&self) -> (usize, Option<usize>) {
-        if self.tree.is_none() { self.positions.size_hint() } else { (0, None) }
+        (self.len, Some(self.len))
     }
 }
 
@@ -85,6 +89,8 @@ impl<T> DoubleEndedIterator for Items<'_, T> {
     }
 }
 
+impl<T> ExactSizeIterator for Items<'_, T> {}
+
 /// The entries of a map.
 #[derive(Debug)]
 pub struct Pairs<'a, K, V> {
@@ -116,6 +122,26 @@ impl<K, V> DoubleEndedIterator for Pairs<'_, K, V> {
     fn next_back(&mut self) -> Option<Self::Item> {
         let slot = self.keys.slots.next_back()?;
         Some((&self.keys.items[slot], &self.values[slot]))
+    }
+}
+
+impl<K, V> ExactSizeIterator for Pairs<'_, K, V> {}
+
+/// The keys or entries in a range, whose number is unknown.
+#[derive(Clone, Debug)]
+pub struct InRange<I>(pub(super) I);
+
+impl<I: Iterator> Iterator for InRange<I> {
+    type Item = I::Item;
+
+    fn next(&mut self) -> Option<I::Item> {
+        self.0.next()
+    }
+}
+
+impl<I: DoubleEndedIterator> DoubleEndedIterator for InRange<I> {
+    fn next_back(&mut self) -> Option<I::Item> {
+        self.0.next_back()
     }
 }
 

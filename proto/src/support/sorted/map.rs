@@ -5,10 +5,11 @@ use core::{
     borrow::Borrow,
     fmt, iter, mem,
     ops::{Index, RangeBounds},
+    panic::{RefUnwindSafe, UnwindSafe},
 };
 
 use super::{
-    iter::{Items, ItemsMut, Pairs, PairsMut},
+    iter::{InRange, Items, ItemsMut, Pairs, PairsMut},
     set::SortedSet,
 };
 
@@ -66,6 +67,15 @@ impl<K, V> SortedMap<K, V> {
         Some(self.value_at(slot))
     }
 
+    /// The stored key that equals `key`, and its value.
+    pub fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
+        let slot = self.keys.search(key).ok()?;
+        Some((&self.keys.keys[slot], &self.values[slot]))
+    }
+
     /// The entry with the smallest key.
     pub fn first_key_value(&self) -> Option<(&K, &V)> {
         self.iter().next()
@@ -83,11 +93,11 @@ impl<K, V> SortedMap<K, V> {
     }
 
     /// The entries in a range of keys. A range that ends before it starts is empty.
-    pub fn range(&self, range: impl RangeBounds<K>) -> Pairs<'_, K, V>
+    pub fn range(&self, range: impl RangeBounds<K>) -> InRange<Pairs<'_, K, V>>
     where
         K: Ord,
     {
-        Pairs { keys: self.keys.range(range), values: &self.values }
+        InRange(Pairs { keys: self.keys.range(range).0, values: &self.values })
     }
 
     /// All keys.
@@ -213,6 +223,10 @@ impl<K, V> SortedMap<K, V> {
     }
 }
 
+// As for the map of std, because public types inherit these traits from their fields.
+impl<K, V> Unpin for SortedMap<K, V> {}
+impl<K: RefUnwindSafe, V: RefUnwindSafe> UnwindSafe for SortedMap<K, V> {}
+
 impl<K, V> Default for SortedMap<K, V> {
     fn default() -> Self {
         Self::new()
@@ -305,13 +319,20 @@ impl<K, V> Iterator for IntoPairs<K, V> {
 
 /// A key of a map, which may have no value yet.
 #[derive(Debug)]
-#[must_use]
 pub struct Entry<'a, K, V> {
     map: &'a mut SortedMap<K, V>,
     key: K,
 }
 
 impl<'a, K: Ord, V> Entry<'a, K, V> {
+    /// Changes the value, if there is one.
+    pub fn and_modify(self, change: impl FnOnce(&mut V)) -> Self {
+        if let Some(value) = self.map.get_mut(&self.key) {
+            change(value);
+        }
+        self
+    }
+
     /// Returns the value, after inserting the result of `make` if there is none.
     pub fn or_insert_with(self, make: impl FnOnce() -> V) -> &'a mut V {
         let slot = match self.map.keys.search(&self.key) {

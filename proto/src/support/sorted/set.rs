@@ -6,10 +6,11 @@ use core::{
     cmp::Ordering,
     fmt,
     ops::{Bound, RangeBounds},
+    panic::{RefUnwindSafe, UnwindSafe},
 };
 
 use super::{
-    iter::{Items, Slots},
+    iter::{InRange, Items, Slots},
     layout::{FLAT_MAX, Layout},
     tree::{LEFT, RIGHT, Tree},
 };
@@ -55,6 +56,11 @@ impl<K> SortedSet<K> {
         self.keys.get(self.slots().positions.start)
     }
 
+    /// The greatest key.
+    pub fn last(&self) -> Option<&K> {
+        self.iter().next_back()
+    }
+
     /// All keys.
     #[inline]
     pub fn iter(&self) -> Items<'_, K> {
@@ -62,11 +68,11 @@ impl<K> SortedSet<K> {
     }
 
     /// The keys in a range. A range that ends before it starts is empty.
-    pub fn range(&self, range: impl RangeBounds<K>) -> Items<'_, K>
+    pub fn range(&self, range: impl RangeBounds<K>) -> InRange<Items<'_, K>>
     where
         K: Ord,
     {
-        self.between(range.start_bound(), range.end_bound())
+        InRange(self.between(range.start_bound(), range.end_bound()))
     }
 
     /// Adds a key, and returns true if it is new.
@@ -215,7 +221,8 @@ impl<K> SortedSet<K> {
         if start == items.len() || end < items.len() && items[start].cmp(&items[end]).is_gt() {
             start = end;
         }
-        Items { items, slots: Slots { tree: self.tree.as_deref(), positions: start..end } }
+        let slots = Slots { tree: self.tree.as_deref(), positions: start..end, len: items.len() };
+        Items { items, slots }
     }
 
     fn first_from(&self, key: &K) -> usize
@@ -236,6 +243,10 @@ impl<K> SortedSet<K> {
         }
     }
 }
+
+// As for the set of std, because public types inherit these traits from their fields.
+impl<K> Unpin for SortedSet<K> {}
+impl<K: RefUnwindSafe> UnwindSafe for SortedSet<K> {}
 
 impl<K> Default for SortedSet<K> {
     fn default() -> Self {
@@ -261,6 +272,14 @@ impl<K: Ord> Extend<K> for SortedSet<K> {
     fn extend<I: IntoIterator<Item = K>>(&mut self, keys: I) {
         for key in keys {
             self.insert(key);
+        }
+    }
+}
+
+impl<'a, K: Ord + Copy> Extend<&'a K> for SortedSet<K> {
+    fn extend<I: IntoIterator<Item = &'a K>>(&mut self, keys: I) {
+        for key in keys {
+            self.insert(*key);
         }
     }
 }

@@ -70,6 +70,7 @@ fn a_map_behaves_like_that_of_std() {
             validate(&map.keys);
             assert_eq!(map.get(&key), model.get(&key));
             assert!(map.iter().eq(&model));
+            assert_eq!(map.keys().len(), model.len());
             assert!(map.values().rev().eq(model.values().rev()));
         }
     }

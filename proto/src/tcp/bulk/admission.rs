@@ -3,7 +3,6 @@
 //! A link's [`BulkCore`](super::BulkCore) asks here before it opens a connection. Records never
 //! pass through this core.
 
-use alloc::collections::BTreeSet;
 use core::net::IpAddr;
 
 use crate::{
@@ -11,7 +10,10 @@ use crate::{
     ids::LinkId,
     limits,
     reach::Route,
-    support::invariants::{Check, Invariants},
+    support::{
+        invariants::{Check, Invariants},
+        sorted::SortedSet,
+    },
     time::Instant,
 };
 
@@ -156,13 +158,13 @@ impl Path {
 /// The connections of one direction that fit into the memory budget (TCP-08).
 #[derive(Debug)]
 struct Slots {
-    holders: BTreeSet<LinkId>,
+    holders: SortedSet<LinkId>,
     capacity: u64,
 }
 
 impl Slots {
     const fn new(capacity: u64) -> Self {
-        Self { holders: BTreeSet::new(), capacity }
+        Self { holders: SortedSet::new(), capacity }
     }
 
     fn has_room(&self) -> bool {

@@ -1,10 +1,11 @@
 //! Facts on which the members of one lineage must agree.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use mosaik_proto::{
     Digest,
     groups::{Applying, Index, Rejection, Status},
+    internal::sorted::SortedMap,
     raft::{Lineage, LogIndex, Role, Seat, Term},
 };
 
@@ -22,14 +23,14 @@ struct Place {
 
 #[derive(Debug, Default)]
 struct History {
-    leaders: BTreeMap<Term, Seat>,
-    places: BTreeMap<Index, Place>,
+    leaders: SortedMap<Term, Seat>,
+    places: SortedMap<Index, Place>,
     /// Committed entries that hold commands, and their terms.
-    entries: BTreeMap<LogIndex, Term>,
+    entries: SortedMap<LogIndex, Term>,
     /// The index at which each command id was applied.
-    by_command: BTreeMap<u64, Index>,
-    machines: BTreeMap<Index, Digest>,
-    acknowledged: BTreeMap<u64, Index>,
+    by_command: SortedMap<u64, Index>,
+    machines: SortedMap<Index, Digest>,
+    acknowledged: SortedMap<u64, Index>,
     /// Every replica that was ever listed as a voter.
     voters: BTreeSet<Seat>,
     /// The voters according to the most up-to-date status. [`Self::known`] ranks statuses by commit
@@ -43,8 +44,8 @@ struct History {
 /// The observed state of every lineage of every group.
 #[derive(Debug, Default)]
 pub(super) struct Lineages {
-    all: BTreeMap<Lineage, History>,
-    rejected: BTreeMap<u64, Rejection>,
+    all: SortedMap<Lineage, History>,
+    rejected: SortedMap<u64, Rejection>,
 }
 
 impl Lineages {

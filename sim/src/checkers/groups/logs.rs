@@ -1,10 +1,11 @@
 //! Checks the Raft logs that durable members write to their stores.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use mosaik_proto::{
     Digest,
     groups::Loaded,
+    internal::sorted::{SortedMap, SortedSet},
     raft::{Kind, Lineage, LogIndex, Membership, Run, Seat, SeatId, Snapshot, Term, Ticket, Write},
     streams::item::Items,
     wire,
@@ -42,12 +43,12 @@ struct Log {
 /// The stores, and every entry that was ever in one.
 #[derive(Debug, Default)]
 pub(super) struct Logs {
-    logs: BTreeMap<Part, Log>,
+    logs: SortedMap<Part, Log>,
     entries: BTreeMap<Entry, Digest>,
     /// The ids of all durable replicas. Any other replica is in memory.
-    stores: BTreeSet<SeatId>,
+    stores: SortedSet<SeatId>,
     /// Membership changes away from a sole voter that this voter has made durable.
-    left: BTreeMap<Entry, SeatId>,
+    left: SortedMap<Entry, SeatId>,
 }
 
 impl Logs {

@@ -1,13 +1,13 @@
 //! Checks that resolving a split brain never stops all lineages (GRP-14).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use mosaik_proto::raft::Lineage;
+use mosaik_proto::{internal::sorted::SortedMap, raft::Lineage};
 
 /// Records which lineage stopped in favour of which.
 #[derive(Debug, Default)]
 pub(super) struct Stops {
-    winners: BTreeMap<Lineage, BTreeSet<Lineage>>,
+    winners: SortedMap<Lineage, BTreeSet<Lineage>>,
     overruled: bool,
 }
 

@@ -1,9 +1,8 @@
 //! The operations on one name, through all its generations, and the content that they permit.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::RangeBounds,
-};
+use std::{collections::BTreeSet, ops::RangeBounds};
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::{
     Moment, Outcome,
@@ -14,7 +13,7 @@ use crate::clock::EPOCH;
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// The items, by the id of the write that added them.
-    items: BTreeMap<u64, Item>,
+    items: SortedMap<u64, Item>,
     deletions: Vec<Operation>,
     /// The tokens that were obtained, with the moments. Each exceeds those before it.
     highest_tokens: Vec<(Moment, u64)>,

@@ -1,14 +1,13 @@
 //! The hosts of a run: starts and ends their processes, and shows them to the ledger as time passes.
 
 use std::{
-    collections::BTreeMap,
     fmt::Display,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use mosaik_proto::{rng::Rng, time::Instant};
+use mosaik_proto::{internal::sorted::SortedMap, rng::Rng, time::Instant};
 
 use super::{
     ledger::Ledger,
@@ -42,11 +41,11 @@ pub(super) struct Fleet {
     cluster: Cluster,
     pub(super) setup: Setup,
     pub(super) ledger: Ledger,
-    programs: BTreeMap<HostId, Program>,
+    programs: SortedMap<HostId, Program>,
     /// The writers that have not been removed permanently. The first ones are the seeds.
     pub(super) writers: Vec<HostId>,
     /// The processes that run and have opened the map.
-    pub(super) processes: BTreeMap<HostId, Process>,
+    pub(super) processes: SortedMap<HostId, Process>,
     /// The hosts whose processes have yet to open it.
     pub(super) starting: Vec<HostId>,
     cut: Vec<(HostId, HostId)>,
@@ -70,9 +69,9 @@ impl Fleet {
             cluster: Cluster::without_tokio(world),
             setup,
             ledger: Ledger::new(setup.founders.is_some()),
-            programs: BTreeMap::new(),
+            programs: SortedMap::new(),
             writers: Vec::new(),
-            processes: BTreeMap::new(),
+            processes: SortedMap::new(),
             starting: Vec::new(),
             cut: Vec::new(),
             throttle: Duration::ZERO,

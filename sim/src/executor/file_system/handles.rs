@@ -1,6 +1,8 @@
 //! The open files of a host, and their locks, which work as those of `flock` do.
 
-use std::{collections::BTreeMap, fs::TryLockError, io};
+use std::{fs::TryLockError, io};
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::inodes::InodeId;
 
@@ -9,7 +11,7 @@ pub(crate) struct HandleId(u64);
 
 #[derive(Default)]
 pub(crate) struct Handles {
-    open: BTreeMap<HandleId, Handle>,
+    open: SortedMap<HandleId, Handle>,
     last: u64,
 }
 

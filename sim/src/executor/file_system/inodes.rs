@@ -4,13 +4,15 @@
 //! only its contents. A power loss keeps a random prefix of each directory's other changes.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     ffi::OsString,
     io::{self, ErrorKind},
     time::SystemTime,
 };
 
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{
+    internal::sorted::{SortedMap, SortedSet},
+    rng::Rng,
+};
 
 use crate::executor::file_contents::Contents;
 
@@ -23,7 +25,7 @@ pub(super) const ROOT: InodeId = InodeId(0);
 pub(crate) struct InodeId(u64);
 
 pub(super) struct Inodes {
-    all: BTreeMap<InodeId, Inode>,
+    all: SortedMap<InodeId, Inode>,
     last: u64,
     /// The changes of names that are not durable yet, oldest first.
     unsynced: Vec<Vec<Edit>>,
@@ -63,7 +65,7 @@ pub(super) enum Body {
     Directory { now: Entries, synced: Entries },
 }
 
-pub(super) type Entries = BTreeMap<OsString, InodeId>;
+pub(super) type Entries = SortedMap<OsString, InodeId>;
 
 /// Sets or removes one entry of a directory.
 pub(super) struct Edit {
@@ -91,7 +93,7 @@ impl Inodes {
             modified: now,
         };
         let root = Inode { attributes, body: Body::directory(), pinned: 0 };
-        Self { all: BTreeMap::from([(ROOT, root)]), last: 0, unsynced: Vec::new() }
+        Self { all: SortedMap::from([(ROOT, root)]), last: 0, unsynced: Vec::new() }
     }
 
     pub(super) fn get(&self, id: InodeId) -> &Inode {
@@ -139,7 +141,7 @@ impl Inodes {
     /// Makes the changes of a directory durable. A rename between two directories also needs the
     /// earlier changes of the other one.
     pub(super) fn sync_directory(&mut self, directory: InodeId) {
-        let mut needed = BTreeSet::from([directory]);
+        let mut needed = SortedSet::from([directory]);
         let mut durable = Vec::new();
         for edits in std::mem::take(&mut self.unsynced).into_iter().rev() {
             if edits.iter().any(|edit| needed.contains(&edit.directory)) {
@@ -158,7 +160,7 @@ impl Inodes {
     pub(super) fn lose_power(&mut self, rng: &mut Rng) {
         // Mostly all or little is lost, so that each prefix of a long history can occur.
         let loss_ppm = [0, 50_000, 300_000, 1_000_000][rng.below(4) as usize];
-        let mut cut_off = BTreeSet::new();
+        let mut cut_off = SortedSet::new();
         for edits in std::mem::take(&mut self.unsynced) {
             if rng.chance(loss_ppm) || edits.iter().any(|edit| cut_off.contains(&edit.directory)) {
                 cut_off.extend(edits.iter().map(|edit| edit.directory));
@@ -244,8 +246,8 @@ impl Inodes {
         }
     }
 
-    fn reachable(&self, mut pending: Vec<InodeId>, with_synced: bool) -> BTreeSet<InodeId> {
-        let mut found = BTreeSet::new();
+    fn reachable(&self, mut pending: Vec<InodeId>, with_synced: bool) -> SortedSet<InodeId> {
+        let mut found = SortedSet::new();
         while let Some(id) = pending.pop() {
             if found.insert(id)
                 && let Body::Directory { now, synced } = &self.get(id).body

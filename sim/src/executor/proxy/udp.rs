@@ -1,7 +1,6 @@
 //! The program of a UDP load balancer, which has a socket towards a backend for each flow.
 
 use std::{
-    collections::BTreeMap,
     future::poll_fn,
     io::IoSliceMut,
     net::{Ipv4Addr, SocketAddr},
@@ -9,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
 use quinn::{
     AsyncUdpSocket as _,
     udp::{RecvMeta, Transmit},
@@ -26,7 +25,7 @@ struct Balancer {
     /// The process's registration in the network.
     place: SimTransport,
     front: SimSocket,
-    flows: BTreeMap<SocketAddr, Flow>,
+    flows: SortedMap<SocketAddr, Flow>,
     turn: usize,
     buffer: Vec<u8>,
 }
@@ -44,7 +43,7 @@ pub(super) async fn serve(host: Host) {
         host: host.clone(),
         front: bind(&place, PORT).expect("nothing else runs on this host"),
         place,
-        flows: BTreeMap::new(),
+        flows: SortedMap::new(),
         turn: 0,
         buffer: vec![0; usize::from(u16::MAX)],
     };

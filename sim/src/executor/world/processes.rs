@@ -84,7 +84,7 @@ impl World {
         }
         self.adopt();
         self.kernel.with(|state| state.hosts[host.0].is_exiting = true);
-        let loops = self.tasks.extract_if(.., |_, task| {
+        let loops = self.tasks.extract_if(|_, task| {
             task.owner.host() == Some(host) && task.name.ends_with("::LoopTask")
         });
         let loops: Vec<_> = loops.collect();
@@ -97,7 +97,7 @@ impl World {
     pub(super) fn cut_power(&mut self, host: HostId) {
         self.kernel.with(|state| state.hosts[host.0].system.lose_power());
         self.adopt();
-        let commands = self.tasks.extract_if(.., |_, task| task.owner == Owner::Command(host));
+        let commands = self.tasks.extract_if(|_, task| task.owner == Owner::Command(host));
         let commands: Vec<_> = commands.collect();
         Host::enter(None, || drop(commands));
         self.crash(host);

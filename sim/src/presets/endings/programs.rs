@@ -1,7 +1,7 @@
 //! The programs of the simulation of endings, and the progress that they report.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -14,6 +14,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     ids::{StreamId, Tag},
+    internal::sorted::SortedMap,
     rng::Rng,
     streams::StreamKind,
 };
@@ -69,7 +70,7 @@ pub(super) struct Progress {
     phase: Phase,
     first_producer: Option<HandleId>,
     /// The counts of the first consumer or worker of each host.
-    consumers: BTreeMap<HostId, Counts>,
+    consumers: SortedMap<HostId, Counts>,
     /// The jobs of the first producer that workers have confirmed.
     done: BTreeSet<u64>,
     /// The producer's counts after its last `flush` in this phase.

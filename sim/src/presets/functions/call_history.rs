@@ -1,12 +1,13 @@
 //! Records calls, handler invocations and results, and checks that they are consistent.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     sync::{Arc, Mutex, MutexGuard},
 };
 
 use mosaik_driver::functions::CallError;
+use mosaik_proto::internal::sorted::SortedMap;
 use serde::{Deserialize, Serialize};
 
 use super::{CallCounts, facts::Facts};
@@ -71,14 +72,14 @@ struct Book {
     numbers: u64,
     counts: CallCounts,
     /// Runs of each job.
-    ran: BTreeMap<u64, u32>,
+    ran: SortedMap<u64, u32>,
     /// Calls that ran.
     called: BTreeSet<u64>,
     /// Calls whose callers were told that they did not run.
     denied: BTreeSet<u64>,
     under_way: BTreeSet<u64>,
     /// The number of consecutive successful calls since faults ended, by client.
-    rows: BTreeMap<String, u32>,
+    rows: SortedMap<String, u32>,
 }
 
 impl Ledger {

@@ -1,12 +1,14 @@
 //! What the simulation knows about handlers and paths, to judge callers by (FUN-15, FUN-16).
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{
+    internal::sorted::{SortedMap, SortedSet},
+    time::Instant,
+};
 
 use crate::{
     cluster::lock,
@@ -30,16 +32,16 @@ pub(super) struct Facts(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// Whether each host serves the function, and since when that has been so.
-    serving: BTreeMap<HostId, (bool, Instant)>,
-    cut_since: BTreeMap<(HostId, HostId), Instant>,
+    serving: SortedMap<HostId, (bool, Instant)>,
+    cut_since: SortedMap<(HostId, HostId), Instant>,
     /// When each host's last freeze ends.
-    thaw: BTreeMap<HostId, Instant>,
+    thaw: SortedMap<HostId, Instant>,
     /// The hosts whose connections a fault may have affected.
-    disturbed: BTreeSet<HostId>,
+    disturbed: SortedSet<HostId>,
     /// The calls that run, with their hosts.
     running: Vec<(u64, HostId)>,
     /// Whether each signal was last met, and the handlers that were listed then, by host and name.
-    signals: BTreeMap<(HostId, String), (bool, BTreeSet<HostId>)>,
+    signals: SortedMap<(HostId, String), (bool, SortedSet<HostId>)>,
 }
 
 impl Facts {
@@ -123,7 +125,7 @@ impl Facts {
         caller: (&Host, Instant),
         name: &str,
         met: bool,
-        listed: BTreeSet<HostId>,
+        listed: SortedSet<HostId>,
     ) -> Result<(), String> {
         let state = &mut *self.state();
         for handler in state.serving.keys().chain(&listed) {
@@ -137,9 +139,9 @@ impl Facts {
     /// be some if `served`, and each signal must last have fired accordingly.
     pub(super) fn settled(&self, served: bool) -> Result<(), String> {
         let State { serving, running, signals, .. } = &*self.state();
-        let serving: BTreeSet<_> = serving.iter().filter(|(_, it)| it.0).map(|it| *it.0).collect();
+        let serving: SortedSet<_> = serving.iter().filter(|(_, it)| it.0).map(|it| *it.0).collect();
         // An awaited signal does not fire again when only the list changes.
-        let is_right = |name: &str, met, listed: &BTreeSet<_>| {
+        let is_right = |name: &str, met, listed: &SortedSet<_>| {
             met == served && (!name.starts_with("is_") || *listed == serving)
         };
         let wrong = signals.iter().find(|((_, name), (met, listed))| !is_right(name, *met, listed));

@@ -1,13 +1,14 @@
 //! The workload of a host: it opens the map and writes to it until it is stopped.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
 use mosaik_collections::{Changes, CollectionConfig, Error, Map, MapReader, Version};
 use mosaik_driver::{Network, book::Books, groups::Admin};
+use mosaik_proto::internal::sorted::SortedMap;
 
 use crate::{
     cluster::{Node, Outcome, Processes, lock},
@@ -48,7 +49,7 @@ pub(super) struct Shared {
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) roles: BTreeMap<HostId, Role>,
+    pub(super) roles: SortedMap<HostId, Role>,
     /// The seeds with which nodes start from now on.
     pub(super) seeds: Vec<String>,
     /// True if nodes also find each other without seeds, as with mDNS.
@@ -58,7 +59,7 @@ pub(super) struct State {
     /// True if snapshots are frequent. With the default size there are none.
     pub(super) snapshots: bool,
     /// How hosts open the map at their next start, unless at once and with default settings.
-    pub(super) openings: BTreeMap<HostId, Opening>,
+    pub(super) openings: SortedMap<HostId, Opening>,
 }
 
 /// When and how a program opens the map.

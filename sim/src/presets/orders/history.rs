@@ -1,9 +1,9 @@
 //! What workers and readers were told, and the checks of it against the store's content. The
 //! cluster's ledger has the pushes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::{cluster::Outcome, net::HostId};
@@ -35,11 +35,11 @@ pub(super) enum Read {
 #[derive(Debug, Default)]
 pub(super) struct History {
     /// The time at which the delay of each order ends.
-    due: BTreeMap<u64, Instant>,
-    deliveries: BTreeMap<Effect, Delivery>,
+    due: SortedMap<u64, Instant>,
+    deliveries: SortedMap<Effect, Delivery>,
     pub(super) late_confirmations: usize,
     /// The reads of each host. A host's reader resumes where it stopped, also after a restart.
-    reads: BTreeMap<HostId, Vec<Read>>,
+    reads: SortedMap<HostId, Vec<Read>>,
     /// The tokens with which the lock was acquired.
     tokens: BTreeSet<u64>,
 }
@@ -95,7 +95,7 @@ impl History {
 
     /// Checks which deliveries have had an effect, once no job is left.
     pub(super) fn check_effects(&self, effects: &[Effect]) -> Result<(), String> {
-        let by_order: BTreeMap<_, _> = effects.iter().map(|it| (it.order, *it)).collect();
+        let by_order: SortedMap<_, _> = effects.iter().map(|it| (it.order, *it)).collect();
         for (it, delivery) in &self.deliveries {
             let effect = by_order.get(&it.order);
             let is_permitted = match delivery.confirmation {

@@ -1,9 +1,8 @@
 //! The checks of one replica, once the pipeline has drained.
 
-use std::collections::BTreeMap;
-
 use futures_util::{FutureExt, StreamExt};
 use mosaik_collections::Log;
+use mosaik_proto::internal::sorted::SortedMap;
 
 use super::{
     history::{Effect, Order},
@@ -39,7 +38,7 @@ pub(super) fn check(shop: &Shop, first: &Shop) -> Result<(), String> {
 
 /// Checks that each customer's orders shipped in the order in which they were placed.
 fn check_order_keys(placed: &[Order], shipped: &[Effect]) -> Result<(), String> {
-    let mut last = BTreeMap::new();
+    let mut last = SortedMap::new();
     // A dead letter releases its key.
     for order in placed.iter().filter(|order| order.customer.is_some() && !order.invalid) {
         let at = shipped.iter().position(|effect| effect.order == order.id);

@@ -1,7 +1,7 @@
 //! The program that hosts run in the stream simulation, and the progress that it reports.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     pin::pin,
     sync::{
         Arc, Mutex, MutexGuard,
@@ -19,6 +19,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     ids::{StreamId, Tag},
+    internal::sorted::SortedMap,
     rng::Rng,
 };
 
@@ -54,13 +55,13 @@ pub(super) struct Plan {
 
 #[derive(Default)]
 struct Ledger {
-    discoveries: BTreeMap<HostId, (PeerId, Discovery)>,
+    discoveries: SortedMap<HostId, (PeerId, Discovery)>,
     /// The current incarnation of each producer, and the number of items that it has sent.
-    sent: BTreeMap<(HostId, usize), (u64, u64)>,
+    sent: SortedMap<(HostId, usize), (u64, u64)>,
     /// Conditions that hold when a consumer is connected to all that it should be.
-    connected: BTreeMap<(HostId, usize), ChannelConditions>,
+    connected: SortedMap<(HostId, usize), ChannelConditions>,
     /// The incarnation and item number that each consumer expects next from each producer.
-    cursors: BTreeMap<(HostId, usize, u64), (u64, u64)>,
+    cursors: SortedMap<(HostId, usize, u64), (u64, u64)>,
 }
 
 /// True if a host produces this stream.
@@ -335,7 +336,7 @@ async fn take(
     rng: &mut Rng,
 ) -> bool {
     let lazy = rng.chance(300_000);
-    let mut cursors = BTreeMap::new();
+    let mut cursors = SortedMap::new();
     loop {
         if !plan.is_calm() {
             if rng.chance(1_000) {

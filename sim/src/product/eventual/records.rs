@@ -1,11 +1,8 @@
 //! The writes to an eventual map, and what each volume is known to have of them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::{collections::BTreeSet, ops::Range};
 
-use mosaik_proto::{PeerId, time::Instant};
+use mosaik_proto::{PeerId, internal::sorted::SortedMap, time::Instant};
 
 use crate::{HostId, Node};
 
@@ -14,8 +11,8 @@ pub(super) struct Records {
     /// The items, by their keys. Each key is inserted once.
     items: Vec<Item>,
     /// What the volume of each host had from a time on.
-    volumes: BTreeMap<HostId, Vec<(Instant, Knowledge)>>,
-    hosts: BTreeMap<PeerId, HostId>,
+    volumes: SortedMap<HostId, Vec<(Instant, Knowledge)>>,
+    hosts: SortedMap<PeerId, HostId>,
     /// The number of the operator's restores that `volumes` reflects.
     restores: usize,
 }

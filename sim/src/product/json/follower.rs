@@ -1,13 +1,13 @@
 //! A client that watches a map or follows a log (JSON-08).
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use futures_util::TryStreamExt;
 use mosaik_json::{Client, Error, remote::Event};
+use mosaik_proto::internal::sorted::SortedMap;
 use serde_json::json;
 
 use super::{LogLine, Shape, client};
@@ -33,7 +33,7 @@ struct State {
     is_open: bool,
     interruptions: u64,
     /// The items since the last interruption, and whether they are still present.
-    items: BTreeMap<u64, bool>,
+    items: SortedMap<u64, bool>,
     /// The version or offset of the last line.
     cursor: Option<u64>,
 }

@@ -1,7 +1,7 @@
 //! A stream that the service consumes, and that clients publish to and `tail`.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -9,6 +9,7 @@ use std::{
 use futures_util::TryStreamExt;
 use mosaik_driver::streams::producer::BuilderError;
 use mosaik_json::{Api, Client, Error};
+use mosaik_proto::internal::sorted::SortedMap;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 
@@ -40,7 +41,7 @@ struct Records {
     items: u64,
     producers: u64,
     /// The number of the producer that has accepted each item.
-    origins: BTreeMap<u64, u64>,
+    origins: SortedMap<u64, u64>,
 }
 
 /// What a `tail` has got since its last error or gap of unknown size.

@@ -1,7 +1,6 @@
 //! A consumer that takes only its best producers (`docs/reference/guarantees.md#preferences`).
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -13,7 +12,12 @@ use mosaik_driver::{
         consumer::{self, Consumer},
     },
 };
-use mosaik_proto::{PeerId, discovery::Location, rng::Rng};
+use mosaik_proto::{
+    PeerId,
+    discovery::Location,
+    internal::sorted::{SortedMap, SortedSet},
+    rng::Rng,
+};
 
 use super::{Item, Source};
 use crate::{CheckError, HostId, Node, Rule, cluster::lock, product::processes::Processes};
@@ -38,13 +42,13 @@ enum Order {
 struct View {
     peer: PeerId,
     events: Events<StreamEvent>,
-    sources: BTreeMap<PeerId, Source>,
+    sources: SortedMap<PeerId, Source>,
     /// The producers that have connected and were not replaced, and whether an item came since.
-    in_use: BTreeMap<PeerId, bool>,
+    in_use: SortedMap<PeerId, bool>,
     /// The items at which a producer began to be in use.
-    starts: BTreeSet<(PeerId, u64)>,
+    starts: SortedSet<(PeerId, u64)>,
     /// For each run of which an item has arrived, the number after the latest.
-    next: BTreeMap<usize, u64>,
+    next: SortedMap<usize, u64>,
 }
 
 impl Preferring {
@@ -103,10 +107,10 @@ impl View {
         Self {
             peer: node.network().local().id(),
             events: consumer.events().with_history(),
-            sources: BTreeMap::new(),
-            in_use: BTreeMap::new(),
-            starts: BTreeSet::new(),
-            next: BTreeMap::new(),
+            sources: SortedMap::new(),
+            in_use: SortedMap::new(),
+            starts: SortedSet::new(),
+            next: SortedMap::new(),
         }
     }
 

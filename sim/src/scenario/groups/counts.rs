@@ -1,10 +1,12 @@
 //! The counts of the faults that a run injected.
 
-use std::{collections::BTreeMap, fmt};
+use std::fmt;
+
+use mosaik_proto::internal::sorted::SortedMap;
 
 /// Injected faults, counted by kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FaultCounts(pub BTreeMap<&'static str, u64>);
+pub struct FaultCounts(pub SortedMap<&'static str, u64>);
 
 impl FaultCounts {
     pub(super) fn count(&mut self, kind: &'static str) {

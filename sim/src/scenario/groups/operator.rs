@@ -1,14 +1,12 @@
 //! A simulated operator who forces recovery after a permanent loss of quorum (GRP-17) and resolves
 //! split brains (GRP-14).
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use mosaik_proto::{
     groups::{Blocked, Input, Status},
     ids::{GroupId, PeerId},
+    internal::sorted::SortedMap,
     raft::{Lineage, Role},
 };
 
@@ -51,7 +49,7 @@ impl Operator {
     /// Forces the recovery of each lineage that lost its quorum (GRP-17). Each round asks one
     /// survivor, starting with the one that has the most up-to-date log.
     fn recover(&mut self, world: &mut World, group: GroupId) {
-        let mut lost: BTreeMap<Lineage, Vec<(HostId, Status, Vec<PeerId>)>> = BTreeMap::new();
+        let mut lost: SortedMap<Lineage, Vec<(HostId, Status, Vec<PeerId>)>> = SortedMap::new();
         for host in world.hosts() {
             let Some(status) = world.group_status(host, group) else { continue };
             let (Some(lineage), Some(Blocked::NeedsRecovery { lost: gone })) =

@@ -1,9 +1,9 @@
 //! Accepts incoming connections for the polled transport and tracks them until their handshake
 //! completes.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use mosaik_proto::{ids::LinkId, time::Instant, wire::CloseCode};
+use mosaik_proto::{ids::LinkId, internal::sorted::SortedMap, time::Instant, wire::CloseCode};
 use quinn::ConnectionError;
 
 use super::local_endpoint::LocalEndpoint;
@@ -15,12 +15,12 @@ use crate::transport::quic::{
 /// The incoming handshakes in progress.
 pub(super) struct IncomingHandshakes {
     local: Arc<LocalEndpoint>,
-    permits: BTreeMap<LinkId, HandshakePermit>,
+    permits: SortedMap<LinkId, HandshakePermit>,
 }
 
 impl IncomingHandshakes {
     pub(super) fn new(local: &Arc<LocalEndpoint>) -> Self {
-        Self { local: Arc::clone(local), permits: BTreeMap::new() }
+        Self { local: Arc::clone(local), permits: SortedMap::new() }
     }
 
     /// Accepts or refuses one connection attempt, and returns true if more are waiting. A handshake

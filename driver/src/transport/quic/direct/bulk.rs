@@ -9,7 +9,7 @@ mod outgoing;
 mod turns;
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::VecDeque,
     io,
     sync::Arc,
     task::{Poll, Waker},
@@ -20,6 +20,7 @@ use mosaik_proto::{
     ids::{ChannelId, LinkId},
     internal::{
         invariants::{Check, Invariants},
+        sorted::SortedSet,
         tcp::bulk::{
             BulkCore, Event, Operation, Reason,
             admission::{Admission, Invitation, Request},
@@ -45,8 +46,8 @@ pub(super) struct Bulk {
     tcp: Option<Arc<dyn Tcp>>,
     ready: Arc<ReadySet<LinkId>>,
     /// The links that may be able to receive, and to send.
-    pub(super) readable: BTreeSet<LinkId>,
-    writable: BTreeSet<LinkId>,
+    pub(super) readable: SortedSet<LinkId>,
+    writable: SortedSet<LinkId>,
     admission: Admission,
     /// True if a record was read or written since this was last taken.
     is_busy: bool,
@@ -75,8 +76,8 @@ impl Bulk {
             admission: Admission::new(tcp.is_some(), local.memory_budget),
             tcp,
             ready: ReadySet::new(Arc::clone(&local.dial_requests.owner)),
-            readable: BTreeSet::new(),
-            writable: BTreeSet::new(),
+            readable: SortedSet::new(),
+            writable: SortedSet::new(),
             is_busy: false,
             turns: Turns::default(),
             timers: TimerQueue::new(),

@@ -1,10 +1,11 @@
 //! A channel of the polled transport: a QUIC stream and the data queued for it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
+    internal::sorted::{SortedMap, SortedSet},
     limits,
     wire::{Head, Protocol},
 };
@@ -22,15 +23,15 @@ const JOIN_BYTES: usize = 16 * 1024;
 /// The channels of all links.
 #[derive(Default)]
 pub(super) struct Channels {
-    pub(super) by_id: BTreeMap<ChannelId, Channel>,
+    pub(super) by_id: SortedMap<ChannelId, Channel>,
     /// The number of channels that peers have opened, from which the next id is derived.
     pub(super) accepted: u64,
     /// Channels closed for shutdown whose last data the peer has not acknowledged.
-    pub(super) settling: BTreeSet<ChannelId>,
+    pub(super) settling: SortedSet<ChannelId>,
     /// Links with incoming channels that have not been accepted yet.
     pub(super) opened: VecDeque<LinkId>,
     /// Links whose send queue may be able to continue.
-    pub(super) writable: BTreeSet<LinkId>,
+    pub(super) writable: SortedSet<LinkId>,
     /// A scratch buffer for received chunks, which is empty between reads.
     pub(super) chunks: Vec<Bytes>,
 }

@@ -1,7 +1,7 @@
 //! Dials peers for the polled transport, following the schedule of [`Race`].
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     net::SocketAddr,
     sync::Arc,
 };
@@ -12,6 +12,7 @@ use mosaik_proto::{
     internal::{
         Transports,
         invariants::{Check, Invariants},
+        sorted::SortedMap,
     },
     links::DialError,
     reach::race::{Pace, Race},
@@ -104,9 +105,9 @@ pub(super) enum Carrier {
 /// The dials that a node has in progress.
 #[derive(Debug, Default)]
 pub(super) struct Dials {
-    dials: BTreeMap<u64, Dial>,
+    dials: SortedMap<u64, Dial>,
     /// The dial that each unfinished handshake belongs to.
-    running: BTreeMap<LinkId, u64>,
+    running: SortedMap<LinkId, u64>,
     timers: TimerQueue<u64>,
     next_number: u64,
 }
@@ -116,7 +117,7 @@ pub(super) struct Dials {
 struct Dial {
     purpose: DialPurpose,
     race: Race<DialTarget>,
-    running: BTreeMap<LinkId, SocketAddr>,
+    running: SortedMap<LinkId, SocketAddr>,
     /// The addresses at which no other peer has answered, over either transport.
     candidates: BTreeSet<SocketAddr>,
     /// True if a host has accepted or refused a TCP connection of this dial.
@@ -142,7 +143,8 @@ impl Dials {
             _ => (others, tcp),
         };
         let race = Race::new(first.into(), purpose.pace(), now).with_fallback(fallback, now);
-        let dial = Dial { purpose, race, running: BTreeMap::new(), candidates, has_contact: false };
+        let dial =
+            Dial { purpose, race, running: SortedMap::new(), candidates, has_contact: false };
         self.dials.insert(number, dial);
         self.advance(number, engine, now)
     }

@@ -37,7 +37,7 @@ mod tests;
 mod worker_pool;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant as StdInstant},
@@ -47,7 +47,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
     ids::LinkId,
-    internal::{RttReport, tcp::watchdog},
+    internal::{RttReport, sorted::SortedMap, tcp::watchdog},
     time::{Instant, TimerQueue},
     wire::CloseCode,
 };
@@ -80,7 +80,7 @@ pub(super) struct Engine {
     origin: StdInstant,
     ports: Vec<EndpointSocket>,
     tcp: TcpPorts,
-    conns: BTreeMap<LinkId, Box<Conn>>,
+    conns: SortedMap<LinkId, Box<Conn>>,
     /// The number of connections created so far, which is also the next id.
     next_id: u64,
     /// Connections that may have events.
@@ -90,11 +90,11 @@ pub(super) struct Engine {
     /// Incoming connection attempts that have not been accepted or refused yet.
     attempts: VecDeque<Attempt>,
     /// Connections whose peer has migrated, with the new address.
-    migrated: BTreeMap<LinkId, SocketAddr>,
+    migrated: SortedMap<LinkId, SocketAddr>,
     /// Connections that have lost packets, with their counters.
-    losses: BTreeMap<LinkId, Traffic>,
+    losses: SortedMap<LinkId, Traffic>,
     /// Connections whose round-trip time has changed.
-    rtts: BTreeMap<LinkId, RttReport>,
+    rtts: SortedMap<LinkId, RttReport>,
     /// Connections whose silence has begun (true) or ended (false).
     silences: VecDeque<(LinkId, bool)>,
     pub(super) stale_sources: StalePacketSources,
@@ -137,14 +137,14 @@ impl Engine {
             origin: StdInstant::now(),
             ports: sockets.into_iter().map(open).collect(),
             tcp: TcpPorts::default(),
-            conns: BTreeMap::new(),
+            conns: SortedMap::new(),
             next_id: 0,
             eventful: VecDeque::new(),
             unsent: VecDeque::new(),
             attempts: VecDeque::new(),
-            migrated: BTreeMap::new(),
-            losses: BTreeMap::new(),
-            rtts: BTreeMap::new(),
+            migrated: SortedMap::new(),
+            losses: SortedMap::new(),
+            rtts: SortedMap::new(),
             silences: VecDeque::new(),
             stale_sources: StalePacketSources::default(),
             timers: TimerQueue::new(),

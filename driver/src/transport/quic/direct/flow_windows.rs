@@ -1,10 +1,13 @@
 //! Sizes the QUIC windows of links to their paths, within the transport's memory budget.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use mosaik_proto::{
     ids::LinkId,
-    internal::invariants::{Check, Invariants},
+    internal::{
+        invariants::{Check, Invariants},
+        sorted::SortedMap,
+    },
     limits,
     time::Instant,
 };
@@ -53,7 +56,7 @@ pub(super) enum Direction {
 pub(super) struct Windows {
     budget: u64,
     granted: u64,
-    grants: BTreeMap<(LinkId, Direction), Grant>,
+    grants: SortedMap<(LinkId, Direction), Grant>,
     expires: Option<Instant>,
 }
 
@@ -121,7 +124,7 @@ impl ReceiveWindow {
 
 impl Windows {
     pub(super) const fn new(budget: u64) -> Self {
-        Self { budget, granted: 0, grants: BTreeMap::new(), expires: None }
+        Self { budget, granted: 0, grants: SortedMap::new(), expires: None }
     }
 
     /// Returns the send window for a link that has filled its current one.
@@ -168,7 +171,7 @@ impl Windows {
         if self.expires.is_none_or(|expires| now < expires) {
             return Vec::new();
         }
-        let stale = self.grants.extract_if(.., |_, grant| !std::mem::take(&mut grant.renewed));
+        let stale = self.grants.extract_if(|_, grant| !std::mem::take(&mut grant.renewed));
         let stale = stale.map(|(key, grant)| {
             self.granted -= grant.bytes;
             key

@@ -1,14 +1,11 @@
 //! A link of the polled transport: a mutually authenticated QUIC connection.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    net::IpAddr,
-    time::Duration,
-};
+use std::{collections::VecDeque, net::IpAddr, time::Duration};
 
 use mosaik_proto::{
     PeerId,
     ids::{ChannelId, Side},
+    internal::sorted::SortedMap,
     reach::flow::Flow,
     time::Instant,
 };
@@ -55,7 +52,7 @@ pub(super) struct Link {
     /// `None` if the link's bulk data cannot use TCP.
     pub(super) bulk: Option<Box<LinkBulk>>,
     /// The channel id of each QUIC stream.
-    pub(super) channels: BTreeMap<StreamId, ChannelId>,
+    pub(super) channels: SortedMap<StreamId, ChannelId>,
     /// Outgoing channels that have no stream yet, because the peer's limit is reached.
     pub(super) waiting: VecDeque<ChannelId>,
     pub(super) scheduler: Scheduler,
@@ -84,7 +81,7 @@ impl Link {
             side,
             accepted: 0,
             bulk: None,
-            channels: BTreeMap::new(),
+            channels: SortedMap::new(),
             waiting: VecDeque::new(),
             scheduler: Scheduler::default(),
             send_window: MIN_SEND_WINDOW,

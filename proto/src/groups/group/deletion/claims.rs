@@ -1,12 +1,13 @@
 //! Judges the claims of peers that this member's lineage was deleted (GRP-118, GRP-130).
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::mem::take;
 
 use crate::{
     groups::{DeletionClaim, Notice, context::Cx, dirty_flags::Changes, member::LocalMember},
     ids::PeerId,
     limits,
+    support::sorted::SortedMap,
     time::Instant,
 };
 
@@ -18,9 +19,9 @@ pub(super) struct Claims {
     /// The replica that the other claims are about.
     tenure: u64,
     /// The claims whose senders are not admitted yet. At most [`limits::BONDS`].
-    unadmitted: BTreeMap<PeerId, DeletionClaim>,
+    unadmitted: SortedMap<PeerId, DeletionClaim>,
     /// The claims that have not sufficed to delete the replica. At most [`limits::BONDS`].
-    admitted: BTreeMap<PeerId, DeletionClaim>,
+    admitted: SortedMap<PeerId, DeletionClaim>,
     /// When the senders are next checked.
     retry: Option<Instant>,
 }

@@ -1,9 +1,6 @@
 //! A snapshot that is being fetched.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -18,6 +15,7 @@ use crate::{
     support::{
         budget::{Budget, Reservation},
         meter::Meter,
+        sorted::{SortedMap, SortedSet},
     },
     time::Instant,
 };
@@ -48,9 +46,9 @@ pub(super) struct Target {
     /// The first chunk that was never asked for.
     next: u64,
     /// Chunks that must be requested again.
-    again: BTreeSet<u64>,
+    again: SortedSet<u64>,
     /// Chunks that arrived out of order.
-    early: BTreeMap<u64, Bytes>,
+    early: SortedMap<u64, Bytes>,
     /// The first chunk that was not handed to the host.
     delivered: u64,
     /// The first chunk that the host has not stored yet.
@@ -77,8 +75,8 @@ impl Target {
             chunks: manifest.bytes.div_ceil(CHUNK),
             manifest,
             next: 0,
-            again: BTreeSet::new(),
-            early: BTreeMap::new(),
+            again: SortedSet::new(),
+            early: SortedMap::new(),
             delivered: 0,
             kept: 0,
             window: WINDOW,

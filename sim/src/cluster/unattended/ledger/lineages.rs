@@ -1,14 +1,17 @@
 //! The content and the voters that each lineage has had.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use mosaik_proto::raft::{Lineage, Seat};
+use mosaik_proto::{
+    internal::sorted::{SortedMap, SortedSet},
+    raft::{Lineage, Seat},
+};
 
 use super::members::{Members, View};
 
 pub(super) struct Lineages {
     has_founders: bool,
-    records: BTreeMap<Lineage, Record>,
+    records: SortedMap<Lineage, Record>,
 }
 
 #[derive(Default)]
@@ -18,14 +21,14 @@ struct Record {
     /// Every replica that has ever voted.
     voters: BTreeSet<Seat>,
     /// The voter sets since the group last worked. A status does not say which are committed.
-    sets: BTreeSet<BTreeSet<Seat>>,
+    sets: SortedSet<BTreeSet<Seat>>,
     /// True if most of one of those sets were down at once.
     has_lost_majority: bool,
 }
 
 impl Lineages {
     pub(super) const fn new(has_founders: bool) -> Self {
-        Self { has_founders, records: BTreeMap::new() }
+        Self { has_founders, records: SortedMap::new() }
     }
 
     pub(super) fn observe(&mut self, view: &View) {

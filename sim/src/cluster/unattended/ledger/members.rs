@@ -1,12 +1,10 @@
 //! What each process has shown, which replicas exist, and which deaths can be proven.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
     PeerId,
+    internal::sorted::SortedMap,
     raft::{Lineage, Seat},
     time::Instant,
 };
@@ -20,9 +18,9 @@ const SYNC_LAG: Duration = Duration::from_secs(10);
 pub(crate) struct Members {
     /// All processes, in the order of their starts.
     all: Vec<Member>,
-    latest: BTreeMap<HostId, usize>,
+    latest: SortedMap<HostId, usize>,
     /// The last process that had each replica id, and the name of that id in the timeline.
-    seats: BTreeMap<Seat, (usize, String)>,
+    seats: SortedMap<Seat, (usize, String)>,
 }
 
 pub(super) struct Member {
@@ -64,7 +62,7 @@ pub(super) struct Replica {
     pub(super) lineage: Lineage,
     voters: BTreeSet<Seat>,
     /// The keys, with the times at which they appeared here.
-    pub(super) keys: BTreeMap<u64, Instant>,
+    pub(super) keys: SortedMap<u64, Instant>,
 }
 
 /// A notice that a rule requires.
@@ -137,7 +135,7 @@ impl Members {
         let member = self.on_mut(host);
         if let (Some(seat), Some(lineage), Some(content)) = (view.seat, view.lineage, content) {
             let empty =
-                || Replica { seat, lineage, voters: BTreeSet::new(), keys: BTreeMap::new() };
+                || Replica { seat, lineage, voters: BTreeSet::new(), keys: SortedMap::new() };
             let replica = member.replica.get_or_insert_with(empty);
             replica.voters.clone_from(&view.voters);
             // Other keys are left over from the previous replica.

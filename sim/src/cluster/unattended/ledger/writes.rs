@@ -1,8 +1,8 @@
 //! What the writers were told.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use mosaik_proto::raft::Lineage;
+use mosaik_proto::{internal::sorted::SortedMap, raft::Lineage};
 
 #[derive(Default)]
 pub(crate) struct Writes {
@@ -13,7 +13,7 @@ pub(crate) struct Writes {
     /// Those of them that the next check requires. The others may not have reached every member.
     due: BTreeSet<u64>,
     /// The checked keys, with the lineage that had them.
-    kept: BTreeMap<u64, Lineage>,
+    kept: SortedMap<u64, Lineage>,
     refused: BTreeSet<u64>,
     pub(crate) acknowledged: usize,
     pub(crate) excused: usize,

@@ -1,9 +1,9 @@
 //! Processes handshakes and concurrent bulk transfers in parallel, by moving their connections to a
 //! [`WorkerPool`] for the duration of one call.
 
-use std::{collections::BTreeMap, sync::Arc, time::Instant as StdInstant};
+use std::{sync::Arc, time::Instant as StdInstant};
 
-use mosaik_proto::{ids::LinkId, time::Instant};
+use mosaik_proto::{ids::LinkId, internal::sorted::SortedMap, time::Instant};
 use quinn_proto::ConnectionEvent;
 
 use super::{Engine, endpoint::burst, worker_pool::WorkerPool};
@@ -14,13 +14,13 @@ pub(super) struct Parallelism {
     /// True if the batch being received contains bulk data from several senders.
     pub(super) bulk: bool,
     /// The packets of the current batch, grouped by connection. It is empty between batches.
-    pub(super) arrived: BTreeMap<LinkId, Vec<ConnectionEvent>>,
+    pub(super) arrived: SortedMap<LinkId, Vec<ConnectionEvent>>,
 }
 
 impl Engine {
     /// Enables parallel processing on this worker pool.
     pub(in crate::transport::quic) fn set_workers(&mut self, workers: WorkerPool) {
-        self.parallelism = Some(Parallelism { workers, bulk: false, arrived: BTreeMap::new() });
+        self.parallelism = Some(Parallelism { workers, bulk: false, arrived: SortedMap::new() });
     }
 
     /// Processes the packets that were set aside, with one parallel job per connection.
