@@ -9,6 +9,7 @@ mod queue_summary;
 mod topic_summary;
 
 use mosaik::PeerId;
+use mosaik_proto::internal::sorted::sort_by;
 use serde::Serialize;
 
 use self::network_index::NetworkIndex;
@@ -37,7 +38,7 @@ pub(crate) struct Overview {
 impl Overview {
     pub(crate) fn of(surveys: &[NetworkReports]) -> Self {
         let mut indexes: Vec<_> = surveys.iter().map(NetworkIndex::of).collect();
-        indexes.sort_by(|a, b| a.network.cmp(&b.network));
+        sort_by(&mut indexes, |a, b| a.network.cmp(&b.network));
         let mut overview = Self::default();
         for index in &indexes {
             overview.networks.push(index.network.clone());
@@ -59,8 +60,8 @@ impl Overview {
             queue.add_clients(&overview.calls);
         }
         // Rows with problems sort first, so that they are visible in a small terminal.
-        overview.troubles.sort_by(|a, b| (a.cause, &a.text).cmp(&(b.cause, &b.text)));
-        overview.nodes.sort_unstable_by(|a, b| a.order().cmp(&b.order()));
+        sort_by(&mut overview.troubles, |a, b| (a.cause, &a.text).cmp(&(b.cause, &b.text)));
+        sort_by(&mut overview.nodes, |a, b| a.order().cmp(&b.order()));
         overview.queues.sort_by_cached_key(|it| (!it.lacks_workers(), it.topic.clone()));
         for kind in Kind::ALL {
             overview.topics_mut(kind).sort_by(|a, b| a.order().cmp(&b.order()));

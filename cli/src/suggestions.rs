@@ -6,6 +6,7 @@ use clap::{
     Command, Error,
     error::{ContextKind, ContextValue, ErrorKind},
 };
+use mosaik_proto::internal::sorted::sort;
 
 /// Adds a suggestion to an error about an unknown subcommand or option, if one is found.
 pub(crate) fn add(mut error: Error, root: &Command) -> Error {
@@ -33,6 +34,6 @@ pub(crate) fn add(mut error: Error, root: &Command) -> Error {
 
 fn sorted(text: &str) -> Vec<u8> {
     let mut letters = Vec::from(text);
-    letters.sort_unstable();
+    sort(&mut letters);
     letters
 }

@@ -4,6 +4,7 @@ use mosaik_driver::{
     groups::control::{Addresses, GroupState},
     internal::saved_members,
 };
+use mosaik_proto::internal::sorted::sort_by;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -87,7 +88,7 @@ pub async fn online_and_corrupt_groups(
     let session = Session { console, target };
     let _waiting = console.waiting(CHECK);
     let mut others = session.named_except(&groups).await?;
-    others.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+    sort_by(&mut others, |a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
     for group in others {
         // A store that was not checked may be corrupt, so this is no success.
         if console.now().saturating_sub(begun) >= target.timeout {

@@ -13,7 +13,7 @@ use mosaik_driver::{
     },
 };
 use mosaik_host::internal::fs;
-use mosaik_proto::{PeerId, ids::GroupId};
+use mosaik_proto::{PeerId, ids::GroupId, internal::sorted::sort_by};
 use mosaik_storage::internal::Directory;
 
 use super::{
@@ -136,7 +136,7 @@ impl Target {
 
     /// Sorts the groups, and keeps the selected ones. Fails if no group is left.
     pub(super) fn select(&self, mut groups: Vec<GroupState>) -> Fallible<Vec<GroupState>> {
-        groups.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+        sort_by(&mut groups, |a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         match &self.group {
             _ if groups.is_empty() => Err(self.no_groups()),
             Some(text) => Ok(vec![select::group(&groups, text)?]),

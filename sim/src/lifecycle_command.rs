@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use mosaik_proto::internal::sorted::SortedMap;
+use mosaik_proto::internal::sorted::{SortedMap, sort};
 use mosaik_sim::{
     catch,
     level2::{Lifecycle, Step},
@@ -40,7 +40,7 @@ impl Sweep {
             outages.entry(*step).or_default().push(*time);
         }
         for (step, mut times) in outages {
-            times.sort_unstable();
+            sort(&mut times);
             let (count, median, max) =
                 (times.len(), times[times.len() / 2], times[times.len() - 1]);
             println!(

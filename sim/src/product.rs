@@ -17,7 +17,7 @@ mod streams;
 
 use std::{collections::BTreeSet, fmt, future::ready, time::Duration};
 
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{internal::sorted::sort, rng::Rng};
 
 use crate::{
     Action, Cluster, ClusterBuilder, ClusterReport, Environment, Factor, Failure, Workload,
@@ -120,7 +120,7 @@ impl Product {
             missing.extend(Action::ALL.iter().map(|action| (*action, name.clone())));
         }
         missing.retain(|pair| !occurred.contains(pair));
-        missing.sort();
+        sort(&mut missing);
         missing
     }
 }

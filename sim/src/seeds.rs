@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use mosaik_proto::internal::sorted::sort_by_key;
 use mosaik_sim::Failure;
 
 /// The options that select the seeds.
@@ -109,7 +110,7 @@ pub(crate) fn each<T: Send>(
             .flat_map(|results| results.unwrap_or_else(|panic| resume_unwind(panic)))
             .collect::<Vec<_>>()
     });
-    results.sort_by_key(|(seed, _)| *seed);
+    sort_by_key(&mut results, |(seed, _)| *seed);
     results
 }
 

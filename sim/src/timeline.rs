@@ -8,7 +8,7 @@ use mosaik_proto::{
     PeerId,
     groups::{Output, Status},
     ids::GroupId,
-    internal::sorted::SortedMap,
+    internal::sorted::{SortedMap, sort},
     node::{Action, Event},
     raft::Role,
     streams::Change,
@@ -161,7 +161,7 @@ impl Timeline {
         }
         let first = note.split([' ', '(']).next().unwrap_or_default();
         hosts.extend(first.strip_prefix('h').and_then(|number| number.parse().ok()).map(HostId));
-        hosts.sort_unstable();
+        sort(&mut hosts);
         hosts.dedup();
         let kind = match first {
             "EarlyTimeout" => return,

@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use mosaik_proto::internal::sorted::sort;
 use serde::Serialize;
 
 use crate::format;
@@ -43,7 +44,7 @@ pub(super) struct RoundTrips {
 
 impl RoundTrips {
     pub(super) fn of(mut times: Vec<Duration>) -> Self {
-        times.sort_unstable();
+        sort(&mut times);
         let ms: Vec<_> = times.iter().map(|time| time.as_nanos().max(1) as f64 / 1e6).collect();
         let Some(last) = ms.len().checked_sub(1) else { return Self::default() };
         let [min_ms, median_ms, p99_ms, max_ms] =

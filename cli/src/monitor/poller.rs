@@ -18,6 +18,7 @@ use mosaik::{
     inspect::{self, Report, Request},
     proto::time::{Instant, Now},
 };
+use mosaik_proto::internal::sorted::sort;
 
 use super::reports::{NetworkReports, NodeRecord};
 
@@ -225,7 +226,7 @@ impl Schedule {
             )
         });
         let mut ranked: Vec<_> = ranked.collect();
-        ranked.sort_unstable();
+        sort(&mut ranked);
         let (mut next, mut revisits) = (Vec::new(), 0);
         for (private, visited, _, peer) in ranked {
             let stay = self.followed.len() < MAX_CONTINUOUS_POLLS;

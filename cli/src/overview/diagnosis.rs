@@ -6,6 +6,7 @@ use mosaik::{
     PeerId,
     inspect::{Cause, Obstacle, Role},
 };
+use mosaik_proto::internal::sorted::sort;
 
 use super::{
     network_index::{Key, NetworkIndex, Participant, Participants},
@@ -118,7 +119,7 @@ impl Diagnosis<'_> {
         let present = self.index.nodes.values().filter(|node| node.state.is_present());
         let clocks: Vec<_> = present.filter_map(|node| Some((node, node.seen.clock_ms?))).collect();
         let mut sorted: Vec<_> = clocks.iter().map(|(_, clock)| *clock).chain([0]).collect();
-        sorted.sort_unstable();
+        sort(&mut sorted);
         let (low, high) = (sorted[(sorted.len() - 1) / 2], sorted[sorted.len() / 2]);
         let middle = 0.clamp(low, high);
         for (node, clock) in clocks.into_iter().filter(|(_, it)| it.abs_diff(middle) >= CLOCK_MS) {

@@ -10,6 +10,7 @@ use mosaik::{
     inspect::{Cause, Collection, Membership, Role},
     proto::limits,
 };
+use mosaik_proto::internal::sorted::sort_by;
 use serde::Serialize;
 
 use super::{
@@ -125,7 +126,7 @@ impl TopicSummary {
         }
         let mut parts: Vec<_> =
             participants.reported.iter().map(|participant| Part::of(index, participant)).collect();
-        parts.sort_unstable_by(|a, b| (a.role, &a.node).cmp(&(b.role, &b.node)));
+        sort_by(&mut parts, |a, b| (a.role, &a.node).cmp(&(b.role, &b.node)));
         Self {
             kind,
             network: index.network.clone(),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use mosaik_host::internal::fs;
-use mosaik_proto::ids::GroupId;
+use mosaik_proto::{ids::GroupId, internal::sorted::sort_by_key};
 use mosaik_storage::internal::{Directory, Owner as _, Scan};
 
 use super::{
@@ -41,7 +41,7 @@ impl Source {
             let entry = entry.map_err(Error::io(dir))?;
             all.extend(store_id(&entry.file_name()).map(|id| Self { id, path: entry.path() }));
         }
-        all.sort_unstable_by_key(|source| source.id);
+        sort_by_key(&mut all, |source| source.id);
         Ok(all)
     }
 

@@ -7,7 +7,9 @@ use std::{
 };
 
 use mosaik_host::internal::fs;
-use mosaik_proto::{NetworkId, PeerId, ids::GroupId, raft::Lineage, time::UnixMillis};
+use mosaik_proto::{
+    NetworkId, PeerId, ids::GroupId, internal::sorted::sort_by_key, raft::Lineage, time::UnixMillis,
+};
 use mosaik_storage::internal::permissions::create_private_dir;
 
 use super::{
@@ -433,7 +435,7 @@ impl Target {
             return Ok(Restored::nothing(self.peer));
         }
         groups.extend(prefixes.iter().map(|prefix| prefix.group.clone()));
-        groups.sort_by_key(|group| group.id);
+        sort_by_key(&mut groups, |group| group.id);
         let recovered = self.commit(dir, groups)?;
         for prefix in &prefixes {
             prefix.warn();
@@ -472,8 +474,8 @@ impl Target {
             all.groups.extend(one.groups);
             all.prefixes.extend(one.prefixes);
         }
-        all.groups.sort_by_key(|group| group.id);
-        all.prefixes.sort_by_key(|prefix| prefix.group.id);
+        sort_by_key(&mut all.groups, |group| group.id);
+        sort_by_key(&mut all.prefixes, |prefix| prefix.group.id);
         Ok(all)
     }
 

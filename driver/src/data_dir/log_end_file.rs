@@ -6,7 +6,12 @@
 
 use std::io;
 
-use mosaik_proto::{Digest, groups::DeletionClaim, internal::DeletionClaimExt, limits};
+use mosaik_proto::{
+    Digest,
+    groups::DeletionClaim,
+    internal::{DeletionClaimExt, sorted::sort_by_key},
+    limits,
+};
 use mosaik_storage::internal::{read_full, write_full};
 
 use crate::storage::disk::{Disk, DiskFile};
@@ -28,7 +33,7 @@ pub(crate) fn load(disk: &dyn Disk) -> Vec<DeletionClaim> {
             Vec::new()
         }
     };
-    claims.sort_by_key(DeletionClaim::time);
+    sort_by_key(&mut claims, DeletionClaim::time);
     claims
 }
 

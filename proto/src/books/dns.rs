@@ -23,7 +23,7 @@ use crate::{
     links::DialError,
     support::{
         address::{Address, TCP_PREFIX},
-        sorted::{SortedMap, SortedSet},
+        sorted::{SortedMap, SortedSet, sort_by_key},
     },
     time::Instant,
 };
@@ -250,7 +250,7 @@ impl SeedFinder {
         match result {
             Ok(mut addrs) => {
                 // Name servers rotate their answers. Keep the same ones each time, and our own.
-                addrs.sort_by_key(|addr| (!is_ours(self.address(*addr), peers), *addr));
+                sort_by_key(&mut addrs, |addr| (!is_ours(self.address(*addr), peers), *addr));
                 let answer = |addr| (addr, *known.get(&addr).unwrap_or(&SeedAnswer::Pending));
                 known = addrs.into_iter().take(limits::SEED_DIALS).map(answer).collect();
             }

@@ -7,7 +7,7 @@ use super::{Abilities, Output, SignedPeerEntry, context::Cx, timer::Timer};
 use crate::{
     ids::LinkId,
     limits,
-    support::sorted::{SortedMap, SortedSet},
+    support::sorted::{SortedMap, SortedSet, sort},
     time::{Instant, Now, UnixMillis},
 };
 
@@ -82,7 +82,7 @@ impl Clocks {
     pub(super) fn ahead_of_most(&self) -> i64 {
         let Some(own) = self.own else { return 0 };
         let mut ahead: Vec<i64> = self.reported.values().map(|clock| own - clock).collect();
-        ahead.sort_unstable();
+        sort(&mut ahead);
         let (Some(low), Some(high)) =
             (ahead.get((ahead.len().max(1) - 1) / 2), ahead.get(ahead.len() / 2))
         else {
@@ -148,7 +148,7 @@ impl Clocks {
         let own = self.own.unwrap_or_default();
         let before = self.common.saturating_add(self.latest);
         let mut clocks: Vec<i64> = self.reported.values().copied().chain([own]).collect();
-        clocks.sort_unstable();
+        sort(&mut clocks);
         let middle = clocks[(clocks.len() - 1) / 2];
         self.common = middle - own;
         self.latest = clocks[clocks.len() - 1] - middle;

@@ -9,7 +9,10 @@ use crate::{
     ids::PeerId,
     inspect::Obstacle,
     limits,
-    support::refusals::{By, Refusal, remember},
+    support::{
+        refusals::{By, Refusal, remember},
+        sorted::sort_by_key,
+    },
     time::Instant,
     why::{Finding, Findings, Reason},
     wire::CloseCode,
@@ -99,7 +102,7 @@ impl LinksCore {
     /// report.
     pub(crate) fn obstacles(&self, now: Instant) -> impl Iterator<Item = Obstacle> {
         let mut refusals: Vec<_> = self.refusals.with_ages(now).collect();
-        refusals.sort_by_key(|(.., age)| *age);
+        sort_by_key(&mut refusals, |(.., age)| *age);
         let refused = refusals.into_iter().filter_map(|(peer, refusal, age)| {
             let obstacle =
                 Obstacle::of(&Finding { peer: *peer, reason: Reason::Refused(refusal) })?;
@@ -122,9 +125,9 @@ impl LinksCore {
     /// Returns the peers whose dials failed last. Earlier ones are more likely gone for good.
     fn latest_unreachable(&self) -> impl Iterator<Item = Finding> {
         let mut all: Vec<_> = self.unreachable.iter().collect();
-        all.sort_by_key(|(_, (_, at))| Reverse(*at));
+        sort_by_key(&mut all, |(_, (_, at))| Reverse(*at));
         all.truncate(limits::FINDINGS);
-        all.sort_by_key(|(peer, _)| **peer);
+        sort_by_key(&mut all, |(peer, _)| **peer);
         all.into_iter()
             .map(|(peer, (error, _))| Finding { peer: *peer, reason: Reason::Unreachable(*error) })
     }

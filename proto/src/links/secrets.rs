@@ -13,7 +13,7 @@ pub use self::warning::SecretWarning;
 use crate::{
     ids::{Digest, Hex, NetworkId, trim},
     limits,
-    support::sorted::SortedSet,
+    support::sorted::{SortedSet, sort},
 };
 
 /// The length of one MAC in a proof, in bytes.
@@ -152,7 +152,7 @@ impl Secrets {
         };
         let text = |id| format!("{}", Hex(&hash(id)[..FINGERPRINT_BYTES]));
         let mut all: Vec<_> = self.discovery_ids(network).map(text).collect();
-        all.sort();
+        sort(&mut all);
         all
     }
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::Seat;
-use crate::support::sorted::SortedMap;
+use crate::support::sorted::{SortedMap, sort};
 
 /// The fewest failure domains over which voters can be spread so that any one may fail.
 const MIN_DOMAINS: usize = 3;
@@ -43,7 +43,7 @@ impl FailureDomain {
     /// Returns true if members in these domains could be spread so that any domain may fail.
     pub(crate) fn are_enough(members: impl Iterator<Item = Option<Self>>) -> bool {
         let mut domains: Vec<Self> = members.flatten().collect();
-        domains.sort_unstable();
+        sort(&mut domains);
         domains.dedup();
         domains.len() >= MIN_DOMAINS
     }

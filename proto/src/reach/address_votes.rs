@@ -7,7 +7,10 @@ use core::{
     net::{IpAddr, SocketAddr},
 };
 
-use crate::{limits, support::sorted::SortedMap};
+use crate::{
+    limits,
+    support::sorted::{SortedMap, sort, sort_by_key},
+};
 
 /// The address at which one peer sees this node.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +44,7 @@ impl Seen {
                 }
             }
         }
-        seen.public.sort_unstable();
+        sort(&mut seen.public);
         seen
     }
 }
@@ -63,7 +66,7 @@ fn largest_groups_first<K: Ord>(votes: &[Vote], key: impl Fn(&Vote) -> K) -> Vec
     let mut groups = SortedMap::<K, Vec<Vote>>::new();
     votes.iter().for_each(|vote| groups.entry(key(vote)).or_default().push(*vote));
     let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|group| Reverse(group.len()));
+    sort_by_key(&mut groups, |group| Reverse(group.len()));
     groups
 }
 

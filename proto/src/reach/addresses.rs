@@ -9,7 +9,10 @@ use super::{
     neighbours::{Neighbour, Neighbours},
     status::Way,
 };
-use crate::{limits, support::address::Address};
+use crate::{
+    limits,
+    support::{address::Address, sorted::sort_by_key},
+};
 
 /// The addresses at which this node may be reached.
 #[derive(Debug, Default)]
@@ -105,7 +108,7 @@ impl Addresses {
                 addrs.push(addr);
             }
         }
-        addrs.sort_by_key(|addr| addr.ip().is_loopback());
+        sort_by_key(&mut addrs, |addr| addr.ip().is_loopback());
         addrs.truncate(limits::TCP_ADDRS);
         addrs
     }
@@ -113,7 +116,7 @@ impl Addresses {
     /// Returns the host's IP addresses in order of preference, with duplicates.
     fn local_ips(&self) -> Vec<IpAddr> {
         let mut ips = self.host_ips.clone();
-        ips.sort_by_key(|ip| self.interfaces().all(|addr| addr.ip() != *ip));
+        sort_by_key(&mut ips, |ip| self.interfaces().all(|addr| addr.ip() != *ip));
         ips.extend(self.interfaces().map(|addr| addr.ip()));
         ips
     }

@@ -16,7 +16,10 @@ use crate::{
     ids::PeerId,
     limits,
     links::Steer,
-    support::token_bucket::Bucket,
+    support::{
+        sorted::{sort, sort_by_key},
+        token_bucket::Bucket,
+    },
     time::Instant,
 };
 
@@ -166,7 +169,7 @@ impl ReachCore {
         let mut ranked: Vec<_> = supported
             .map(|(peer, it)| (!it.access.relays(), it.access.nat, cx.env.paths.rtt(peer), *peer))
             .collect();
-        ranked.sort_unstable();
+        sort(&mut ranked);
         ranked.into_iter().map(|(.., peer)| peer).collect()
     }
 
@@ -187,7 +190,7 @@ impl ReachCore {
         let fresh = ranked.iter().filter(|peer| !before.contains(peer));
         let mut via: Vec<_> = kept.chain(fresh).copied().filter(fits).collect();
         // A seed that has redirected this node cannot relay for the whole network (DISC-62).
-        via.sort_by_key(|peer| cx.env.paths.is_redirected(peer));
+        sort_by_key(&mut via, |peer| cx.env.paths.is_redirected(peer));
         via.truncate(limits::VIA_PEERS);
         let added = via.iter().filter(|peer| !before.contains(peer));
         cx.out.extend(added.map(|peer| Output::Steer(Steer::Want(*peer))));

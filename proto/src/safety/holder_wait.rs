@@ -11,6 +11,7 @@ use crate::{
     groups::OperatorError,
     ids::PeerId,
     limits,
+    support::sorted::sort,
     time::Instant,
 };
 
@@ -61,7 +62,7 @@ impl HolderWait {
     }
 
     fn on_holders(&mut self, mut peers: Vec<PeerId>, out: &mut Outbox<Output>) {
-        peers.sort_unstable();
+        sort(&mut peers);
         peers.dedup();
         peers.retain(|peer| *peer != self.me);
         if peers.is_empty() {

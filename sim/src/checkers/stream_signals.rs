@@ -6,7 +6,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mosaik_proto::{internal::sorted::SortedMap, time::Instant};
+use mosaik_proto::{
+    internal::sorted::{SortedMap, sort},
+    time::Instant,
+};
 
 /// The time in which a node must notice that the other end of a subscription is gone. It is well
 /// above the link timeout, because packets may be lost and hosts frozen meanwhile.
@@ -274,7 +277,7 @@ impl StreamSignals {
                 remainders.push(producer.items - read.next);
             }
         }
-        remainders.sort_unstable();
+        sort(&mut remainders);
         let exact = remainders.iter().rev().skip(says.unknown_gaps as usize);
         exact.sum::<u64>() + consumer.read.values().map(|it| it.skipped()).sum::<u64>()
     }

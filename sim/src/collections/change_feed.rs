@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::StreamExt;
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{internal::sorted::sort, rng::Rng};
 
 use super::{
     changes::Told,
@@ -87,7 +87,7 @@ fn take(copy: &mut Vec<Entry>, behind: u64, told: Vec<Told>) -> Result<(u64, Vec
             _ => return Err(format!("{told:?} does not fit {copy:?}")),
         }
         if told.place.is_none() {
-            copy.sort_unstable();
+            sort(copy);
         }
     }
     Ok((version, over))

@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use futures_util::{Stream, StreamExt};
 use mosaik_collections::{Change, Changes, Version};
-use mosaik_proto::groups::Index;
+use mosaik_proto::{groups::Index, internal::sorted::sort};
 
 use super::operations::Entry;
 
@@ -53,7 +53,7 @@ pub(super) fn told<K: Send + 'static, V: Send + 'static>(
                     entries.iter().map(|(key, value)| entry(key, value)).collect();
                 // Vectors keep their order. All other collections are sorted by entry.
                 if entries.first().is_some_and(|(key, _)| place(key).is_none()) {
-                    whole.sort_unstable();
+                    sort(&mut whole);
                 }
                 let (place, before, after) = (None, None, None);
                 Told { version, whole: Some(whole), place, before, after, ended }

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, ops::Range};
 
-use mosaik_proto::internal::sorted::{SortedMap, SortedSet};
+use mosaik_proto::internal::sorted::{SortedMap, SortedSet, sort_by_key};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -214,7 +214,7 @@ impl History {
             return Err(Failure::Lost { commands: lost, what });
         }
         // What was written last before a version is its likeliest cause.
-        loose.sort_by_key(|call| Reverse(call.behind));
+        sort_by_key(&mut loose, |call| Reverse(call.behind));
         let (acknowledged, unheard) = (placed.len() - self.ends.len(), loose.len());
         let mut used = vec![false; loose.len()];
         let search = Search {

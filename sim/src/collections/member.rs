@@ -6,6 +6,7 @@ use mosaik_driver::{
     Network,
     groups::{Admin, GroupFuture, SyncError},
 };
+use mosaik_proto::internal::sorted::sort;
 
 use super::{
     changes::{Following, behind, told},
@@ -221,7 +222,7 @@ impl<const IS_WRITER: bool> Member<IS_WRITER> {
             Self::Store(store) => {
                 let all = store.maps.iter().flat_map(real::Map::iter);
                 let mut all: Vec<_> = all.map(|(key, value)| (0, key, value)).collect();
-                all.sort_unstable();
+                sort(&mut all);
                 let agree = all.iter().all(|(_, key, it)| store.map_of(*key).get(key) == Some(*it));
                 (all, agree)
             }

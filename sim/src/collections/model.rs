@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mosaik_proto::internal::sorted::sort;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -91,7 +92,7 @@ impl Model {
             Self::Queue(keys, _) => {
                 let mut all: Vec<_> =
                     keys.iter().map(|(key, (p, value))| (*p, *key, *value)).collect();
-                all.sort_unstable();
+                sort(&mut all);
                 all
             }
             Self::Counter(sum) => vec![(0, 0, *sum)],

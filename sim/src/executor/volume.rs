@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use mosaik_proto::host::fs::OpenOptions;
+use mosaik_proto::{host::fs::OpenOptions, internal::sorted::sort};
 
 pub(super) use self::process_files::ProcessFiles;
 use super::{
@@ -124,7 +124,7 @@ impl Volume {
                 Err(_) => found.push(path),
             }
         }
-        found.sort();
+        sort(&mut found);
         found
     }
 

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use mosaik_proto::internal::sorted::{sort, sort_by_key};
+
 use super::{
     Bounds, Model, Operation,
     search::{Found, Search},
@@ -77,7 +79,7 @@ pub(super) fn explain<M: Model>(
 pub(super) fn answers<M: Model>(operations: &[Operation<M>]) -> Vec<(u64, usize)> {
     let answered = |at: usize| Some((operations[at].ended.as_ref()?.0, at));
     let mut answers: Vec<_> = (0..operations.len()).filter_map(answered).collect();
-    answers.sort_unstable();
+    sort(&mut answers);
     answers
 }
 
@@ -109,9 +111,9 @@ fn lines<M: Model>(operations: &[Operation<M>], culprit: (u64, u64, u64)) -> Vec
     let ended = |operation: &Operation<M>| operation.ended.as_ref().map(|(at, _)| *at);
     let mut last: Vec<_> = operations.iter().collect();
     // The answered ones that ended last, and the unknown ones that began last.
-    last.sort_by_key(|operation| ended(operation).unwrap_or(operation.begun));
+    sort_by_key(&mut last, |operation| ended(operation).unwrap_or(operation.begun));
     last.drain(..last.len().saturating_sub(PRINTED));
-    last.sort_by_key(|operation| operation.begun);
+    sort_by_key(&mut last, |operation| operation.begun);
     let seconds = |at: u64| format!("{}.{:09}", at / 1_000_000_000, at % 1_000_000_000);
     let line = |operation: &Operation<M>| {
         let Operation { client, begun, .. } = operation;

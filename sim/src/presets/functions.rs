@@ -11,7 +11,7 @@ mod signals;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use mosaik_proto::{Digest, time::Instant};
+use mosaik_proto::{Digest, internal::sorted::sort_by_key, time::Instant};
 
 use self::call_history::{Ledger, Phase};
 pub use self::interruptions::CallCut;
@@ -115,7 +115,7 @@ impl Functions {
         cluster.add_members(Role::Client, HANDLERS + CALLERS, programs::configure);
         let calm = Instant::ZERO + self.faults;
         let mut faults = swarm.plan(&mut rng, &cluster.hosts(), Instant::ZERO + WARM_UP, calm);
-        faults.sort_by_key(|(at, _)| *at);
+        sort_by_key(&mut faults, |(at, _)| *at);
         for (at, fault) in faults {
             cluster.run_until(at)?;
             ledger.facts.before(&fault, cluster.world());

@@ -10,7 +10,10 @@ use futures_util::{
 };
 use mosaik_collections::Store;
 use mosaik_json::{Api, Audience, Client, Error, ErrorKind, Kind};
-use mosaik_proto::{internal::sorted::SortedMap, rng::Rng};
+use mosaik_proto::{
+    internal::sorted::{SortedMap, sort},
+    rng::Rng,
+};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -226,7 +229,7 @@ impl NameUsers {
             Kind::Log => values(client, name, "read", json!({})).await?,
             _ => Vec::new(),
         };
-        found.sort_unstable();
+        sort(&mut found);
         let written = BTreeSet::from_iter(self.ids(name));
         let is_repeated = found.windows(2).any(|pair| pair[0] == pair[1]);
         if is_repeated || !found.iter().all(|id| written.contains(id)) {

@@ -6,13 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{internal::sorted::sort, rng::Rng};
 
 /// Deletes the directory, or flips one bit of one of its files; returns which, as text.
 pub(super) fn damage(dir: &Path, rng: &mut Rng) -> io::Result<String> {
     let mut all = Vec::new();
     files(dir, &mut all)?;
-    all.sort();
+    sort(&mut all);
     if all.is_empty() || rng.chance(500_000) {
         fs::remove_dir_all(dir)?;
         return Ok("its directory is deleted".to_owned());

@@ -10,7 +10,7 @@ use std::{
 };
 
 use mosaik_host::internal::fs::{self, File};
-use mosaik_proto::{PeerId, groups::ProcessId};
+use mosaik_proto::{PeerId, groups::ProcessId, internal::sorted::sort};
 
 /// The number of files of ended runs that are kept.
 const ENDED_MAX: usize = 256;
@@ -58,7 +58,7 @@ impl Directory {
         let paths = entries.take(SCAN_MAX).flatten().map(|entry| entry.path);
         let locks = paths.filter(|path| path.extension().is_some_and(|it| it == "lock"));
         let mut ended: Vec<_> = locks.filter_map(|path| Some((date_end(&path)?, path))).collect();
-        ended.sort_unstable();
+        sort(&mut ended);
         for (_, path) in ended.iter().rev().skip(ENDED_MAX) {
             _ = fs::remove_file(path);
         }

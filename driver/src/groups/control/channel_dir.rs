@@ -9,7 +9,7 @@ use std::{
 };
 
 use mosaik_host::internal::fs;
-use mosaik_proto::{Digest, PeerId};
+use mosaik_proto::{Digest, PeerId, internal::sorted::sort};
 
 use super::{
     client::Client,
@@ -61,7 +61,7 @@ pub fn sweep(book: &HostBook) -> Vec<PathBuf> {
             Err(error) => tracing::debug!(?path, %error, "skipped a control channel"),
         }
     }
-    served.sort();
+    sort(&mut served);
     served
 }
 

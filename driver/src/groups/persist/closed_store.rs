@@ -9,7 +9,10 @@ use std::{
 use mosaik_host::internal::fs;
 use mosaik_proto::{
     ids::GroupId,
-    internal::closed_stores::{ClosedStore, Content, Summary},
+    internal::{
+        closed_stores::{ClosedStore, Content, Summary},
+        sorted::sort,
+    },
 };
 
 use crate::{
@@ -27,7 +30,7 @@ pub fn all(dir: &Path) -> io::Result<Vec<(GroupId, PathBuf)>> {
         let entry = entry?;
         stores.extend(store_id(&entry.file_name()).map(|id| (id, entry.path())));
     }
-    stores.sort_unstable();
+    sort(&mut stores);
     Ok(stores)
 }
 

@@ -6,7 +6,7 @@ use std::{
     sync::Mutex,
 };
 
-use mosaik_proto::{limits, reach::is_private};
+use mosaik_proto::{internal::sorted::sort_by_key, limits, reach::is_private};
 
 use super::{
     interfaces::{self, HostAddr},
@@ -117,7 +117,7 @@ fn in_dial_order(addrs: Vec<SocketAddr>, unlikely: impl Fn(IpAddr) -> bool) -> V
             }
         }
     }
-    order.sort_by_key(|addr| (unlikely(addr.ip()), distance(addr.ip())));
+    sort_by_key(&mut order, |addr| (unlikely(addr.ip()), distance(addr.ip())));
     order
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mosaik_proto::internal::sorted::sort_by_key;
 use rustls::{
     CipherSuite, Error,
     crypto::{CryptoProvider, ring},
@@ -17,7 +18,7 @@ pub(super) fn provider(custom: Option<&CryptoProvider>) -> Result<Arc<CryptoProv
     let mut provider = custom.cloned().unwrap_or_else(default);
     provider.cipher_suites.retain(|suite| suite.tls13().is_some_and(|it| it.quic.is_some()));
     // AES-128 comes first because it is the fastest cipher where the hardware supports it.
-    provider.cipher_suites.sort_by_key(|suite| suite.suite() != REQUIRED);
+    sort_by_key(&mut provider.cipher_suites, |suite| suite.suite() != REQUIRED);
     if provider.cipher_suites.first().is_none_or(|suite| suite.suite() != REQUIRED) {
         return Err(Error::General(format!("the crypto provider lacks {REQUIRED:?} for QUIC")));
     }

@@ -3,6 +3,7 @@
 use std::{io, net::IpAddr};
 
 use if_addrs::Interface;
+use mosaik_proto::internal::sorted::sort_by_key;
 
 /// The IP address of a local network interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub(super) fn addrs() -> io::Result<Vec<HostAddr>> {
 }
 
 fn in_order(mut addrs: Vec<(IpAddr, String)>, default: &[String]) -> Vec<HostAddr> {
-    addrs.sort_by_key(|(_, name)| (!default.contains(name), is_bridge(name)));
+    sort_by_key(&mut addrs, |(_, name)| (!default.contains(name), is_bridge(name)));
     addrs.into_iter().map(|(ip, name)| HostAddr { ip, bridge: is_bridge(&name) }).collect()
 }
 

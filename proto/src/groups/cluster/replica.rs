@@ -15,7 +15,7 @@ use crate::{
         Action, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore, Role, Run, Seat,
         SeatId, Snapshot,
     },
-    support::sorted::SortedMap,
+    support::sorted::{SortedMap, sort},
     time::Instant,
     wire,
 };
@@ -357,7 +357,7 @@ impl Replica {
                 (Seat { peer, id: announced.seat }, can_vote)
             })
             .collect();
-        wanted.sort_unstable();
+        sort(&mut wanted);
         self.shared |= !wanted.is_empty();
         let known = core::mem::replace(&mut self.linked, wanted);
         let stays = |seat: &Seat| self.linked.iter().any(|(linked, _)| linked == seat);

@@ -34,7 +34,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{Lineage, LogIndex, Position},
-    support::sorted::SortedMap,
+    support::sorted::{SortedMap, sort_by_key},
     time::{Backoff, Instant},
 };
 
@@ -396,7 +396,7 @@ impl Fetch {
         };
         let mut unknown =
             peers.filter(|peer| !self.sources.get(peer).is_some_and(known)).collect::<Vec<_>>();
-        unknown.sort_unstable_by_key(|peer| (Some(*peer) <= self.asked_last, *peer));
+        sort_by_key(&mut unknown, |peer| (Some(*peer) <= self.asked_last, *peer));
         for peer in unknown.into_iter().take(room) {
             self.asked_last = Some(peer);
             self.source(peer, now).ask_manifest(peer, now, out);

@@ -15,7 +15,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{LogIndex, Term},
-    support::sorted::SortedMap,
+    support::sorted::{SortedMap, sort_by_key},
 };
 
 /// A request from a member that is fetching a snapshot.
@@ -68,7 +68,7 @@ impl Serving {
         let turn = self.turn;
         let waits = |peer: &PeerId| !self.reads.values().any(|reader| reader == peer);
         let mut peers = self.asked.keys().copied().filter(waits).collect::<Vec<_>>();
-        peers.sort_unstable_by_key(|peer| (Some(*peer) <= turn, *peer));
+        sort_by_key(&mut peers, |peer| (Some(*peer) <= turn, *peer));
         for peer in peers {
             if undrained(peer) < limits::CHANNEL_DEBT {
                 self.answer_all(peer, held, term, out);

@@ -8,6 +8,7 @@ use crate::{
     inspect::{JobQueue, Partner, Topic},
     limits,
     streams::StreamKind,
+    support::sorted::sort_by_key,
     time::Instant,
 };
 
@@ -32,7 +33,7 @@ impl Producer {
                 holds: waits && applies_backpressure && next == slowest,
             }
         }));
-        topic.partners.sort_by_key(|partner| Reverse((partner.holds, partner.lag)));
+        sort_by_key(&mut topic.partners, |partner| Reverse((partner.holds, partner.lag)));
         topic.partners.truncate(limits::FINDINGS);
         topic.queues = self.job_queues(now, topic.backlog);
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mosaik_driver::groups::control::GroupState;
 use mosaik_operator::internal::Goal;
+use mosaik_proto::internal::sorted::sort_by_key;
 
 use super::{
     backups::{Backup, copy_to, latest_or_new},
@@ -51,7 +52,7 @@ pub(super) fn restore(
     run_restore(operator, first, &group, backup)?;
     operator.start(first);
     let mut servers = operator.deployment.members.servers.clone();
-    servers.sort_by_key(|server| *server != first);
+    sort_by_key(&mut servers, |server| *server != first);
     for opened in 1..=servers.len() {
         open_until_online(operator, &servers[..opened], workload, &group)?;
     }

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use mosaik_proto::{
     PeerId,
     groups::{Blocked, OperatorError, Status},
+    internal::sorted::sort_by_key,
     raft::Lineage,
     rng::Rng,
 };
@@ -26,7 +27,7 @@ pub(super) fn follow_statuses(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     let repeats = rng.chance(250_000);
     let mut hosts: Vec<_> = fleet.processes.keys().copied().collect();
     hosts.retain(|host| fleet.spec(*host).is_writer);
-    hosts.sort_by_key(|host| Reverse(fleet.processes[host].status.log));
+    sort_by_key(&mut hosts, |host| Reverse(fleet.processes[host].status.log));
     for &host in &hosts {
         let process = &fleet.processes[&host];
         let Some(winner) = process.status.blocked.as_ref().and_then(yield_target) else { continue };

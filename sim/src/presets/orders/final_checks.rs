@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
+use mosaik_proto::internal::sorted::sort;
 
 use super::shop::{Phase, Pipeline, Shop};
 use crate::{
@@ -111,8 +112,8 @@ fn revive(cluster: &mut Cluster, shop: &Shop) -> Result<usize, Failure> {
         .map(|letter| (letter.id, letter.job.map_or(0, |order| order.id)))
         .unzip();
     let mut invalid: Vec<_> = shop.placed.iter().filter(|it| it.invalid).map(|it| it.id).collect();
-    dead.sort_unstable();
-    invalid.sort_unstable();
+    sort(&mut dead);
+    sort(&mut invalid);
     if dead != invalid || shop.jobs.stats().dead != dead.len() as u64 {
         let what = format!("the dead letters are {dead:?}, and not {invalid:?}");
         return Err(cluster.violation(Rule::Durability, what));

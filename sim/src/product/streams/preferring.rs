@@ -15,7 +15,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     discovery::Location,
-    internal::sorted::{SortedMap, SortedSet},
+    internal::sorted::{SortedMap, SortedSet, sort},
     rng::Rng,
 };
 
@@ -91,8 +91,8 @@ impl Preferring {
                 all.push(rank);
                 taken.extend(lock(&view).source(peer).is_connected.then_some(rank));
             }
-            all.sort_unstable();
-            taken.sort_unstable();
+            sort(&mut all);
+            sort(&mut taken);
             if taken.iter().eq(all.iter().take(self.places)) {
                 return Ok(());
             }

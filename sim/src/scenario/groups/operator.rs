@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use mosaik_proto::{
     groups::{Blocked, Input, Status},
     ids::{GroupId, PeerId},
-    internal::sorted::SortedMap,
+    internal::sorted::{SortedMap, sort_by_key},
     raft::{Lineage, Role},
 };
 
@@ -64,7 +64,7 @@ impl Operator {
                 // The history was given up while this voter was away.
                 continue;
             }
-            survivors.sort_by_key(|(host, status, _)| (Reverse(status.log), *host));
+            sort_by_key(&mut survivors, |(host, status, _)| (Reverse(status.log), *host));
             let at = self.rounds % survivors.len();
             let (host, _, gone) = survivors.swap_remove(at);
             let gone = gone.into_iter().collect();
