@@ -48,6 +48,7 @@ mod diskless_voters;
 mod error;
 pub(crate) mod group;
 mod guards;
+mod join;
 pub(crate) mod loop_handler;
 pub(crate) mod maintenance;
 pub(crate) mod member;

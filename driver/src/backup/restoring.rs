@@ -192,7 +192,15 @@ pub fn restore(
     options: &RestoreOptions,
     mut progress: impl FnMut(Progress),
 ) -> Result<Restored, Error> {
-    let (file, dir) = (file.as_ref(), dir.as_ref());
+    restore_file(file.as_ref(), dir.as_ref(), options, &mut progress)
+}
+
+fn restore_file(
+    file: &Path,
+    dir: &Path,
+    options: &RestoreOptions,
+    mut progress: &mut dyn FnMut(Progress),
+) -> Result<Restored, Error> {
     let _mark = RestoreMark::new(dir);
     let manifest = verify(file, &mut progress)?;
     check_restore(&manifest, dir, options)?;

@@ -1,7 +1,9 @@
 //! Applies committed commands to the state machine, outside the event loop.
 
 pub(super) mod blocking_limit;
+mod commands;
 pub(super) mod environment;
+pub(super) mod erased;
 pub(super) mod executor;
 pub(super) mod initial_state;
 pub(super) mod jobs;

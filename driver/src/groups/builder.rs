@@ -1,40 +1,25 @@
 //! The builder that configures and joins a group.
 
-use std::{
-    any::{Any, TypeId},
-    collections::BTreeSet,
-    fmt,
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{any::Any, collections::BTreeSet, fmt, path::PathBuf, sync::Arc};
 
 use mosaik_proto::{
     Digest, PeerId,
     discovery::PeerInfo,
-    groups::{Blocked, ConsensusConfig, GroupConfig, GroupKey},
-    ids::GroupId,
-    internal::Housekeeping,
+    groups::{Blocked, ConsensusConfig, GroupKey},
     limits,
     raft::Founders,
-    streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
-use mosaik_storage::internal::WalExt as _;
 
 use super::{
     admin::Admin,
-    apply::{initial_state::InitialState, machine_lock::MachineLock, runner::Runner},
-    config,
     group::Group,
-    guards::Guards,
-    member::{Start, handle_counts::Access},
+    join::{JoinOptions, NewMachine, StorageChoice},
     noop::NoOp,
-    persist::{legacy_id::LegacyId, store_dir::StoreDir},
     registry::Registry,
-    state_machine::{LeadershipPreference, StateMachine, StateSync},
+    state_machine::StateMachine,
 };
 use crate::{
-    data_dir::store_label::{About, Label, StoreKind},
     shared::catch_panics::{Guarded, guarded, set_zone},
     storage::{LogStore, Wal},
 };
@@ -57,23 +42,10 @@ impl Groups {
     /// The key is a shared secret. Nodes that join with the same key and the same [state machine
     /// signature](StateMachine::signature) form one group.
     pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
-        let default_log_bytes = (limits::SNAPSHOT_AFTER_BYTES, limits::LOG_TAIL_BYTES);
         GroupBuilder {
             groups: self,
-            key: key.into(),
             machine: NoOp,
-            store: StorageChoice::NodeDataDir,
-            timing: self.registry.shared.timing.clone(),
-            max_voters: limits::MAX_VOTERS,
-            founders: None,
-            name: None,
-            non_voting: false,
-            retires_on_leave: false,
-            require: Predicate::everybody(),
-            predicate_types: Vec::new(),
-            validators: Vec::new(),
-            zone: None,
-            log_bytes: self.registry.log_bytes.unwrap_or(default_log_bytes),
+            options: JoinOptions::new(key.into(), &self.registry),
         }
     }
 }
@@ -102,83 +74,19 @@ impl GroupsExt for Groups {
     }
 }
 
-/// Where a member stores its log.
-enum StorageChoice {
-    /// The log is stored in the node's data directory, or in memory if the node has none.
-    NodeDataDir,
-    Memory,
-    /// The log is stored in a subdirectory of this directory, named after the group's id.
-    Directory(PathBuf),
-    /// The log is stored in a write-ahead log that the application supplied for this group.
-    Wal(Box<Wal>),
-    Store(Box<dyn LogStore>),
-}
-
-impl StorageChoice {
-    /// Returns the member's store, and its directory if that is within a data directory.
-    fn open(
-        self,
-        registry: &Registry,
-        label: Label,
-        store_dir: impl FnOnce(PathBuf) -> StoreDir,
-    ) -> (Option<Box<dyn LogStore>>, Option<PathBuf>) {
-        let data_dir = match self {
-            Self::NodeDataDir => registry.shared.data_dir.as_ref().map(|it| it.dir().to_owned()),
-            Self::Memory => None,
-            Self::Directory(path) => Some(path),
-            Self::Wal(wal) => return (Some(Box::new(wal.owned_by(Box::new(label)))), None),
-            Self::Store(store) => return (Some(store), None),
-        };
-        let Some(dir) = data_dir.map(store_dir) else { return (None, None) };
-        let path = dir.path();
-        (Some(Box::new(dir.into_store())), Some(path))
-    }
-}
-
 /// Configures this node's membership in a group. Call [`join`](Self::join) to start it.
 #[must_use = "call `join` to join the group"]
 pub struct GroupBuilder<'g, M: StateMachine = NoOp> {
     pub(super) groups: &'g Groups,
-    key: GroupKey,
     machine: M,
-    store: StorageChoice,
-    timing: ConsensusConfig,
-    max_voters: usize,
-    /// `None` selects the node's default.
-    founders: Option<Founders>,
-    name: Option<Arc<str>>,
-    non_voting: bool,
-    retires_on_leave: bool,
-    require: Predicate,
-    predicate_types: Vec<TypeId>,
-    validators: Vec<Arc<dyn TicketValidator>>,
-    zone: Option<Zone>,
-    /// The log size in bytes that triggers a snapshot, and the size that is kept after compaction.
-    log_bytes: (u64, u64),
+    options: JoinOptions,
 }
 
 impl<'g> GroupBuilder<'g> {
     /// Sets the state machine that the group replicates. The default, [`NoOp`], only elects a
     /// leader.
     pub fn with_state_machine<M: StateMachine>(self, machine: M) -> GroupBuilder<'g, M> {
-        let Self { groups, key, machine: NoOp, store, timing, .. } = self;
-        GroupBuilder {
-            groups,
-            key,
-            machine,
-            store,
-            timing,
-            max_voters: self.max_voters,
-            founders: self.founders,
-            name: self.name,
-            non_voting: self.non_voting,
-            retires_on_leave: self.retires_on_leave,
-            require: self.require,
-            predicate_types: self.predicate_types,
-            validators: self.validators,
-            zone: self.zone,
-            log_bytes: self.log_bytes,
-        }
+        GroupBuilder { groups: self.groups, machine, options: self.options }
     }
 }
 
@@ -192,7 +100,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         // Detect a `Wal`, so that its directory can be labelled with the group that owns it.
         let mut store = Some(store);
         let wal = (&mut store as &mut dyn Any).downcast_mut::<Option<Wal>>().and_then(Option::take);
-        self.store = match (wal, store) {
+        self.options.store = match (wal, store) {
             (Some(wal), _) => StorageChoice::Wal(Box::new(wal)),
             (None, Some(store)) if store.is_durable() => StorageChoice::Store(Box::new(store)),
             (None, _) => StorageChoice::Memory,
@@ -212,7 +120,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let path = path.into();
         // Resolve the path now, because the working directory may change before the store is
         // opened.
-        self.store =
+        self.options.store =
             StorageChoice::Directory(mosaik_host::internal::fs::absolute(&path).unwrap_or(path));
         self
     }
@@ -222,14 +130,14 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// If the values are invalid ([`ConsensusConfig::check`]), this member stays offline, logs a
     /// warning and reports [`Blocked::Timing`](crate::groups::Blocked::Timing).
     pub const fn with_consensus_config(mut self, timing: ConsensusConfig) -> Self {
-        self.timing = timing;
+        self.options.timing = timing;
         self
     }
 
     /// Sets the maximum number of voters; further members replicate without voting. An odd number
     /// is best. The value is clamped to `1..=`[`limits::VOTERS`]. Default: [`limits::MAX_VOTERS`].
     pub fn with_max_voters(mut self, voters: usize) -> Self {
-        self.max_voters = voters.clamp(1, limits::VOTERS);
+        self.options.max_voters = voters.clamp(1, limits::VOTERS);
         self
     }
 
@@ -241,13 +149,13 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// node was built with.
     #[doc(alias = "bootstrap", alias = "initial_members")]
     pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
-        self.founders = Some(founders.into().0);
+        self.options.founders = Some(founders.into().0);
         self
     }
 
     /// Names the group in logs, in [`Admin::name`] and for the CLI. The name is not part of the group's id.
     pub fn with_name(mut self, name: impl AsRef<str>) -> Self {
-        self.name = Some(name.as_ref().into());
+        self.options.name = Some(name.as_ref().into());
         self
     }
 
@@ -255,13 +163,13 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// cannot affect the quorum. For tools and short jobs. The node still votes while it has another,
     /// voting handle of the same group.
     pub const fn non_voting(mut self) -> Self {
-        self.non_voting = true;
+        self.options.non_voting = true;
         self
     }
 
     /// Gives up the vote on every graceful leave, even if the member is durable.
     pub(super) const fn retiring_on_leave(mut self) -> Self {
-        self.retires_on_leave = true;
+        self.options.retires_on_leave = true;
         self
     }
 
@@ -272,8 +180,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         mut self,
         predicate: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.predicate_types.push(predicate.type_id());
-        self.require = self.require.and(guarded(&self.groups.registry.shared, predicate));
+        self.options.predicate_types.push(predicate.type_id());
+        self.options.require =
+            self.options.require.and(guarded(&self.groups.registry.shared, predicate));
         self
     }
 
@@ -282,7 +191,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// validators.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         let guarded = Guarded::new(validator, &self.groups.registry.shared);
-        self.validators.push(Arc::new(guarded));
+        self.options.validators.push(Arc::new(guarded));
         self
     }
 
@@ -292,13 +201,13 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// [`require_ticket`](Self::require_ticket). The group is distinct from a group with the same
     /// key outside the zone. A later call replaces an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        set_zone(&mut self.zone, zone, &self.groups.registry.shared);
+        set_zone(&mut self.options.zone, zone, &self.groups.registry.shared);
         self
     }
 
     /// Replaces the key with one derived from its secret.
     pub(super) fn with_key_of(mut self, make: impl FnOnce(&Digest) -> Digest) -> Self {
-        self.key = GroupKey::new(make(self.key.secret()));
+        self.options.key = GroupKey::new(make(self.options.key.secret()));
         self
     }
 
@@ -306,7 +215,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// For simulators, whose groups are too short-lived to reach the defaults.
     #[cfg(feature = "conformance")]
     pub const fn with_log_bytes(mut self, after: u64, tail: u64) -> Self {
-        self.log_bytes = (after, tail);
+        self.options.log_bytes = (after, tail);
         self
     }
 
@@ -336,140 +245,22 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// # Panics
     /// If this node is already in the group with a state machine of a different Rust type.
     #[must_use = "the node leaves the group when the last handle is dropped"]
-    pub fn join(mut self) -> Group<M> {
-        if let Some(zone) = &self.zone {
-            self.key = GroupKey::new(zone.id_of(self.key.secret()));
-            self.validators.extend_from_slice(zone.validators());
-        }
-        let registry = Arc::clone(&self.groups.registry);
-        let sync = self.machine.state_sync();
-        let id = self.key.group_of(&self.machine.signature());
-        let preference = self.machine.leadership_preference();
-        let access = match preference {
-            LeadershipPreference::Observer => Access::Read,
-            _ if self.non_voting => Access::Write,
-            _ => Access::Vote,
-        };
-        let guards = Guards {
-            predicate_types: self.predicate_types.clone(),
-            validators: self.validators.clone(),
-            founders: self.founders.clone(),
-        };
-        let (member, machine_lock) = registry.join(id, access, || {
-            #[cfg(feature = "conformance")]
-            let this = self.with_simulated_store(&id);
-            #[cfg(not(feature = "conformance"))]
-            let this = self;
-            this.start(id, sync, preference)
-        });
-        guards.warn_if_ignored(&member.settings);
+    pub fn join(self) -> Group<M> {
+        let registry = &self.groups.registry;
+        let (member, access) = self.options.join(registry, NewMachine::new(self.machine));
+        let machine_lock = Arc::clone(&member.machine_lock).downcast();
+        let machine_lock = machine_lock.expect("the registry has checked the type");
         Group::of(member, machine_lock, Arc::clone(&registry.shared), access)
-    }
-
-    /// Uses the simulator's storage if there is one and the application chose no other.
-    #[cfg(feature = "conformance")]
-    fn with_simulated_store(mut self, id: &GroupId) -> Self {
-        if let (StorageChoice::NodeDataDir, Some(stores)) =
-            (&self.store, &self.groups.registry.stores)
-        {
-            self.log_bytes = stores.log_bytes();
-            self.store = StorageChoice::Store(stores.store(id));
-        }
-        self
-    }
-
-    /// Returns the settings from which release 0.1.0 derived the group's id. That release had
-    /// no node-wide default for founders.
-    fn former(&self, sync: &M::StateSync) -> LegacyId {
-        LegacyId {
-            key: self.key,
-            machine: self.machine.signature(),
-            sync: sync.signature(),
-            timing: self.timing.clone(),
-            founders: self.founders.clone().unwrap_or(Founders::Anybody),
-            validators: self.validators.clone(),
-        }
-    }
-
-    /// Returns the description to record in the group's store.
-    fn about(&self) -> About {
-        let kind = self.zone.as_ref().map(|_| StoreKind::Zoned);
-        About::new(self.groups.registry.shared.network, self.name.as_deref(), kind)
-    }
-
-    fn start(
-        self,
-        id: GroupId,
-        sync: M::StateSync,
-        preference: LeadershipPreference,
-    ) -> (Start, Arc<MachineLock<M>>) {
-        let (former, about) = (self.former(&sync), self.about());
-        let types = self.machine.versioned();
-        let changing = types.clone().filter(|types| types.can_change());
-        let housekeeping = types.as_ref().and_then(|types| Housekeeping::of_type(types.name()));
-        let former_id =
-            changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
-        let registry = &*self.groups.registry;
-        let (shared, label) = (&registry.shared, Label::new(&self.key, self.machine.signature()));
-        let (store, store_dir) = self.store.open(registry, label, |path| {
-            StoreDir::new(path, former, Arc::clone(&registry.labels)).typed(types).described(about)
-        });
-        if let Err(why) = self.timing.check() {
-            tracing::warn!(group = %id, %why, "invalid consensus timing; this member stays offline");
-        }
-        let initial = InitialState::of(&self.machine, &sync);
-        let mut timing = self.timing.clone();
-        if let LeadershipPreference::Reluctant { factor } = preference {
-            timing.election_timeout = timing.election_timeout.saturating_mul(factor.max(1));
-        }
-        let founders = self.founders.unwrap_or_else(|| shared.founders.clone());
-        let config = GroupConfig {
-            can_vote: preference != LeadershipPreference::Observer && !self.non_voting,
-            durable: store.is_some(),
-            snapshots: sync.has_snapshots(),
-            snapshot_after: self.log_bytes.0,
-            log_tail: self.log_bytes.1,
-            digests: self.machine.digest().is_some(),
-            restartable: initial.is_known(),
-            timing,
-            max_voters: self.max_voters,
-            founders: founders.clone(),
-            require: self.require,
-            validators: self.validators.clone(),
-            ..GroupConfig::new(id, *self.key.secret())
-        };
-        let settings = config::GroupConfig {
-            id,
-            former: former_id,
-            schema: changing.map(|types| Arc::clone(types.schema())),
-            housekeeping,
-            key: self.key,
-            timing: self.timing,
-            predicate_types: self.predicate_types,
-            validators: self.validators,
-            max_voters: self.max_voters,
-            founders,
-            name: self.name,
-            retires_on_leave: self.retires_on_leave,
-            durable: store.is_some(),
-            store_dir,
-            clock: shared.clock.clone(),
-            reported: self.zone.is_none().then_some(Registry::topic::<M>),
-        };
-        let lock = Arc::new(MachineLock::new(self.machine));
-        let runner = Box::new(Runner::new(Arc::clone(&lock), sync, initial));
-        let any: Arc<dyn Any + Send + Sync> = Arc::<MachineLock<M>>::clone(&lock);
-        (Start { config, settings, machine_lock: any, runner, store, zone: self.zone }, lock)
     }
 }
 
 impl<M: StateMachine> fmt::Debug for GroupBuilder<'_, M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("GroupBuilder")
-            .field("key", &self.key)
-            .field("timing", &self.timing)
-            .field("max_voters", &self.max_voters)
-            .field("founders", &self.founders)
+            .field("key", &self.options.key)
+            .field("timing", &self.options.timing)
+            .field("max_voters", &self.options.max_voters)
+            .field("founders", &self.options.founders)
             .finish_non_exhaustive()
     }
 }

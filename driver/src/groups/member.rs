@@ -48,7 +48,7 @@ use super::{
         executor::{Executor, Resources, Spawner},
         jobs::{Job, Jobs, Work},
         latency::Queries,
-        runner::Run,
+        runner::Runner,
     },
     client::Client,
     config::GroupConfig as Settings,
@@ -72,7 +72,7 @@ pub(crate) struct Start {
     pub(crate) config: GroupConfig,
     pub(crate) settings: Settings,
     pub(crate) machine_lock: Arc<dyn Any + Send + Sync>,
-    pub(crate) runner: Box<dyn Run>,
+    pub(crate) runner: Box<Runner>,
     pub(crate) store: Option<Box<dyn LogStore>>,
     /// The group's zone. A group in a zone is not listed in this node's public discovery record.
     pub(crate) zone: Option<Zone>,
@@ -80,7 +80,7 @@ pub(crate) struct Start {
 
 /// The state machine runner and storage of a member that the event loop has not started yet.
 struct Idle {
-    runner: Box<dyn Run>,
+    runner: Box<Runner>,
     env: Environment,
     store: Option<Box<dyn LogStore>>,
 }

@@ -5,6 +5,7 @@ mod file_checks;
 mod inspect;
 
 use std::{
+    any::TypeId,
     collections::BTreeSet,
     io,
     path::Path,
@@ -27,10 +28,8 @@ use mosaik_proto::{
 
 use self::deletion::Deletions;
 use super::{
-    apply::machine_lock::MachineLock,
     member::{LocalMember, Start, handle_counts::Access, problem::Problem},
     persist::stored_groups::{Remains, StoredGroups},
-    state_machine::StateMachine,
 };
 use crate::{
     data_dir::{
@@ -103,20 +102,21 @@ impl Registry {
 
     /// Returns this node's member of a group and counts a new handle. Calls `start` if there is
     /// none.
-    pub(super) fn join<M: StateMachine>(
+    pub(super) fn join(
         &self,
         id: GroupId,
         access: Access,
-        start: impl FnOnce() -> (Start, Arc<MachineLock<M>>),
-    ) -> (Arc<LocalMember>, Arc<MachineLock<M>>) {
+        lock_type: TypeId,
+        start: impl FnOnce() -> Start,
+    ) -> Arc<LocalMember> {
         let shared = &self.shared;
-        if let Some(joined) = adopt(&lock(&self.groups), id, access) {
+        if let Some(joined) = adopt(&lock(&self.groups), id, access, lock_type) {
             return joined;
         }
         // This calls the state machine, so it runs without the lock, and another thread may be faster.
-        let (mut start, machine_lock) = start();
+        let mut start = start();
         let mut groups = lock(&self.groups);
-        if let Some(joined) = adopt(&groups, id, access) {
+        if let Some(joined) = adopt(&groups, id, access, lock_type) {
             drop(groups);
             return joined;
         }
@@ -134,7 +134,7 @@ impl Registry {
             // A member that is not advertised would bootstrap alone and never replicate.
             drop(groups);
             refuse(&member);
-            return (member, machine_lock);
+            return member;
         }
         // If a previous member is still leaving, the event loop starts this one afterwards.
         let previous = groups.insert(id, Arc::clone(&member));
@@ -154,7 +154,7 @@ impl Registry {
         if !running {
             member.shut_down();
         }
-        (member, machine_lock)
+        member
     }
 
     /// Removes a member that has left and stops advertising its group, unless the node has
@@ -268,19 +268,19 @@ impl Registry {
 }
 
 /// Counts another handle of the group's member, if there is one that is not leaving.
-fn adopt<M: StateMachine>(
+fn adopt(
     groups: &SortedMap<GroupId, Arc<LocalMember>>,
     id: GroupId,
     access: Access,
-) -> Option<(Arc<LocalMember>, Arc<MachineLock<M>>)> {
+    lock_type: TypeId,
+) -> Option<Arc<LocalMember>> {
     let member = groups.get(&id).filter(|member| member.adopt(access))?;
-    let machine_lock = Arc::clone(&member.machine_lock).downcast::<MachineLock<M>>();
-    let machine_lock = machine_lock.unwrap_or_else(|_| {
+    if (*member.machine_lock).type_id() != lock_type {
         member.leave(access);
         panic!("this node has already joined group {id} with a state machine of a different type");
-    });
+    }
     member.out.notify();
-    Some((Arc::clone(member), machine_lock))
+    Some(Arc::clone(member))
 }
 
 /// GRP-01: lists a group in this node's discovery record. If the record is full, legacy ids and key

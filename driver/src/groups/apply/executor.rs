@@ -22,7 +22,7 @@ use super::{
     environment::Environment,
     jobs::{Job, Work},
     latency::Latency,
-    runner::{Run, WorkResult},
+    runner::{Runner, WorkResult},
 };
 use crate::{
     groups::{client::read_queue::ReadOutcome, persist::store::Store},
@@ -37,7 +37,7 @@ const LINGER: Duration = Duration::from_millis(200);
 /// Runs the jobs of one group, in a task or on a blocking thread.
 pub(crate) struct Executor {
     resources: Resources,
-    runner: Box<dyn Run>,
+    runner: Box<Runner>,
     /// Jobs that were taken from the queue and have not started.
     next: VecDeque<Job>,
     wakers: Vec<Waker>,
@@ -74,7 +74,7 @@ impl Executor {
     /// Creates an executor and spawns it as a task.
     pub(crate) fn start(
         resources: Resources,
-        runner: Box<dyn Run>,
+        runner: Box<Runner>,
         machines: Machines,
         spawner: Spawner,
     ) {

@@ -1,12 +1,15 @@
 //! The state to which a state machine returns when its member's log is discarded.
 
-use super::panics::guarded;
-use crate::groups::state_machine::{Image, StateMachine, StateSync};
+use super::{
+    erased::{ErasedMachine, ErasedSync},
+    panics::guarded,
+};
+use crate::groups::state_machine::Image;
 
 /// The source of an empty state machine.
-pub(crate) enum InitialState<M> {
-    /// The result of [`StateMachine::fresh`].
-    Fresh(M),
+pub(crate) enum InitialState {
+    /// The result of `StateMachine::fresh`.
+    Fresh(Box<dyn ErasedMachine>),
     /// A snapshot of the state machine that the group was joined with, if `fresh` returned `None`.
     /// It is serialized only when it is needed.
     Frozen(Image),
@@ -14,9 +17,9 @@ pub(crate) enum InitialState<M> {
     Unknown,
 }
 
-impl<M: StateMachine> InitialState<M> {
+impl InitialState {
     /// Captures the state of a machine that has applied nothing.
-    pub(crate) fn of(machine: &M, sync: &M::StateSync) -> Self {
+    pub(crate) fn of(machine: &dyn ErasedMachine, sync: &dyn ErasedSync) -> Self {
         let frozen = || {
             let image = sync.has_snapshots().then(|| guarded(|| sync.freeze(machine)))?;
             image.ok()?.ok().map(Self::Frozen)
@@ -29,7 +32,11 @@ impl<M: StateMachine> InitialState<M> {
     }
 
     /// Creates an empty state machine with the configuration of `current`.
-    pub(super) fn create(&mut self, current: &M, sync: &M::StateSync) -> Option<M> {
+    pub(super) fn create(
+        &mut self,
+        current: &dyn ErasedMachine,
+        sync: &dyn ErasedSync,
+    ) -> Option<Box<dyn ErasedMachine>> {
         match std::mem::replace(self, Self::Unknown) {
             Self::Fresh(machine) => {
                 *self =

@@ -15,10 +15,10 @@ use mosaik_proto::{
 
 /// A state machine and its applied index, behind a read-write lock.
 #[derive(Debug)]
-pub(crate) struct MachineLock<M> {
-    state: RwLock<State<M>>,
+pub(crate) struct MachineLock<M: ?Sized> {
     /// The number of queries that are waiting for the lock.
     readers: AtomicUsize,
+    state: RwLock<State<M>>,
 }
 
 /// The maximum number of times that a thread yields while it waits for the lock or for readers.
@@ -26,11 +26,11 @@ const YIELDS: usize = 256;
 
 /// The state machine and its progress, as guarded by [`MachineLock`].
 #[derive(Debug)]
-pub(crate) struct State<M> {
-    pub(crate) machine: M,
+pub(crate) struct State<M: ?Sized> {
     pub(crate) applied: Cursor,
     /// The reason why the state machine has stopped applying commands, if it has.
     pub(crate) failed: Option<Arc<str>>,
+    pub(crate) machine: M,
 }
 
 impl<M> MachineLock<M> {
@@ -39,7 +39,9 @@ impl<M> MachineLock<M> {
         let state = RwLock::new(State { machine, applied, failed: None });
         Self { state, readers: AtomicUsize::new(0) }
     }
+}
 
+impl<M: ?Sized> MachineLock<M> {
     /// Blocks until the read lock is acquired. Panics of the state machine are caught while the
     /// lock is held, so they do not poison it.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State<M>> {

@@ -1,27 +1,22 @@
 //! Calls a group's state machine to apply commands, take snapshots and restore them.
 
-use std::{
-    cell::{Cell, RefCell},
-    marker::PhantomData,
-    sync::{Arc, RwLockWriteGuard},
-};
+use std::sync::{Arc, RwLockWriteGuard};
 
 use bytes::Bytes;
 use mosaik_host::internal::allocator;
 use mosaik_proto::{
-    Digest, NetworkId,
+    Digest,
     groups::{Applying, Cursor, FrozenHead, Index, Input, InstallFault},
-    ids::GroupId,
     internal::invariants::Pace,
     limits,
-    raft::{LogIndex, Snapshot, Term},
-    streams::item,
+    raft::{LogIndex, Snapshot},
     time::Instant,
 };
-use mosaik_storage::internal::Background;
 
 use super::{
-    environment::{Environment, Size},
+    commands::{Commands, Context},
+    environment::Environment,
+    erased::{ErasedMachine, ErasedSync},
     initial_state::InitialState,
     jobs::{Source, Work},
     machine_lock::{MachineLock, State},
@@ -32,13 +27,8 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
-    datum::Datum,
-    groups::{
-        persist::snapshot_chunks::Chunker,
-        state_machine::{ApplyContext, StateMachine, StateSync},
-    },
+    groups::{persist::snapshot_chunks::Chunker, state_machine::ApplyContext},
     storage::{Loaded, SnapshotReader},
-    telemetry::trace::{Entered, Operation},
 };
 
 /// The result of running one piece of work.
@@ -51,20 +41,11 @@ pub(crate) enum WorkResult {
     LockBusy(Work),
 }
 
-/// A type-erased [`Runner`].
-pub(crate) trait Run: Send {
-    /// Runs one piece of work. Waits for slow queries only if `may_block` is true.
-    fn perform(&mut self, work: Work, env: &Environment, may_block: bool) -> WorkResult;
-
-    /// Returns the state machine's response to the command at this log index, if it is cached.
-    fn answer(&self, at: Index) -> Option<EncodedResponse>;
-}
-
 /// Drives a state machine: applies commands, takes and restores snapshots, and resets it.
-pub(crate) struct Runner<M: StateMachine> {
-    machine_lock: Arc<MachineLock<M>>,
-    sync: M::StateSync,
-    initial: InitialState<M>,
+pub(crate) struct Runner {
+    machine_lock: Arc<MachineLock<dyn ErasedMachine>>,
+    sync: Box<dyn ErasedSync>,
+    initial: InitialState,
     /// True if the state machine has applied nothing since it was created.
     untouched: bool,
     slice: TimeSlice,
@@ -77,19 +58,19 @@ pub(crate) struct Runner<M: StateMachine> {
 }
 
 /// A state machine that was restored from a snapshot.
-struct Restored<M> {
+struct Restored {
     head: FrozenHead,
-    machine: M,
+    machine: Box<dyn ErasedMachine>,
     last: LogIndex,
     at: Cursor,
     answers: ResponseCache,
 }
 
-impl<M: StateMachine> Runner<M> {
+impl Runner {
     pub(crate) fn new(
-        machine_lock: Arc<MachineLock<M>>,
-        sync: M::StateSync,
-        initial: InitialState<M>,
+        machine_lock: Arc<MachineLock<dyn ErasedMachine>>,
+        sync: Box<dyn ErasedSync>,
+        initial: InitialState,
     ) -> Self {
         let slice = TimeSlice::new();
         let answers = ResponseCache::default();
@@ -108,6 +89,35 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
+    /// Runs one piece of work. Waits for slow queries only if `may_block` is true.
+    pub(crate) fn perform(&mut self, work: Work, env: &Environment, may_block: bool) -> WorkResult {
+        match work {
+            Work::Apply(run) => {
+                let result = self.apply(run, env, may_block);
+                self.machine_lock.yield_to_readers();
+                return result;
+            }
+            Work::TakeSnapshot { epoch, snapshot, head } => {
+                self.take_snapshot(epoch, *snapshot, head, env);
+                // Run upkeep, so that the state machine can resubmit commands that compaction
+                // removes.
+                self.timers.set(env.now(), env);
+            }
+            Work::Install { source, digest } => self.install(source, digest, env),
+            Work::Restore { source, loaded } => self.load(&source, *loaded, env),
+            Work::Upkeep(at) => return self.run_upkeep(at, env, may_block),
+            Work::Digest(at) => self.digest(at, env),
+            Work::ReadChunk { read, last, chunk } => env.read_chunk(read, last, chunk),
+            Work::Reset => self.reset(env),
+        }
+        WorkResult::Done
+    }
+
+    /// Returns the state machine's response to the command at this log index, if it is cached.
+    pub(crate) fn answer(&self, at: Index) -> Option<EncodedResponse> {
+        self.answers.get(at)
+    }
+
     /// Applies commands until the time slice runs out, and returns the remainder.
     fn apply(&mut self, run: Applying, env: &Environment, may_block: bool) -> WorkResult {
         let machine_lock = Arc::clone(&self.machine_lock);
@@ -119,7 +129,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Passes a gap, or commands that must not be applied.
-    fn skip(state: &mut State<M>, run: &Applying, env: &Environment) {
+    fn skip(state: &mut State<dyn ErasedMachine>, run: &Applying, env: &Environment) {
         if run.first > state.applied.index().next() {
             env.snapshots.store.set_gap_end(run.first);
             if state.applied.index().is_zero() {
@@ -133,7 +143,7 @@ impl<M: StateMachine> Runner<M> {
 
     fn apply_to(
         &mut self,
-        state: &mut State<M>,
+        state: &mut State<dyn ErasedMachine>,
         run: Applying,
         env: &Environment,
     ) -> Option<Applying> {
@@ -148,32 +158,12 @@ impl<M: StateMachine> Runner<M> {
         if !std::mem::take(&mut self.interrupted) {
             self.answers.trim();
         }
-        let context = Context {
-            before: Cell::new(state.applied),
-            at: Cell::new(Cursor::new(run.term, run.first)),
-            group: env.out.group,
-            network: env.network,
-            responses: RefCell::default(),
-            background: env.background.clone(),
-        };
+        let context = Context::new(state.applied, &run, env);
         self.slice.begin(env.now());
-        let mut commands = Commands {
-            data: &run.data,
-            at: 0,
-            next: run.first,
-            over: false,
-            context: &context,
-            slice: &mut self.slice,
-            env,
-            decode_error: None,
-            span: Entered::default(),
-            command: PhantomData,
-        };
-        let machine = &mut state.machine;
-        let applied = guarded(|| machine.apply_batch(&mut commands, &context));
-        commands.leave_span();
-        let (at, decode_error) = (commands.at, commands.decode_error.take());
-        context.responses.take().into_iter().for_each(|(at, it)| self.answers.push(at, it));
+        let mut commands = Commands::new(&run, &context, &mut self.slice, env);
+        let applied = guarded(|| state.machine.apply(&mut commands));
+        let (at, decode_error) = commands.finish();
+        context.take_responses().into_iter().for_each(|(at, it)| self.answers.push(at, it));
         let idle = || (at == 0).then(|| "`apply_batch` consumed no command".to_owned());
         if let Some(why) = applied.err().or(decode_error).or_else(idle) {
             let at = LogIndex(run.entry.0 + (context.index().0 - run.first.0));
@@ -190,16 +180,16 @@ impl<M: StateMachine> Runner<M> {
         let bytes = run.cost() - rest.as_ref().map_or(0, Applying::cost);
         state.applied = Cursor::new(run.term, Index(last));
         env.applied(state.applied, through, bytes);
-        env.report_size(|| size(&state.machine), false);
+        env.report_size(|| state.machine.size(), false);
         self.interrupted = rest.is_some();
         if rest.is_none() {
-            self.timers.run_upkeep(&mut state.machine, env);
+            state.machine.run_upkeep(&mut self.timers, env);
         }
         rest
     }
 
     /// The call is not [`guarded`]: a violation must end the simulation, not fence one member.
-    fn check_invariants(&mut self, state: &State<M>, env: &Environment) {
+    fn check_invariants(&mut self, state: &State<dyn ErasedMachine>, env: &Environment) {
         if env.background.checks_invariants() && state.failed.is_none() {
             self.invariant_checks.after_step(|check| state.machine.assert_invariants(check));
         }
@@ -212,7 +202,7 @@ impl<M: StateMachine> Runner<M> {
         let Some(mut state) = state else { return WorkResult::LockBusy(Work::Upkeep(at)) };
         self.timers.on_fired(at);
         if state.failed.is_none() {
-            self.timers.run_upkeep(&mut state.machine, env);
+            state.machine.run_upkeep(&mut self.timers, env);
         }
         WorkResult::Done
     }
@@ -228,13 +218,13 @@ impl<M: StateMachine> Runner<M> {
         if self.untouched && state.failed.is_none() {
             return;
         }
-        let Some(fresh) = self.initial.create(&state.machine, &self.sync) else {
+        let Some(fresh) = self.initial.create(&state.machine, &*self.sync) else {
             let why = "its log was discarded, and it cannot be reset; restart the program, and implement `StateMachine::fresh` so that it recovers by itself";
             state.failed.get_or_insert_with(|| why.into());
             return env.published.fence(why);
         };
-        let old = std::mem::replace(&mut state.machine, fresh);
-        env.report_size(|| size(&state.machine), false);
+        let old = state.machine.replace(fresh);
+        env.report_size(|| state.machine.size(), false);
         self.untouched = true;
         state.failed = None;
         env.published.unfence();
@@ -248,7 +238,7 @@ impl<M: StateMachine> Runner<M> {
         let last = snapshot.last.index;
         let image = {
             let state = self.machine_lock.read();
-            env.report_size(|| size(&state.machine), true);
+            env.report_size(|| state.machine.size(), true);
             match &state.failed {
                 Some(why) => Err(why.to_string()),
                 None => guarded(|| self.sync.freeze(&state.machine)).and_then(|image| image),
@@ -266,7 +256,11 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Creates a state machine from a snapshot.
-    fn restore(&self, current: &M, reader: &dyn SnapshotReader) -> Result<Restored<M>, Undecoded> {
+    fn restore(
+        &self,
+        current: &dyn ErasedMachine,
+        reader: &dyn SnapshotReader,
+    ) -> Result<Restored, Undecoded> {
         let Decoded { head, machine, answers } = snapshot_stream::decode(reader, |bytes| {
             guarded(|| self.sync.restore_from(current, bytes))?
         })?;
@@ -278,8 +272,8 @@ impl<M: StateMachine> Runner<M> {
     /// Replaces the current state machine with the restored one.
     fn replace(
         &mut self,
-        mut state: RwLockWriteGuard<'_, State<M>>,
-        restored: Restored<M>,
+        mut state: RwLockWriteGuard<'_, State<dyn ErasedMachine>>,
+        restored: Restored,
         env: &Environment,
     ) {
         let Restored { machine, last, at, answers, .. } = restored;
@@ -289,9 +283,9 @@ impl<M: StateMachine> Runner<M> {
         if at.index().0 >= limits::RESTORE_GAP {
             env.snapshots.store.set_gap_end(at.index());
         }
-        let old = std::mem::replace(&mut state.machine, machine);
-        env.report_size(|| size(&state.machine), true);
-        self.timers.run_upkeep(&mut state.machine, env);
+        let old = state.machine.replace(machine);
+        env.report_size(|| state.machine.size(), true);
+        state.machine.run_upkeep(&mut self.timers, env);
         self.check_invariants(&state, env);
         drop(state);
         self.untouched = false;
@@ -361,53 +355,20 @@ impl<M: StateMachine> Runner<M> {
     }
 }
 
-impl<M: StateMachine> Run for Runner<M> {
-    fn perform(&mut self, work: Work, env: &Environment, may_block: bool) -> WorkResult {
-        match work {
-            Work::Apply(run) => {
-                let result = self.apply(run, env, may_block);
-                self.machine_lock.yield_to_readers();
-                return result;
-            }
-            Work::TakeSnapshot { epoch, snapshot, head } => {
-                self.take_snapshot(epoch, *snapshot, head, env);
-                // Run upkeep, so that the state machine can resubmit commands that compaction
-                // removes.
-                self.timers.set(env.now(), env);
-            }
-            Work::Install { source, digest } => self.install(source, digest, env),
-            Work::Restore { source, loaded } => self.load(&source, *loaded, env),
-            Work::Upkeep(at) => return self.run_upkeep(at, env, may_block),
-            Work::Digest(at) => self.digest(at, env),
-            Work::ReadChunk { read, last, chunk } => env.read_chunk(read, last, chunk),
-            Work::Reset => self.reset(env),
-        }
-        WorkResult::Done
-    }
-
-    fn answer(&self, at: Index) -> Option<EncodedResponse> {
-        self.answers.get(at)
-    }
-}
-
-fn size(machine: &impl StateMachine) -> Option<Size> {
-    Some(Size { bytes: machine.live_bytes()?, entries: machine.live_entries() })
-}
-
 /// MEM-06: frees the content if the memory cannot hold it beside that of a snapshot. Returns the lock
 /// in that case, so that nothing reads the state until it is restored.
-fn free_for_restore<'a, M: StateMachine>(
-    machine_lock: &'a MachineLock<M>,
+fn free_for_restore<'a>(
+    machine_lock: &'a MachineLock<dyn ErasedMachine>,
     source: &Source,
     env: &Environment,
-) -> Option<RwLockWriteGuard<'a, State<M>>> {
+) -> Option<RwLockWriteGuard<'a, State<dyn ErasedMachine>>> {
     let is_cancelled = source.epoch != env.snapshots.epoch();
     if is_cancelled || env.snapshots.store.space.fits_restore(source.reader.bytes()) {
         return None;
     }
     let mut state = machine_lock.write();
     let empty = state.machine.without_content()?;
-    let old = std::mem::replace(&mut state.machine, empty);
+    let old = state.machine.replace(empty);
     // The application's `drop` may panic.
     let _ = guarded(|| drop(old));
     allocator::trim_now();
@@ -424,117 +385,4 @@ fn remaining_commands(run: &Applying, at: usize, last: Index) -> Option<Applying
         data: run.data.slice(at..),
         ..*run
     })
-}
-
-/// An iterator that decodes committed commands until the time slice runs out.
-struct Commands<'a, C> {
-    data: &'a [u8],
-    at: usize,
-    next: Index,
-    over: bool,
-    context: &'a Context,
-    slice: &'a mut TimeSlice,
-    env: &'a Environment,
-    /// The error, if a command could not be decoded.
-    decode_error: Option<String>,
-    /// The tracing span of the command that was returned last.
-    span: Entered,
-    command: PhantomData<fn() -> C>,
-}
-
-impl<C> Commands<'_, C> {
-    fn leave_span(&mut self) {
-        self.span = Entered::default();
-    }
-}
-
-impl<C: Datum> Iterator for Commands<'_, C> {
-    type Item = C;
-
-    fn next(&mut self) -> Option<C> {
-        self.leave_span();
-        self.over |= self.at == self.data.len();
-        // Each time slice applies at least one command.
-        self.over |= self.at > 0 && self.slice.is_over(|| self.env.now());
-        if self.over {
-            return None;
-        }
-        self.context.step(self.next);
-        self.span = self.env.callers.tracer.resume(Operation::Apply, 0, self.next.0).enter();
-        self.next = self.next.next();
-        let decoded = item::locate(self.data, self.at).map_err(|error| error.to_string()).and_then(
-            |(start, length)| {
-                self.at = start + length;
-                let bytes = &self.data[start..self.at];
-                C::decode(bytes)
-                    .map_err(|error| format!("a committed command cannot be decoded: {error}"))
-            },
-        );
-        match decoded {
-            Ok(command) => Some(command),
-            Err(why) => {
-                self.over = true;
-                self.decode_error = Some(why);
-                None
-            }
-        }
-    }
-}
-
-/// The [`ApplyContext`] that tracks the current command and collects responses.
-struct Context {
-    before: Cell<Cursor>,
-    at: Cell<Cursor>,
-    group: GroupId,
-    network: NetworkId,
-    responses: RefCell<Vec<(Index, EncodedResponse)>>,
-    background: Background,
-}
-
-impl Context {
-    fn step(&self, index: Index) {
-        let at = self.at.get();
-        if index > at.index() {
-            self.before.set(at);
-            self.at.set(Cursor::new(at.term(), index));
-        }
-    }
-}
-
-impl ApplyContext for Context {
-    fn index(&self) -> Index {
-        self.at.get().index()
-    }
-
-    fn committed(&self) -> Cursor {
-        self.before.get()
-    }
-
-    fn log_position(&self) -> Cursor {
-        self.at.get()
-    }
-
-    fn current_term(&self) -> Term {
-        self.at.get().term()
-    }
-
-    fn group_id(&self) -> &GroupId {
-        &self.group
-    }
-
-    fn network_id(&self) -> &NetworkId {
-        &self.network
-    }
-
-    fn say(&self, answer: Option<Bytes>) {
-        self.responses.borrow_mut().push((self.index(), answer.map(Into::into)));
-    }
-
-    fn discard(&self, value: Box<dyn Send>) {
-        self.background.run(move || {
-            // The application's `drop` may panic.
-            let _ = guarded(|| drop(value));
-            allocator::trim_now();
-        });
-    }
 }

@@ -61,12 +61,14 @@ impl<M: StateMachine> GroupUpgrade<M> for Group<M> {
             };
             upgrade.spawn()
         });
-        let attempted = Arc::clone(attempted);
-        let offline = self.when.offline();
-        Box::pin(async move {
-            select(pin!(attempted.until(|is_over| is_over.then_some(()))), offline).await;
-        })
+        first_attempt(Arc::clone(attempted), self.when.offline())
     }
+}
+
+fn first_attempt(attempted: Arc<Watched<bool>>, offline: GroupFuture<()>) -> GroupFuture<()> {
+    Box::pin(async move {
+        select(pin!(attempted.until(|is_over| is_over.then_some(()))), offline).await;
+    })
 }
 
 /// An upgrade, without the type of the state machine.

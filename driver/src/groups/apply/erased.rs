@@ -1,0 +1,129 @@
+//! State machines without their types, so that the code that joins and runs them is compiled once.
+
+use std::{any::Any, io::BufRead, iter, mem, sync::Arc};
+
+use mosaik_proto::{Digest, UniqueId, internal::invariants::Check};
+
+use super::{
+    commands::Commands,
+    environment::{Environment, Size},
+    maintenance_timers::UpkeepTimers,
+};
+use crate::{
+    data_dir::schema::Versioned,
+    groups::state_machine::{Image, LeadershipPreference, StateMachine, StateSync},
+};
+
+const ONE_TYPE: &str = "all state machines of a member have one type";
+
+/// A [`StateMachine`] of any type.
+pub(crate) trait ErasedMachine: Any + Send + Sync {
+    fn signature(&self) -> UniqueId;
+    fn state_sync(&self) -> Box<dyn ErasedSync>;
+    fn leadership_preference(&self) -> LeadershipPreference;
+    fn versioned(&self) -> Option<Arc<dyn Versioned>>;
+    fn digest(&self) -> Option<Digest>;
+    fn size(&self) -> Option<Size>;
+    fn assert_invariants(&self, check: &Check);
+    fn fresh(&self) -> Option<Box<dyn ErasedMachine>>;
+    fn without_content(&self) -> Option<Box<dyn ErasedMachine>>;
+    fn apply(&mut self, commands: &mut Commands<'_>);
+    fn run_upkeep(&mut self, timers: &mut UpkeepTimers, env: &Environment);
+
+    /// Takes the state of a machine of the same type, and returns the old state.
+    fn replace(&mut self, other: Box<dyn ErasedMachine>) -> Box<dyn ErasedMachine>;
+}
+
+impl<M: StateMachine> ErasedMachine for M {
+    fn signature(&self) -> UniqueId {
+        StateMachine::signature(self)
+    }
+
+    fn state_sync(&self) -> Box<dyn ErasedSync> {
+        Box::new(StateMachine::state_sync(self))
+    }
+
+    fn leadership_preference(&self) -> LeadershipPreference {
+        StateMachine::leadership_preference(self)
+    }
+
+    fn versioned(&self) -> Option<Arc<dyn Versioned>> {
+        StateMachine::versioned(self)
+    }
+
+    fn digest(&self) -> Option<Digest> {
+        StateMachine::digest(self)
+    }
+
+    fn size(&self) -> Option<Size> {
+        Some(Size { bytes: self.live_bytes()?, entries: self.live_entries() })
+    }
+
+    fn assert_invariants(&self, check: &Check) {
+        StateMachine::assert_invariants(self, check);
+    }
+
+    fn fresh(&self) -> Option<Box<dyn ErasedMachine>> {
+        StateMachine::fresh(self).map(erase)
+    }
+
+    fn without_content(&self) -> Option<Box<dyn ErasedMachine>> {
+        StateMachine::without_content(self).map(erase)
+    }
+
+    fn apply(&mut self, commands: &mut Commands<'_>) {
+        let context = commands.context;
+        self.apply_batch(iter::from_fn(|| commands.decode_next()), context);
+    }
+
+    fn run_upkeep(&mut self, timers: &mut UpkeepTimers, env: &Environment) {
+        timers.run_upkeep(self, env);
+    }
+
+    fn replace(&mut self, mut other: Box<dyn ErasedMachine>) -> Box<dyn ErasedMachine> {
+        mem::swap(self, <dyn Any>::downcast_mut(&mut *other).expect(ONE_TYPE));
+        other
+    }
+}
+
+/// A [`StateSync`] of any type.
+pub(crate) trait ErasedSync: Send {
+    fn signature(&self) -> UniqueId;
+    fn has_snapshots(&self) -> bool;
+    fn freeze(&self, machine: &dyn ErasedMachine) -> Result<Image, String>;
+    fn restore_from(
+        &self,
+        like: &dyn ErasedMachine,
+        reader: &mut dyn BufRead,
+    ) -> Result<Box<dyn ErasedMachine>, String>;
+}
+
+impl<S: StateSync> ErasedSync for S {
+    fn signature(&self) -> UniqueId {
+        StateSync::signature(self)
+    }
+
+    fn has_snapshots(&self) -> bool {
+        StateSync::has_snapshots(self)
+    }
+
+    fn freeze(&self, machine: &dyn ErasedMachine) -> Result<Image, String> {
+        StateSync::freeze(self, typed(machine))
+    }
+
+    fn restore_from(
+        &self,
+        like: &dyn ErasedMachine,
+        reader: &mut dyn BufRead,
+    ) -> Result<Box<dyn ErasedMachine>, String> {
+        StateSync::restore_from(self, typed(like), reader).map(erase)
+    }
+}
+
+fn erase(machine: impl StateMachine) -> Box<dyn ErasedMachine> {
+    Box::new(machine)
+}
+
+fn typed<M: StateMachine>(machine: &dyn ErasedMachine) -> &M {
+    <dyn Any>::downcast_ref(machine).expect(ONE_TYPE)
+}

@@ -1,0 +1,261 @@
+//! Joins a group with the options that its builder has collected.
+
+use std::{
+    any::{Any, TypeId},
+    path::PathBuf,
+    sync::Arc,
+};
+
+use mosaik_proto::{
+    groups::{ConsensusConfig, GroupConfig, GroupKey},
+    ids::GroupId,
+    inspect::Topic,
+    internal::Housekeeping,
+    limits,
+    raft::Founders,
+    streams::Predicate,
+    tickets::{TicketValidator, Zone},
+};
+use mosaik_storage::internal::WalExt as _;
+
+use super::{
+    apply::{
+        erased::{ErasedMachine, ErasedSync},
+        initial_state::InitialState,
+        machine_lock::MachineLock,
+        runner::Runner,
+    },
+    config,
+    guards::Guards,
+    member::{LocalMember, Start, handle_counts::Access},
+    persist::{legacy_id::LegacyId, store_dir::StoreDir},
+    registry::Registry,
+    state_machine::{LeadershipPreference, StateMachine},
+};
+use crate::{
+    data_dir::store_label::{About, Label, StoreKind},
+    storage::{LogStore, Wal},
+};
+
+/// The part of a builder that does not depend on the type of its state machine.
+pub(super) struct JoinOptions {
+    pub(super) key: GroupKey,
+    pub(super) store: StorageChoice,
+    pub(super) timing: ConsensusConfig,
+    pub(super) max_voters: usize,
+    /// `None` selects the node's default.
+    pub(super) founders: Option<Founders>,
+    pub(super) name: Option<Arc<str>>,
+    pub(super) non_voting: bool,
+    pub(super) retires_on_leave: bool,
+    pub(super) require: Predicate,
+    pub(super) predicate_types: Vec<TypeId>,
+    pub(super) validators: Vec<Arc<dyn TicketValidator>>,
+    pub(super) zone: Option<Zone>,
+    /// The log size in bytes that triggers a snapshot, and the size that is kept after compaction.
+    pub(super) log_bytes: (u64, u64),
+}
+
+impl JoinOptions {
+    pub(super) fn new(key: GroupKey, registry: &Registry) -> Self {
+        let default_log_bytes = (limits::SNAPSHOT_AFTER_BYTES, limits::LOG_TAIL_BYTES);
+        Self {
+            key,
+            store: StorageChoice::NodeDataDir,
+            timing: registry.shared.timing.clone(),
+            max_voters: limits::MAX_VOTERS,
+            founders: None,
+            name: None,
+            non_voting: false,
+            retires_on_leave: false,
+            require: Predicate::everybody(),
+            predicate_types: Vec::new(),
+            validators: Vec::new(),
+            zone: None,
+            log_bytes: registry.log_bytes.unwrap_or(default_log_bytes),
+        }
+    }
+
+    /// Starts a member with this state machine, or drops it if the node has joined already.
+    pub(super) fn join(
+        mut self,
+        registry: &Registry,
+        new: NewMachine,
+    ) -> (Arc<LocalMember>, Access) {
+        if let Some(zone) = &self.zone {
+            self.key = GroupKey::new(zone.id_of(self.key.secret()));
+            self.validators.extend_from_slice(zone.validators());
+        }
+        let state = new.lock.read();
+        let machine = &state.machine;
+        let sync = machine.state_sync();
+        let id = self.key.group_of(&machine.signature());
+        let preference = machine.leadership_preference();
+        drop(state);
+        let access = match preference {
+            LeadershipPreference::Observer => Access::Read,
+            _ if self.non_voting => Access::Write,
+            _ => Access::Vote,
+        };
+        let guards = Guards {
+            predicate_types: self.predicate_types.clone(),
+            validators: self.validators.clone(),
+            founders: self.founders.clone(),
+        };
+        let lock_type = (*new.typed_lock).type_id();
+        let member = registry.join(id, access, lock_type, || {
+            #[cfg(feature = "conformance")]
+            let this = self.with_simulated_store(registry, &id);
+            #[cfg(not(feature = "conformance"))]
+            let this = self;
+            this.start(registry, id, &new, sync, preference)
+        });
+        guards.warn_if_ignored(&member.settings);
+        (member, access)
+    }
+
+    /// Uses the simulator's storage if there is one and the application chose no other.
+    #[cfg(feature = "conformance")]
+    fn with_simulated_store(mut self, registry: &Registry, id: &GroupId) -> Self {
+        if let (StorageChoice::NodeDataDir, Some(stores)) = (&self.store, &registry.stores) {
+            self.log_bytes = stores.log_bytes();
+            self.store = StorageChoice::Store(stores.store(id));
+        }
+        self
+    }
+
+    /// Returns the settings from which release 0.1.0 derived the group's id. That release had
+    /// no node-wide default for founders.
+    fn former(&self, machine: &dyn ErasedMachine, sync: &dyn ErasedSync) -> LegacyId {
+        LegacyId {
+            key: self.key,
+            machine: machine.signature(),
+            sync: sync.signature(),
+            timing: self.timing.clone(),
+            founders: self.founders.clone().unwrap_or(Founders::Anybody),
+            validators: self.validators.clone(),
+        }
+    }
+
+    /// Returns the description to record in the group's store.
+    fn about(&self, registry: &Registry) -> About {
+        let kind = self.zone.as_ref().map(|_| StoreKind::Zoned);
+        About::new(registry.shared.network, self.name.as_deref(), kind)
+    }
+
+    fn start(
+        self,
+        registry: &Registry,
+        id: GroupId,
+        new: &NewMachine,
+        sync: Box<dyn ErasedSync>,
+        preference: LeadershipPreference,
+    ) -> Start {
+        let state = new.lock.read();
+        let machine = &state.machine;
+        let former = self.former(machine, &*sync);
+        let about = self.about(registry);
+        let types = machine.versioned();
+        let changing = types.clone().filter(|types| types.can_change());
+        let housekeeping = types.as_ref().and_then(|types| Housekeeping::of_type(types.name()));
+        let former_id =
+            changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
+        let (shared, label) = (&registry.shared, Label::new(&self.key, machine.signature()));
+        let (store, store_dir) = self.store.open(registry, label, |path| {
+            StoreDir::new(path, former, Arc::clone(&registry.labels)).typed(types).described(about)
+        });
+        if let Err(why) = self.timing.check() {
+            tracing::warn!(group = %id, %why, "invalid consensus timing; this member stays offline");
+        }
+        let initial = InitialState::of(machine, &*sync);
+        let mut timing = self.timing.clone();
+        if let LeadershipPreference::Reluctant { factor } = preference {
+            timing.election_timeout = timing.election_timeout.saturating_mul(factor.max(1));
+        }
+        let founders = self.founders.unwrap_or_else(|| shared.founders.clone());
+        let config = GroupConfig {
+            can_vote: preference != LeadershipPreference::Observer && !self.non_voting,
+            durable: store.is_some(),
+            snapshots: sync.has_snapshots(),
+            snapshot_after: self.log_bytes.0,
+            log_tail: self.log_bytes.1,
+            digests: machine.digest().is_some(),
+            restartable: initial.is_known(),
+            timing,
+            max_voters: self.max_voters,
+            founders: founders.clone(),
+            require: self.require,
+            validators: self.validators.clone(),
+            ..GroupConfig::new(id, *self.key.secret())
+        };
+        let settings = config::GroupConfig {
+            id,
+            former: former_id,
+            schema: changing.map(|types| Arc::clone(types.schema())),
+            housekeeping,
+            key: self.key,
+            timing: self.timing,
+            predicate_types: self.predicate_types,
+            validators: self.validators,
+            max_voters: self.max_voters,
+            founders,
+            name: self.name,
+            retires_on_leave: self.retires_on_leave,
+            durable: store.is_some(),
+            store_dir,
+            clock: shared.clock.clone(),
+            reported: self.zone.is_none().then_some(new.topic),
+        };
+        let runner = Box::new(Runner::new(Arc::clone(&new.lock), sync, initial));
+        let machine_lock = Arc::clone(&new.typed_lock);
+        Start { config, settings, machine_lock, runner, store, zone: self.zone }
+    }
+}
+
+/// A state machine that has not joined its group yet.
+pub(super) struct NewMachine {
+    lock: Arc<MachineLock<dyn ErasedMachine>>,
+    /// The same lock, from which handles recover the type.
+    typed_lock: Arc<dyn Any + Send + Sync>,
+    topic: fn(GroupId, &dyn Any) -> Topic,
+}
+
+impl NewMachine {
+    pub(super) fn new<M: StateMachine>(machine: M) -> Self {
+        let lock = Arc::new(MachineLock::new(machine));
+        Self { typed_lock: Arc::<MachineLock<M>>::clone(&lock), lock, topic: Registry::topic::<M> }
+    }
+}
+
+/// Where a member stores its log.
+pub(super) enum StorageChoice {
+    /// The log is stored in the node's data directory, or in memory if the node has none.
+    NodeDataDir,
+    Memory,
+    /// The log is stored in a subdirectory of this directory, named after the group's id.
+    Directory(PathBuf),
+    /// The log is stored in a write-ahead log that the application supplied for this group.
+    Wal(Box<Wal>),
+    Store(Box<dyn LogStore>),
+}
+
+impl StorageChoice {
+    /// Returns the member's store, and its directory if that is within a data directory.
+    fn open(
+        self,
+        registry: &Registry,
+        label: Label,
+        store_dir: impl FnOnce(PathBuf) -> StoreDir,
+    ) -> (Option<Box<dyn LogStore>>, Option<PathBuf>) {
+        let data_dir = match self {
+            Self::NodeDataDir => registry.shared.data_dir.as_ref().map(|it| it.dir().to_owned()),
+            Self::Memory => None,
+            Self::Directory(path) => Some(path),
+            Self::Wal(wal) => return (Some(Box::new(wal.owned_by(Box::new(label)))), None),
+            Self::Store(store) => return (Some(store), None),
+        };
+        let Some(dir) = data_dir.map(store_dir) else { return (None, None) };
+        let path = dir.path();
+        (Some(Box::new(dir.into_store())), Some(path))
+    }
+}
