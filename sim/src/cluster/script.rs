@@ -201,23 +201,34 @@ impl Cluster {
         time: Duration,
         future: F,
     ) -> Flow<Option<F::Output>> {
+        let mut future = pin!(self.world().enter_test(|| future.into_future()));
+        let mut output = None;
+        self.drive(time, &mut |cx| future.as_mut().poll(cx).map(|value| output = Some(value)))?;
+        Ok(output)
+    }
+
+    /// Polls a future until it completes or `time` has passed. Not generic, because tests have
+    /// hundreds of types of futures.
+    fn drive(
+        &mut self,
+        time: Duration,
+        poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
+    ) -> Flow {
         let limit = self.now() + time;
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(Arc::clone(&woken));
-        let mut future = pin!(self.world().enter_test(|| future.into_future()));
         // The test's own runtime keeps the waker of `yield_now`, so poll regularly inside one.
         let interval = if Handle::try_current().is_ok() { TICK } else { time };
         loop {
             woken.0.store(false, Relaxed);
-            let poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
-            if let Poll::Ready(output) = self.world().enter_test(poll) {
-                self.proceed(|deployment, _| deployment.world.result())?;
-                return Ok(Some(output));
+            let poll = || poll(&mut Context::from_waker(&waker));
+            if self.world().enter_test(poll).is_ready() {
+                return self.proceed(|deployment, _| deployment.world.result());
             }
             let until = limit.min(self.now() + interval);
             self.proceed(|deployment, _| deployment.run_until_set(until, &woken.0))?;
             if !woken.0.load(Relaxed) && self.now() >= limit {
-                return Ok(None);
+                return Ok(());
             }
         }
     }

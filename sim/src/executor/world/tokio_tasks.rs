@@ -26,15 +26,22 @@ impl World {
 
     /// Runs code of the test in its simulated runtime, and then the tasks that it has spawned.
     pub(crate) fn enter_test<R>(&mut self, work: impl FnOnce() -> R) -> R {
+        let mut work = Some(work);
+        let mut output = None;
+        self.run_as_test(&mut || output = work.take().map(|work| work()));
+        output.expect("the closure has returned")
+    }
+
+    /// Not generic, because each closure of a test would compile tokio's entry code again.
+    fn run_as_test(&mut self, work: &mut dyn FnMut()) {
         let now = self.now();
         self.tokio.with(Owner::World, |runtime| {
             let Some(runtime) = runtime else { return work() };
-            let output = runtime.enter_async(now, work);
+            runtime.enter_async(now, work);
             if runtime.is_ready() {
                 runtime.turn(now);
             }
-            output
-        })
+        });
     }
 
     /// Polls a task in the context of its host and runtime.
