@@ -1,4 +1,5 @@
 //! Data directories with the files about groups that are not open: `copies`, `log-ends` and `restored`.
+//! Since 0.1.5, one has `peers.seeds`.
 //!
 //! ```text
 //! closed write          built at the released commit: writes them into this directory
@@ -7,7 +8,13 @@
 
 mod timeout;
 
-use std::{error::Error, fs, net::SocketAddr, process::Command, time::Duration};
+use std::{
+    error::Error,
+    fs,
+    net::{SocketAddr, UdpSocket},
+    process::Command,
+    time::Duration,
+};
 
 use mosaik::{
     backup::{self, RestoreOptions},
@@ -22,12 +29,15 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 const FROM_CLOCK: u64 = 1 << 50;
 const BACKUP: &str = "first.backup";
 
-async fn start(dir: &str) -> Result<Network> {
-    let builder = Network::builder("closed")
+fn builder(dir: &str) -> NetworkBuilder {
+    Network::builder("closed")
         .with_data_dir(dir)
         .with_addresses([SocketAddr::from(([127, 0, 0, 1], 0))])
-        .with_discovery(Config::builder().no_auto_bootstrap());
-    Ok(builder.build().await?)
+        .with_discovery(Config::builder().no_auto_bootstrap())
+}
+
+async fn start(dir: &str) -> Result<Network> {
+    Ok(builder(dir).build().await?)
 }
 
 async fn start_pair() -> Result<[Network; 2]> {
@@ -61,6 +71,37 @@ async fn write() -> Result {
         node.shutdown().await;
     }
     backup::restore(BACKUP, "restored", &RestoreOptions::default(), |_| {})?;
+    #[cfg(feature = "autopilot")]
+    write_seeds().await?;
+    Ok(())
+}
+
+#[cfg(feature = "autopilot")]
+async fn write_seeds() -> Result {
+    let seed = start("seed").await?;
+    let node = builder("cloned").with_bootstrap(seed.local().addr()).build().await?;
+    let _members = [&seed, &node].map(|node| Counter::new(node, "counter"));
+    while !fs::exists("cloned/peers")? {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    futures::join!(seed.shutdown(), node.shutdown());
+    Ok(fs::remove_dir_all("seed")?)
+}
+
+/// STORE-90: `peers.seeds` shows that the directory is a copy with other seeds, so `peers` is deleted.
+async fn check_seeds() -> Result {
+    // The archive of 0.1.4 has no such directory.
+    let Ok(recorded) = fs::read_to_string("cloned/peers.seeds") else { return Ok(()) };
+    assert!(fs::exists("cloned/peers")?);
+    // One of two ports differs from the recorded one.
+    let sockets = [UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?];
+    let mut seeds = sockets.iter().flat_map(UdpSocket::local_addr).map(|addr| addr.to_string());
+    let seed = seeds.find(|seed| !recorded.contains(seed)).ok_or("no other seed")?;
+    let node = builder("cloned").with_bootstrap(seed).build().await?;
+    while fs::exists("cloned/peers")? {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    node.shutdown().await;
     Ok(())
 }
 
@@ -84,8 +125,12 @@ async fn first_index(dir: &str) -> Result<u64> {
 }
 
 async fn check() -> Result {
-    let ((), recreated, restored) =
-        futures::try_join!(check_copies(), first_index("bystander"), first_index("restored"))?;
+    let ((), (), recreated, restored) = futures::try_join!(
+        check_copies(),
+        check_seeds(),
+        first_index("bystander"),
+        first_index("restored")
+    )?;
     // GRP-131: only `log-ends` shows that a group of this name has existed.
     assert!(recreated > FROM_CLOCK, "{recreated}");
     // STORE-72: the backup may lack a group of this name.

@@ -54,7 +54,15 @@ impl Names<'_> {
         }
         let put = self.ask("map", "put", &format!(r#"{{"key":"key",{VALUE}}}"#)).await?;
         self.ask("queue", "push", &format!("{{{VALUE}}}")).await?;
+        #[cfg(not(feature = "imports"))]
         self.ask("log", "append", &format!("{{{VALUE}}}")).await?;
+        // JSON-37: the same entry, in one transaction with the number of its batch.
+        #[cfg(feature = "imports")]
+        {
+            use mosaik::json::internal::ClientImports;
+            let batch = format!(r#"{{"values":[{}]}}"#, VALUE.trim_start_matches(r#""value":"#));
+            self.client.import(&self.name("log"), "append").write(&batch).await?;
+        }
         // The TTL does not run while no member does.
         let claim = self.ask("lock", "lock", r#"{"ttl_ms":86400000}"#).await?;
         let results = json!({ "version": put["version"], "token": claim["token"] });
@@ -105,7 +113,11 @@ fn builder() -> NetworkBuilder {
 }
 
 async fn write() -> Result {
-    let network = builder().with_data_dir("data").with_founders(1).build().await?;
+    let network = builder().with_data_dir("data").with_founders(1);
+    // GRP-146: the log begins with a gap, from which the versions and tokens continue.
+    #[cfg(feature = "autopilot")]
+    let network = network.with_autopilot();
+    let network = network.build().await?;
     let store = <Store>::new(&network, "data");
     let api = Api::new(&network).readers(Audience::anybody()).writers(Audience::anybody());
     tokio::spawn(api.creators(Audience::anybody()).with_store(&store).serve()?);

@@ -1,0 +1,168 @@
+//! Data directories of eventual replicas that were at their memory limit.
+//!
+//! ```text
+//! memory write          built at the released commit: writes them into this directory
+//! memory check FILE     built now: unpacks them here, opens each, and finishes the catch-up
+//! ```
+//!
+//! | directory | content |
+//! |---|---|
+//! | `source` | has replaced all values while the others were away |
+//! | `displaced` | has caught up, and removed old values with writes of its own to make room |
+//! | `interrupted` | has lost the source meanwhile: some of those writes, and checkpoints |
+//! | `moved` | a snapshot of two deltas, because values were replaced while it was written |
+
+mod timeout;
+
+use std::{error::Error, net::SocketAddr, process::Command, time::Duration};
+
+use mosaik::{Network, collections::eventual, discovery::Config};
+use timeout::TIMEOUT;
+
+type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+const KEYS: u8 = 128;
+/// The keys whose values `moved` replaces.
+const MOVED_KEYS: u8 = 16;
+const VALUE_BYTES: usize = 64 * 1024;
+const NO_LIMIT: u64 = u64::MAX;
+
+struct Replica {
+    network: Network,
+    map: eventual::Map<u8, String>,
+}
+
+impl Replica {
+    async fn start(dir: &str, memory_limit: u64) -> Result<Self> {
+        let builder = Network::builder("memory")
+            .with_data_dir(dir)
+            .with_memory_limit(memory_limit)
+            .with_addresses([SocketAddr::from(([127, 0, 0, 1], 0))])
+            .with_discovery(Config::builder().no_auto_bootstrap());
+        let network = builder.build().await?;
+        let map = eventual::Map::new(&network, "map");
+        map.when().loaded().await;
+        Ok(Self { network, map })
+    }
+
+    async fn dial(&self, other: &Self) {
+        self.network.discovery().dial(other.network.local().addr()).await;
+    }
+
+    /// Returns the number of keys whose only value has this label.
+    fn count(&self, label: &str) -> u8 {
+        (0..KEYS).map(|key| u8::from(self.map.conflicts(&key) == [value(label, key)])).sum()
+    }
+}
+
+fn value(label: &str, key: u8) -> String {
+    format!("{label}-{key:03}{}", ".".repeat(VALUE_BYTES))
+}
+
+async fn until(done: impl Fn() -> bool) {
+    while !done() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// The checker has no features, and builds faster without this.
+#[cfg(feature = "memory")]
+mod writer {
+    use super::*;
+
+    /// Less than the process uses.
+    const FULL: u64 = 1 << 20;
+
+    pub async fn write() -> Result {
+        let source = Replica::start("source", NO_LIMIT).await?;
+        fill(&source, "old", KEYS).await?;
+        for dir in ["displaced", "interrupted", "moved"] {
+            let replica = Replica::start(dir, NO_LIMIT).await?;
+            replica.dial(&source).await;
+            until(|| replica.map.len() == usize::from(KEYS)).await;
+            replica.map.compact().await?;
+            replica.network.shutdown().await;
+        }
+        fill(&source, "new", KEYS).await?;
+        source.map.compact().await?;
+        // After a restart it has no tail, and has to send a catch-up.
+        source.network.shutdown().await;
+
+        let moved = Replica::start("moved", FULL).await?;
+        let snapshot = tokio::spawn(moved.map.compact());
+        fill(&moved, "own", MOVED_KEYS).await?;
+        snapshot.await??;
+        moved.network.shutdown().await;
+
+        catch_up("displaced", |replica| replica.map.get(&0) == Some(value("new", 0))).await?;
+        catch_up("interrupted", |replica| replica.map.len() < usize::from(KEYS)).await
+    }
+
+    async fn fill(replica: &Replica, label: &str, keys: u8) -> Result {
+        for key in 0..keys {
+            replica.map.insert(key, value(label, key)).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets a full replica catch up until `stop`, from a copy of the source that then falls silent.
+    async fn catch_up(dir: &str, stop: fn(&Replica) -> bool) -> Result {
+        assert!(Command::new("cp").args(["-a", "source", "copy"]).status()?.success());
+        let replica = Replica::start(dir, FULL).await?;
+        let send = move || -> Result<Replica> {
+            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+                let source = Replica::start("copy", NO_LIMIT).await?;
+                source.dial(&replica).await;
+                until(|| replica.map.len() < usize::from(KEYS)).await;
+                until(|| stop(&replica)).await;
+                Ok(replica)
+            })
+        };
+        tokio::task::spawn_blocking(send).await??.network.shutdown().await;
+        Ok(std::fs::remove_dir_all("copy")?)
+    }
+}
+
+async fn check() -> Result {
+    let moved = Replica::start("moved", NO_LIMIT).await?;
+    assert_eq!([moved.count("own"), moved.count("old")], [MOVED_KEYS, KEYS - MOVED_KEYS]);
+    moved.network.shutdown().await;
+    let displaced = Replica::start("displaced", NO_LIMIT).await?;
+    assert_eq!(displaced.count("new"), KEYS);
+    let interrupted = Replica::start("interrupted", NO_LIMIT).await?;
+    let left = interrupted.count("old");
+    assert!(
+        (1..KEYS).contains(&left) && interrupted.map.len() == usize::from(left),
+        "{left} are left"
+    );
+    assert!(interrupted.map.status().catch_up.is_some(), "the checkpoints are lost");
+
+    // The source has seen none of the displacing writes, which must remove no new value.
+    let replicas = [Replica::start("source", NO_LIMIT).await?, displaced, interrupted];
+    for (key, replica) in (KEYS..).zip(&replicas) {
+        replica.map.insert(key, String::new()).await?;
+    }
+    for replica in &replicas[1..] {
+        replica.dial(&replicas[0]).await;
+    }
+    for replica in &replicas {
+        until(|| replica.map.len() == usize::from(KEYS) + replicas.len()).await;
+        assert_eq!(replica.count("new"), KEYS);
+    }
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result {
+    match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
+        #[cfg(feature = "memory")]
+        [mode] if mode == "write" => tokio::time::timeout(*TIMEOUT, writer::write()).await?,
+        [mode, archive] if mode == "check" => {
+            assert!(Command::new("tar").args(["-xzf", archive]).status()?.success());
+            tokio::time::timeout(*TIMEOUT, check()).await??;
+            println!("all are intact");
+            Ok(())
+        }
+        _ => Err("usage: memory write | memory check FILE".into()),
+    }
+}
