@@ -67,6 +67,8 @@ pub async fn client(service: EndpointAddr) -> Result<(), Failure> {
     timeout(*TIMEOUT, requests(&client)).await??;
     timeout(*TIMEOUT, streams(&client)).await??;
     timeout(*TIMEOUT, jobs(&client)).await??;
+    #[cfg(feature = "imports")]
+    timeout(*TIMEOUT, import(&client)).await??;
     network.shutdown().await;
     Ok(())
 }
@@ -120,6 +122,20 @@ async fn jobs(client: &Client) -> Result<(), Failure> {
     let receipt = json!({ "receipt": taken["job"]["receipt"] });
     ask(client, "queue", "confirm", &receipt.to_string()).await?;
     assert_eq!(ask(client, "queue", "stats", "{}").await?["running"], 0);
+    Ok(())
+}
+
+/// JSON-37: the log takes numbered batches. The eventual list refuses them, and gets plain ones.
+#[cfg(feature = "imports")]
+async fn import(client: &Client) -> Result<(), Failure> {
+    use mosaik::json::internal::ClientImports;
+    for (name, write, read) in [("log", "append", "read"), ("eventual_vec", "push", "list")] {
+        let mut import = client.import(name, write);
+        import.write(r#"{"values":[1,2]}"#).await?;
+        import.write(r#"{"values":[3]}"#).await?;
+        let lines: Vec<_> = client.request(name, read, "{}").await?.try_collect().await?;
+        assert_eq!(lines.len(), 4, "{name} had one value before: {lines:?}");
+    }
     Ok(())
 }
 

@@ -9,6 +9,8 @@
 //! wire tcp-links OLD                      connects two hosts that have no path over UDP
 //! wire tcp-bulk OLD                       sends between two hosts until the data uses TCP
 //! wire json-service|json-client|tcp-host  the processes of those three
+//! wire pair OLD                           has each version report gaps, losses and full memory
+//! wire pair-host NUMBER                   one of its two processes
 //! wire nodes [PORT]                       24 nodes, whose seed is the first or listens on PORT
 //! wire member NETWORK NUMBER [FOUNDERS]   one member, controlled through its standard input
 //! ```
@@ -27,6 +29,8 @@ mod member;
 #[cfg(feature = "names")]
 mod names;
 mod node;
+#[cfg(feature = "pair")]
+mod pair;
 #[cfg(feature = "queues")]
 mod queues;
 #[cfg(feature = "replicas")]
@@ -73,13 +77,17 @@ fn main() -> Result<(), Failure> {
         }
         #[cfg(feature = "tcp")]
         ["tcp-host", usage] => tcp_host::run(usage),
+        #[cfg(feature = "pair")]
+        ["pair", old] => pair::run(Path::new(old), &env::current_exe()?),
+        #[cfg(feature = "pair")]
+        ["pair-host", number] => pair::host(number.parse()?),
         ["nodes"] => crowd::nodes(None),
         ["nodes", port] => crowd::nodes(Some(port.parse()?)),
         ["member", network, number] => node::run(network, number.parse()?, None),
         ["member", network, number, founders] => {
             node::run(network, number.parse()?, Some(founders.parse()?))
         }
-        _ => Err("usage: wire upgrade|private|split|crowd|json|tcp-links|tcp-bulk OLD".into()),
+        _ => Err("usage: wire upgrade|private|split|crowd|json|tcp-links|tcp-bulk|pair OLD".into()),
     }
 }
 

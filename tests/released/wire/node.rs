@@ -79,6 +79,12 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
     let network = network.with_data_dir(format!("{name}/node-{number}"));
     #[cfg(feature = "replicas")]
     let network = if name == "private" { network.with_secret(SECRET) } else { network };
+    // `upgrade` keeps the defaults.
+    #[cfg(feature = "autopilot")]
+    let network = match name {
+        "private" => network.with_autopilot().with_failure_domain(format!("rack-{number}")),
+        _ => network,
+    };
     let network = network.build().await?;
     #[cfg(feature = "names")]
     if founders.is_none() {
