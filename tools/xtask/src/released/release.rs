@@ -35,9 +35,9 @@ const LEADERBOARD: Example = ("leaderboard", "1. player 77  255 points");
 const LIMITER: Example = ("rate_limiter", "with a budget of 500 a second");
 const PIPELINE: Example = ("order_pipeline", "20 orders shipped for 5000 cents");
 
-pub(super) const EARLIER: [Release; 6] =
-    [V0_1_0, V0_1_1, V0_1_2, SNAPSHOT_60261C6, SNAPSHOT_8FA1E1E, V0_1_3];
-pub(super) const LATEST: Release = V0_1_4;
+pub(super) const EARLIER: [Release; 7] =
+    [V0_1_0, V0_1_1, V0_1_2, SNAPSHOT_60261C6, SNAPSHOT_8FA1E1E, V0_1_3, V0_1_4];
+pub(super) const LATEST: Release = V0_1_5;
 
 const V0_1_0: Release = Release {
     commit: "47ab34c98522974b52077c69c976fa4782007efc",
@@ -113,6 +113,38 @@ const V0_1_4: Release = Release {
         "locations",
     ],
     ..V0_1_3
+};
+
+const V0_1_5: Release = Release {
+    commit: "8803ceae5412c715f98638ed3c283af669795544",
+    archives: &[
+        "stores",
+        "collections",
+        "backups",
+        "queues",
+        "deletions",
+        "sessions",
+        "names",
+        "closed",
+        "memory",
+    ],
+    features: &[
+        "services",
+        "replicas",
+        "queues",
+        "json",
+        "tcp",
+        "sessions",
+        "names",
+        "administration",
+        "locations",
+        "autopilot",
+        "imports",
+        "memory",
+        "pair",
+    ],
+    scenarios: &["upgrade", "split", "crowd", "private", "json", "tcp-links", "tcp-bulk", "pair"],
+    ..V0_1_4
 };
 
 impl Release {
