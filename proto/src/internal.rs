@@ -32,10 +32,16 @@ pub mod abilities {
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
     /// The node reads tombstones that say where a log ended.
     pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
+    /// The node reads the details of a member's announcement, and proofs of death.
+    pub const MEMBER_DETAILS: Abilities = Abilities::MEMBER_DETAILS;
+    /// The node reads how much memory a member has left.
+    pub const MEMORY_ROOM: Abilities = Abilities::MEMORY_ROOM;
     /// The data directory was restored from a backup.
     pub const RESTORED: Abilities = Abilities::RESTORED;
     /// The node's record accounts for every closed store.
     pub const STORE_LIST: Abilities = Abilities::STORE_LIST;
+    /// The node withholds the items of a stream that a peer was excluded from.
+    pub const STREAM_EXCLUSION: Abilities = Abilities::STREAM_EXCLUSION;
     /// The node echoes the trial of a new path.
     pub const TRIALS: Abilities = Abilities::TRIALS;
 }

@@ -33,3 +33,8 @@ pub(crate) const V0_1_3: Abilities = V0_1_2
 
 pub(crate) const V0_1_4: Abilities =
     V0_1_3.and(Abilities::ID_FLOOR).and(Abilities::SESSIONS).and(abilities::TRIALS);
+
+pub(crate) const V0_1_5: Abilities = V0_1_4
+    .and(abilities::MEMBER_DETAILS)
+    .and(abilities::STREAM_EXCLUSION)
+    .and(abilities::MEMORY_ROOM);
