@@ -2,16 +2,27 @@
 
 mod benchmarks;
 mod budget;
+mod checkout;
 mod deploy;
 mod full_size;
 mod fuzz;
 mod instructions;
 mod options;
+mod record;
+mod run;
 mod sweeps;
+mod table;
 
 use std::{path::Path, process::ExitCode};
 
-use self::{budget::Budget, options::Options};
+use self::{
+    budget::Budget,
+    checkout::Checkout,
+    options::Options,
+    record::{Record, WHOLE},
+    run::Run,
+    table::table,
+};
 use crate::{
     compile, finding::Finding, loom, mutants, nostd, package, platforms, released, stress,
     summary::Summary,
@@ -25,26 +36,30 @@ pub(crate) struct Part {
     check: Check,
 }
 
+impl Part {
+    fn is_search(&self) -> bool {
+        matches!(self.check, Check::Search(_))
+    }
+}
+
 /// How a part uses the time budget.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 enum Check {
     /// Runs to its end once it has started.
     Whole(fn(&Path) -> Vec<Finding>),
-    /// Has a fixed list of steps, and consults the budget before each.
+    /// Can be cut short and resumed between the steps that it passes to [`Run::steps`].
     Steps(fn(&Run<'_>) -> Vec<Finding>),
-    /// Searches until its share of the remaining time ends.
+    /// Has steps too, and can use any time that the other parts leave.
     Search(fn(&Run<'_>) -> Vec<Finding>),
 }
 
-/// The arguments of a part.
-#[derive(Debug)]
-struct Run<'a> {
-    root: &'a Path,
-    first_seed: u32,
-    budget: Budget,
-}
+const RECORD_PATH: &str = "tools/xtask/long-record.txt";
+/// The parts with tests that skip themselves in other processes, and then exit as if they passed.
+const MAY_SKIP_TESTS: [&str; 4] = ["tests", "stress", "old-releases", "release-tests"];
+/// Separates the seeds of a search's second turn from those of its first.
+const SECOND_TURN_SEED_OFFSET: u32 = 1_000_000;
 
-/// All parts, in the order in which they run. The searches are last, to use the time that is left.
+/// All parts, in their default order. The searches are last, to use the time that is left.
 pub(crate) const PARTS: [Part; 18] = [
     Part {
         name: "simulations",
@@ -140,45 +155,56 @@ pub(crate) const PARTS: [Part; 18] = [
 
 /// Runs the parts that the arguments select, even if one fails. Fails if the arguments are invalid.
 pub(crate) fn long(root: &Path, arguments: &[&str]) -> Result<ExitCode, String> {
-    let Options { parts, time, first_seed } = Options::parse(arguments)?;
-    let total = Budget::new(time);
+    let options = Options::parse(arguments)?;
+    let first_seed = options.first_seed;
     let seed_note = format!("The first seed is {first_seed}; `--seed {first_seed}` repeats it.");
     println!("{seed_note}");
     let mut summary = Summary::default();
-    for (position, part) in parts.iter().enumerate() {
-        if total.is_spent() {
-            summary.not_run(part.name);
-            continue;
-        }
-        let sharers = match part.check {
-            Check::Search(_) => parts.len() - position,
-            Check::Whole(_) | Check::Steps(_) => 1,
-        };
-        let run = Run { root, first_seed, budget: total.share(sharers) };
-        summary.run(part.name, || match part.check {
-            Check::Whole(check) => check(root),
-            Check::Steps(check) | Check::Search(check) => check(&run),
-        });
-        let skipped = run.budget.skipped();
-        if skipped > 0 {
-            summary.not_run(&format!("{skipped} steps of {}", part.name));
-        }
+    match run_parts(root, &options, &mut summary).and_then(|()| Record::load(root)) {
+        Ok(record) => println!("\n{}\n", table(&PARTS, &record, &Checkout::read(root))),
+        Err(finding) => summary.run("record", || vec![finding]),
     }
     println!("{seed_note}");
     Ok(summary.finish())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn searches_come_last() {
-        assert!(PARTS.is_sorted_by_key(|part| matches!(part.check, Check::Search(_))));
+/// Gives each part a turn while there is time. Fails if the record cannot be read.
+fn run_parts(root: &Path, options: &Options, summary: &mut Summary) -> Result<(), Finding> {
+    let total = Budget::new(options.time);
+    let mut waiting = options.parts.clone();
+    // The searches whose turn came before that of other parts. They also share what those leave.
+    let mut early = Vec::new();
+    while !waiting.is_empty() && !total.is_spent() {
+        // A concurrent run may have started some of the parts meanwhile.
+        let record = Record::load(root)?;
+        if options.resumes {
+            waiting.sort_by_key(|part| record.recency(part.name, WHOLE));
+        }
+        let fills_budget = options.time.is_some() && waiting.iter().all(|part| part.is_search());
+        let sharers = if fills_budget { waiting.len() + early.len() } else { 1 };
+        let part = waiting.remove(0);
+        let mut run = Run::new(root, part, options, total.share(sharers));
+        run.fills_budget = fills_budget;
+        summary.run(part.name, || run.check());
+        let skipped = run.budget.skipped();
+        if skipped > 0 {
+            summary.not_run(&format!("{skipped} steps of {}", part.name));
+        }
+        if options.resumes && part.is_search() && !fills_budget {
+            early.push(part);
+        }
     }
-
-    #[test]
-    fn a_run_without_time_does_not_pass() {
-        assert_eq!(long(Path::new("."), &["--minutes", "0"]), Ok(ExitCode::from(3)));
+    for part in waiting {
+        summary.not_run(part.name);
     }
+    for (position, part) in early.iter().enumerate().take_while(|_| !total.is_spent()) {
+        let mut run = Run::new(root, part, options, total.share(early.len() - position));
+        run.fills_budget = true;
+        run.first_seed += SECOND_TURN_SEED_OFFSET;
+        summary.run(&format!("{} --seed {}", part.name, run.first_seed), || run.check());
+    }
+    Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -111,8 +111,11 @@ Other tasks:
 {tools}
 cargo xtask long [--minutes N] [--seed N] [PART]...
 
-  --minutes N    start no step after N minutes; `fuzz` and `sweeps` use the time that is left
-  --seed N       the first seed; by default a random one, which is printed
+  --minutes N    continue with the parts that ran longest ago, and start no step after N minutes;
+                 `fuzz` and `sweeps` use the time that is left. 0 only shows the recorded results
+  --seed N       the first seed, to repeat a run from its start; by default a random one, which is printed
+
+The results are recorded in tools/xtask/long-record.txt. Commit it to continue in another clone.
 
 Parts; all by default. `cargo xtask PART` is short for `cargo xtask long PART`:
 {parts}

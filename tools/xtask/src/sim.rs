@@ -11,7 +11,7 @@ pub(crate) const TESTS: &str = "worlds";
 
 /// A scenario of the simulator, and how many of its seeds run.
 pub(crate) struct Sweep {
-    arguments: &'static str,
+    pub(crate) arguments: &'static str,
     /// The seeds that CI runs.
     fixed: Range<u64>,
     /// The number of fresh seeds in a long run.

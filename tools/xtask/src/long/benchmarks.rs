@@ -16,9 +16,10 @@ pub(super) fn check(run: &Run<'_>) -> Vec<Finding> {
     ];
     let idle = "--bench idle -- --seconds 3 --more 2";
     let mut found = test_build::cargo(run.root, "bench", idle, &[]);
-    for name in WORKSPACES.into_iter().filter(|_| run.budget.admit()) {
+    found.extend(run.steps(&WORKSPACES, 1, |index, _| {
+        let name = WORKSPACES[index];
         let args = format!("build --locked --benches --manifest-path benches/{name}/Cargo.toml");
-        found.extend(command::cargo_with(run.root, &args, &env));
-    }
+        command::cargo_with(run.root, &args, &env)
+    }));
     found
 }

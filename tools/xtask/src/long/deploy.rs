@@ -18,12 +18,10 @@ fn run_suites(run: &Run<'_>) -> Result<Vec<Finding>, Finding> {
     }
     let folder = command::target(run.root).join("deploy");
     let archive = dist::archive(run.root, &folder.join("archive"))?;
-    let mut found = Vec::new();
-    for suite in SUITES.into_iter().filter(|_| run.budget.admit()) {
-        let args = [&*folder.to_string_lossy(), &archive.to_string_lossy(), suite];
-        found.extend(command::run(run.root, "tools/deploy/run.sh", &args, &[]));
-    }
-    Ok(found)
+    Ok(run.steps(&SUITES, 1, |index, _| {
+        let args = [&*folder.to_string_lossy(), &archive.to_string_lossy(), SUITES[index]];
+        command::run(run.root, "tools/deploy/run.sh", &args, &[])
+    }))
 }
 
 fn unmet_requirement(root: &Path) -> Result<Option<String>, Finding> {

@@ -1,6 +1,6 @@
 //! Runs tests with `TEST_SIZE=full`, on fresh seeds.
 
-use std::{num::NonZero, sync::Mutex, thread, time::Instant};
+use std::{num::NonZero, thread, time::Instant};
 
 use super::Run;
 use crate::{finding::Finding, optimized::Build, sim, test_build};
@@ -11,7 +11,7 @@ pub(super) fn tests(run: &Run<'_>) -> Vec<Finding> {
     let args = "--tests --no-fail-fast";
     // The tests start the examples, which `--tests` does not build.
     let mut found = test_build::cargo(run.root, "build", "--examples", &[]);
-    if found.is_empty() && run.budget.admit() {
+    if found.is_empty() {
         found = test_build::cargo(run.root, "test", args, &variables(&first_seed));
     }
     found
@@ -27,17 +27,9 @@ pub(super) fn simulations(run: &Run<'_>) -> Vec<Finding> {
         Ok(list) => list,
         Err(finding) => return vec![finding],
     };
-    let queue = Mutex::new(list.lines().filter_map(|line| line.strip_suffix(": test")));
-    let work = || {
-        let tests = std::iter::from_fn(|| queue.lock().expect("no thread panics").next());
-        let admitted = tests.filter(|_| run.budget.admit());
-        admitted.filter_map(|test| simulate(run, &build, test)).collect::<Vec<_>>()
-    };
+    let tests = Vec::from_iter(list.lines().filter_map(|line| line.strip_suffix(": test")));
     let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    thread::scope(|scope| {
-        let threads: Vec<_> = (0..processors).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().flat_map(|thread| thread.join().expect("no thread panics")).collect()
-    })
+    run.steps(&tests, processors, |index, _| Vec::from_iter(simulate(run, &build, tests[index])))
 }
 
 fn simulate(run: &Run<'_>, build: &Build, test: &str) -> Option<Finding> {

@@ -12,7 +12,7 @@ use super::Run;
 use crate::{command, finding::Finding};
 
 const PACKAGE: &str = "tools/fuzz";
-/// The time for each target if the run has no budget.
+/// The time for each target if the run has no budget to fill.
 const DEFAULT_TIME: Duration = Duration::from_secs(30);
 const RUSTFLAGS: &str = "--cfg fuzzing -Cdebug-assertions -Cpasses=sancov-module \
     -Cllvm-args=-sanitizer-coverage-level=4 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
@@ -28,15 +28,15 @@ pub(super) fn fuzz(run: &Run<'_>) -> Vec<Finding> {
         Ok(targets) => targets,
         Err(error) => return vec![Finding::new(PACKAGE, error.to_string())],
     };
-    let mut found = Vec::new();
-    for (position, name) in targets.iter().enumerate().filter(|_| run.budget.admit()) {
+    run.steps(&targets, 1, |index, left| {
+        let name = &targets[index];
         // libFuzzer adds inputs to the first directory, so the committed corpus stays unchanged.
         let inputs = output.join("inputs").join(name);
         if let Err(error) = fs::create_dir_all(&inputs) {
-            found.push(Finding::new(inputs.display().to_string(), error.to_string()));
-            continue;
+            return vec![Finding::new(inputs.display().to_string(), error.to_string())];
         }
-        let time = run.budget.share(targets.len() - position).remaining().unwrap_or(DEFAULT_TIME);
+        let share = run.budget.share(left).remaining();
+        let time = share.filter(|_| run.fills_budget).unwrap_or(DEFAULT_TIME);
         let args: [&str; 8] = [
             // To libFuzzer, 0 means no limit.
             &format!("-max_total_time={}", time.as_secs().max(1)),
@@ -49,9 +49,8 @@ pub(super) fn fuzz(run: &Run<'_>) -> Vec<Finding> {
             &format!("{PACKAGE}/corpus/{name}"),
         ];
         let program = programs.join(name).display().to_string();
-        found.extend(command::run(run.root, &program, &args, &[]));
-    }
-    found
+        command::run(run.root, &program, &args, &[])
+    })
 }
 
 /// Builds all targets below `output`, and returns the directory of the programs.

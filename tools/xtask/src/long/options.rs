@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{PARTS, Part};
+use crate::skip;
 
 #[derive(Debug)]
 pub(super) struct Options {
@@ -13,24 +14,33 @@ pub(super) struct Options {
     pub(super) parts: Vec<&'static Part>,
     pub(super) time: Option<Duration>,
     pub(super) first_seed: u32,
+    /// True if the record decides what runs. With `--seed` it does not, so that a run can be repeated.
+    pub(super) resumes: bool,
+    pub(super) forbids_skips: bool,
 }
 
 impl Options {
     pub(super) fn parse(arguments: &[&str]) -> Result<Self, String> {
         let mut names = Vec::new();
         let mut time = None;
-        let mut first_seed = fresh_seed();
+        let mut seed = None;
         let mut words = arguments.iter().flat_map(|argument| argument.splitn(2, '='));
         while let Some(word) = words.next() {
             match word {
                 "--minutes" => time = Some(Duration::from_mins(number(word, words.next())?.into())),
-                "--seed" => first_seed = number(word, words.next())?,
+                "--seed" => seed = Some(number(word, words.next())?),
                 name if PARTS.iter().any(|part| part.name == name) => names.push(name),
                 other => return Err(format!("`long` has no part or option `{other}`")),
             }
         }
         let parts = PARTS.iter().filter(|part| names.is_empty() || names.contains(&part.name));
-        Ok(Self { parts: parts.collect(), time, first_seed })
+        Ok(Self {
+            parts: parts.collect(),
+            time,
+            first_seed: seed.unwrap_or_else(fresh_seed),
+            resumes: time.is_some() && seed.is_none(),
+            forbids_skips: skip::is_forbidden(),
+        })
     }
 }
 

@@ -1,35 +1,40 @@
 //! Runs every scenario of the simulator on fresh seeds.
 
-use super::Run;
+use super::{Run, record::Outcome};
 use crate::{
     finding::Finding,
     optimized::Build,
-    sim::{self, SWEEPS},
+    sim::{self, SWEEPS, Sweep},
 };
 
 /// The full count of seeds is split into this many rounds, so that a short budget reaches every
 /// scenario.
 const ROUNDS: u64 = 4;
 
-/// Runs each scenario's full count of seeds, or with a time budget as many as fit.
+/// Runs each scenario's full count of seeds, or with a budget to fill as many as fit.
 pub(super) fn sweeps(run: &Run<'_>) -> Vec<Finding> {
     let build = match Build::new(run.root, sim::TARGETS) {
         Ok(build) => build,
         Err(findings) => return findings,
     };
-    let rounds = if run.budget.remaining().is_some() { u64::MAX } else { ROUNDS };
-    let mut found = Vec::new();
-    for round in 0..rounds {
+    let run_round = |sweep: &Sweep, round: u64| {
+        let first = |round: u64| u64::from(run.first_seed) + (sweep.full * round).div_ceil(ROUNDS);
+        let seeds = first(round)..first(round + 1);
+        if seeds.is_empty() { Vec::new() } else { Vec::from_iter(sweep.run(&build, seeds)) }
+    };
+    // Only the first round is required.
+    let names = SWEEPS.map(|sweep| sweep.arguments);
+    let mut found = run.steps(&names, 1, |index, _| run_round(&SWEEPS[index], 0));
+    let rounds = if run.fills_budget { u64::MAX } else { ROUNDS };
+    for round in 1..rounds {
         for sweep in &SWEEPS {
-            // Only the first round is required.
-            if round > 0 && run.budget.is_spent() {
+            if run.budget.is_spent() {
                 return found;
             }
-            let done = (sweep.full * round).div_ceil(ROUNDS);
-            let count = (sweep.full * (round + 1)).div_ceil(ROUNDS) - done;
-            if count > 0 && (round > 0 || run.budget.admit()) {
-                let first = u64::from(run.first_seed) + done;
-                found.extend(sweep.run(&build, first..first + count));
+            for finding in run_round(sweep, round) {
+                found.push(finding);
+                // The next run must not omit this scenario because its first round passed.
+                found.extend(run.record(sweep.arguments, Outcome::Failed).err());
             }
         }
     }
