@@ -6,6 +6,7 @@
 
 mod backoff;
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::{
     fmt,
     ops::{Add, Sub},
@@ -15,10 +16,7 @@ use core::{
 use serde::{Deserialize, Serialize};
 
 pub use self::backoff::Backoff;
-use crate::support::{
-    invariants::{Check, Invariants},
-    sorted::{SortedMap, SortedSet},
-};
+use crate::support::invariants::{Check, Invariants};
 
 /// A monotonic timestamp in nanoseconds since the node started. Unlike `std::time::Instant`, it can
 /// be constructed, stored and replayed.
@@ -133,8 +131,8 @@ pub struct Now {
 /// touched.
 #[derive(Clone, Debug)]
 pub struct TimerQueue<K> {
-    by_time: SortedSet<(Instant, K)>,
-    by_key: SortedMap<K, Instant>,
+    by_time: BTreeSet<(Instant, K)>,
+    by_key: BTreeMap<K, Instant>,
     /// The earliest deadline, cached because it is read far more often than it changes.
     first: Option<Instant>,
 }
@@ -143,7 +141,7 @@ impl<K: Ord + Clone> TimerQueue<K> {
     /// Creates an empty queue.
     #[must_use]
     pub const fn new() -> Self {
-        Self { by_time: SortedSet::new(), by_key: SortedMap::new(), first: None }
+        Self { by_time: BTreeSet::new(), by_key: BTreeMap::new(), first: None }
     }
 
     /// Sets, moves (`Some`) or cancels (`None`) the timer of `key`.
@@ -236,7 +234,7 @@ impl<K: Ord + fmt::Debug> Invariants for TimerQueue<K> {
 
 #[cfg(test)]
 mod tests {
-    use alloc::{collections::BTreeMap, vec::Vec};
+    use alloc::vec::Vec;
 
     use proptest::prelude::*;
 

@@ -134,6 +134,7 @@ pub struct InRange<I>(pub(super) I);
 impl<I: Iterator> Iterator for InRange<I> {
     type Item = I::Item;
 
+    #[inline]
     fn next(&mut self) -> Option<I::Item> {
         self.0.next()
     }

@@ -163,9 +163,9 @@ impl<K, V> SortedMap<K, V> {
     }
 
     /// Removes and returns the entry with the smallest key.
+    #[inline]
     pub fn pop_first(&mut self) -> Option<(K, V)> {
-        let slot = self.keys.slots().next()?;
-        Some(self.remove_at(slot))
+        if self.is_empty() { None } else { Some(self.remove_at(self.keys.slots().positions.start)) }
     }
 
     /// Visits the entries in order, and removes those for which `keep` returns false.
@@ -200,7 +200,6 @@ impl<K, V> SortedMap<K, V> {
         slot
     }
 
-    #[inline]
     fn remove_at(&mut self, slot: usize) -> (K, V) {
         let layout = self.keys.layout();
         (self.keys.remove_at(slot), layout.remove(&mut self.values, slot))
@@ -312,6 +311,7 @@ pub struct IntoPairs<K, V>(SortedMap<K, V>);
 impl<K, V> Iterator for IntoPairs<K, V> {
     type Item = (K, V);
 
+    #[inline]
     fn next(&mut self) -> Option<(K, V)> {
         self.0.pop_first()
     }

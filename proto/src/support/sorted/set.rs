@@ -43,6 +43,7 @@ impl<K> SortedSet<K> {
     }
 
     /// True if the key is present.
+    #[inline]
     pub fn contains<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -98,8 +99,7 @@ impl<K> SortedSet<K> {
     /// Removes and returns the smallest key.
     #[inline]
     pub fn pop_first(&mut self) -> Option<K> {
-        let slot = self.slots().next()?;
-        Some(self.remove_at(slot))
+        if self.is_empty() { None } else { Some(self.remove_at(self.slots().positions.start)) }
     }
 
     /// Visits the keys in order, and removes those for which `keep` returns false.
@@ -132,22 +132,33 @@ impl<K> SortedSet<K> {
     }
 
     /// Returns the slot of the key, or else the position of the next greater one.
+    #[inline]
     pub(super) fn search<Q: Ord + ?Sized>(&self, key: &Q) -> Result<usize, usize>
     where
         K: Borrow<Q>,
     {
+        if let Some(tree) = &self.tree {
+            return self.search_tree(tree, key);
+        }
         let keys = self.keys.as_slice();
-        let Some(tree) = &self.tree else {
-            let mut slot = 0;
-            while slot < keys.len() {
-                match key.cmp(keys[slot].borrow()) {
-                    Ordering::Greater => slot += 1,
-                    Ordering::Equal => return Ok(slot),
-                    Ordering::Less => break,
-                }
+        let mut slot = 0;
+        while slot < keys.len() {
+            match key.cmp(keys[slot].borrow()) {
+                Ordering::Greater => slot += 1,
+                Ordering::Equal => return Ok(slot),
+                Ordering::Less => break,
             }
-            return Err(slot);
-        };
+        }
+        Err(slot)
+    }
+
+    // Keeps the search of a flat set small enough to be inlined.
+    #[inline(never)]
+    fn search_tree<Q: Ord + ?Sized>(&self, tree: &Tree, key: &Q) -> Result<usize, usize>
+    where
+        K: Borrow<Q>,
+    {
+        let keys = self.keys.as_slice();
         let mut next = keys.len();
         let mut slot = tree.root();
         while slot < keys.len() {
@@ -323,6 +334,7 @@ pub struct IntoItems<K>(SortedSet<K>);
 impl<K> Iterator for IntoItems<K> {
     type Item = K;
 
+    #[inline]
     fn next(&mut self) -> Option<K> {
         self.0.pop_first()
     }
