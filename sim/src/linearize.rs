@@ -36,9 +36,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-use std::{fmt, hash::Hash};
-
-use mosaik_proto::internal::sorted::SortedMap;
+use std::{collections::BTreeMap, fmt, hash::Hash};
 
 use self::search::{Found, Search};
 pub use self::{
@@ -240,7 +238,7 @@ pub fn check<M: Model>(
 /// Returns the first key whose history is not linearizable or exceeds `bounds`.
 pub fn check_each<K: Ord + Clone + fmt::Debug, M: Model>(
     model: &M,
-    histories: &SortedMap<K, History<M>>,
+    histories: &BTreeMap<K, History<M>>,
     bounds: &Bounds,
 ) -> Result<Effort, KeyComplaint<K>> {
     let mut effort = Effort::default();

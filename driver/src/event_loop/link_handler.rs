@@ -41,7 +41,7 @@ enum Backend {
     /// The event loop polls the transport's sockets.
     Direct(Box<PolledDriver>),
     /// Each connection and channel has a task.
-    Tasks(TaskLinks),
+    Tasks(Box<TaskLinks>),
 }
 
 impl LinkHandler {
@@ -59,7 +59,7 @@ impl LinkHandler {
             neighbors: 0,
             backend: match sockets {
                 Some(sockets) => Backend::Direct(Box::new(PolledDriver::new(sockets, shared))),
-                None => Backend::Tasks(TaskLinks::new(shared, &registry)),
+                None => Backend::Tasks(Box::new(TaskLinks::new(shared, &registry))),
             },
             registry,
         }
@@ -193,7 +193,7 @@ impl LinkHandler {
         let idle = self
             .direct()
             .is_some()
-            .then(|| Backend::Tasks(TaskLinks::new(&self.shared, &self.registry)));
+            .then(|| Backend::Tasks(Box::new(TaskLinks::new(&self.shared, &self.registry))));
         let direct = idle.map(|idle| std::mem::replace(&mut self.backend, idle));
         let runtime = self.runtime.clone();
         async move {

@@ -1,15 +1,15 @@
 //! The handler's table of idempotency keys and their cached responses (FUN-09).
 
-use alloc::{boxed::Box, collections::VecDeque};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, VecDeque},
+};
 
 use super::{Returned, idempotency_key::Key};
 use crate::{
     ids::InvocationId,
     limits,
-    support::{
-        invariants::{Check, Invariants},
-        sorted::SortedMap,
-    },
+    support::invariants::{Check, Invariants},
     wire::CloseCode,
 };
 
@@ -30,10 +30,10 @@ pub(super) enum KeyState {
 /// function.
 #[derive(Debug, Default)]
 pub(super) struct ResponseCache {
-    calls: SortedMap<Key, KeyState>,
+    calls: BTreeMap<Key, KeyState>,
     /// For a key that was stored with only its first 16 bytes, the second half of the first full
     /// key that matched it.
-    claimed: SortedMap<Key, [u8; 16]>,
+    claimed: BTreeMap<Key, [u8; 16]>,
     /// Keys with a cached response and its size, oldest first.
     cached: VecDeque<(Key, usize)>,
     bytes: usize,

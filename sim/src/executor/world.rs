@@ -631,7 +631,7 @@ impl World {
 impl Drop for World {
     fn drop(&mut self) {
         // Tasks hold handles of the kernel and may use them as they go.
-        let tasks = std::mem::take(&mut self.tasks);
+        let tasks = Vec::from_iter(std::mem::take(&mut self.tasks));
         self.drop_tasks(Owner::World, tasks);
         self.tokio = TokioRuntimes::default();
         for host in self.hosts() {

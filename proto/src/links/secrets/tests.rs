@@ -1,4 +1,4 @@
-use alloc::{format, string::ToString as _};
+use alloc::{collections::BTreeSet, format, string::ToString as _};
 
 use super::*;
 use crate::{ids::Hex, rng::Rng};

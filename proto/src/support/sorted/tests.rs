@@ -104,6 +104,13 @@ fn a_set_and_its_ranges_behave_like_those_of_std() {
     }
 }
 
+#[test]
+fn maps_with_another_key_or_value_differ() {
+    let map = SortedMap::from([(1, 1)]);
+    assert_ne!(map, SortedMap::from([(2, 1)]));
+    assert_ne!(map, SortedMap::from([(1, 2)]));
+}
+
 /// A key that counts its comparisons.
 #[derive(PartialEq, Eq)]
 struct Counted<'a>(u32, &'a Cell<u32>);

@@ -186,9 +186,10 @@ impl Tree {
         }
     }
 
-    /// Asserts that the links agree, and that every node is balanced.
+    /// Asserts that the links agree, every node is balanced, and spare memory was released.
     #[cfg(test)]
     pub(super) fn validate(&self) {
+        assert!(self.nodes.capacity() <= 4 * self.nodes.len() + super::layout::FLAT_MAX);
         for (at, node) in (0..).zip(&self.nodes) {
             assert_eq!(node.parent == NONE, at == self.root);
             assert!(node.heights[LEFT].abs_diff(node.heights[RIGHT]) <= 1);

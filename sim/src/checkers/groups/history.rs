@@ -1,6 +1,8 @@
 //! The history of client requests to groups, for the linearizability check.
 
-use mosaik_proto::{ids::GroupId, internal::sorted::SortedMap, raft::Lineage, time::Instant};
+use std::collections::BTreeMap;
+
+use mosaik_proto::{ids::GroupId, raft::Lineage, time::Instant};
 
 use crate::linearize::{self, Bounds, Effort, Register, RegisterOp, RegisterRet};
 
@@ -72,7 +74,7 @@ impl History {
     /// # Errors
     /// Fails with a counterexample if they are not, or if the search exceeds its limits.
     pub fn judge(&self, group: GroupId, lineage: Lineage) -> Result<Judged, String> {
-        let mut keys: SortedMap<u8, linearize::History<Register>> = SortedMap::new();
+        let mut keys: BTreeMap<u8, linearize::History<Register>> = BTreeMap::new();
         for question in self.questions.iter().flatten().filter(|one| one.group == group) {
             let ended = question.answer.as_ref();
             if ended.is_some_and(|(_, _, of)| *of != lineage) {

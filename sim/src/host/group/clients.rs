@@ -1,8 +1,8 @@
 //! The simulated clients of a group member. Each has at most one request in flight.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use mosaik_proto::{internal::sorted::SortedMap, rng::Rng, time::Instant};
+use mosaik_proto::{rng::Rng, time::Instant};
 
 use super::{Command, GroupSpec, Op};
 use crate::{checkers::groups::Asked, linearize::RegisterRet};
@@ -49,10 +49,10 @@ pub(crate) struct Clients {
     keys: u8,
     reads: u32,
     /// The idle clients, each with the time of its next request.
-    idle: SortedMap<u64, Instant>,
+    idle: BTreeMap<u64, Instant>,
     /// Clients that wait for a command, by its number in this group.
-    pub(crate) writes: SortedMap<u64, Waiting>,
-    pub(crate) reading: SortedMap<u64, Waiting>,
+    pub(crate) writes: BTreeMap<u64, Waiting>,
+    pub(crate) reading: BTreeMap<u64, Waiting>,
     next_read: u64,
     /// True once the clients have stopped sending requests.
     pub(crate) stopped: bool,
@@ -67,8 +67,8 @@ impl Clients {
             keys: spec.keys.max(1),
             reads: spec.reads,
             idle: (0..spec.clients).map(|client| (client, Instant::ZERO)).collect(),
-            writes: SortedMap::new(),
-            reading: SortedMap::new(),
+            writes: BTreeMap::new(),
+            reading: BTreeMap::new(),
             next_read: 0,
             stopped: false,
         }

@@ -1,12 +1,10 @@
 //! The counts of the faults that a run injected.
 
-use std::fmt;
-
-use mosaik_proto::internal::sorted::SortedMap;
+use std::{collections::BTreeMap, fmt};
 
 /// Injected faults, counted by kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FaultCounts(pub SortedMap<&'static str, u64>);
+pub struct FaultCounts(pub BTreeMap<&'static str, u64>);
 
 impl FaultCounts {
     pub(super) fn count(&mut self, kind: &'static str) {
