@@ -1,6 +1,6 @@
 //! The tasks that wrap cargo: fmt, licences, clippy, test, doc, examples and fix.
 
-use std::{path::Path, time::Duration};
+use std::{env::consts::EXE_SUFFIX, path::Path, time::Duration};
 
 use crate::{
     command::{self, cargo, cargo_with},
@@ -68,7 +68,19 @@ pub(crate) fn test(root: &Path) -> Vec<Finding> {
 
 /// Checks that every page of the documentation builds, with every link.
 pub(crate) fn doc(root: &Path) -> Vec<Finding> {
-    cargo_with(root, &format!("doc {ALL} --no-deps --lib"), &[("RUSTDOCFLAGS", "-D warnings")])
+    let sysroot = match command::capture(root, "rustc", &["--print", "sysroot"]) {
+        Ok(sysroot) => sysroot,
+        Err(finding) => return vec![finding],
+    };
+    let clippy = Path::new(sysroot.trim()).join("bin").join(format!("clippy-driver{EXE_SUFFIX}"));
+    // Rustdoc needs every library type-checked. Cargo reuses clippy's results if it has the variables
+    // that `cargo clippy` sets, and the features of the dev-dependencies, which any example enables.
+    let env = [
+        ("RUSTC_WORKSPACE_WRAPPER", &*clippy.display().to_string()),
+        ("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__"),
+        ("RUSTDOCFLAGS", "-D warnings"),
+    ];
+    cargo_with(root, &format!("doc {ALL} --no-deps --lib --example sensor"), &env)
 }
 
 /// Checks that the examples build, and that those that end print what they promise.
