@@ -57,15 +57,15 @@ pub(crate) fn archive(root: &Path, folder: &Path) -> Result<PathBuf, Finding> {
     Ok(archive)
 }
 
-/// Returns the CLI that `MOSAIK_BIN` names, or else builds it as the manual installs it.
+/// Returns the CLI that `MOSAIK_BIN` names, or else builds it with full optimization.
 fn binary(root: &Path) -> Result<PathBuf, Finding> {
     if let Some(path) = env::var_os("MOSAIK_BIN").filter(|path| !path.is_empty()) {
         return std::path::absolute(&path).map_err(failed_at(Path::new(&path)));
     }
-    let build = "build --locked --release -p mosaik-cli --no-default-features";
+    let build = "build --locked --profile production -p mosaik-cli --no-default-features";
     match command::cargo(root, build).pop() {
         Some(finding) => Err(finding),
-        None => Ok(command::target(root).join("release").join(binary_name())),
+        None => Ok(command::target(root).join("production").join(binary_name())),
     }
 }
 
