@@ -53,7 +53,8 @@ async fn exchange(seed: &driver::Network, node: &driver::Network) {
 async fn nodes_on_tokio_and_smol_connect_over_tcp_in_both_directions() {
     // The host's address book would give away the seed's UDP address.
     let on_tokio = |id| Network::builder(id).with_books(driver::book::Books::isolated());
-    let on_smol = |id| smol::Network::builder(id).with_books(driver::book::Books::isolated());
+    let on_smol =
+        |id| mosaik_driver_smol::Network::builder(id).with_books(driver::book::Books::isolated());
     let id = NetworkId::random();
     let seed = on_tokio(id).with_tcp_address(ANY_PORT).build().await.expect("a node");
     let node = on_smol(id).with_bootstrap(format!("tcp://{}", tcp_addr(&seed))).build().await;
