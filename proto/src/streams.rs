@@ -44,8 +44,8 @@
 //! **Replay** (STR-19). A new consumer may start within the replay buffer. It is treated as lossy
 //! until it has nearly caught up, and applies backpressure from then on.
 //!
-//! **Undelivered items** (STR-20). On request, the producer tracks the items that no consumer was
-//! sent, and returns them to the host once they can no longer be delivered.
+//! **Undelivered items** (STR-20). On request, the producer tracks the items that no consumer has
+//! acknowledged, and returns them to the host once they can no longer be delivered.
 //!
 //! **Workers** (STR-29). Consumers with the same name form a consumer group with one
 //! cursor. Their unconfirmed jobs are stored outside the log, and count against their windows
@@ -91,6 +91,7 @@ mod memory_pressure;
 mod outgoing_subscription;
 mod peer_history;
 mod producer;
+mod ranges;
 mod remainder;
 mod reported_gaps;
 mod reports;
@@ -101,7 +102,6 @@ mod timeouts;
 mod type_matching;
 pub(crate) mod type_mismatch;
 mod unacked_jobs;
-mod unsent_items;
 mod withheld;
 
 use alloc::vec::Vec;

@@ -116,6 +116,9 @@ abilities! {
     pub(crate) STREAM_EXCLUSION = 45,
     /// Reads how much memory a member of a group or eventual collection has left (MEM-04).
     pub(crate) MEMORY_ROOM = 50,
+    /// Gives waiting consumers a producer's first items, and returns the items that nobody has
+    /// acknowledged (STR-54, STR-20).
+    pub(crate) STREAM_STARTS = 52,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

@@ -6,8 +6,8 @@ use alloc::string::String;
 use bytes::Bytes;
 
 use super::{
-    Change, Env, Output, loopback::LoopbackChannels, peer_history::PeerHistory, reports::Reports,
-    type_matching::Types,
+    Change, Env, Output, frames, loopback::LoopbackChannels, peer_history::PeerHistory,
+    reports::Reports, type_matching::Types,
 };
 use crate::{
     authorization::{Decision, Requirements, Stage, Subject},
@@ -59,6 +59,8 @@ pub(super) enum Timer {
     Window(ConsumerId, PeerId),
     /// A producer stops keeping a grown replay buffer for consumers that left.
     ReplayBuffer(ProducerId),
+    /// A producer returns the items that its former consumers have not acknowledged.
+    Undelivered(ProducerId),
     /// Windows and replay buffers are shrunk, because the memory budget was short.
     Reclaim,
 }
@@ -189,6 +191,11 @@ impl<'a> Cx<'a> {
             Some(ours) if ours.id() == *peer => Some(ours.entry()),
             _ => self.env.catalog.get(peer),
         }
+    }
+
+    /// Returns `true` if this node advertises `STREAM_STARTS`. Otherwise it acts as earlier releases.
+    pub(super) fn supports_starts(&self) -> bool {
+        self.env.catalog.local().is_some_and(|ours| frames::supports_starts(ours.entry()))
     }
 
     /// Returns `true` if a channel to this peer can be opened now.

@@ -69,7 +69,7 @@ pub struct ProducerConfig {
     pub tail_items: u64,
     /// The replay buffer size in bytes; see [`limits::TAIL_BYTES`].
     pub tail_bytes: u64,
-    /// Whether to return items that reached no consumer to the host ([`Output::Undelivered`]).
+    /// Whether to return unacknowledged items to the host ([`Output::Undelivered`]).
     pub undelivered: bool,
 }
 
@@ -238,7 +238,7 @@ pub enum Output {
     /// To the host: raises the total items and bytes that may be offered to a producer. Both count
     /// from its start.
     Window { producer: ProducerId, items: u64, bytes: u64 },
-    /// To the host: items that reached no consumer and never will (STR-20). Sent only if
+    /// To the host: items that no consumer has acknowledged (STR-20). Sent only if
     /// [`ProducerConfig::undelivered`] is set.
     Undelivered { producer: ProducerId, items: u32, data: Bytes },
     /// To the host: a closed producer has finished, and no further actions refer to it.

@@ -282,6 +282,11 @@ pub(super) fn supports_exclusion(entry: &PeerEntry) -> bool {
     entry.abilities().has(Abilities::STREAM_EXCLUSION)
 }
 
+/// Returns `true` if the peer sends and reads `WAITED`.
+pub(super) fn supports_starts(entry: &PeerEntry) -> bool {
+    entry.abilities().has(Abilities::STREAM_STARTS)
+}
+
 /// The items that a consumer could not decode since its last report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Undecodable {

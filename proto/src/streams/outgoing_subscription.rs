@@ -66,7 +66,7 @@ pub(super) struct Outgoing {
     /// True if the consumer supports `ASK`. Otherwise sent items count as received (STR-24).
     pub(super) reads_asks: bool,
     /// The number of the first item that the consumer is not known to have.
-    first_unconfirmed: u64,
+    pub(super) first_unconfirmed: u64,
     /// The sequence number at which an `ASK` frame was sent, until the consumer responds.
     asked: Option<u64>,
 }
@@ -276,14 +276,14 @@ impl Outgoing {
         self.first_unconfirmed.max(self.terms.first.saturating_add(arrived)).min(self.cursor.seq)
     }
 
-    /// Returns `true`, once, when all items before `upto` are sent and an `ASK` frame should follow
-    /// them.
-    pub(super) const fn may_ask(&mut self, upto: u64) -> bool {
-        let asks = self.reads_asks && self.asked.is_none() && self.cursor.seq >= upto;
-        if asks {
+    /// Sends `ASK` if all items before `upto` are sent, and no earlier one is unanswered.
+    pub(super) fn ask(&mut self, upto: u64, cx: &mut Cx<'_>) {
+        if self.reads_asks && self.asked.is_none() && self.cursor.seq >= upto {
             self.asked = Some(self.cursor.seq);
+            let (head, body) = frames::bare(frames::ASK);
+            self.add_undrained(head.len());
+            cx.write(self.channel, head, body);
         }
-        asks
     }
 
     /// Records that the consumer has received everything sent before the `ASK` frame. Returns

@@ -9,6 +9,7 @@ mod inspect;
 mod invariants;
 mod migration;
 mod retention;
+mod undelivered;
 mod window;
 
 use alloc::sync::Arc;
@@ -19,6 +20,7 @@ use self::{
     eviction::EvictedGroups,
     exclusion::{Access, Audience},
     retention::Retention,
+    undelivered::Unacknowledged,
     window::ReplayBuffer,
 };
 use super::{
@@ -33,12 +35,12 @@ use super::{
     reports::{Report, Work},
     spans,
     terms::{End, EndReason},
-    unsent_items::Unsent,
 };
 use crate::{
     authorization::{Requirements, Stage},
     discovery::PeerEntry,
     ids::{ChannelId, ProducerId, SubscriptionId},
+    limits,
     support::{paths::DownReason, refusals::By, sorted::SortedMap},
     trace::SpanTable,
     wire::{CloseCode, FrameReader},
@@ -71,8 +73,8 @@ pub(super) struct Producer {
     /// The first item that a consumer group left unconfirmed. Neither it nor a later one is
     /// reported as arrived.
     undone_from: u64,
-    /// The items that no consumer was sent; tracked only if the host asks for them (STR-20).
-    unsent: Option<Unsent>,
+    /// Tracked only if the host asks for undelivered items (STR-20).
+    unacknowledged: Option<Unacknowledged>,
     /// The total items and bytes that the host was last allowed to offer.
     window: Credit,
     offered: Credit,
@@ -95,13 +97,13 @@ impl Producer {
         incarnation: u64,
         cx: &mut Cx<'_>,
     ) -> Self {
-        let unsent = config.undelivered.then(Unsent::default);
+        let unacknowledged = config.undelivered.then(Unacknowledged::default);
         let mut producer = Self {
             id,
             replay_buffer: ReplayBuffer::new(&config, cx),
             retention: None,
             config,
-            unsent,
+            unacknowledged,
             incarnation,
             log: Log::default(),
             spans: SpanTable::default(),
@@ -209,17 +211,8 @@ impl Producer {
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
         consumer.replaying = resume.is_none() && cursor.seq < live;
         let migrated = self.find_migrating(&peer, subscribe);
-        if let Some(migrated) = migrated {
-            self.take_over(migrated, &mut consumer, cx);
-        } else if let Some(lost) = resume.and_then(|at| self.disconnected.resume(&peer, at.next)) {
-            cx.shared.subscribers.remove(&peer, &(self.id, lost));
-            cx.set_timer(Timer::DisconnectedConsumer(self.id, lost), None);
-        }
         if let Some(at) = resume {
-            consumer.resumes_at(at.next);
-            let items = self.reported_gaps.resume(&peer, at.next);
-            let repeated = (items > 0).then_some(Report::GapRepeated { producer: self.id, items });
-            cx.shared.reports.jobs.extend(repeated);
+            self.resume(&mut consumer, migrated, at.next, cx);
         }
         consumer.reads_asks = frames::supports_control_frames(&consumer.entry);
         let subscription = self.register(migrated, consumer, cursor.seq, cx);
@@ -232,6 +225,29 @@ impl Producer {
         }
         self.pump(subscription, cx);
         Ok(subscription)
+    }
+
+    /// Makes a consumer continue its former subscription at the item `next`.
+    fn resume(
+        &mut self,
+        consumer: &mut Outgoing,
+        migrated: Option<SubscriptionId>,
+        next: u64,
+        cx: &mut Cx<'_>,
+    ) {
+        let peer = consumer.peer;
+        if let Some(migrated) = migrated {
+            self.take_over(migrated, consumer, cx);
+            self.acknowledge_on_resume(migrated, next);
+        } else if let Some(lost) = self.disconnected.resume(&peer, next) {
+            cx.shared.subscribers.remove(&peer, &(self.id, lost));
+            cx.set_timer(Timer::DisconnectedConsumer(self.id, lost), None);
+            self.acknowledge_on_resume(lost, next);
+        }
+        consumer.resumes_at(next);
+        let items = self.reported_gaps.resume(&peer, next);
+        let repeated = (items > 0).then_some(Report::GapRepeated { producer: self.id, items });
+        cx.shared.reports.jobs.extend(repeated);
     }
 
     /// Registers a consumer, and then sends it `ACCEPT` with its starting position.
@@ -267,16 +283,16 @@ impl Producer {
         );
         self.update_audience(cx);
         let before = self.log.next();
+        if let Some(unacknowledged) = &mut self.unacknowledged {
+            unacknowledged.append(items, payload, data.clone(), cx.now());
+        }
         self.log.append(items, payload, data, cx.now());
         self.offered.items += u64::from(items);
         self.offered.bytes += payload;
-        if let Some(unsent) = &mut self.unsent {
-            unsent.add(before, self.log.next());
-        }
         self.pump_all(cx);
         let nobody = self.consumers.is_empty() && self.groups.is_empty();
         if nobody && self.config.kind == StreamKind::Lossless {
-            self.undelivered(before, self.log.next(), cx);
+            self.return_items(before, self.log.next(), cx);
         }
         self.open_window(cx);
     }
@@ -331,6 +347,11 @@ impl Producer {
         let sent = consumer.cursor.seq;
         match frames::read::<Undecodable>(payload) {
             _ if kind == frames::HAVE && payload.is_empty() && consumer.on_have() => {
+                if let Some(unacknowledged) = &mut self.unacknowledged {
+                    unacknowledged.acknowledge(subscription, consumer.first_unconfirmed);
+                    self.request_acknowledgement(subscription, cx);
+                    self.return_evicted(self.log.first(), self.replay_buffer.limit, cx);
+                }
                 if self.closing {
                     self.pump(subscription, cx);
                 }
@@ -409,6 +430,10 @@ impl Producer {
             self.on_worker_gone(group, subscription, cause, cx);
         } else if reason == EndReason::LinkLost {
             self.await_reconnect(subscription, &consumer, cx);
+        }
+        if self.disconnected.peer_of(subscription).is_none() {
+            // A consumer that was too slow or was refused may still resume.
+            self.give_up_in_flight(subscription, cx.now() + limits::RETURN, cx);
         }
         if consumer.group.is_none() && reason != EndReason::Cancelled {
             self.reported_gaps.add(consumer.peer, consumer.cursor.seq, consumer.gaps);
@@ -494,20 +519,6 @@ impl Producer {
         }
     }
 
-    /// STR-20: returns to the host the items in `first..end` that no consumer was sent.
-    fn undelivered(&mut self, first: u64, end: u64, cx: &mut Cx<'_>) {
-        let Some(unsent) = &mut self.unsent else { return };
-        for (first, end) in unsent.remove(first, end) {
-            let mut cursor = self.log.seek(first);
-            while cursor.seq < end {
-                let left = end - cursor.seq;
-                let Some(slice) = self.log.take(&mut cursor, left, u64::MAX, false) else { break };
-                let (items, data) = (slice.items, slice.data);
-                cx.out.push(Output::Undelivered { producer: self.id, items, data });
-            }
-        }
-    }
-
     /// STR-09: reports a gap if a consumer asked for `from` but continues at the later `to`.
     fn missed(&self, subscription: SubscriptionId, from: u64, to: u64, cx: &mut Cx<'_>) {
         if from < to {
@@ -555,8 +566,12 @@ impl Producer {
                     cx.out.push(Output::Count(Counter::Dropped { stream, items }));
                 }
             }
-            if let Some(unsent) = &mut self.unsent {
-                unsent.remove(frame.first, frame.first + u64::from(frame.items));
+            if let Some(unacknowledged) = &mut self.unacknowledged {
+                if consumer.reads_asks && cx.supports_starts() {
+                    unacknowledged.on_sent(subscription, frame.first, frame.items);
+                } else {
+                    unacknowledged.remove(frame.first, frame.items);
+                }
             }
             let (items, bytes) = (frame.items, frame.payload as u32);
             spans::send(&self.spans, (frame.first, items), consumer, cx);
@@ -588,6 +603,9 @@ impl Producer {
         }
         if consumer.replaying {
             self.check_replay(subscription);
+        }
+        if progress && self.unacknowledged.is_some() {
+            self.request_acknowledgement(subscription, cx);
         }
         if self.closing && !behind {
             self.finish_subscription(subscription, cx);

@@ -35,6 +35,9 @@ impl StreamsCore {
                     self.with_consumer(env, id, out, |c, cx| c.on_resume_timer(&peer, cx));
                 }
                 Timer::Review(id) => self.with_consumer(env, id, out, Consumer::review),
+                Timer::Undelivered(id) => {
+                    self.with_producer(env, id, out, Producer::return_abandoned)
+                }
                 Timer::Reclaim => self.reclaim(env, out),
                 Timer::ReplayBuffer(id) => {
                     self.with_producer(env, id, out, Producer::on_buffer_timer)

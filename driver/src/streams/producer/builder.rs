@@ -161,12 +161,13 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
-    /// Sets a callback that receives, in no particular order, every accepted item that reached no
-    /// consumer.
+    /// Sets a callback that receives, in no particular order, every accepted item that no consumer's
+    /// node has acknowledged. Such an item may have arrived all the same.
     ///
-    /// That happens if no consumer was connected when the item was due, if all consumers
-    /// disconnected and the item was evicted from the replay buffer, or if the producer or its node
-    /// closed first. For a lossy producer it is every item that was evicted before it was sent.
+    /// The callback gets an item at once if no consumer is connected when it is due, and within ten
+    /// seconds after its last consumer was disconnected. It also does before a
+    /// [`flush`](Producer::flush) returns, and when the producer or its node closes. A lossy producer
+    /// returns an item only when it leaves the replay buffer, or at the end.
     ///
     /// The callback runs in the event loop (and a last time wherever the node is stopped), so it
     /// must be fast and must not block. If it panics, that item is lost and the panic is counted.

@@ -84,11 +84,7 @@ impl Producer {
         if consumer.has_all(upto) {
             return self.end(subscription, End::Close(CloseCode::GRACEFUL_SHUTDOWN), cx);
         }
-        if consumer.may_ask(upto) {
-            let (head, body) = frames::bare(frames::ASK);
-            consumer.add_undrained(head.len());
-            cx.write(consumer.channel, head, body);
-        }
+        consumer.ask(upto, cx);
         consumer.stalled_since = Some(cx.now());
         if disconnects {
             let at = cx.now() + self.config.lag_timeout;
@@ -98,7 +94,7 @@ impl Producer {
 
     /// Finishes a closed producer that has no consumers left, and returns its undelivered items.
     pub(in crate::streams) fn finish(&mut self, cx: &mut Cx<'_>) {
-        self.undelivered(0, self.log.next(), cx);
+        self.return_items(0, self.log.next(), cx);
         for (subscription, disconnected) in self.disconnected.all() {
             cx.shared.timers.cancel(&Timer::DisconnectedConsumer(self.id, subscription));
             cx.shared.subscribers.remove(&disconnected.peer, &(self.id, subscription));
@@ -106,6 +102,7 @@ impl Producer {
         self.clear_audience(cx);
         cx.shared.timers.cancel(&Timer::ConsumerGroups(self.id));
         cx.shared.timers.cancel(&Timer::ReplayBuffer(self.id));
+        cx.shared.timers.cancel(&Timer::Undelivered(self.id));
         cx.out.push(Output::Finished(self.id));
     }
 
@@ -137,6 +134,7 @@ impl Producer {
     ) {
         if let Some(disconnected) = self.disconnected.remove(subscription) {
             cx.set_timer(Timer::DisconnectedConsumer(self.id, subscription), None);
+            self.give_up_in_flight(subscription, cx.now(), cx);
             cx.shared.subscribers.remove(&disconnected.peer, &(self.id, subscription));
             self.report_missed(disconnected.peer, disconnected.first_unconfirmed, cx);
         }

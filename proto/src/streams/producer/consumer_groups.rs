@@ -126,8 +126,8 @@ impl Producer {
                 }
                 worker.notify(frames::SKIPPED, &(first, last), cx);
             }
-            if let Some(unsent) = &mut self.unsent {
-                unsent.remove(items.first, items.first + u64::from(items.items));
+            if let Some(unacknowledged) = &mut self.unacknowledged {
+                unacknowledged.remove(items.first, items.items);
             }
             self.repeats += u64::from(deliveries > 1);
             spans::send(&self.spans, (items.first, items.items), worker, cx);

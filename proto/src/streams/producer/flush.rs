@@ -1,7 +1,7 @@
 //! Flushing a producer: asks the consumers whether they have all items (STR-24).
 
 use super::Producer;
-use crate::streams::{context::Cx, frames, reports::Report};
+use crate::streams::{context::Cx, reports::Report};
 
 impl Producer {
     /// STR-24: starts a flush, which completes when every consumer has received the items before
@@ -23,11 +23,7 @@ impl Producer {
         let consumers = self.consumers.values_mut().filter(|consumer| consumer.group.is_none());
         for consumer in consumers.filter(|consumer| !consumer.has_all(upto)) {
             arrived = false;
-            if consumer.may_ask(upto) {
-                let (head, body) = frames::bare(frames::ASK);
-                consumer.add_undrained(head.len());
-                cx.write(consumer.channel, head, body);
-            }
+            consumer.ask(upto, cx);
         }
         if arrived {
             if let Some(retention) = &mut self.retention {
@@ -38,6 +34,7 @@ impl Producer {
                 retention.delivered = retention.delivered.max(upto);
             }
             self.awaited = None;
+            self.return_abandoned(cx);
             cx.shared.reports.push(Report::Arrived { producer: self.id, upto });
         }
     }

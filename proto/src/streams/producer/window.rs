@@ -18,7 +18,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct ReplayBuffer {
     /// The items and bytes that are kept.
-    limit: Credit,
+    pub(super) limit: Credit,
     /// The buffer's part of the memory budget; `None` if its size is fixed.
     reservation: Option<Reservation>,
     /// The largest window of the consumers that left recently and may resume.
@@ -131,7 +131,9 @@ impl Producer {
         let slowest = self.slowest();
         let bytes = self.replay_buffer.limit.bytes;
         let first = self.first_to_keep(slowest.seq);
-        self.undelivered(0, first, cx);
+        if self.unacknowledged.is_some() {
+            self.return_evicted(first, self.replay_buffer.limit, cx);
+        }
         self.log.drop_before(first);
         let (half, held) = (self.backlog_limit(), self.log.bytes());
         let backlog = Credit { items: end.seq - slowest.seq, bytes: end.payload - slowest.payload };

@@ -1,16 +1,21 @@
-//! Tracks the items in a producer's log that have not been sent to any consumer.
+//! A set of sequence numbers.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// Disjoint half-open ranges of sequence numbers. There are rarely more than a few, because items
 /// are sent in contiguous runs.
 #[derive(Debug, Default)]
-pub(super) struct Unsent {
+pub(super) struct Ranges {
     ranges: BTreeMap<u64, u64>,
 }
 
-impl Unsent {
-    /// Adds the new items `first..end`.
+impl Ranges {
+    /// Returns the lowest number.
+    pub(super) fn first(&self) -> Option<u64> {
+        self.ranges.keys().next().copied()
+    }
+
+    /// Adds the items `first..end`, which are above all others.
     pub(super) fn add(&mut self, first: u64, end: u64) {
         match self.ranges.last_entry() {
             Some(mut last) if *last.get() == first => *last.get_mut() = end,
@@ -52,18 +57,18 @@ mod tests {
         /// The ranges behave like a set of numbers.
         #[test]
         fn ranges_are_a_set(steps in proptest::collection::vec((0u64..60, 0u64..20), 1..40)) {
-            let (mut unsent, mut model) = (Unsent::default(), BTreeSet::new());
+            let (mut set, mut model) = (Ranges::default(), BTreeSet::new());
             let mut next = 0;
             for (at, length) in steps {
-                unsent.add(next, next + length % 4);
+                set.add(next, next + length % 4);
                 model.extend(next..next + length % 4);
                 next += length % 4;
-                let removed = unsent.remove(at, at + length);
+                let removed = set.remove(at, at + length);
                 let expected: Vec<u64> =
                     (at..at + length).filter(|number| model.remove(number)).collect();
                 let removed: Vec<u64> = removed.into_iter().flat_map(|(a, b)| a..b).collect();
                 prop_assert_eq!(removed, expected);
-                prop_assert!(unsent.ranges.len() <= model.len());
+                prop_assert!(set.ranges.len() <= model.len());
             }
         }
     }
