@@ -89,9 +89,9 @@ mod log;
 mod loopback;
 mod memory_pressure;
 mod outgoing_subscription;
-mod peer_history;
 mod producer;
 mod ranges;
+mod records;
 mod remainder;
 mod reported_gaps;
 mod reports;
@@ -297,10 +297,17 @@ impl StreamsCore {
         }
         let ours = env.catalog.local().map(SignedPeerEntry::entry).filter(|_| peer == self.me);
         let entry = ours.or_else(|| env.catalog.get(&peer));
-        if self.shared.history.update(peer, entry, env.now.mono) && peer == self.me {
+        if ours.is_some_and(|ours| self.shared.records.set_ours(ours)) {
             for consumer in self.consumers.values_mut() {
                 consumer.on_credentials_changed(&mut Cx { env, shared: &mut self.shared, out });
             }
+        }
+        let restricted = self.shared.restricted.iter().copied();
+        for id in restricted.chain(self.shared.audiences.of(&peer)).collect::<SortedSet<_>>() {
+            self.with_producer(env, id, out, |producer, cx| match entry {
+                Some(entry) => producer.on_audience_changed(entry, cx),
+                None => producer.on_audience_left(&peer),
+            });
         }
         if peer == self.me && !self.follows_own {
             return;
@@ -322,11 +329,6 @@ impl StreamsCore {
             self.with_consumer(env, id, out, |consumer, cx| {
                 consumer.on_peer_changed(&peer, entry, cx)
             });
-        }
-        if let Some(entry) = entry {
-            for id in self.shared.audiences.of(&peer).collect::<Vec<_>>() {
-                self.with_producer(env, id, out, |it, cx| it.on_audience_changed(entry, cx));
-            }
         }
         let subscriptions: Vec<_> = self.shared.subscribers.of(&peer).collect();
         for at_one in subscriptions.chunk_by(|(one, _), (other, _)| one == other) {

@@ -105,8 +105,6 @@ pub const RESUME_GRACE: Duration = Duration::from_secs(2);
 pub(crate) const REMEMBERED_GAPS: usize = 256;
 /// The ranges of withheld items that a producer keeps apart for one peer. Older ones are merged.
 pub(crate) const WITHHELD_RANGES: usize = 64;
-/// The latest sets of tags and ticket classes that are remembered for each peer.
-pub(crate) const PEER_HISTORY: usize = 8;
 /// The maximum disconnected consumers that one producer waits for.
 pub const ABSENT_CONSUMERS: usize = LINKS;
 /// The maximum tickets whose expiry is tracked on the monotonic clock.

@@ -6,8 +6,8 @@ use alloc::string::String;
 use bytes::Bytes;
 
 use super::{
-    Change, Env, Output, frames, loopback::LoopbackChannels, peer_history::PeerHistory,
-    reports::Reports, type_matching::Types,
+    Change, Env, Output, frames, loopback::LoopbackChannels, records::Records, reports::Reports,
+    type_matching::Types,
 };
 use crate::{
     authorization::{Decision, Requirements, Stage, Subject},
@@ -61,6 +61,8 @@ pub(super) enum Timer {
     ReplayBuffer(ProducerId),
     /// A producer returns the items that its former consumers have not acknowledged.
     Undelivered(ProducerId),
+    /// A producer checks the peers without a subscription again, because one of them has failed.
+    Audience(ProducerId),
     /// Windows and replay buffers are shrunk, because the memory budget was short.
     Reclaim,
 }
@@ -100,7 +102,9 @@ pub(super) struct Shared {
     pub(super) subscribers: ByPeer<(ProducerId, SubscriptionId)>,
     /// The local producers that record when each peer is excluded.
     pub(super) audiences: ByPeer<ProducerId>,
-    pub(super) history: PeerHistory,
+    /// The local producers that check every peer in the catalog (STR-49).
+    pub(super) restricted: SortedSet<ProducerId>,
+    pub(super) records: Records,
     /// The consumer group names of workers that are about to be opened.
     pub(super) groups: SortedMap<ConsumerId, String>,
     /// The workers that are about to be opened with job tracking enabled (STR-34).
@@ -127,7 +131,8 @@ impl Shared {
             ranked: ByPeer::new(),
             subscribers: ByPeer::new(),
             audiences: ByPeer::new(),
-            history: PeerHistory::new(),
+            restricted: SortedSet::new(),
+            records: Records::new(),
             groups: SortedMap::new(),
             tracked: SortedSet::new(),
             fixed_windows: SortedSet::new(),

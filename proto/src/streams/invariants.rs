@@ -75,9 +75,10 @@ impl StreamsCore {
                 .producers
                 .get(&id)
                 .is_some_and(|producer| producer.peer_of(subscription).is_some()),
-            Timer::ConsumerGroups(id) | Timer::ReplayBuffer(id) | Timer::Undelivered(id) => {
-                self.producers.contains_key(&id)
-            }
+            Timer::ConsumerGroups(id)
+            | Timer::ReplayBuffer(id)
+            | Timer::Audience(id)
+            | Timer::Undelivered(id) => self.producers.contains_key(&id),
             Timer::Attempt(id, peer)
             | Timer::Ack(id, peer)
             | Timer::Leave(id, peer)

@@ -125,6 +125,7 @@ impl Producer {
             closing: false,
             ending: false,
         };
+        producer.open_audience(cx);
         producer.open_window(cx);
         producer.update_online(cx);
         producer

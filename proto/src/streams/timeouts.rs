@@ -38,6 +38,7 @@ impl StreamsCore {
                 Timer::Undelivered(id) => {
                     self.with_producer(env, id, out, Producer::return_abandoned)
                 }
+                Timer::Audience(id) => self.with_producer(env, id, out, Producer::review_audience),
                 Timer::Reclaim => self.reclaim(env, out),
                 Timer::ReplayBuffer(id) => {
                     self.with_producer(env, id, out, Producer::on_buffer_timer)

@@ -7,17 +7,21 @@ use core::time::Duration;
 
 use super::Producer;
 use crate::{
-    authorization::{Decision, Stage, Subject},
-    discovery::{PeerEntry, PeerInfo},
+    authorization::{Stage, Subject},
+    discovery::{PeerEntry, SignedPeerEntry},
     ids::{PeerId, SubscriptionId},
     limits,
-    streams::{Report, context::Cx, withheld::Withheld},
+    streams::{
+        Report,
+        context::{Cx, Timer},
+        withheld::Withheld,
+    },
     support::sorted::SortedMap,
     time::{Instant, earliest},
 };
 
-/// The peers that have asked a producer with requirements for its stream, or were disconnected by
-/// the node's own requirements.
+/// The subscribers of a producer with requirements, the peers that have failed these, and those that
+/// were disconnected by the node's own requirements.
 #[derive(Debug, Default)]
 pub(super) struct Audience {
     peers: SortedMap<PeerId, Peer>,
@@ -26,12 +30,13 @@ pub(super) struct Audience {
     review_at: Option<Instant>,
     /// The changes that wait for the host's count of accepted items, if the host gives counts.
     uncounted: Option<VecDeque<(PeerId, Access)>>,
+    /// The items that may have been withheld from a peer which was forgotten for lack of room.
+    forgotten: Withheld,
 }
 
 impl Audience {
     pub(super) fn withheld_from(&self, peer: &PeerId) -> &Withheld {
-        static NOTHING: Withheld = Withheld::new();
-        self.peers.get(peer).map_or(&NOTHING, |peer| &peer.withheld)
+        self.peers.get(peer).map_or(&self.forgotten, |peer| &peer.withheld)
     }
 
     pub(super) fn apply(&mut self, peer: &PeerId, access: Access, first: u64) {
@@ -51,8 +56,7 @@ impl Producer {
             if access == Access::Granted && !self.has_requirements() {
                 return;
             }
-            let withheld = self.earlier_exclusions(&id, access, cx);
-            self.add_to_audience(entry, withheld, cx);
+            self.add_to_audience(entry, cx);
         }
         let next = self.log.next();
         let audience = &mut self.audience;
@@ -84,21 +88,32 @@ impl Producer {
         }
     }
 
+    /// Makes a producer with requirements check all known peers, from its first item on (STR-49).
+    pub(super) fn open_audience(&mut self, cx: &Cx<'_>) {
+        self.review_audience_at(self.has_requirements().then(|| cx.now()));
+    }
+
     /// Checks a peer without a subscription, whose entry has changed.
     pub(in crate::streams) fn on_audience_changed(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) {
-        let Some(peer) = self.audience.peers.get(&entry.id()) else { return };
-        if peer.access == Access::NotAdmitted || self.is_subscribed(&entry.id(), cx) {
-            return;
+        match self.check_absent(entry, cx) {
+            Some(Access::Granted) if !self.is_in_audience(&entry.id()) => {}
+            Some(access) => self.set_access(entry, access, cx),
+            None => {}
         }
-        let decision = self.check_absent(entry, peer.rtt, cx);
-        self.set_access(entry, Access::granted_if(decision.outcome.is_ok()), cx);
-        self.review_audience_at(decision.recheck);
+    }
+
+    /// Records that a peer has left the catalog.
+    pub(in crate::streams) fn on_audience_left(&mut self, peer: &PeerId) {
+        if let Some(peer) = self.audience.peers.get_mut(peer) {
+            peer.seen_at = self.log.next();
+        }
     }
 
     /// Takes over the checks of a peer whose subscription has ended.
     pub(super) fn on_subscriber_left(&mut self, peer: &PeerId, cx: &Cx<'_>) {
         if let Some(peer) = self.audience.peers.get_mut(peer) {
             peer.seen_at = self.log.next();
+            peer.was_subscriber = true;
             self.review_audience_at(Some(cx.now()));
         }
     }
@@ -118,31 +133,36 @@ impl Producer {
         }
     }
 
-    /// Excludes the peers that have lost access while they had no subscription, and forgets those
-    /// that have been gone for the whole replay buffer.
+    /// Checks all peers without a subscription, and forgets those that have been gone for the whole
+    /// replay buffer.
     #[cold]
-    fn review_audience(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::streams) fn review_audience(&mut self, cx: &mut Cx<'_>) {
+        let mut departed = Vec::new();
         for id in self.audience.peers.keys().copied().collect::<Vec<_>>() {
-            if self.is_subscribed(&id, cx) {
-                continue;
-            }
-            let peer = &self.audience.peers[&id];
-            let is_known = cx.entry(&id).is_some();
-            if !is_known && peer.seen_at < self.log.first() {
-                self.forget(&id, cx);
-                continue;
-            }
-            let decision = (peer.access == Access::Granted)
-                .then(|| self.check_absent(&peer.entry, peer.rtt, cx));
-            let recheck = decision.and_then(|decision| decision.recheck);
-            self.review_audience_at(earliest([recheck, Some(cx.now() + limits::TICKET_LOOK)]));
             let Some(peer) = self.audience.peers.get_mut(&id) else { continue };
-            if is_known {
+            if cx.entry(&id).is_some() {
                 peer.seen_at = self.log.next();
+            } else if peer.seen_at < self.log.first() {
+                self.forget(&id, cx);
+            } else if peer.access == Access::Granted {
+                departed.push(peer.entry.clone());
             }
-            if decision.is_some_and(|decision| decision.outcome.is_err()) {
-                peer.access = Access::Denied;
-                peer.withheld.insert(self.log.next()..u64::MAX);
+        }
+        self.review_audience_at(Some(cx.now() + limits::TICKET_LOOK));
+        if !self.has_requirements() {
+            return;
+        }
+        cx.shared.restricted.insert(self.id);
+        let catalog = cx.env.catalog;
+        let ours = catalog.local().map(SignedPeerEntry::entry);
+        for entry in catalog.peers().chain(ours).chain(&departed) {
+            let before =
+                self.audience.peers.get(&entry.id()).map_or(Access::Granted, |it| it.access);
+            match self.check_absent(entry, cx).filter(|access| *access != before) {
+                Some(Access::Granted) => self.set_access(entry, Access::Granted, cx),
+                // The time of the change is unknown, so it may precede the host's send queue.
+                Some(_) => self.deny_from(entry, self.log.next(), cx),
+                None => {}
             }
         }
     }
@@ -150,14 +170,30 @@ impl Producer {
     /// Withholds all buffered items from a former subscriber that the producer has forgotten,
     /// because it may have been excluded from any of them.
     pub(super) fn restrict_if_forgotten(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) {
-        if self.has_requirements() && !self.audience.peers.contains_key(&entry.id()) {
-            let mut withheld = Withheld::new();
-            withheld.insert(0..self.log.next());
-            self.add_to_audience(entry, withheld, cx);
+        let id = entry.id();
+        let is_known = self.audience.peers.get(&id).is_some_and(|peer| peer.was_subscriber);
+        if self.has_requirements() && !is_known && !self.is_subscribed(&id, cx) {
+            self.deny_from(entry, 0, cx);
         }
     }
 
+    fn deny_from(&mut self, entry: &PeerEntry, first: u64, cx: &mut Cx<'_>) {
+        let id = entry.id();
+        if !self.is_in_audience(&id) {
+            self.add_to_audience(entry, cx);
+        }
+        // A grant that is still waiting for its count must not undo this.
+        for (_, access) in self.audience.uncounted.iter_mut().flatten().filter(|it| it.0 == id) {
+            *access = Access::Denied;
+        }
+        let Some(peer) = self.audience.peers.get_mut(&id) else { return };
+        peer.access = Access::Denied;
+        peer.withheld.insert(first..u64::MAX);
+    }
+
     pub(super) fn clear_audience(&mut self, cx: &mut Cx<'_>) {
+        cx.shared.restricted.remove(&self.id);
+        cx.set_timer(Timer::Audience(self.id), None);
         for peer in core::mem::take(&mut self.audience.peers).keys() {
             cx.shared.audiences.remove(peer, &self.id);
         }
@@ -172,65 +208,52 @@ impl Producer {
         cx.shared.subscribers.range(peer, ours).any(|(_, id)| self.consumers.contains_key(&id))
     }
 
-    /// Checks a peer without a subscription. A lost connection alone must not exclude it, so it
-    /// keeps its last round-trip time.
-    fn check_absent(&self, entry: &PeerEntry, rtt: Option<Duration>, cx: &mut Cx<'_>) -> Decision {
+    /// Checks a peer, unless a subscription or its connection decides, and schedules the next check.
+    fn check_absent(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) -> Option<Access> {
+        let id = entry.id();
+        let peer = self.audience.peers.get(&id);
+        if peer.is_some_and(|it| it.access == Access::NotAdmitted) || self.is_subscribed(&id, cx) {
+            return None;
+        }
         let mut subject = Subject::new(entry, Stage::Open, cx.env.paths);
-        subject.rtt = subject.rtt.or(rtt);
-        self.requirements().check(subject, &mut cx.shared.resources, cx.env.now)
+        // A lost connection alone must not exclude a peer.
+        subject.rtt = subject.rtt.or(peer.and_then(|it| it.rtt));
+        let decision = self.requirements().check(subject, &mut cx.shared.resources, cx.env.now);
+        let timer = Timer::Audience(self.id);
+        if decision.outcome.is_ok() {
+            self.review_audience_at(decision.recheck);
+        } else if cx.shared.timers.at(&timer).is_none() {
+            // A grant applies only to the items that are accepted after it, so it needs a timer.
+            cx.set_timer(timer, decision.recheck);
+        }
+        Some(Access::granted_if(decision.outcome.is_ok()))
     }
 
     fn has_requirements(&self) -> bool {
         self.config.require.can_refuse() || !self.config.validators.is_empty()
     }
 
-    fn add_to_audience(&mut self, entry: &PeerEntry, mut withheld: Withheld, cx: &mut Cx<'_>) {
-        if self.audience.peers.len() >= self.consumers.len() + limits::ABSENT_CONSUMERS {
-            let absent = self.audience.peers.iter().filter(|(id, _)| !self.is_subscribed(id, cx));
-            let oldest = absent.min_by_key(|(id, peer)| (cx.entry(id).is_some(), peer.seen_at));
-            if let Some(id) = oldest.map(|(id, _)| *id) {
+    fn add_to_audience(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) {
+        let peer = Peer {
+            entry: entry.clone(),
+            rtt: None,
+            access: Access::Granted,
+            withheld: self.audience.forgotten.clone(),
+            was_subscriber: false,
+            seen_at: self.log.next(),
+        };
+        if self.audience.peers.len() > cx.env.catalog.signed_count() + limits::ABSENT_CONSUMERS {
+            let departed = self.audience.peers.iter().filter(|(id, _)| cx.entry(id).is_none());
+            if let Some((&id, oldest)) = departed.min_by_key(|(_, peer)| peer.seen_at) {
+                let first_withheld =
+                    oldest.withheld.since(0).next().map_or(u64::MAX, |it| it.start);
+                self.audience.forgotten.insert(first_withheld..oldest.seen_at);
                 self.forget(&id, cx);
             }
         }
-        let id = entry.id();
-        cx.shared.audiences.add(id, self.id);
+        cx.shared.audiences.add(entry.id(), self.id);
         self.review_audience_at(Some(cx.now() + limits::TICKET_LOOK));
-        let seen_at = self.log.next();
-        // An exclusion that includes the last offered item may include the host's send queue too.
-        let is_denied = seen_at > 0 && withheld.next_allowed(seen_at - 1).start == seen_at;
-        if is_denied {
-            withheld.insert(seen_at..u64::MAX);
-        }
-        let access = Access::granted_if(!is_denied);
-        let peer = Peer { entry: entry.clone(), rtt: None, access, withheld, seen_at };
-        self.audience.peers.insert(id, peer);
-    }
-
-    /// STR-49: returns the buffered items that a peer was excluded from before its first request.
-    fn earlier_exclusions(&self, peer: &PeerId, access: Access, cx: &Cx<'_>) -> Withheld {
-        // A former ticket cannot be validated any more: it may have expired after its renewal.
-        let qualified = |entry: &PeerEntry| {
-            let mut classes = self.config.validators.iter().map(|validator| validator.class());
-            classes.all(|class| entry.tickets_of(class).next().is_some())
-                && self
-                    .config
-                    .require
-                    .accepts(&PeerInfo::new(entry.clone(), cx.env.paths.rtt(peer)))
-        };
-        let mut withheld = Withheld::new();
-        let mut end = self.log.next();
-        for (age, period) in cx.shared.history.of(peer).iter().rev().enumerate() {
-            let start = self.log.first_since(period.since);
-            let was_denied = match age {
-                0 => access == Access::Denied,
-                _ => start < end && !qualified(&period.entry),
-            };
-            if was_denied {
-                withheld.insert(start..end);
-            }
-            end = start;
-        }
-        withheld
+        self.audience.peers.insert(entry.id(), peer);
     }
 
     fn forget(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
@@ -247,6 +270,7 @@ struct Peer {
     rtt: Option<Duration>,
     access: Access,
     withheld: Withheld,
+    was_subscriber: bool,
     /// The end of the log when the peer was last known to be in the catalog.
     seen_at: u64,
 }
