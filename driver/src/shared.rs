@@ -32,7 +32,10 @@ use mosaik_proto::{
     },
     groups::{Fact, MemberOptions},
     ids::{RequestId, StreamId, TypeMark},
-    internal::sorted::{SortedMap, SortedSet},
+    internal::{
+        same_credentials,
+        sorted::{SortedMap, SortedSet},
+    },
     links::{LinkLimits, Policy},
     node::{self, NodeCore},
     raft::Founders,
@@ -105,6 +108,11 @@ impl SearchTrigger {
 // A trigger exposes no state, so public handles that hold one stay unwind safe.
 impl UnwindSafe for SearchTrigger {}
 impl RefUnwindSafe for SearchTrigger {}
+
+/// Learns of each change of the node's tags, tickets or location, on the thread that makes it.
+pub(crate) trait CredentialsObserver: Send + Sync {
+    fn on_credentials_changed(&self, version: PeerEntryVersion);
+}
 
 /// Pending node-wide requests for the event loop.
 #[derive(Debug, Default)]
@@ -191,6 +199,7 @@ struct InputQueue {
 #[derive(Debug)]
 struct LocalState {
     entry: Mutex<LocalEntry>,
+    observer: Mutex<Option<Weak<dyn CredentialsObserver>>>,
     policy: Mutex<Policy>,
     limits: Mutex<LinkLimits>,
     zones: Mutex<Zones>,
@@ -256,6 +265,7 @@ impl Shared {
             },
             local: LocalState {
                 entry: Mutex::new(entry),
+                observer: Mutex::default(),
                 policy: Mutex::new(policy),
                 limits: Mutex::default(),
                 zones: Mutex::default(),
@@ -272,6 +282,15 @@ impl Shared {
             self.catalog.set_local(entry.signed().clone());
         }
         entry.signed().clone()
+    }
+
+    /// Returns the version of the last signed entry.
+    pub(crate) fn entry_version(&self) -> PeerEntryVersion {
+        lock(&self.local.entry).signed().update_version()
+    }
+
+    pub(crate) fn observe_credentials(&self, observer: Weak<dyn CredentialsObserver>) {
+        *lock(&self.local.observer) = Some(observer);
     }
 
     /// Advertises a stream in this node's discovery entry, which is signed when it is next read.
@@ -333,21 +352,22 @@ impl Shared {
     /// Edits and signs the local entry on the caller's thread, and notifies the event loop. Nothing
     /// is signed after the leave message, which a newer entry would override.
     pub(crate) fn edit(&self, edit: impl FnOnce(&mut Draft<'_>)) -> Result<(), EntryError> {
-        let changed = {
-            let mut entry = lock(&self.local.entry);
-            if self.has_departed() {
-                return Ok(());
-            }
-            let changed = entry.edit(self.clock.now().wall, edit)?;
-            if changed {
-                // The entry's lock is held, so that the snapshot never goes back in versions.
-                self.catalog.set_local(entry.signed().clone());
-            }
-            changed
-        };
-        if changed {
-            self.post(|input| input.entry_changed = true);
+        let mut entry = lock(&self.local.entry);
+        let before = entry.signed().clone();
+        if self.has_departed() || !entry.edit(self.clock.now().wall, edit)? {
+            return Ok(());
         }
+        let after = entry.signed().clone();
+        // The entry's lock is held, so that the snapshot never goes back in versions.
+        self.catalog.set_local(after.clone());
+        drop(entry);
+        if !same_credentials(&before, &after) {
+            let observer = lock(&self.local.observer).as_ref().and_then(Weak::upgrade);
+            if let Some(observer) = observer {
+                observer.on_credentials_changed(after.update_version());
+            }
+        }
+        self.post(|input| input.entry_changed = true);
         Ok(())
     }
 

@@ -21,6 +21,7 @@ pub use crate::{
     safety::{
         closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
     },
+    streams::records::same_credentials,
     wire::codec::encoded_len,
 };
 

@@ -189,6 +189,11 @@ impl Selection {
         self.chosen.contains(peer)
     }
 
+    /// Returns how many peers are used at a time.
+    pub(crate) const fn places(&self) -> usize {
+        self.places
+    }
+
     pub(crate) fn is_in_use(&self, peer: &PeerId) -> bool {
         self.in_use.contains(peer)
     }

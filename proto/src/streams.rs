@@ -28,6 +28,9 @@
 //! consumer names the next item that it expects. It either continues there, or is told the exact
 //! gap, or is told that the producer restarted. Duplicates are refused.
 //!
+//! **The beginning** (STR-54). A consumer that was waiting for a producer gets its first items from
+//! the log, or counts them. A producer that closes at once lingers for such consumers.
+//!
 //! **The end** (STR-41, STR-42). A producer that stops accepting items tells its consumers the
 //! total at once, so that they can count what never arrives. A consumer that loses a producer
 //! without that number reports a gap of unknown size, and withdraws it if it resumes.
@@ -91,7 +94,7 @@ mod memory_pressure;
 mod outgoing_subscription;
 mod producer;
 mod ranges;
-mod records;
+pub(crate) mod records;
 mod remainder;
 mod reported_gaps;
 mod reports;
@@ -161,7 +164,6 @@ pub struct StreamsCore {
     consumers: SortedMap<ConsumerId, Consumer>,
     by_stream: SortedSet<(StreamId, ConsumerId)>,
     shared: Shared,
-    last_incarnation: u64,
     /// True if a consumer has ever subscribed to this node's own producers.
     follows_own: bool,
 }
@@ -178,7 +180,6 @@ impl StreamsCore {
             consumers: SortedMap::new(),
             by_stream: SortedSet::new(),
             shared: Shared::new(rng),
-            last_incarnation: 0,
             follows_own: false,
         }
     }
@@ -204,10 +205,11 @@ impl StreamsCore {
             "the host must not exceed `limits::STREAMS` producers"
         );
         // Wall time orders incarnations across restarts; within a process it must rise as well.
-        self.last_incarnation = env.now.wall.0.max(self.last_incarnation + 1);
+        let incarnation = env.now.wall.0.max(self.shared.last_incarnation + 1);
+        self.shared.last_incarnation = incarnation;
         self.serving.insert(config.stream, id);
         let mut cx = Cx { env, shared: &mut self.shared, out };
-        let producer = Producer::open(id, config, self.last_incarnation, &mut cx);
+        let producer = Producer::open(id, config, incarnation, &mut cx);
         self.producers.insert(id, producer);
     }
 
@@ -218,7 +220,16 @@ impl StreamsCore {
             self.serving.remove(&stream);
         }
         self.closing.insert((stream, id));
+        if self.closing.len() > limits::LINGERING_PRODUCERS {
+            self.with_producer(env, id, out, Producer::end_linger);
+        }
         self.with_producer(env, id, out, Producer::close);
+    }
+
+    fn update_lingering(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
+        for id in self.closing.iter().map(|(_, id)| *id).collect::<Vec<_>>() {
+            self.with_producer(env, id, out, Producer::update_linger);
+        }
     }
 
     fn with_producer(
@@ -233,6 +244,7 @@ impl StreamsCore {
         act(producer, cx);
         producer.ask(cx);
         producer.update_groups_timer(cx);
+        producer.update_linger(cx);
         if producer.is_done() {
             producer.finish(cx);
             self.closing.remove(&(producer.config.stream, id));
@@ -297,9 +309,16 @@ impl StreamsCore {
         }
         let ours = env.catalog.local().map(SignedPeerEntry::entry).filter(|_| peer == self.me);
         let entry = ours.or_else(|| env.catalog.get(&peer));
-        if ours.is_some_and(|ours| self.shared.records.set_ours(ours)) {
+        if peer != self.me {
+            self.shared.records.set_known(peer, entry.is_some(), env.now.mono);
+        }
+        if let Some(before) = ours.and_then(|it| self.shared.records.set_ours(it, env.now.mono)) {
+            let cx = &mut Cx { env, shared: &mut self.shared, out };
+            for producer in self.producers.values_mut() {
+                producer.on_credentials_changed(before.update_version(), cx);
+            }
             for consumer in self.consumers.values_mut() {
-                consumer.on_credentials_changed(&mut Cx { env, shared: &mut self.shared, out });
+                consumer.on_credentials_changed(cx);
             }
         }
         let restricted = self.shared.restricted.iter().copied();
@@ -409,12 +428,23 @@ impl StreamsCore {
         }
     }
 
-    /// STR-28: returns the closing producer that still has items for this consumer.
-    fn awaiting(&self, peer: &PeerId, request: &SubscribeRequest) -> Option<ProducerId> {
+    /// STR-28, STR-56: returns the oldest closing producer that still has items for this consumer,
+    /// or else the open one.
+    fn producer_for(
+        &mut self,
+        env: Env<'_>,
+        peer: &PeerId,
+        request: &SubscribeRequest,
+        out: &mut Outbox<Output>,
+    ) -> Option<ProducerId> {
+        let cx = Cx { env, shared: &mut self.shared, out };
         let stream = request.stream();
         let range = (stream, ProducerId(0))..=(stream, ProducerId(u64::MAX));
-        let mut closing = self.closing.range(range).map(|(_, id)| *id);
-        closing.find(|id| self.producers[id].expects(peer, request))
+        let closing = self.closing.range(range).map(|(_, id)| *id).find(|id| {
+            let producer = &self.producers[id];
+            producer.expects(peer, request) || producer.owes(peer, request, &cx)
+        });
+        closing.or_else(|| self.serving.get(&stream).copied())
     }
 
     /// STR-03: handles the subscription request in the first frame of a channel.
@@ -423,15 +453,18 @@ impl StreamsCore {
         let Ok(request) = SubscribeRequest::read(frame.kind, &frame.payload) else {
             return self.refuse(env, channel, CloseCode::PROTOCOL_VIOLATION, out);
         };
-        let (stream, serving) = (request.stream(), self.awaiting(&peer, &request));
-        let serving = serving.or_else(|| self.serving.get(&stream).copied());
+        let stream = request.stream();
+        let serving = self.producer_for(env, &peer, &request, out);
         let mut cx = Cx { env, shared: &mut self.shared, out };
         let Some(entry) = cx.entry(&peer) else {
             return self.refuse(env, channel, CloseCode::UNKNOWN_PEER, out);
         };
         let of = (Direction::Out, stream, peer);
         let Some(producer) = serving.and_then(|id| self.producers.get_mut(&id)) else {
-            cx.refused(of, By::Us, CloseCode::STREAM_NOT_FOUND);
+            // STR-56: its former consumers ask again while a producer lingers.
+            if request.known_incarnation().is_none() {
+                cx.refused(of, By::Us, CloseCode::STREAM_NOT_FOUND);
+            }
             return self.refuse(env, channel, CloseCode::STREAM_NOT_FOUND, out);
         };
         let refused = match (producer.admit(entry, &request, &mut cx), &request) {
@@ -447,6 +480,12 @@ impl StreamsCore {
             cx.shared.refusals.forget(&of);
             // The consumer may be the last one that a closing producer waited for.
             if let Some(id) = serving {
+                let later = (stream, id)..=(stream, ProducerId(u64::MAX));
+                for (_, id) in self.closing.range(later).filter(|(_, later)| *later != id) {
+                    if let Some(producer) = self.producers.get_mut(id) {
+                        producer.renew_linger(env.now.mono);
+                    }
+                }
                 self.with_producer(env, id, out, |_, _| ());
             }
             return;
@@ -567,6 +606,14 @@ impl Core for StreamsCore {
             }
             Input::Request(request) => self.on_request(env, request, out),
             Input::MemoryShort => self.watch_budget(env.now.mono),
+            Input::Searching(is_searching) => {
+                self.shared.is_searching = is_searching;
+                self.update_lingering(env, out);
+            }
+            Input::LeaveWithin(time) => {
+                self.shared.linger_limit = Some(env.now.mono + time / 2);
+                self.update_lingering(env, out);
+            }
             Input::Shutdown => self.on_shutdown(env, out),
         }
         self.deliver_loopback(env, out);

@@ -62,6 +62,8 @@ pub(crate) struct LoopHandler {
 #[derive(Debug)]
 pub(crate) struct ProducerTurn {
     state: Arc<ProducerState>,
+    /// True once the core knows the producer.
+    is_open: bool,
     /// The remaining reads of the send queue in this turn; `None` when it is done.
     reads_left: Option<usize>,
     /// True once this turn has checked for blocked senders and a pending `flush`.
@@ -79,6 +81,8 @@ pub(crate) struct ConsumerTurn {
 
 impl LoopHandler {
     pub(crate) fn new(streams: Streams) -> Self {
+        let observer = Arc::downgrade(&streams.registry);
+        streams.registry.shared.observe_credentials(observer);
         Self {
             registry: streams.registry,
             new_corridor_parts: streams.new_corridor_parts,
@@ -101,9 +105,11 @@ impl LoopHandler {
     /// Starts the turn of a producer that has new items or blocked senders, or was closed.
     pub(crate) fn producer(&self, id: ProducerId) -> Option<ProducerTurn> {
         let known = self.producers.get(&id).map(Arc::clone);
+        let is_open = known.is_some();
         let state = known.or_else(|| self.registry.take_new_producer(id))?;
         Some(ProducerTurn {
             state,
+            is_open,
             reads_left: Some(BATCHES + 1),
             checked_waiters: false,
             setup: Vec::new(),
@@ -124,6 +130,11 @@ impl LoopHandler {
         if let Some(request) = turn.setup.pop().or_else(|| self.requests.pop_front()) {
             return Some(Event::Streams(request));
         }
+        if turn.is_open
+            && let Some(request) = turn.state.take_credentials()
+        {
+            return Some(Event::Streams(request));
+        }
         if let Some(event) = self.next_of_send_queue(turn) {
             if matches!(event, Event::Offer { .. })
                 && let Some(spans) = turn.state.subscriptions.tracer.outgoing()
@@ -132,6 +143,10 @@ impl LoopHandler {
                 return Some(Event::Streams(Request::Spans { producer: turn.state.id, spans }));
             }
             return Some(event);
+        }
+        // Reading the send queue has cleared the wake-up of a change that came just before.
+        if let Some(request) = turn.state.take_credentials() {
+            return Some(Event::Streams(request));
         }
         if let Some(seal) = turn.state.take_seal() {
             return Some(Event::Streams(seal));
@@ -163,6 +178,7 @@ impl LoopHandler {
                 self.producers.insert(state.id, Arc::clone(state));
                 self.sending.insert(state.subscriptions.stream, Arc::clone(state));
                 turn.setup = state.setup();
+                turn.is_open = true;
                 true
             }
             // The end of a producer comes after its last batch.
@@ -413,6 +429,7 @@ impl LoopHandler {
                 self.with_producer(producer, |it| it.subscriptions.discount_next_gap(items));
             }
             Report::CountAccepted { producer } => self.count_accepted(producer),
+            Report::Unlist { producer } => self.unlist(producer),
             Report::DeadLetter(job) => self.with_producer(job.producer, |it| it.dead_letter(job)),
             Report::Work { producer, work } => {
                 self.with_producer(producer, |it| it.record_work(work));
@@ -436,6 +453,12 @@ impl LoopHandler {
                 });
             }
             other => debug_assert!(false, "unhandled report: {other:?}"),
+        }
+    }
+
+    fn unlist(&self, producer: ProducerId) {
+        if let Some(state) = self.producers.get(&producer) {
+            self.registry.end_linger(state);
         }
     }
 

@@ -11,8 +11,9 @@ use std::{
 };
 
 use mosaik_proto::{
+    discovery::PeerEntryVersion,
     ids::{ConsumerId, ProducerId, StreamId},
-    internal::sorted::SortedMap,
+    internal::sorted::{SortedMap, SortedSet},
     limits,
     streams::{ConsumerConfig, ProducerConfig, StreamType},
     tickets::Zone,
@@ -27,7 +28,7 @@ use super::{
 };
 use crate::{
     datum::{Datum, type_of},
-    shared::{Lifecycle, Shared, zones::ZoneResource},
+    shared::{CredentialsObserver, Lifecycle, Shared, zones::ZoneResource},
     sync::watch::lock,
 };
 
@@ -36,6 +37,9 @@ use crate::{
 pub(crate) struct Registry {
     pub(crate) shared: Arc<Shared>,
     producers: Mutex<SortedMap<StreamId, Arc<ProducerState>>>,
+    /// Producers without handles whose streams stay advertised for waiting consumers (STR-56). It
+    /// is locked after `producers`.
+    lingering: Mutex<SortedSet<(StreamId, ProducerId)>>,
     consumers: Mutex<SortedMap<ConsumerId, Weak<ConsumerState>>>,
     /// Producers and consumers that are open, and that the loop has not seen yet.
     opened: Mutex<Opened>,
@@ -56,6 +60,7 @@ impl Registry {
         Self {
             shared,
             producers: Mutex::default(),
+            lingering: Mutex::default(),
             consumers: Mutex::default(),
             opened: Mutex::default(),
             types: Mutex::default(),
@@ -111,6 +116,7 @@ impl Registry {
         let this: Weak<ProducerState> = Arc::downgrade(&state);
         state.subscriptions.begin(this, &state.config.online_when);
         state.try_add_handle();
+        state.note_credentials(shared.entry_version());
         producers.insert(stream, Arc::clone(&state));
         if shared.lifecycle.read(|lifecycle| *lifecycle != Lifecycle::Running) {
             state.end();
@@ -143,7 +149,7 @@ impl Registry {
         lock(&self.producers).values().cloned().collect()
     }
 
-    /// Forgets a producer whose last handle is gone: the stream is not advertised any more.
+    /// Forgets a producer whose last handle is gone. Its stream is advertised only while it lingers.
     pub(crate) fn forget_producer(&self, state: &Arc<ProducerState>) {
         let mut producers = lock(&self.producers);
         let stream = state.subscriptions.stream;
@@ -154,9 +160,29 @@ impl Registry {
         if ours && state.has_ended() {
             producers.remove(&stream);
             self.shared.metrics.streams.producers.decrement(1.0);
-            if !self.shared.leave_zone(&ZoneResource::Stream(stream)) {
-                self.shared.unlist_stream(&stream);
+            if state.accepted() > 0 && !state.has_lingered.load(Ordering::Relaxed) {
+                lock(&self.lingering).insert((stream, state.id));
             }
+            self.unlist_unless_lingering(stream);
+        }
+    }
+
+    /// Stops advertising the stream of a producer that has lingered, unless another one needs it.
+    pub(crate) fn end_linger(&self, state: &ProducerState) {
+        let producers = lock(&self.producers);
+        let stream = state.subscriptions.stream;
+        state.has_lingered.store(true, Ordering::Relaxed);
+        let was_listed = lock(&self.lingering).remove(&(stream, state.id));
+        if was_listed && !producers.contains_key(&stream) {
+            self.unlist_unless_lingering(stream);
+        }
+    }
+
+    fn unlist_unless_lingering(&self, stream: StreamId) {
+        let all = (stream, ProducerId(0))..=(stream, ProducerId(u64::MAX));
+        let lingers = lock(&self.lingering).range(all).next().is_some();
+        if !lingers && !self.shared.leave_zone(&ZoneResource::Stream(stream)) {
+            self.shared.unlist_stream(&stream);
         }
     }
 
@@ -232,5 +258,14 @@ impl Registry {
         self.open_producers().iter().for_each(|state| state.end());
         let consumers: Vec<_> = lock(&self.consumers).values().filter_map(Weak::upgrade).collect();
         consumers.iter().for_each(|state| state.end());
+    }
+}
+
+impl CredentialsObserver for Registry {
+    fn on_credentials_changed(&self, version: PeerEntryVersion) {
+        for state in self.open_producers() {
+            state.note_credentials(version);
+            state.notify_loop();
+        }
     }
 }

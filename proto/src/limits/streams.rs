@@ -105,6 +105,12 @@ pub const RESUME_GRACE: Duration = Duration::from_secs(2);
 pub(crate) const REMEMBERED_GAPS: usize = 256;
 /// The ranges of withheld items that a producer keeps apart for one peer. Older ones are merged.
 pub(crate) const WITHHELD_RANGES: usize = 64;
+/// The changes of its node's credentials that a producer remembers.
+pub(crate) const CREDENTIAL_CHANGES: usize = 64;
+/// The time that waiting consumers have to subscribe to a new producer, even if it closes meanwhile.
+pub(crate) const STREAM_LINGER: Duration = Duration::from_secs(1);
+/// The number of closing producers beyond which further ones do not linger.
+pub(crate) const LINGERING_PRODUCERS: usize = 1_024;
 /// The maximum disconnected consumers that one producer waits for.
 pub const ABSENT_CONSUMERS: usize = LINKS;
 /// The maximum tickets whose expiry is tracked on the monotonic clock.

@@ -120,10 +120,7 @@ impl Router {
                 self.start_search_if(matches!(input, groups::Input::Join(_)));
                 Groups(groups::CoreInput::Input { group, input })
             }
-            Event::Groups(groups::Fact::Looking(on)) => {
-                Discovery(D::Search(SearchEvent::Reading(on)))
-            }
-            Event::Groups(fact) => Groups(groups::CoreInput::Fact(fact)),
+            Event::Groups(fact) => self.on_fact(fact),
             Event::Eventual { collection, input } => {
                 self.start_search_if(matches!(input, eventual::Input::Open(_)));
                 Eventual(eventual::Event::Input(collection, input))
@@ -131,6 +128,16 @@ impl Router {
             Event::Shutdown(tombstone) => return self.on_shutdown(tombstone),
         };
         self.queue.push_back(input);
+    }
+
+    fn on_fact(&mut self, fact: groups::Fact) -> Routed {
+        if let groups::Fact::Looking(on) = fact {
+            return Discovery(discovery::Input::Search(SearchEvent::Reading(on)));
+        }
+        if let groups::Fact::LeaveWithin(time) = fact {
+            self.queue.push_back(Streams(streams::Input::LeaveWithin(time)));
+        }
+        Groups(groups::CoreInput::Fact(fact))
     }
 
     fn on_local_entry(&mut self, entry: discovery::SignedPeerEntry) {
@@ -321,6 +328,7 @@ impl Router {
         let SearchStatus { looking, seeds, seeds_until, .. } = now;
         if (looking, seeds_until) != (before.looking, before.seeds_until) {
             let looking = looking == Some(true);
+            self.queue.push_back(Streams(streams::Input::Searching(looking)));
             self.queue.push_front(Eventual(eventual::Event::Search { looking, seeds_until }));
         }
         let awaits_seeds = seeds.is_some();

@@ -6,18 +6,15 @@ mod listing;
 mod losses;
 mod migration;
 mod preference;
+mod request;
 mod window;
 mod worker;
 
-use alloc::{
-    collections::{BTreeSet, VecDeque},
-    string::String,
-    vec::Vec,
-};
+use alloc::{collections::VecDeque, string::String, vec::Vec};
 
 use bytes::Bytes;
 
-use self::worker::first_frame;
+pub(super) use self::request::Interest;
 use super::{
     Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Output, Owner,
     context::{Cx, Direction, Route, Timer},
@@ -30,11 +27,16 @@ use super::{
 };
 use crate::{
     authorization::{Denial, Requirements, Stage},
-    discovery::PeerEntry,
+    discovery::{PeerEntry, PeerEntryVersion},
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
     preference::Selection,
-    support::{paths::DownReason, refusals::By, sorted::SortedMap},
+    support::{
+        paths::DownReason,
+        refusals::By,
+        sorted::{SortedMap, SortedSet},
+    },
+    time::Instant,
     wire::{CloseCode, FrameReader},
 };
 
@@ -47,9 +49,13 @@ pub(super) struct Consumer {
     /// The producer of each subscription. Hosts know producers by the subscription's id.
     subscriptions: SortedMap<SubscriptionId, PeerId>,
     /// The resume positions for producers that left the catalog, oldest first.
-    left: VecDeque<(PeerId, Position, Remainder)>,
-    /// The producers that were refused since their last accepted subscription (STR-50).
-    excluded: BTreeSet<PeerId>,
+    left: VecDeque<FormerProducer>,
+    /// The last refused record of each producer, until it accepts a subscription (STR-50).
+    excluded: SortedMap<PeerId, PeerEntryVersion>,
+    /// The consumer wants all items of the producers that begin after this time (STR-54).
+    waiting_since: Instant,
+    /// The peers and incarnations whose unknown gap a first subscription withdraws (STR-57).
+    unreached: SortedSet<(PeerId, u64)>,
     /// The acceptable producers and the best of them, if the consumer has a preference.
     selection: Option<Selection>,
     online: bool,
@@ -81,7 +87,9 @@ impl Consumer {
             producers: SortedMap::new(),
             subscriptions: SortedMap::new(),
             left: VecDeque::new(),
-            excluded: BTreeSet::new(),
+            excluded: SortedMap::new(),
+            waiting_since: cx.now(),
+            unreached: SortedSet::new(),
             selection: cx.shared.selections.remove(&id),
             online: false,
             own: false,
@@ -184,13 +192,14 @@ impl Consumer {
     fn follow(&mut self, entry: &PeerEntry, stream: StreamId, cx: &mut Cx<'_>) {
         let peer = entry.id();
         let window = Credit { items: self.config.window_items, bytes: self.config.window_bytes };
-        let known = self.left.iter().position(|(left, ..)| *left == peer);
+        let known = self.left.iter().position(|former| former.peer == peer);
         let known =
             known.and_then(|at| self.left.remove(at)).filter(|_| !self.starts_afresh(&peer));
-        let position = known.map(|(_, position, _)| position);
+        let position = known.map(|former| former.position);
         let subscription = cx.next_subscription();
         let mut incoming = Incoming::new(subscription, entry.clone(), stream, window, position);
-        incoming.remainder = known.map(|(.., remainder)| remainder).unwrap_or_default();
+        incoming.remainder = known.map(|former| former.remainder).unwrap_or_default();
+        incoming.interest = self.interest_in(entry, cx);
         incoming.unacked = self.group.is_some().then(|| UnackedJobs::new(window));
         self.producers.insert(peer, incoming);
         self.subscriptions.insert(subscription, peer);
@@ -225,7 +234,7 @@ impl Consumer {
             cx.refused((Direction::In, config.stream, peer), By::Us, refusal.code());
         }
         if let Err(code) = decision.for_peer(entry, CloseCode::STREAM_NOT_ALLOWED) {
-            self.exclude(peer, cx);
+            self.exclude(entry, cx);
             self.remove_candidate(&peer, cx);
             self.leave_with(&peer, EndReason::NotAllowed, code, cx);
         }
@@ -258,10 +267,9 @@ impl Consumer {
             cx.mark_jobs(channel);
         }
         incoming.phase = Phase::Subscribing(channel, FrameReader::new());
-        let was_excluded = self.excluded.contains(peer);
-        let (head, body) =
-            first_frame(incoming, &self.config, self.group.as_ref(), self.tracked, was_excluded);
-        cx.write(channel, head, body);
+        if let Some((head, body)) = self.request(peer, cx).map(|request| request.frame()) {
+            cx.write(channel, head, body);
+        }
         cx.set_timer(timer, Some(cx.now() + limits::SUBSCRIBE_TIMEOUT));
     }
 
@@ -287,13 +295,26 @@ impl Consumer {
         if let DownReason::Closed(code) = reason
             && !reason.is_move()
         {
-            cx.refused((Direction::In, self.config.stream, *peer), By::Them, code);
+            self.on_refused(peer, code, cx);
         }
         if reason == DownReason::Finished {
             self.on_finished(peer, cx);
         }
         self.exclude_if_denied(peer, reason, cx);
         self.interrupted(peer, reason.into(), cx);
+    }
+
+    fn on_refused(&mut self, peer: &PeerId, code: CloseCode, cx: &mut Cx<'_>) {
+        let Some(incoming) = self.producers.get_mut(peer) else { return };
+        incoming.interest.saw_start = false;
+        if code == CloseCode::STREAM_NO_CAPACITY {
+            // A standby must not repeat the items of the consumer whose place it takes.
+            incoming.interest.restart(cx.now());
+        }
+        // STR-56: a producer that has ended is still advertised while it lingers.
+        if code != CloseCode::STREAM_NOT_FOUND || incoming.remainder.end.is_none() {
+            cx.refused((Direction::In, self.config.stream, *peer), By::Them, code);
+        }
     }
 
     /// Handles a lost connection to a producer. Its channels have already been reported as closed.
@@ -362,6 +383,7 @@ impl Consumer {
         self.on_resumed(peer, incarnation, cx);
         let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
         let arrival = incoming.accepted(accept)?;
+        incoming.interest.on_accepted();
         if let Some(unacked) = incoming.unacked.as_mut().filter(|_| arrival.restarted) {
             unacked.clear();
         }
@@ -509,6 +531,8 @@ impl Consumer {
         if let Some(channel) = self.producers.get(peer).and_then(Incoming::channel) {
             cx.close(channel, code);
         }
+        self.vacate_place(peer, cx);
+        self.report_unreached(peer, reason, cx);
         self.report_remainder(peer, cx);
         self.hide(peer, reason, cx);
         if let Some(incoming) = self.producers.remove(peer) {
@@ -518,10 +542,19 @@ impl Consumer {
             // STR-12: keep the position even for a producer that no longer qualifies. If it
             // qualifies again the position gives the size of the gap.
             if let Some(position) = incoming.position() {
-                if self.left.len() >= limits::REMEMBERED_PRODUCERS {
-                    self.left.pop_front();
+                if self.left.len() >= limits::REMEMBERED_PRODUCERS
+                    && let Some(forgotten) = self.left.pop_front()
+                {
+                    // If that producer returns, it must not send its first items again.
+                    self.waiting_since = self.waiting_since.max(forgotten.left_at);
                 }
-                self.left.push_back((*peer, position, incoming.remainder));
+                let remainder = incoming.remainder;
+                self.left.push_back(FormerProducer {
+                    peer: *peer,
+                    position,
+                    remainder,
+                    left_at: cx.now(),
+                });
             }
             cx.set_timer(Timer::Leave(self.id, *peer), None);
             cx.set_timer(Timer::Attempt(self.id, *peer), None);
@@ -547,6 +580,7 @@ impl Consumer {
 
     /// Marks a subscription as disconnected, and retries it after a backoff (STR-10).
     fn interrupted(&mut self, peer: &PeerId, reason: EndReason, cx: &mut Cx<'_>) {
+        self.vacate_place(peer, cx);
         // A consumer that is too slow would be so for any producer.
         if reason != EndReason::TooSlow {
             self.fail_over(peer, cx);
@@ -600,4 +634,13 @@ impl Consumer {
             cx.publish(Change::Online { owner, online });
         }
     }
+}
+
+/// Where a consumer stopped in the items of a producer that it has left.
+#[derive(Clone, Copy, Debug)]
+struct FormerProducer {
+    peer: PeerId,
+    position: Position,
+    remainder: Remainder,
+    left_at: Instant,
 }

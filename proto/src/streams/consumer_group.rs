@@ -48,6 +48,8 @@ pub(super) struct ConsumerGroup {
     pub(super) cursor: Cursor,
     /// The first item that the group lost when it was evicted, until a job reports the gap (STR-47).
     pub(super) lost_from: Option<u64>,
+    /// The first item that the group got or counted (STR-54).
+    pub(super) first_due: u64,
     pub(super) vacancy: Option<Vacancy>,
     pub(super) withheld: Withheld,
     jobs: SortedMap<u64, Job>,
@@ -162,6 +164,7 @@ impl ConsumerGroup {
         Self {
             cursor,
             lost_from: None,
+            first_due: 0,
             vacancy: None,
             withheld: Withheld::new(),
             jobs: SortedMap::new(),

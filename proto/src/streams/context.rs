@@ -63,6 +63,8 @@ pub(super) enum Timer {
     Undelivered(ProducerId),
     /// A producer checks the peers without a subscription again, because one of them has failed.
     Audience(ProducerId),
+    /// A producer stops waiting for further subscribers.
+    Linger(ProducerId),
     /// Windows and replay buffers are shrunk, because the memory budget was short.
     Reclaim,
 }
@@ -113,6 +115,12 @@ pub(super) struct Shared {
     pub(super) fixed_windows: SortedSet<ConsumerId>,
     /// The preferences of consumers that are about to be opened.
     pub(super) selections: SortedMap<ConsumerId, Selection>,
+    /// True while discovery may be about to add peers to the catalog (DISC-55).
+    pub(super) is_searching: bool,
+    /// The time after which no producer lingers, because the node is shutting down.
+    pub(super) linger_limit: Option<Instant>,
+    /// The incarnation of the newest local producer.
+    pub(super) last_incarnation: u64,
     next_subscription: u64,
 }
 
@@ -137,6 +145,9 @@ impl Shared {
             tracked: SortedSet::new(),
             fixed_windows: SortedSet::new(),
             selections: SortedMap::new(),
+            is_searching: false,
+            linger_limit: None,
+            last_incarnation: 0,
             next_subscription: 0,
         }
     }

@@ -21,17 +21,18 @@
 //! | 17 `END` | producer | the number of items that it has accepted in all; to a worker zero: every job is done |
 //! | 18 `SKIPPED` | producer | the first and the last of the items that are withheld, or that the worker's consumer group missed |
 //! | 19 `REJOIN` | consumer, in place of `SUBSCRIBE` | as `SUBSCRIBE`; the items since its position are a gap |
+//! | 20 `WAITED` | consumer, in place of any first frame | a [`Wait`], then the kind and the payload of that frame |
 //!
 //! Those from `ASK` on go only to peers whose entry says that they read them.
 
-use alloc::string::String;
+use alloc::{string::String, vec::Vec};
 
 use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Criteria, StreamKind, item};
 use crate::{
-    discovery::{Abilities, PeerEntry},
+    discovery::{Abilities, PeerEntry, PeerEntryVersion},
     ids::StreamId,
     limits, trace,
     wire::{self, DecodeError, Head, header},
@@ -56,6 +57,7 @@ pub(super) const RESIZED: u8 = 16;
 pub(super) const END: u8 = 17;
 pub(super) const SKIPPED: u8 = 18;
 pub(super) const REJOIN: u8 = 19;
+const WAITED: u8 = 20;
 
 /// Bytes in front of the batch in an `ITEMS` frame.
 const PREFIX: usize = 12;
@@ -66,6 +68,7 @@ const JOBS_PREFIX: usize = PREFIX + 4;
 pub(crate) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
         SUBSCRIBE | REJOIN | SHARE | SHARE_TRACKED => Some(128),
+        WAITED => Some(192),
         NOTICE => Some(11),
         SETTLE => Some(26),
         RESIZE => Some(40),
@@ -155,6 +158,22 @@ pub(super) struct Subscribe {
     /// as `REJOIN`.
     #[serde(skip)]
     pub(super) rejoins: bool,
+    #[serde(skip)]
+    pub(super) wait: Option<Wait>,
+}
+
+/// Since when a consumer has wanted a producer's items (STR-54).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Wait {
+    /// The time until this request, by the consumer's clock.
+    pub(super) elapsed_us: u64,
+    /// True if the consumer saw the stream appear in the record of a peer that it knew.
+    pub(super) saw_start: bool,
+    /// The version of the producer's record since which the consumer has allowed it, unless it
+    /// allows every producer.
+    pub(super) allowed: Option<PeerEntryVersion>,
+    /// The last earlier version that the consumer has refused.
+    pub(super) refused: Option<PeerEntryVersion>,
 }
 
 /// The subscription request of a worker.
@@ -171,6 +190,8 @@ pub(super) struct Share {
     /// `SHARE_TRACKED`.
     #[serde(skip)]
     pub(super) tracked: bool,
+    #[serde(skip)]
+    pub(super) wait: Option<Wait>,
 }
 
 /// A subscription request, either for all items or as a worker of a consumer group.
@@ -183,6 +204,17 @@ pub(super) enum SubscribeRequest {
 impl SubscribeRequest {
     /// Reads the first frame of a channel.
     pub(super) fn read(kind: u8, payload: &[u8]) -> Result<Self, DecodeError> {
+        if kind != WAITED {
+            return Self::read_plain(kind, payload);
+        }
+        let (wait, kind, payload): (Wait, u8, Vec<u8>) = read(payload)?;
+        Ok(match Self::read_plain(kind, &payload)? {
+            Self::All(all) => Self::All(Subscribe { wait: Some(wait), ..all }),
+            Self::Worker(share) => Self::Worker(Share { wait: Some(wait), ..share }),
+        })
+    }
+
+    fn read_plain(kind: u8, payload: &[u8]) -> Result<Self, DecodeError> {
         match kind {
             SUBSCRIBE => read(payload).map(Self::All),
             REJOIN => read(payload).map(|all| Self::All(Subscribe { rejoins: true, ..all })),
@@ -191,6 +223,30 @@ impl SubscribeRequest {
                 read(payload).map(|share| Self::Worker(Share { tracked: true, ..share }))
             }
             _ => Err(DecodeError),
+        }
+    }
+
+    /// Encodes the first frame of a channel.
+    pub(super) fn frame(&self) -> (Head, Bytes) {
+        let (kind, body, wait) = match self {
+            Self::All(all) => {
+                (if all.rejoins { REJOIN } else { SUBSCRIBE }, wire::encode(all), all.wait)
+            }
+            Self::Worker(share) => {
+                (if share.tracked { SHARE_TRACKED } else { SHARE }, wire::encode(share), share.wait)
+            }
+        };
+        match wait {
+            Some(wait) => message(WAITED, &(wait, kind, &body[..])),
+            None => (Head::new().with(&header(kind, body.len() as u32)), body),
+        }
+    }
+
+    /// Returns the incarnation of the consumer's previous subscription.
+    pub(super) fn known_incarnation(&self) -> Option<u64> {
+        match self {
+            Self::All(subscribe) => subscribe.resume.map(|at| at.incarnation),
+            Self::Worker(share) => share.known,
         }
     }
 

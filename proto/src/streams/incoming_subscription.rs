@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::{
     ConsumerConfig, Terms,
     autotune::AutoWindow,
+    consumer::Interest,
     frames::{
         self, Accept, Credit, Position, Subscribe, Undecodable, Violation, supports_control_frames,
     },
@@ -70,6 +71,7 @@ pub(super) struct Incoming {
     pub(super) terms: Option<Terms>,
     position: Option<Position>,
     pub(super) remainder: Remainder,
+    pub(super) interest: Interest,
     /// The configured window or, with `auto`, the smallest one announced on the present channel.
     pub(super) window: Credit,
     /// The state for resizing the window, or `None` if its size is fixed.
@@ -110,6 +112,7 @@ impl Incoming {
             terms: None,
             position,
             remainder: Remainder::default(),
+            interest: Interest::default(),
             window,
             auto: None,
             delivered: Credit::default(),
@@ -234,6 +237,7 @@ impl Incoming {
             resume,
             replay: replay.items(),
             rejoins: false,
+            wait: None,
         }
     }
 

@@ -77,6 +77,7 @@ impl StreamsCore {
                 .is_some_and(|producer| producer.peer_of(subscription).is_some()),
             Timer::ConsumerGroups(id)
             | Timer::ReplayBuffer(id)
+            | Timer::Linger(id)
             | Timer::Audience(id)
             | Timer::Undelivered(id) => self.producers.contains_key(&id),
             Timer::Attempt(id, peer)

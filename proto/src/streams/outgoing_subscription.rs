@@ -40,6 +40,8 @@ pub(super) struct Outgoing {
     pub(super) group: Option<Arc<str>>,
     /// The sequence number that the consumer waits for.
     expected: u64,
+    /// The consumer has excluded the producer from the items before this one (STR-55).
+    pub(super) first_allowed: u64,
     pub(super) gaps: Gaps,
     /// The consumer's current window in items, and its smallest one on this channel in bytes (STR-06).
     window: Credit,
@@ -102,6 +104,7 @@ impl Outgoing {
             terms: Terms { kind, first: cursor.seq, before: cursor.payload },
             group: None,
             expected: cursor.seq,
+            first_allowed: 0,
             gaps: Gaps::new(cursor.seq),
             window: subscribe.window,
             resized: Credit::default(),
@@ -121,6 +124,12 @@ impl Outgoing {
         };
         outgoing.grant(subscribe.grant)?;
         Ok(outgoing)
+    }
+
+    /// Records the position that `ACCEPT` names. Any items between it and the cursor are a gap.
+    pub(super) const fn expect(&mut self, next: u64) {
+        self.expected = next;
+        self.gaps.from = next;
     }
 
     /// Records that the consumer asked to resume at `next`, which may have been evicted.
@@ -199,7 +208,7 @@ impl Outgoing {
         withheld: &Withheld,
     ) -> Option<ItemsFrame> {
         let next = self.cursor.seq.max(log.first());
-        let allowed = withheld.next_allowed(next);
+        let allowed = withheld.next_allowed(next.max(self.first_allowed));
         if allowed.start > next {
             self.cursor = log.seek(allowed.start);
         }

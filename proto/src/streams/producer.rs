@@ -7,8 +7,10 @@ mod exclusion;
 mod flush;
 mod inspect;
 mod invariants;
+mod linger;
 mod migration;
 mod retention;
+mod start;
 mod undelivered;
 mod window;
 
@@ -19,7 +21,9 @@ use bytes::Bytes;
 use self::{
     eviction::EvictedGroups,
     exclusion::{Access, Audience},
+    linger::Linger,
     retention::Retention,
+    start::{Beginning, Beginnings},
     undelivered::Unacknowledged,
     window::ReplayBuffer,
 };
@@ -55,6 +59,8 @@ pub(super) struct Producer {
     log: Log,
     replay_buffer: ReplayBuffer,
     retention: Option<Retention>,
+    beginnings: Beginnings,
+    linger: Linger,
     /// The spans of the latest items that are traced.
     pub(super) spans: SpanTable,
     consumers: SortedMap<SubscriptionId, Outgoing>,
@@ -102,6 +108,8 @@ impl Producer {
             id,
             replay_buffer: ReplayBuffer::new(&config, cx),
             retention: None,
+            beginnings: Beginnings::new(cx),
+            linger: Linger::default(),
             config,
             unacknowledged,
             incarnation,
@@ -142,6 +150,7 @@ impl Producer {
     /// Returns `true` if the producer is closed and has no consumers left.
     pub(super) fn is_done(&self) -> bool {
         self.closing
+            && self.linger.is_over
             && self.consumers.is_empty()
             && self.disconnected.have(self.log.next())
             && self.groups.is_empty()
@@ -156,7 +165,11 @@ impl Producer {
         cx: &mut Cx<'_>,
     ) -> Result<(), CloseCode> {
         let migrates = matches!(request, SubscribeRequest::All(all) if self.find_migrating(&entry.id(), all).is_some());
-        if self.closing && !migrates && !self.expects(&entry.id(), request) {
+        if self.closing
+            && !migrates
+            && !self.expects(&entry.id(), request)
+            && !self.owes(&entry.id(), request, cx)
+        {
             return Err(CloseCode::STREAM_NOT_FOUND);
         }
         let decision = cx.authorize(self.requirements(), entry, Stage::open_if(migrates));
@@ -197,7 +210,9 @@ impl Producer {
         }
         // STR-09, STR-19: resume where the consumer stopped, or else replay as much as it requests
         // and the buffer holds.
-        let live = self.start_for_newcomer(cx.now());
+        let wait = subscribe.wait.filter(|_| resume.is_none() || subscribe.rejoins);
+        let start = self.start_for(&entry.id(), wait, cx);
+        let live = start.map_or_else(|| self.start_for_newcomer(cx.now()), |it| it.first);
         let wanted = live.min(self.log.next().saturating_sub(subscribe.replay));
         let wanted = resume.map_or(wanted, |at| at.next);
         let wanted = if subscribe.rejoins { wanted.max(live) } else { wanted };
@@ -210,13 +225,20 @@ impl Producer {
         let cursor = self.log.seek(allowed.start);
         let mut consumer = Outgoing::new(peer, entry, channel, reader, subscribe, (cursor, kind))
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
-        consumer.replaying = resume.is_none() && cursor.seq < live;
+        consumer.replaying = resume.is_none() && cursor.seq < live.min(self.log.next());
+        if subscribe.replay == 0 {
+            consumer.first_allowed = start.map_or(0, |it| it.first);
+        }
+        // STR-54: the consumer counts the items between this position and the first that it gets.
+        let next =
+            start.filter(|_| resume.is_none()).map_or(cursor.seq, |it| it.due.min(cursor.seq));
+        consumer.expect(next);
         let migrated = self.find_migrating(&peer, subscribe);
         if let Some(at) = resume {
             self.resume(&mut consumer, migrated, at.next, cx);
         }
         consumer.reads_asks = frames::supports_control_frames(&consumer.entry);
-        let subscription = self.register(migrated, consumer, cursor.seq, cx);
+        let subscription = self.register(migrated, consumer, next, cx);
         if let Some(at) = resume {
             self.missed(subscription, at.next, cursor.seq, cx);
         }
@@ -266,6 +288,10 @@ impl Producer {
         consumer.add_undrained(head.len() + body.len());
         let (owner, state, terms) = (self.owner(), State::Connected, Some(consumer.terms));
         let (channel, peer) = (consumer.channel, consumer.entry.clone());
+        if self.consumers.is_empty() && known.is_none() && self.total.is_none() {
+            self.beginnings.first_subscriber =
+                Some(Beginning { at: cx.now(), first: self.log.next() });
+        }
         self.consumers.insert(subscription, consumer);
         cx.shared.channels.assign(channel, Route::Producer(self.id, subscription));
         cx.shared.subscribers.add(peer.id(), (self.id, subscription));
@@ -284,6 +310,9 @@ impl Producer {
         );
         self.update_audience(cx);
         let before = self.log.next();
+        if before == 0 {
+            self.beginnings.first_item_at = Some(cx.now());
+        }
         if let Some(unacknowledged) = &mut self.unacknowledged {
             unacknowledged.append(items, payload, data.clone(), cx.now());
         }
@@ -413,6 +442,7 @@ impl Producer {
             End::Down(_) => {}
         }
         self.on_subscriber_left(&consumer.peer, cx);
+        self.note_served(consumer.peer);
         if let Some(retention) = &mut self.retention {
             retention.on_subscriber_left();
         }

@@ -1,21 +1,51 @@
 //! What streams remember about the records in the catalog.
 
-use crate::discovery::PeerEntry;
+use crate::{discovery::PeerEntry, ids::PeerId, support::sorted::SortedMap, time::Instant};
 
-/// The last record of this node.
+/// The last record of this node, and since when it knows each peer.
 #[derive(Debug)]
 pub(super) struct Records {
     ours: Option<PeerEntry>,
+    /// When this node's record last changed.
+    pub(super) changed_at: Instant,
+    /// When this node last got a ticket while it knew no peer. The network may have excluded it
+    /// until then.
+    pub(super) admitted_at: Instant,
+    known_since: SortedMap<PeerId, Instant>,
 }
 
 impl Records {
     pub(super) const fn new() -> Self {
-        Self { ours: None }
+        Self {
+            ours: None,
+            changed_at: Instant::ZERO,
+            admitted_at: Instant::ZERO,
+            known_since: SortedMap::new(),
+        }
     }
 
-    /// Records this node's entry. Returns `true` if its credentials are new.
-    pub(super) fn set_ours(&mut self, entry: &PeerEntry) -> bool {
-        self.ours.replace(entry.clone()).is_none_or(|before| !same_credentials(&before, entry))
+    /// Records this node's entry. Returns the previous one if that had other credentials.
+    pub(super) fn set_ours(&mut self, entry: &PeerEntry, now: Instant) -> Option<PeerEntry> {
+        self.changed_at = now;
+        let before = self.ours.replace(entry.clone())?;
+        if self.known_since.is_empty() && !before.tickets().keys().eq(entry.tickets().keys()) {
+            self.admitted_at = now;
+        }
+        (!same_credentials(&before, entry)).then_some(before)
+    }
+
+    /// Records whether another node is in the catalog.
+    pub(super) fn set_known(&mut self, peer: PeerId, is_known: bool, now: Instant) {
+        if is_known {
+            self.known_since.entry(peer).or_insert(now);
+        } else {
+            self.known_since.remove(&peer);
+        }
+    }
+
+    /// Returns when another node entered the catalog.
+    pub(super) fn known_since(&self, peer: &PeerId) -> Option<Instant> {
+        self.known_since.get(peer).copied()
     }
 }
 

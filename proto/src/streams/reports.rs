@@ -159,6 +159,12 @@ pub enum Report {
         /// The producer that has checked the peer.
         producer: ProducerId,
     },
+    /// A sealed producer expects no further subscribers, so its stream need not be advertised any
+    /// more (STR-56). Only for a host that sends [`Request::Credentials`](super::Request::Credentials).
+    Unlist {
+        /// The producer that has stopped lingering.
+        producer: ProducerId,
+    },
 }
 
 /// A producer's counts of unconfirmed and redelivered jobs.

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     core::Outbox,
+    discovery::PeerEntryVersion,
     ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
     preference::{Ranking, Selection},
     trace::Spans,
@@ -155,6 +156,16 @@ pub enum Request {
         /// The new setting.
         replay: Replay,
     },
+    /// The node's tags, tickets or location have changed (STR-55). A host with a send queue sends
+    /// this after it opens the producer, and then for each change until it seals it.
+    Credentials {
+        /// The producer of the items.
+        producer: ProducerId,
+        /// The version of the node's record.
+        version: PeerEntryVersion,
+        /// The number of items that were accepted before that version.
+        total: u64,
+    },
 }
 
 impl StreamsCore {
@@ -212,6 +223,11 @@ impl StreamsCore {
             }
             Request::Accepted { producer, total } => {
                 self.with_producer(env, producer, out, |producer, _| producer.on_accepted(total));
+            }
+            Request::Credentials { producer, version, total } => {
+                self.with_producer(env, producer, out, |p, cx| {
+                    p.on_credentials_reported(version, total, cx)
+                });
             }
             Request::Retain(producer) => self.with_producer(env, producer, out, |p, _| p.retain()),
             Request::Withdraw(producer) => {

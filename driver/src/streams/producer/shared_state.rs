@@ -2,6 +2,7 @@
 
 use std::{
     any::TypeId,
+    collections::VecDeque,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -10,6 +11,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
+    discovery::PeerEntryVersion,
     ids::{ProducerId, SubscriptionId},
     limits, node,
     streams::{Change, DeadJob, ProducerConfig, Request, Work},
@@ -33,6 +35,9 @@ use crate::{
     },
 };
 
+/// The changes of credentials that can wait for the event loop. Older ones are dropped.
+const PENDING_CREDENTIALS: usize = 256;
+
 /// The state of one producer, shared by its handles and the event loop.
 #[derive(Debug)]
 pub(crate) struct ProducerState {
@@ -52,6 +57,12 @@ pub(crate) struct ProducerState {
     round_trip_checked: AtomicBool,
     /// True if the producer has stopped accepting items and the core does not know it yet.
     seal_due: AtomicBool,
+    /// The changes of the node's credentials that the core does not know yet.
+    credentials: Mutex<VecDeque<Request>>,
+    /// True if there may be such changes. Each turn reads this instead of taking the lock.
+    credentials_due: AtomicBool,
+    /// True once the core expects no further subscribers (STR-56).
+    pub(crate) has_lingered: AtomicBool,
     inbox: Arc<Inbox>,
 }
 
@@ -101,6 +112,9 @@ impl ProducerState {
             work,
             round_trip_checked,
             seal_due: AtomicBool::new(false),
+            credentials: Mutex::default(),
+            credentials_due: AtomicBool::new(false),
+            has_lingered: AtomicBool::new(false),
             inbox,
         }
     }
@@ -120,6 +134,16 @@ impl ProducerState {
     /// Takes the next entry from the send queue; call until it returns [`Dequeued::Nothing`].
     pub(crate) fn take(&self) -> Dequeued {
         self.queue.take(|| self.subscriptions.is_online())
+    }
+
+    /// Returns the next change of credentials for the core.
+    pub(crate) fn take_credentials(&self) -> Option<Request> {
+        if !self.credentials_due.load(Ordering::Acquire) {
+            return None;
+        }
+        let mut changes = lock(&self.credentials);
+        self.credentials_due.store(changes.len() > 1, Ordering::Release);
+        changes.pop_front()
     }
 
     /// Returns, once, the request that tells the core how many items were accepted in all.
@@ -265,6 +289,17 @@ impl ProducerState {
     }
 
     // --- called by handles -----------------------------------------------------------------
+
+    /// Records that further items are accepted under this version of the node's record.
+    pub(crate) fn note_credentials(&self, version: PeerEntryVersion) {
+        let request = Request::Credentials { producer: self.id, version, total: self.accepted() };
+        let mut changes = lock(&self.credentials);
+        if changes.len() >= PENDING_CREDENTIALS {
+            changes.pop_front();
+        }
+        changes.push_back(request);
+        self.credentials_due.store(true, Ordering::Release);
+    }
 
     /// Counts one more handle, unless the last one is already gone.
     pub(crate) fn try_add_handle(&self) -> bool {

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::Consumer;
 use crate::{
+    discovery::PeerEntry,
     ids::PeerId,
     limits,
     streams::{context::Cx, frames, incoming_subscription::Phase},
@@ -12,15 +13,18 @@ use crate::{
 };
 
 impl Consumer {
-    /// Makes the next subscription to this producer start at its next item.
-    pub(super) fn exclude(&mut self, peer: PeerId, cx: &Cx<'_>) {
-        let is_new = self.excluded.insert(peer);
+    /// Makes the next subscription to a producer omit what it has sent under this record.
+    pub(super) fn exclude(&mut self, entry: &PeerEntry, cx: &Cx<'_>) {
+        if let Some(incoming) = self.producers.get_mut(&entry.id()) {
+            incoming.interest.allowed = None;
+        }
+        let is_new = self.excluded.insert(entry.id(), entry.update_version()).is_none();
         // A consumer is not told when a refused producer leaves the catalog.
         if is_new && self.excluded.len().is_multiple_of(limits::REMEMBERED_PRODUCERS) {
-            self.excluded.retain(|peer| {
+            self.excluded.retain(|peer, _| {
                 cx.entry(peer).is_some()
                     || self.producers.contains_key(peer)
-                    || self.left.iter().any(|(left, ..)| left == peer)
+                    || self.left.iter().any(|former| former.peer == *peer)
             });
         }
     }
@@ -39,7 +43,7 @@ impl Consumer {
             DownReason::Timeout | DownReason::Lost | DownReason::Finished => false,
         };
         if is_denied {
-            self.exclude(*peer, cx);
+            self.exclude(&incoming.entry.clone(), cx);
         }
     }
 

@@ -107,7 +107,11 @@ impl Consumer {
     /// Settles the interruption that an `ACCEPT` ends, before the position is replaced.
     pub(super) fn on_resumed(&mut self, peer: &PeerId, incarnation: u64, cx: &mut Cx<'_>) {
         cx.set_timer(Timer::Resume(self.id, *peer), None);
-        let Some(at) = self.producers.get(peer).and_then(|it| it.position()) else { return };
+        let Some(incoming) = self.producers.get(peer) else { return };
+        if self.unreached.remove(&(*peer, incoming.entry.update_version().incarnation)) {
+            cx.shared.reports.jobs.push(Report::GapResolved { consumer: self.id });
+        }
+        let Some(at) = incoming.position() else { return };
         if at.incarnation == incarnation {
             return self.resolve_unknown_gap(peer, cx);
         }
@@ -143,6 +147,26 @@ impl Consumer {
             last,
         });
         self.resolve_unknown_gap(peer, cx);
+    }
+
+    /// STR-57: reports a new producer that is lost or excluded before it has responded.
+    pub(super) fn report_unreached(&mut self, peer: &PeerId, reason: EndReason, cx: &mut Cx<'_>) {
+        let Some(incoming) = self.producers.get(peer) else { return };
+        // A producer that stops gracefully lingers if it has items.
+        let is_lost = cx.entry(peer).is_none() && cx.env.catalog.tombstone(peer).is_none();
+        let is_owed = incoming.interest.saw_start
+            && !incoming.may_miss_items()
+            && cx.supports_starts()
+            && reason != EndReason::Cancelled;
+        if is_owed && (is_lost || reason == EndReason::NotAllowed) {
+            let process = (*peer, incoming.entry.update_version().incarnation);
+            if self.unreached.len() >= limits::REMEMBERED_PRODUCERS {
+                self.unreached.pop_first();
+            }
+            if !is_lost || self.unreached.insert(process) {
+                cx.shared.reports.jobs.push(Report::UnknownGap { consumer: self.id, peer: *peer });
+            }
+        }
     }
 
     fn report_unknown_gap(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {

@@ -125,6 +125,19 @@ impl Consumer {
         self.config.replay == Replay::Live && self.selection.as_ref().is_some_and(was_replaced)
     }
 
+    /// Returns `true` if fewer producers work than the consumer wants.
+    pub(super) fn has_free_place(&self) -> bool {
+        let working = self.producers.values().filter(|it| is_working(it)).count();
+        self.selection.as_ref().is_none_or(|selection| working < selection.places())
+    }
+
+    /// Starts the wait for a successor, if the subscription that ends has filled a place.
+    pub(super) fn vacate_place(&mut self, peer: &PeerId, cx: &Cx<'_>) {
+        if self.selection.is_some() && self.producers.get(peer).is_some_and(is_working) {
+            self.waiting_since = cx.now();
+        }
+    }
+
     /// Returns `true` if the application has left a whole window untouched. Each further
     /// subscription would add a window to its queue.
     fn is_unread(&self, cx: &Cx<'_>) -> bool {
@@ -157,9 +170,9 @@ impl Consumer {
             incoming.remainder.end = incoming.position().map(|at| at.next);
         }
         self.unsubscribe_gracefully(peer, cx);
-        if is_declined && let Some((.., remainder)) = self.left.back_mut() {
+        if is_declined && let Some(former) = self.left.back_mut() {
             // The producer has not ended, and a later subscription may resume.
-            remainder.end = None;
+            former.remainder.end = None;
         }
         // It is still a candidate, whose authorization has to be checked as before.
         self.on_peer_changed(peer, cx.entry(peer), cx);

@@ -1,52 +1,20 @@
 //! The worker side of a consumer group: receiving jobs and acknowledging them.
 
-use alloc::string::String;
-
 use bytes::Bytes;
 
 use super::Consumer;
 use crate::{
     ids::{PeerId, SubscriptionId},
     streams::{
-        Change, Claim, ConsumerConfig, EndReason, JobStatus, JobUpdate, Jobs, Report,
+        Change, Claim, EndReason, JobStatus, JobUpdate, Jobs, Report,
         context::{Cx, Direction, Timer},
-        frames::{self, Credit, Notice, Order, Settle, Share, Violation},
-        incoming_subscription::{Incoming, Phase},
+        frames::{self, Credit, Notice, Order, Settle, Violation},
+        incoming_subscription::Phase,
         item,
     },
     support::refusals::By,
-    wire::{CloseCode, Head},
+    wire::CloseCode,
 };
-
-/// Builds the first frame for a producer: `SUBSCRIBE` or `REJOIN`, or `SHARE` for a worker.
-pub(super) fn first_frame(
-    incoming: &mut Incoming,
-    config: &ConsumerConfig,
-    group: Option<&String>,
-    tracked: bool,
-    was_excluded: bool,
-) -> (Head, Bytes) {
-    let mut subscribe = incoming.subscribe(config);
-    let Some(group) = group.cloned() else {
-        if was_excluded {
-            subscribe.replay = 0;
-            // STR-50: the position only lets the producer count the gap.
-            if subscribe.resume.is_some() && frames::supports_exclusion(&incoming.entry) {
-                return frames::message(frames::REJOIN, &subscribe);
-            }
-            subscribe.resume = None;
-        }
-        return frames::message(frames::SUBSCRIBE, &subscribe);
-    };
-    let (stream, window) = (subscribe.stream, subscribe.window);
-    let known = subscribe.resume.map(|at| at.incarnation);
-    let tracked = tracked && frames::supports_tracking(&incoming.entry);
-    if let Some(unacked) = &mut incoming.unacked {
-        unacked.tracked = tracked;
-    }
-    let kind = if tracked { frames::SHARE_TRACKED } else { frames::SHARE };
-    frames::message(kind, &Share { stream, window, known, crew: group, tracked })
-}
 
 impl Consumer {
     /// Unsubscribes from a producer because the handle was dropped. A worker's pending

@@ -28,11 +28,18 @@ pub(in crate::streams) enum VacancyCause {
 impl ConsumerGroup {
     /// Withholds the items that were offered while the group had no worker, as far as its new worker
     /// was excluded from them. All other items were accepted for the group, and any worker gets them.
-    pub(in crate::streams) fn end_vacancy(&mut self, peer: PeerId, of_peer: &Withheld, log: &Log) {
+    /// The worker has allowed the producer since the item `allowed`.
+    pub(in crate::streams) fn end_vacancy(
+        &mut self,
+        peer: PeerId,
+        of_peer: &Withheld,
+        allowed: u64,
+    ) {
         let Some(Vacancy { first, cause }) = self.vacancy.take() else { return };
         match cause {
             VacancyCause::RefusedBy(last) if last == peer => {
-                self.withheld.insert(first..log.next());
+                self.withheld.insert(first..allowed);
+                of_peer.since(first).for_each(|range| self.withheld.insert(range));
             }
             VacancyCause::Left(last) if last != peer => {}
             _ => of_peer.since(first).for_each(|range| self.withheld.insert(range)),

@@ -153,6 +153,7 @@ impl Producer {
     /// Stops waiting for all disconnected consumers, because the node is shutting down.
     pub(in crate::streams) fn end_all(&mut self, cx: &mut Cx<'_>) {
         self.ending = true;
+        self.end_linger(cx);
         for (subscription, _) in self.disconnected.all().collect::<Vec<_>>() {
             self.stop_waiting(subscription, cx);
         }

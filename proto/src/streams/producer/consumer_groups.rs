@@ -2,7 +2,7 @@
 
 use alloc::{sync::Arc, vec::Vec};
 
-use super::{Outgoing, Producer};
+use super::{Outgoing, Producer, start::Start};
 use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, PeerId, SubscriptionId},
@@ -36,11 +36,22 @@ impl Producer {
         if !is_worker_window(window) || group.len() > limits::CREW_NAME {
             return Err(CloseCode::PROTOCOL_VIOLATION);
         }
-        let name = self.group_named(group, cx).ok_or(CloseCode::STREAM_NO_CAPACITY)?;
+        let start = self.start_for(&entry.id(), share.wait, cx);
+        // A worker that returns has had the first items, even if its group was evicted since.
+        let first_start = start.filter(|_| share.known != Some(self.incarnation));
+        let name = self.group_named(group, first_start, cx).ok_or(CloseCode::STREAM_NO_CAPACITY)?;
         let cursor = self.groups[&name].cursor;
         let (criteria, grant) = (Criteria::default(), Credit::default());
-        let subscribe =
-            Subscribe { stream, criteria, window, grant, resume: None, replay: 0, rejoins: false };
+        let subscribe = Subscribe {
+            stream,
+            criteria,
+            window,
+            grant,
+            resume: None,
+            replay: 0,
+            rejoins: false,
+            wait: None,
+        };
         let (peer, begin) = (entry.id(), (cursor, self.config.kind));
         let mut worker = Outgoing::new(peer, entry, channel, reader, &subscribe, begin)
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
@@ -49,17 +60,26 @@ impl Producer {
         // Items of a worker have no order, so there is no first one.
         let subscription = self.register(None, worker, 0, cx);
         if let Some(group) = self.groups.get_mut(&name) {
-            group.end_vacancy(peer, self.audience.withheld_from(&peer), &self.log);
+            let allowed = start.map_or(self.log.next(), |it| it.first);
+            group.end_vacancy(peer, self.audience.withheld_from(&peer), allowed);
             group.join(subscription, peer, window, tracked, cx.now());
+            if let Some(start) = first_start.filter(|it| it.due < group.first_due) {
+                let last = core::mem::replace(&mut group.first_due, start.due) - 1;
+                self.announce_skipped(subscription, start.due, last, cx);
+            }
         }
         self.recheck(subscription, cx);
-        self.assign_all(cx);
-        self.open_window(cx);
+        self.advance_groups(cx);
         Ok(subscription)
     }
 
     /// Returns the consumer group with this name, creating it if the limit allows.
-    fn group_named(&mut self, name: &str, cx: &mut Cx<'_>) -> Option<Arc<str>> {
+    fn group_named(
+        &mut self,
+        name: &str,
+        start: Option<Start>,
+        cx: &mut Cx<'_>,
+    ) -> Option<Arc<str>> {
         if let Some((name, _)) = self.groups.get_key_value(name) {
             return Some(Arc::clone(name));
         }
@@ -69,18 +89,23 @@ impl Producer {
             return None;
         }
         self.evicted.remove(name);
-        let start = self.start_for_newcomer(cx.now());
-        let mut group = ConsumerGroup::new(self.log.seek(start), self.max_deliveries);
+        let start = start.filter(|_| lost_from.is_none());
+        let first = start.map_or_else(|| self.start_for_newcomer(cx.now()), |it| it.first);
+        let mut group = ConsumerGroup::new(self.log.seek(first), self.max_deliveries);
+        group.withheld.insert(group.cursor.seq..first);
         group.lost_from = lost_from;
-        group.vacancy = self.vacancy(VacancyCause::NoneAllowed);
+        if lost_from.is_none() {
+            group.first_due = group.cursor.seq;
+        }
+        group.vacancy = self.vacancy(group.cursor.seq, VacancyCause::NoneAllowed);
         let name: Arc<str> = name.into();
         self.groups.insert(Arc::clone(&name), group);
         Some(name)
     }
 
-    /// STR-51: returns the vacancy that starts now. Retained items wait for any worker (STR-53).
-    fn vacancy(&self, cause: VacancyCause) -> Option<Vacancy> {
-        self.retention.is_none().then(|| Vacancy { first: self.log.next(), cause })
+    /// STR-51: returns the vacancy from this item on. Retained items wait for any worker (STR-53).
+    fn vacancy(&self, first: u64, cause: VacancyCause) -> Option<Vacancy> {
+        self.retention.is_none().then_some(Vacancy { first, cause })
     }
 
     /// Returns the subscribed peers, each with its state for diagnostics.
@@ -152,10 +177,17 @@ impl Producer {
         cx: &mut Cx<'_>,
     ) -> Option<Assignment> {
         if let Some((subscription, (first, last))) = group.skip_withheld(&self.log) {
-            cx.publish(Change::Gap { owner: self.owner(), subscription, first, last });
-            self.consumers.get_mut(&subscription)?.notify(frames::SKIPPED, &(first, last), cx);
+            self.announce_skipped(subscription, first, last, cx);
         }
         group.assign(&self.log, cx.now())
+    }
+
+    /// Reports a gap of a consumer group at both ends.
+    fn announce_skipped(&mut self, to: SubscriptionId, first: u64, last: u64, cx: &mut Cx<'_>) {
+        self.missed(to, first, last + 1, cx);
+        if let Some(worker) = self.consumers.get_mut(&to) {
+            worker.notify(frames::SKIPPED, &(first, last), cx);
+        }
     }
 
     /// Resumes assigning jobs to a worker whose channel has room again.
@@ -228,7 +260,7 @@ impl Producer {
         cause: VacancyCause,
         cx: &mut Cx<'_>,
     ) {
-        let vacancy = self.vacancy(cause);
+        let vacancy = self.vacancy(self.log.next(), cause);
         if let Some(group) = self.groups.get_mut(name) {
             group.leave(subscription, cx.env.now.mono);
             if group.is_empty() {
@@ -352,6 +384,7 @@ impl Producer {
         let done = self.groups.iter().filter(|(_, group)| group.has_done(end));
         for name in done.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             let Some(group) = self.groups.remove(&name) else { continue };
+            self.linger.ended_groups.push(name);
             for worker in group.workers() {
                 // A shutdown that timed out leaves items that were never offered.
                 let consumer = self.consumers.get_mut(&worker);
@@ -373,6 +406,7 @@ impl Producer {
     /// Removes a consumer group of a closing producer. A flush fails if it leaves items unconfirmed.
     fn abandon_group(&mut self, name: &Arc<str>, cx: &mut Cx<'_>) {
         let Some(group) = self.groups.remove(name) else { return };
+        self.linger.ended_groups.push(Arc::clone(name));
         if !group.has_done(self.log.next()) {
             self.undone_from = self.undone_from.min(group.first_unconfirmed());
         }

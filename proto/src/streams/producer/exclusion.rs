@@ -5,7 +5,7 @@
 use alloc::{collections::VecDeque, vec::Vec};
 use core::time::Duration;
 
-use super::Producer;
+use super::{Producer, start::Beginning};
 use crate::{
     authorization::{Stage, Subject},
     discovery::{PeerEntry, SignedPeerEntry},
@@ -39,6 +39,17 @@ impl Audience {
         self.peers.get(peer).map_or(&self.forgotten, |peer| &peer.withheld)
     }
 
+    /// Returns the first item from `first` on that a waiting consumer of this peer is owed.
+    pub(super) fn first_due(&self, peer: &PeerId, first: u64) -> u64 {
+        let first = self.peers.get(peer).map_or(first, |peer| peer.first_due.max(first));
+        self.withheld_from(peer).next_allowed(first).start
+    }
+
+    /// Returns the end of the peer's last exclusion.
+    pub(super) fn last_grant(&self, peer: &PeerId) -> Option<Beginning> {
+        self.peers.get(peer)?.last_grant
+    }
+
     pub(super) fn apply(&mut self, peer: &PeerId, access: Access, first: u64) {
         let Some(peer) = self.peers.get_mut(peer) else { return };
         match access {
@@ -52,7 +63,8 @@ impl Producer {
     /// Records the result of checking a peer.
     pub(super) fn set_access(&mut self, entry: &PeerEntry, access: Access, cx: &mut Cx<'_>) {
         let id = entry.id();
-        if !self.audience.peers.contains_key(&id) {
+        let is_new = !self.is_in_audience(&id);
+        if is_new {
             if access == Access::Granted && !self.has_requirements() {
                 return;
             }
@@ -66,6 +78,12 @@ impl Producer {
         peer.rtt = cx.env.paths.min_rtt(&id).or_else(|| cx.env.paths.rtt(&id)).or(peer.rtt);
         if core::mem::replace(&mut peer.access, access) == access {
             return;
+        }
+        if access == Access::Granted {
+            peer.last_grant = Some(Beginning { at: cx.now(), first: next });
+            self.beginnings.last_grant = peer.last_grant;
+        } else if is_new && cx.shared.records.known_since(&id) == Some(cx.now()) {
+            peer.first_due = next;
         }
         match &mut audience.uncounted {
             Some(uncounted) => {
@@ -240,6 +258,8 @@ impl Producer {
             access: Access::Granted,
             withheld: self.audience.forgotten.clone(),
             was_subscriber: false,
+            last_grant: None,
+            first_due: 0,
             seen_at: self.log.next(),
         };
         if self.audience.peers.len() > cx.env.catalog.signed_count() + limits::ABSENT_CONSUMERS {
@@ -271,6 +291,10 @@ struct Peer {
     access: Access,
     withheld: Withheld,
     was_subscriber: bool,
+    last_grant: Option<Beginning>,
+    /// The end of the log at the peer's arrival, if it failed its first check. It gets earlier
+    /// items only by asking for a replay.
+    first_due: u64,
     /// The end of the log when the peer was last known to be in the catalog.
     seen_at: u64,
 }

@@ -1,0 +1,112 @@
+//! A consumer's subscription request, which says since when it has wanted the items (STR-54).
+
+use super::Consumer;
+use crate::{
+    discovery::{PeerEntry, PeerEntryVersion},
+    ids::PeerId,
+    streams::{
+        context::Cx,
+        frames::{self, Share, SubscribeRequest, Wait},
+    },
+    time::Instant,
+};
+
+/// Since when a consumer has wanted the items of one peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::streams) struct Interest {
+    since: Instant,
+    /// True from seeing a known peer become a producer until that responds.
+    pub(super) saw_start: bool,
+    /// `None` while the connection is refused.
+    pub(super) allowed: Option<PeerEntryVersion>,
+    refused: Option<PeerEntryVersion>,
+}
+
+impl Interest {
+    /// Gives up the items so far, which were meant for other consumers or were excluded.
+    pub(super) const fn restart(&mut self, now: Instant) {
+        *self = Self { since: now, saw_start: false, allowed: self.allowed, refused: None };
+    }
+
+    /// Records that the producer has accepted the consumer.
+    pub(super) const fn on_accepted(&mut self) {
+        self.saw_start = false;
+        self.refused = None;
+    }
+
+    fn allow(&mut self, entry: &PeerEntry, refused: Option<PeerEntryVersion>, now: Instant) {
+        self.allowed = Some(entry.update_version());
+        self.refused = refused;
+        // The verdict has changed without the record, so no version marks the change.
+        if self.refused >= self.allowed {
+            self.restart(now);
+        }
+    }
+}
+
+impl Consumer {
+    /// Returns the interest in a peer that has just become an acceptable producer.
+    pub(super) fn interest_in(&self, entry: &PeerEntry, cx: &Cx<'_>) -> Interest {
+        let peer = entry.id();
+        let mut interest = Interest { since: self.waiting_since, ..Interest::default() };
+        // A zone's streams appear when the consumer enters it, however old they are.
+        interest.saw_start = cx.now() > self.waiting_since
+            && !entry.hides(&self.config.stream)
+            && cx.shared.records.known_since(&peer).is_some_and(|at| at <= self.waiting_since);
+        interest.allow(entry, self.excluded.get(&peer).copied(), cx.now());
+        if self.selection.is_some() {
+            // PREF-11: other producers have served until a place became free.
+            interest.restart(if self.has_free_place() { interest.since } else { cx.now() });
+        }
+        interest
+    }
+
+    /// Builds the request for a new channel to a producer.
+    pub(super) fn request(&mut self, peer: &PeerId, cx: &Cx<'_>) -> Option<SubscribeRequest> {
+        let wait = self.wait(peer, cx);
+        let incoming = self.producers.get_mut(peer)?;
+        let mut subscribe = incoming.subscribe(&self.config);
+        let Some(crew) = self.group.clone() else {
+            subscribe.wait = wait;
+            if self.excluded.contains_key(peer) {
+                subscribe.replay = 0;
+                // STR-50: the position only lets the producer count the gap.
+                subscribe.resume.take_if(|_| !frames::supports_exclusion(&incoming.entry));
+                subscribe.rejoins = subscribe.resume.is_some();
+            }
+            return Some(SubscribeRequest::All(subscribe));
+        };
+        let tracked = self.tracked && frames::supports_tracking(&incoming.entry);
+        if let Some(unacked) = &mut incoming.unacked {
+            unacked.tracked = tracked;
+        }
+        Some(SubscribeRequest::Worker(Share {
+            stream: subscribe.stream,
+            window: subscribe.window,
+            known: subscribe.resume.map(|at| at.incarnation),
+            crew,
+            tracked,
+            wait,
+        }))
+    }
+
+    fn wait(&mut self, peer: &PeerId, cx: &Cx<'_>) -> Option<Wait> {
+        let incoming = self.producers.get_mut(peer)?;
+        let refused = self.excluded.get(peer).copied();
+        let interest = &mut incoming.interest;
+        // A verdict on one process says nothing about the first records of the next.
+        let process = incoming.entry.update_version().incarnation;
+        if interest.allowed.is_none_or(|it| it.incarnation != process) {
+            interest.allow(&incoming.entry, refused, cx.now());
+        }
+        let has_requirements =
+            self.config.require.can_refuse() || !self.config.validators.is_empty();
+        let since = interest.since.max(cx.shared.records.admitted_at);
+        (cx.supports_starts() && frames::supports_starts(&incoming.entry)).then(|| Wait {
+            elapsed_us: cx.now().since(since).as_micros() as u64,
+            saw_start: interest.saw_start,
+            allowed: interest.allowed.filter(|_| has_requirements || refused.is_some()),
+            refused: interest.refused,
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! A producer that closes right after it began stays for the consumers that were waiting (STR-56).
+
+use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
+
+use super::Producer;
+use crate::{
+    discovery::PeerEntry,
+    ids::PeerId,
+    limits,
+    streams::{
+        Report,
+        context::{Cx, Timer},
+        frames::{self, SubscribeRequest},
+    },
+    time::Instant,
+};
+
+/// The state of a producer's wait for further subscribers.
+#[derive(Debug, Default)]
+pub(super) struct Linger {
+    pub(super) is_over: bool,
+    /// When an earlier producer of the stream last accepted a consumer, which comes here next.
+    renewed_at: Instant,
+    /// The peers whose subscriptions have ended since the producer was sealed.
+    served: BTreeSet<PeerId>,
+    /// The consumer groups that have ended. A late worker must not start them again.
+    pub(super) ended_groups: Vec<Arc<str>>,
+}
+
+impl Producer {
+    /// Decides after each step whether a producer that accepts no more items still lingers.
+    #[inline]
+    pub(in crate::streams) fn update_linger(&mut self, cx: &mut Cx<'_>) {
+        if let Some(total) = self.total.filter(|_| !self.linger.is_over) {
+            match self.linger_deadline(total, cx) {
+                Some(at) => cx.set_timer(Timer::Linger(self.id), Some(at)),
+                None => self.end_linger(cx),
+            }
+        }
+    }
+
+    pub(in crate::streams) fn end_linger(&mut self, cx: &mut Cx<'_>) {
+        cx.set_timer(Timer::Linger(self.id), None);
+        if !core::mem::replace(&mut self.linger.is_over, true) && self.beginnings.is_reported {
+            cx.shared.reports.push(Report::Unlist { producer: self.id });
+        }
+    }
+
+    pub(in crate::streams) const fn renew_linger(&mut self, now: Instant) {
+        self.linger.renewed_at = now;
+    }
+
+    pub(super) fn note_served(&mut self, peer: PeerId) {
+        if self.total.is_some() && !self.linger.is_over {
+            self.linger.served.insert(peer);
+        }
+    }
+
+    /// Returns `true` if this closing producer has items that the consumer was waiting for.
+    pub(in crate::streams) fn owes(
+        &self,
+        peer: &PeerId,
+        request: &SubscribeRequest,
+        cx: &Cx<'_>,
+    ) -> bool {
+        let is_past = |it: u64| (self.incarnation..=cx.shared.last_incarnation).contains(&it);
+        let is_new = !request.known_incarnation().is_some_and(is_past);
+        let wait = match request {
+            SubscribeRequest::All(all) => {
+                let resume = all.resume.filter(|at| self.is_current_incarnation(*at));
+                let rejoins = all.rejoins && resume.is_some_and(|at| at.next < self.log.next());
+                all.wait.filter(|_| is_new || rejoins)
+            }
+            SubscribeRequest::Worker(share) => {
+                let ended = &self.linger.ended_groups;
+                let is_open =
+                    ended.len() < limits::CREWS && ended.iter().all(|it| **it != share.crew);
+                share.wait.filter(|_| is_new && is_open)
+            }
+        };
+        !self.ending && self.start_for(peer, wait, cx).is_some_and(|it| it.due < self.log.next())
+    }
+
+    #[cold]
+    fn linger_deadline(&self, total: u64, cx: &Cx<'_>) -> Option<Instant> {
+        let until =
+            self.beginnings.latest(total).max(self.linger.renewed_at) + limits::STREAM_LINGER;
+        let until = cx.shared.linger_limit.map_or(until, |limit| limit.min(until));
+        let could_subscribe = |entry: &PeerEntry| {
+            let peer = entry.id();
+            frames::supports_starts(entry)
+                && peer != cx.env.catalog.local_id()
+                && !entry.is_guest()
+                && !self.linger.served.contains(&peer)
+                && !self.is_subscribed(&peer, cx)
+                && !self.disconnected.includes(&peer)
+                && self.audience.first_due(&peer, 0) < total
+        };
+        let lingers = total > 0
+            && cx.now() < until
+            && self.retention.is_none()
+            && cx.supports_starts()
+            && (cx.shared.is_searching || cx.env.catalog.peers().any(could_subscribe));
+        lingers.then_some(until)
+    }
+}

@@ -1,0 +1,160 @@
+//! Where a consumer starts that was waiting before the items were sent (STR-54, STR-55).
+//!
+//! `send` proceeds with the first subscriber, so the others need the items that they were too late
+//! for. A consumer that was opened in the middle of a stream gets none.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::Producer;
+use crate::{
+    discovery::PeerEntryVersion,
+    ids::PeerId,
+    limits,
+    streams::{context::Cx, frames::Wait},
+    time::Instant,
+};
+
+/// The points from which a producer's items were meant for consumers that had not subscribed yet.
+#[derive(Debug, Default)]
+pub(super) struct Beginnings {
+    opened_at: Instant,
+    pub(super) first_item_at: Option<Instant>,
+    /// The last subscription that found the producer without subscribers.
+    pub(super) first_subscriber: Option<Beginning>,
+    /// The last time that an excluded peer passed the check.
+    pub(super) last_grant: Option<Beginning>,
+    /// The versions of the node's record that have changed its credentials, oldest first.
+    credentials: Vec<(PeerEntryVersion, Beginning)>,
+    /// The last of these that was forgotten.
+    earlier: Beginning,
+    /// True if the host reports these changes.
+    pub(super) is_reported: bool,
+}
+
+impl Beginnings {
+    pub(super) fn new(cx: &Cx<'_>) -> Self {
+        let opening = Beginning { at: cx.now(), first: 0 };
+        let ours = cx.env.catalog.local().map(|ours| (ours.update_version(), opening));
+        Self { opened_at: cx.now(), credentials: ours.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Returns the time of the latest beginning that has items before `end`.
+    pub(super) fn latest(&self, end: u64) -> Instant {
+        let changes = self.credentials.iter().map(|(_, beginning)| *beginning);
+        let all = changes.chain(self.first_subscriber).chain(self.last_grant);
+        all.filter(|it| it.first < end).map(|it| it.at).fold(self.opened_at, Instant::max)
+    }
+
+    fn add_credentials(&mut self, version: PeerEntryVersion, beginning: Beginning) {
+        self.credentials.insert(self.changes_until(version), (version, beginning));
+        if self.credentials.len() > limits::CREDENTIAL_CHANGES {
+            self.earlier = self.credentials.remove(0).1;
+        }
+    }
+
+    fn changes_until(&self, version: PeerEntryVersion) -> usize {
+        self.credentials.partition_point(|(changed, _)| *changed <= version)
+    }
+
+    /// Returns since when the node has had the credentials of this version.
+    fn of_version(&self, version: PeerEntryVersion) -> Beginning {
+        self.credentials[..self.changes_until(version)].last().map_or(self.earlier, |it| it.1)
+    }
+}
+
+impl Producer {
+    /// Handles the host's count of the items that it accepted before a change of credentials.
+    pub(in crate::streams) fn on_credentials_reported(
+        &mut self,
+        version: PeerEntryVersion,
+        first: u64,
+        cx: &Cx<'_>,
+    ) {
+        if !core::mem::replace(&mut self.beginnings.is_reported, true) {
+            self.beginnings.credentials.clear();
+        }
+        self.beginnings.add_credentials(version, Beginning { at: cx.now(), first });
+    }
+
+    /// Records a change of credentials after the version `before`, unless the host does so.
+    pub(in crate::streams) fn on_credentials_changed(
+        &mut self,
+        before: PeerEntryVersion,
+        cx: &Cx<'_>,
+    ) {
+        let beginning = Beginning { at: cx.now(), first: self.total.unwrap_or(self.log.next()) };
+        let beginnings = &mut self.beginnings;
+        let is_reported = beginnings.is_reported && self.total.is_none()
+            || beginnings.credentials.last().is_some_and(|(version, _)| *version > before);
+        if let Some(ours) = cx.env.catalog.local().filter(|_| !is_reported) {
+            beginnings.add_credentials(ours.update_version(), beginning);
+        }
+    }
+
+    /// Returns where a consumer starts, or `None` if it was not waiting.
+    pub(super) fn start_for(
+        &self,
+        peer: &PeerId,
+        wait: Option<Wait>,
+        cx: &Cx<'_>,
+    ) -> Option<Start> {
+        // STR-53 has its own rule.
+        let wait = wait.filter(|_| self.retention.is_none())?;
+        let beginnings = &self.beginnings;
+        let records = &cx.shared.records;
+        let mut due = match wait.refused {
+            None => self.first_awaited(peer, wait, cx)?,
+            Some(refused) => match beginnings.credentials.get(beginnings.changes_until(refused)) {
+                Some((version, change)) if Some(*version) <= wait.allowed => change.first,
+                // The consumer's predicate reads another part of the record.
+                _ => self.log.first_since(records.changed_at),
+            },
+        };
+        if beginnings.first_item_at.is_some_and(|at| at < records.admitted_at) {
+            due = due.max(self.log.first_since(records.admitted_at));
+        }
+        let allowed = wait.allowed.map_or(0, |version| beginnings.of_version(version).first);
+        let first = allowed.max(due);
+        let due = self.audience.first_due(peer, due).min(self.log.next());
+        Some(Start { due, first: first.max(due) })
+    }
+
+    /// Returns the first item of the earliest beginning that the consumer has waited for.
+    fn first_awaited(&self, peer: &PeerId, wait: Wait, cx: &Cx<'_>) -> Option<u64> {
+        let beginnings = &self.beginnings;
+        let elapsed = Duration::from_micros(wait.elapsed_us);
+        let is_within = |it: &Beginning, time| cx.now().since(it.at) < time;
+        // The request's time in transit counts only in the race with the first subscriber.
+        // Elsewhere an estimate that is too high would deliver items from before the consumer.
+        let transit = if wait.saw_start {
+            limits::STREAM_LINGER
+        } else {
+            cx.env.paths.min_rtt(peer).unwrap_or_default() / 2
+        };
+        let race = beginnings.first_subscriber.filter(|it| is_within(it, elapsed + transit));
+        let others = [
+            Some(Beginning { at: beginnings.first_item_at.unwrap_or(cx.now()), first: 0 }),
+            wait.allowed.map(|version| beginnings.of_version(version)),
+            self.audience.last_grant(peer),
+        ];
+        let others = others.into_iter().flatten().filter(|it| is_within(it, elapsed));
+        others.chain(race).map(|it| it.first).min()
+    }
+}
+
+/// A time, and the first item after it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Beginning {
+    pub(super) at: Instant,
+    pub(super) first: u64,
+}
+
+/// Where a waiting consumer starts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Start {
+    /// The first item that it gets or counts, at most the end of the log.
+    pub(super) due: u64,
+    /// The first item that it may get, which can still be in the host's send queue.
+    pub(super) first: u64,
+}
