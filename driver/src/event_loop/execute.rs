@@ -158,6 +158,8 @@ const fn is_visible(output: &Output) -> bool {
         Output::Action(Action::Streams(change)) => !matches!(change, Change::Progress { .. }),
         // An item that a program sends when it sees a new consumer must not be withheld from it.
         Output::Streams(Report::CountAccepted { .. }) => true,
+        // The same program may drop the producer at once.
+        Output::Streams(Report::Linger { .. }) => true,
         // A program that sees a subscription end must find its losses counted. An unknown gap is
         // withdrawn only afterwards, when the exact one has been counted.
         Output::Streams(report) => matches!(

@@ -334,6 +334,7 @@ impl LoopHandler {
         let Some(state) = self.producers.remove(&producer) else { return };
         state.subscriptions.close();
         state.receipts.end();
+        self.registry.set_lingers(&state, false);
         self.corridors.wake(Owner::Producer(producer));
         self.queues.on_change(producer);
         let stream = state.subscriptions.stream;
@@ -429,7 +430,7 @@ impl LoopHandler {
                 self.with_producer(producer, |it| it.subscriptions.discount_next_gap(items));
             }
             Report::CountAccepted { producer } => self.count_accepted(producer),
-            Report::Unlist { producer } => self.unlist(producer),
+            Report::Linger { producer, lingers } => self.set_lingers(producer, lingers),
             Report::DeadLetter(job) => self.with_producer(job.producer, |it| it.dead_letter(job)),
             Report::Work { producer, work } => {
                 self.with_producer(producer, |it| it.record_work(work));
@@ -456,9 +457,9 @@ impl LoopHandler {
         }
     }
 
-    fn unlist(&self, producer: ProducerId) {
+    fn set_lingers(&self, producer: ProducerId, lingers: bool) {
         if let Some(state) = self.producers.get(&producer) {
-            self.registry.end_linger(state);
+            self.registry.set_lingers(state, lingers);
         }
     }
 

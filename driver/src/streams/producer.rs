@@ -41,7 +41,8 @@ pub use super::error::Error;
 /// Sends the items of one stream to all its consumers.
 ///
 /// Clones send to the same stream. When the last clone is dropped, accepted items are still
-/// delivered, the stream is no longer advertised, and its consumers are notified.
+/// delivered, the stream is no longer advertised, and its consumers are notified. A producer with
+/// items stays until it is a second old, for the consumers that were waiting for it.
 ///
 /// # Examples
 /// ```no_run
@@ -142,7 +143,8 @@ impl<D: Datum> Producer<D> {
     /// Sends an item, waiting until the producer is online and its send queue has room.
     ///
     /// By default a producer is online while it has at least one consumer. `Ok` means that the item
-    /// is accepted: it is queued for every connected consumer that keeps up. Use
+    /// is accepted: it is queued for every connected consumer that keeps up, and a consumer that was
+    /// waiting for this producer gets it when it subscribes. Use
     /// [`flush`](Self::flush) to wait until it has arrived.
     ///
     /// Concurrent sends through one handle are accepted in the order in which they were first

@@ -160,19 +160,20 @@ impl Registry {
         if ours && state.has_ended() {
             producers.remove(&stream);
             self.shared.metrics.streams.producers.decrement(1.0);
-            if state.accepted() > 0 && !state.has_lingered.load(Ordering::Relaxed) {
+            if state.accepted() > 0 && state.lingers.load(Ordering::Relaxed) {
                 lock(&self.lingering).insert((stream, state.id));
             }
             self.unlist_unless_lingering(stream);
         }
     }
 
-    /// Stops advertising the stream of a producer that has lingered, unless another one needs it.
-    pub(crate) fn end_linger(&self, state: &ProducerState) {
+    /// Records whether a producer expects further subscribers, and stops advertising a stream that
+    /// was only waiting for them.
+    pub(crate) fn set_lingers(&self, state: &ProducerState, lingers: bool) {
         let producers = lock(&self.producers);
         let stream = state.subscriptions.stream;
-        state.has_lingered.store(true, Ordering::Relaxed);
-        let was_listed = lock(&self.lingering).remove(&(stream, state.id));
+        state.lingers.store(lingers, Ordering::Relaxed);
+        let was_listed = !lingers && lock(&self.lingering).remove(&(stream, state.id));
         if was_listed && !producers.contains_key(&stream) {
             self.unlist_unless_lingering(stream);
         }

@@ -13,6 +13,7 @@ mod worker;
 use alloc::{collections::VecDeque, string::String, vec::Vec};
 
 use bytes::Bytes;
+use chrono::{DateTime, Utc};
 
 pub(super) use self::request::Interest;
 use super::{
@@ -31,11 +32,7 @@ use crate::{
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
     preference::Selection,
-    support::{
-        paths::DownReason,
-        refusals::By,
-        sorted::{SortedMap, SortedSet},
-    },
+    support::{paths::DownReason, refusals::By, sorted::SortedMap},
     time::Instant,
     wire::{CloseCode, FrameReader},
 };
@@ -54,8 +51,8 @@ pub(super) struct Consumer {
     excluded: SortedMap<PeerId, PeerEntryVersion>,
     /// The consumer wants all items of the producers that begin after this time (STR-54).
     waiting_since: Instant,
-    /// The peers and incarnations whose unknown gap a first subscription withdraws (STR-57).
-    unreached: SortedSet<(PeerId, u64)>,
+    /// The processes that were reported as in STR-57, and whether a subscription withdraws that.
+    unreached: SortedMap<(DateTime<Utc>, PeerId), bool>,
     /// The acceptable producers and the best of them, if the consumer has a preference.
     selection: Option<Selection>,
     online: bool,
@@ -89,7 +86,7 @@ impl Consumer {
             left: VecDeque::new(),
             excluded: SortedMap::new(),
             waiting_since: cx.now(),
-            unreached: SortedSet::new(),
+            unreached: SortedMap::new(),
             selection: cx.shared.selections.remove(&id),
             online: false,
             own: false,
@@ -147,6 +144,9 @@ impl Consumer {
         }
         let Some(entry) = entry else { return self.on_gone(peer, cx) };
         cx.set_timer(Timer::Leave(self.id, *peer), None);
+        if self.producers.get(peer).is_some_and(|it| it.entry.started_at() != entry.started_at()) {
+            self.report_unreached(peer, EndReason::UnknownPeer, cx);
+        }
         let listed = cx.shared.types.find(entry, &self.config.stream).stream();
         let is_subscribed = self.producers.contains_key(peer);
         if listed.is_none() {
@@ -200,6 +200,10 @@ impl Consumer {
         let mut incoming = Incoming::new(subscription, entry.clone(), stream, window, position);
         incoming.remainder = known.map(|former| former.remainder).unwrap_or_default();
         incoming.interest = self.interest_in(entry, cx);
+        if known.is_some_and(|it| it.remainder.unknown && it.started_at == entry.started_at()) {
+            // The loss of this producer is already reported.
+            incoming.interest.unanswered_since = None;
+        }
         incoming.unacked = self.group.is_some().then(|| UnackedJobs::new(window));
         self.producers.insert(peer, incoming);
         self.subscriptions.insert(subscription, peer);
@@ -307,9 +311,9 @@ impl Consumer {
     fn on_refused(&mut self, peer: &PeerId, code: CloseCode, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         incoming.interest.saw_start = false;
-        if code == CloseCode::STREAM_NO_CAPACITY {
-            // A standby must not repeat the items of the consumer whose place it takes.
-            incoming.interest.restart(cx.now());
+        incoming.interest.is_standby |= code == CloseCode::STREAM_NO_CAPACITY;
+        if code.denies_access() || incoming.interest.is_standby {
+            incoming.interest.unanswered_since = None;
         }
         // STR-56: a producer that has ended is still advertised while it lingers.
         if code != CloseCode::STREAM_NOT_FOUND || incoming.remainder.end.is_none() {
@@ -554,6 +558,7 @@ impl Consumer {
                     position,
                     remainder,
                     left_at: cx.now(),
+                    started_at: incoming.entry.started_at(),
                 });
             }
             cx.set_timer(Timer::Leave(self.id, *peer), None);
@@ -643,4 +648,6 @@ struct FormerProducer {
     position: Position,
     remainder: Remainder,
     left_at: Instant,
+    /// The start of its process.
+    started_at: DateTime<Utc>,
 }

@@ -109,7 +109,7 @@ impl Producer {
             replay_buffer: ReplayBuffer::new(&config, cx),
             retention: None,
             beginnings: Beginnings::new(cx),
-            linger: Linger::default(),
+            linger: Linger::new(cx),
             config,
             unacknowledged,
             incarnation,
@@ -297,6 +297,7 @@ impl Producer {
         cx.shared.subscribers.add(peer.id(), (self.id, subscription));
         cx.publish(Change::Channel { owner, subscription, peer, state, terms });
         self.update_online(cx);
+        self.review_linger(cx);
         cx.write(channel, head, body);
         cx.out.push(Output::Count(Counter::Accepted(self.config.stream)));
         subscription

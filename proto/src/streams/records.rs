@@ -28,7 +28,7 @@ impl Records {
     pub(super) fn set_ours(&mut self, entry: &PeerEntry, now: Instant) -> Option<PeerEntry> {
         self.changed_at = now;
         let before = self.ours.replace(entry.clone())?;
-        if self.known_since.is_empty() && !before.tickets().keys().eq(entry.tickets().keys()) {
+        if self.is_alone() && !before.tickets().keys().eq(entry.tickets().keys()) {
             self.admitted_at = now;
         }
         (!same_credentials(&before, entry)).then_some(before)
@@ -41,6 +41,11 @@ impl Records {
         } else {
             self.known_since.remove(&peer);
         }
+    }
+
+    /// Returns `true` if no other node is in the catalog.
+    pub(super) fn is_alone(&self) -> bool {
+        self.known_since.is_empty()
     }
 
     /// Returns when another node entered the catalog.

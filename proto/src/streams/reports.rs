@@ -159,11 +159,13 @@ pub enum Report {
         /// The producer that has checked the peer.
         producer: ProducerId,
     },
-    /// A sealed producer expects no further subscribers, so its stream need not be advertised any
-    /// more (STR-56). Only for a host that sends [`Request::Credentials`](super::Request::Credentials).
-    Unlist {
-        /// The producer that has stopped lingering.
+    /// Whether a producer with items has to stay advertised after its last handle is gone (STR-56).
+    /// Only for a host that sends [`Request::Credentials`](super::Request::Credentials).
+    Linger {
+        /// The producer, which may still be open.
         producer: ProducerId,
+        /// True while it expects further subscribers.
+        lingers: bool,
     },
 }
 

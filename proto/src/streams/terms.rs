@@ -22,7 +22,8 @@ pub enum StreamKind {
 /// Where a consumer starts reading from a new producer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Replay {
-    /// Start with the next item that is produced.
+    /// Start with the next item that is produced, or with the first one of a producer that the
+    /// consumer was waiting for.
     #[default]
     Live,
     /// Start this many items in the past, or at the oldest buffered item.

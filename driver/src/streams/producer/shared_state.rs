@@ -61,8 +61,8 @@ pub(crate) struct ProducerState {
     credentials: Mutex<VecDeque<Request>>,
     /// True if there may be such changes. Each turn reads this instead of taking the lock.
     credentials_due: AtomicBool,
-    /// True once the core expects no further subscribers (STR-56).
-    pub(crate) has_lingered: AtomicBool,
+    /// True while the core may expect further subscribers (STR-56).
+    pub(crate) lingers: AtomicBool,
     inbox: Arc<Inbox>,
 }
 
@@ -114,7 +114,7 @@ impl ProducerState {
             seal_due: AtomicBool::new(false),
             credentials: Mutex::default(),
             credentials_due: AtomicBool::new(false),
-            has_lingered: AtomicBool::new(false),
+            lingers: AtomicBool::new(false),
             inbox,
         }
     }
@@ -298,6 +298,7 @@ impl ProducerState {
             changes.pop_front();
         }
         changes.push_back(request);
+        self.lingers.store(true, Ordering::Relaxed);
         self.credentials_due.store(true, Ordering::Release);
     }
 

@@ -108,7 +108,7 @@ impl Consumer {
     pub(super) fn on_resumed(&mut self, peer: &PeerId, incarnation: u64, cx: &mut Cx<'_>) {
         cx.set_timer(Timer::Resume(self.id, *peer), None);
         let Some(incoming) = self.producers.get(peer) else { return };
-        if self.unreached.remove(&(*peer, incoming.entry.update_version().incarnation)) {
+        if self.unreached.remove(&(incoming.entry.started_at(), *peer)) == Some(true) {
             cx.shared.reports.jobs.push(Report::GapResolved { consumer: self.id });
         }
         let Some(at) = incoming.position() else { return };
@@ -149,24 +149,32 @@ impl Consumer {
         self.resolve_unknown_gap(peer, cx);
     }
 
-    /// STR-57: reports a new producer that is lost or excluded before it has responded.
+    /// STR-57: reports a new producer that ends for this reason before it has responded.
     pub(super) fn report_unreached(&mut self, peer: &PeerId, reason: EndReason, cx: &mut Cx<'_>) {
-        let Some(incoming) = self.producers.get(peer) else { return };
-        // A producer that stops gracefully lingers if it has items.
-        let is_lost = cx.entry(peer).is_none() && cx.env.catalog.tombstone(peer).is_none();
-        let is_owed = incoming.interest.saw_start
-            && !incoming.may_miss_items()
-            && cx.supports_starts()
-            && reason != EndReason::Cancelled;
-        if is_owed && (is_lost || reason == EndReason::NotAllowed) {
-            let process = (*peer, incoming.entry.update_version().incarnation);
-            if self.unreached.len() >= limits::REMEMBERED_PRODUCERS {
-                self.unreached.pop_first();
-            }
-            if !is_lost || self.unreached.insert(process) {
-                cx.shared.reports.jobs.push(Report::UnknownGap { consumer: self.id, peer: *peer });
-            }
+        let Some(incoming) = self.producers.get_mut(peer) else { return };
+        let Some(since) = incoming.interest.unanswered_since.take() else { return };
+        let is_lost = match cx.entry(peer) {
+            Some(entry) => entry.started_at() != incoming.entry.started_at(),
+            None => cx.env.catalog.tombstone(peer).is_none(),
+        };
+        let may_have_sent = match reason {
+            EndReason::Cancelled => false,
+            EndReason::NotAllowed => true,
+            // A producer that closes gracefully lingers if it has items.
+            _ => is_lost || since + limits::STREAM_LINGER / 2 <= cx.now(),
+        };
+        if !may_have_sent {
+            return;
         }
+        if self.unreached.len() >= limits::REMEMBERED_PRODUCERS {
+            self.unreached.pop_first();
+        }
+        let may_return =
+            self.unreached.entry((incoming.entry.started_at(), *peer)).or_insert_with(|| {
+                cx.shared.reports.jobs.push(Report::UnknownGap { consumer: self.id, peer: *peer });
+                true
+            });
+        *may_return &= is_lost;
     }
 
     fn report_unknown_gap(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {

@@ -4,6 +4,7 @@ use super::Consumer;
 use crate::{
     discovery::{PeerEntry, PeerEntryVersion},
     ids::PeerId,
+    limits,
     streams::{
         context::Cx,
         frames::{self, Share, SubscribeRequest, Wait},
@@ -17,6 +18,11 @@ pub(in crate::streams) struct Interest {
     since: Instant,
     /// True from seeing a known peer become a producer until that responds.
     pub(super) saw_start: bool,
+    /// When a new producer appeared that has not responded yet (STR-57).
+    pub(super) unanswered_since: Option<Instant>,
+    /// True after a refusal for capacity. A standby must not repeat the items of the consumer whose
+    /// place it takes.
+    pub(super) is_standby: bool,
     /// `None` while the connection is refused.
     pub(super) allowed: Option<PeerEntryVersion>,
     refused: Option<PeerEntryVersion>,
@@ -24,14 +30,13 @@ pub(in crate::streams) struct Interest {
 
 impl Interest {
     /// Gives up the items so far, which were meant for other consumers or were excluded.
-    pub(super) const fn restart(&mut self, now: Instant) {
-        *self = Self { since: now, saw_start: false, allowed: self.allowed, refused: None };
+    fn restart(&mut self, since: Instant) {
+        *self = Self { since, allowed: self.allowed, ..Self::default() };
     }
 
-    /// Records that the producer has accepted the consumer.
-    pub(super) const fn on_accepted(&mut self) {
-        self.saw_start = false;
-        self.refused = None;
+    /// Records that the producer has accepted the consumer, which now waits for its successor.
+    pub(super) fn on_accepted(&mut self) {
+        self.restart(self.since);
     }
 
     fn allow(&mut self, entry: &PeerEntry, refused: Option<PeerEntryVersion>, now: Instant) {
@@ -52,7 +57,9 @@ impl Consumer {
         // A zone's streams appear when the consumer enters it, however old they are.
         interest.saw_start = cx.now() > self.waiting_since
             && !entry.hides(&self.config.stream)
-            && cx.shared.records.known_since(&peer).is_some_and(|at| at <= self.waiting_since);
+            && cx.shared.records.known_since(&peer).is_some_and(|at| at < cx.now());
+        let is_new = interest.saw_start || self.waiting_since + limits::STREAM_LINGER <= cx.now();
+        interest.unanswered_since = (is_new && cx.supports_starts()).then(|| cx.now());
         interest.allow(entry, self.excluded.get(&peer).copied(), cx.now());
         if self.selection.is_some() {
             // PREF-11: other producers have served until a place became free.
@@ -102,7 +109,8 @@ impl Consumer {
         let has_requirements =
             self.config.require.can_refuse() || !self.config.validators.is_empty();
         let since = interest.since.max(cx.shared.records.admitted_at);
-        (cx.supports_starts() && frames::supports_starts(&incoming.entry)).then(|| Wait {
+        let is_supported = cx.supports_starts() && frames::supports_starts(&incoming.entry);
+        (is_supported && !interest.is_standby).then(|| Wait {
             elapsed_us: cx.now().since(since).as_micros() as u64,
             saw_start: interest.saw_start,
             allowed: interest.allowed.filter(|_| has_requirements || refused.is_some()),

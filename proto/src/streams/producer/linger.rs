@@ -19,6 +19,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Linger {
     pub(super) is_over: bool,
+    /// True if the node knew no peer at first, so that its search may find further consumers.
+    opened_alone: bool,
     /// When an earlier producer of the stream last accepted a consumer, which comes here next.
     renewed_at: Instant,
     /// The peers whose subscriptions have ended since the producer was sealed.
@@ -27,23 +29,41 @@ pub(super) struct Linger {
     pub(super) ended_groups: Vec<Arc<str>>,
 }
 
+impl Linger {
+    pub(super) fn new(cx: &Cx<'_>) -> Self {
+        Self { opened_alone: cx.shared.records.is_alone(), ..Self::default() }
+    }
+}
+
 impl Producer {
     /// Decides after each step whether a producer that accepts no more items still lingers.
     #[inline]
     pub(in crate::streams) fn update_linger(&mut self, cx: &mut Cx<'_>) {
-        if let Some(total) = self.total.filter(|_| !self.linger.is_over) {
-            match self.linger_deadline(total, cx) {
-                Some(at) => cx.set_timer(Timer::Linger(self.id), Some(at)),
-                None => self.end_linger(cx),
-            }
+        if self.total.is_some() {
+            self.review_linger(cx);
+        }
+    }
+
+    /// Decides whether the producer lingers. The host learns that in advance, because dropping the
+    /// last handle otherwise ends the advertisement at once.
+    #[cold]
+    pub(in crate::streams) fn review_linger(&mut self, cx: &mut Cx<'_>) {
+        if self.linger.is_over || self.total.is_none() && !self.beginnings.is_reported {
+            return;
+        }
+        let deadline = self.linger_deadline(self.total.unwrap_or(u64::MAX), cx);
+        cx.set_timer(Timer::Linger(self.id), deadline);
+        if self.total.is_none() {
+            self.report_linger(deadline.is_some(), cx);
+        } else if deadline.is_none() {
+            self.end_linger(cx);
         }
     }
 
     pub(in crate::streams) fn end_linger(&mut self, cx: &mut Cx<'_>) {
+        self.linger.is_over = true;
         cx.set_timer(Timer::Linger(self.id), None);
-        if !core::mem::replace(&mut self.linger.is_over, true) && self.beginnings.is_reported {
-            cx.shared.reports.push(Report::Unlist { producer: self.id });
-        }
+        self.report_linger(false, cx);
     }
 
     pub(in crate::streams) const fn renew_linger(&mut self, now: Instant) {
@@ -81,7 +101,12 @@ impl Producer {
         !self.ending && self.start_for(peer, wait, cx).is_some_and(|it| it.due < self.log.next())
     }
 
-    #[cold]
+    fn report_linger(&self, lingers: bool, cx: &mut Cx<'_>) {
+        if self.beginnings.is_reported {
+            cx.shared.reports.push(Report::Linger { producer: self.id, lingers });
+        }
+    }
+
     fn linger_deadline(&self, total: u64, cx: &Cx<'_>) -> Option<Instant> {
         let until =
             self.beginnings.latest(total).max(self.linger.renewed_at) + limits::STREAM_LINGER;
@@ -96,11 +121,13 @@ impl Producer {
                 && !self.disconnected.includes(&peer)
                 && self.audience.first_due(&peer, 0) < total
         };
+        let is_searching =
+            cx.shared.is_searching && (self.linger.opened_alone || self.total.is_some());
         let lingers = total > 0
             && cx.now() < until
             && self.retention.is_none()
             && cx.supports_starts()
-            && (cx.shared.is_searching || cx.env.catalog.peers().any(could_subscribe));
+            && (is_searching || cx.env.catalog.peers().any(could_subscribe));
         lingers.then_some(until)
     }
 }

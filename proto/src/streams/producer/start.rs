@@ -69,12 +69,13 @@ impl Producer {
         &mut self,
         version: PeerEntryVersion,
         first: u64,
-        cx: &Cx<'_>,
+        cx: &mut Cx<'_>,
     ) {
         if !core::mem::replace(&mut self.beginnings.is_reported, true) {
             self.beginnings.credentials.clear();
         }
         self.beginnings.add_credentials(version, Beginning { at: cx.now(), first });
+        self.review_linger(cx);
     }
 
     /// Records a change of credentials after the version `before`, unless the host does so.
