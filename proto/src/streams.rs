@@ -75,6 +75,7 @@
 //! §5.2) and reactive streams.
 
 mod autotune;
+mod closing_producers;
 mod compat;
 mod condition;
 mod consumer;
@@ -224,12 +225,6 @@ impl StreamsCore {
             self.with_producer(env, id, out, Producer::end_linger);
         }
         self.with_producer(env, id, out, Producer::close);
-    }
-
-    fn update_lingering(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
-        for id in self.closing.iter().map(|(_, id)| *id).collect::<Vec<_>>() {
-            self.with_producer(env, id, out, Producer::update_linger);
-        }
     }
 
     fn with_producer(
@@ -428,25 +423,6 @@ impl StreamsCore {
         }
     }
 
-    /// STR-28, STR-56: returns the oldest closing producer that still has items for this consumer,
-    /// or else the open one.
-    fn producer_for(
-        &mut self,
-        env: Env<'_>,
-        peer: &PeerId,
-        request: &SubscribeRequest,
-        out: &mut Outbox<Output>,
-    ) -> Option<ProducerId> {
-        let cx = Cx { env, shared: &mut self.shared, out };
-        let stream = request.stream();
-        let range = (stream, ProducerId(0))..=(stream, ProducerId(u64::MAX));
-        let closing = self.closing.range(range).map(|(_, id)| *id).find(|id| {
-            let producer = &self.producers[id];
-            producer.expects(peer, request) || producer.owes(peer, request, &cx)
-        });
-        closing.or_else(|| self.serving.get(&stream).copied())
-    }
-
     /// STR-03: handles the subscription request in the first frame of a channel.
     fn on_subscribe(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Output>) {
         let Opened { peer, channel, frame, reader } = opened;
@@ -480,12 +456,6 @@ impl StreamsCore {
             cx.shared.refusals.forget(&of);
             // The consumer may be the last one that a closing producer waited for.
             if let Some(id) = serving {
-                let later = (stream, id)..=(stream, ProducerId(u64::MAX));
-                for (_, id) in self.closing.range(later).filter(|(_, later)| *later != id) {
-                    if let Some(producer) = self.producers.get_mut(id) {
-                        producer.renew_linger(env.now.mono);
-                    }
-                }
                 self.with_producer(env, id, out, |_, _| ());
             }
             return;

@@ -13,7 +13,7 @@ use std::{
 use mosaik_proto::{
     discovery::PeerEntryVersion,
     ids::{ConsumerId, ProducerId, StreamId},
-    internal::sorted::{SortedMap, SortedSet},
+    internal::sorted::SortedMap,
     limits,
     streams::{ConsumerConfig, ProducerConfig, StreamType},
     tickets::Zone,
@@ -39,7 +39,7 @@ pub(crate) struct Registry {
     producers: Mutex<SortedMap<StreamId, Arc<ProducerState>>>,
     /// Producers without handles whose streams stay advertised for waiting consumers (STR-56). It
     /// is locked after `producers`.
-    lingering: Mutex<SortedSet<(StreamId, ProducerId)>>,
+    lingering: Mutex<SortedMap<(StreamId, ProducerId), Weak<ProducerState>>>,
     consumers: Mutex<SortedMap<ConsumerId, Weak<ConsumerState>>>,
     /// Producers and consumers that are open, and that the loop has not seen yet.
     opened: Mutex<Opened>,
@@ -161,7 +161,7 @@ impl Registry {
             producers.remove(&stream);
             self.shared.metrics.streams.producers.decrement(1.0);
             if state.accepted() > 0 && state.lingers.load(Ordering::Relaxed) {
-                lock(&self.lingering).insert((stream, state.id));
+                lock(&self.lingering).insert((stream, state.id), Arc::downgrade(state));
             }
             self.unlist_unless_lingering(stream);
         }
@@ -173,7 +173,7 @@ impl Registry {
         let producers = lock(&self.producers);
         let stream = state.subscriptions.stream;
         state.lingers.store(lingers, Ordering::Relaxed);
-        let was_listed = !lingers && lock(&self.lingering).remove(&(stream, state.id));
+        let was_listed = !lingers && lock(&self.lingering).remove(&(stream, state.id)).is_some();
         if was_listed && !producers.contains_key(&stream) {
             self.unlist_unless_lingering(stream);
         }
@@ -264,7 +264,9 @@ impl Registry {
 
 impl CredentialsObserver for Registry {
     fn on_credentials_changed(&self, version: PeerEntryVersion) {
-        for state in self.open_producers() {
+        let mut all = self.open_producers();
+        all.extend(lock(&self.lingering).values().filter_map(Weak::upgrade));
+        for state in all {
             state.note_credentials(version);
             state.notify_loop();
         }

@@ -15,6 +15,7 @@ use alloc::{collections::VecDeque, string::String, vec::Vec};
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 
+use self::exclusion::Exclusion;
 pub(super) use self::request::Interest;
 use super::{
     Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Output, Owner,
@@ -28,7 +29,7 @@ use super::{
 };
 use crate::{
     authorization::{Denial, Requirements, Stage},
-    discovery::{PeerEntry, PeerEntryVersion},
+    discovery::PeerEntry,
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
     preference::Selection,
@@ -48,7 +49,7 @@ pub(super) struct Consumer {
     /// The resume positions for producers that left the catalog, oldest first.
     left: VecDeque<FormerProducer>,
     /// The last refused record of each producer, until it accepts a subscription (STR-50).
-    excluded: SortedMap<PeerId, PeerEntryVersion>,
+    excluded: SortedMap<PeerId, Exclusion>,
     /// The consumer wants all items of the producers that begin after this time (STR-54).
     waiting_since: Instant,
     /// The processes that were reported as in STR-57, and whether a subscription withdraws that.
@@ -176,6 +177,15 @@ impl Consumer {
         let changed = incoming.entry != *entry;
         incoming.entry = entry.clone();
         incoming.stream = stream;
+        if changed
+            && !incoming.may_miss_items()
+            && !incoming.can_take()
+            && incoming.channel().is_none()
+            && cx.supports_starts()
+        {
+            // STR-57: this may be the next producer, which can end before the window has room.
+            incoming.interest.unanswered_since.get_or_insert(cx.now());
+        }
         match incoming.phase {
             Phase::Unlinked => {
                 self.list(peer, cx);
@@ -241,6 +251,8 @@ impl Consumer {
             self.exclude(entry, cx);
             self.remove_candidate(&peer, cx);
             self.leave_with(&peer, EndReason::NotAllowed, code, cx);
+        } else if let Some(exclusion) = self.excluded.get_mut(&peer) {
+            exclusion.ended_at.get_or_insert(cx.now());
         }
         cx.set_timer(Timer::RecheckProducer(self.id, peer), decision.recheck);
         decision.outcome.is_ok()

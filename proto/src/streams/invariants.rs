@@ -88,6 +88,8 @@ impl StreamsCore {
                 self.consumers.get(&id).is_some_and(|consumer| consumer.follows(&peer))
             }
             Timer::Review(id) => self.consumers.contains_key(&id),
+            // The producer may have finished in the same step.
+            Timer::Successors(..) => true,
             // This one is left to expire if the subscription ends during a migration.
             Timer::ProducerMigration(..) => true,
             // A refused producer is checked again, although it has no subscription.

@@ -443,7 +443,10 @@ impl Producer {
             End::Down(_) => {}
         }
         self.on_subscriber_left(&consumer.peer, cx);
-        self.note_served(consumer.peer);
+        self.note_served(consumer.peer, cx);
+        if self.consumers.len() + 1 >= self.config.max_consumers {
+            self.beginnings.taken = self.beginnings.taken.max(consumer.known());
+        }
         if let Some(retention) = &mut self.retention {
             retention.on_subscriber_left();
         }

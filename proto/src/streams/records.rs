@@ -1,13 +1,21 @@
 //! What streams remember about the records in the catalog.
 
-use crate::{discovery::PeerEntry, ids::PeerId, support::sorted::SortedMap, time::Instant};
+use alloc::collections::VecDeque;
+
+use crate::{
+    discovery::{PeerEntry, PeerEntryVersion},
+    ids::PeerId,
+    limits,
+    support::sorted::SortedMap,
+    time::Instant,
+};
 
 /// The last record of this node, and since when it knows each peer.
 #[derive(Debug)]
 pub(super) struct Records {
     ours: Option<PeerEntry>,
-    /// When this node's record last changed.
-    pub(super) changed_at: Instant,
+    /// Its latest versions, and when they were made.
+    versions: VecDeque<(PeerEntryVersion, Instant)>,
     /// When this node last got a ticket while it knew no peer. The network may have excluded it
     /// until then.
     pub(super) admitted_at: Instant,
@@ -18,7 +26,7 @@ impl Records {
     pub(super) const fn new() -> Self {
         Self {
             ours: None,
-            changed_at: Instant::ZERO,
+            versions: VecDeque::new(),
             admitted_at: Instant::ZERO,
             known_since: SortedMap::new(),
         }
@@ -26,12 +34,20 @@ impl Records {
 
     /// Records this node's entry. Returns the previous one if that had other credentials.
     pub(super) fn set_ours(&mut self, entry: &PeerEntry, now: Instant) -> Option<PeerEntry> {
-        self.changed_at = now;
+        if self.versions.len() >= limits::CREDENTIAL_CHANGES {
+            self.versions.pop_front();
+        }
+        self.versions.push_back((entry.update_version(), now));
         let before = self.ours.replace(entry.clone())?;
         if self.is_alone() && !before.tickets().keys().eq(entry.tickets().keys()) {
             self.admitted_at = now;
         }
         (!same_credentials(&before, entry)).then_some(before)
+    }
+
+    /// Returns when this node's record got this version, or the next one that is remembered.
+    pub(super) fn time_of(&self, version: PeerEntryVersion) -> Option<Instant> {
+        self.versions.iter().find(|(known, _)| *known >= version).map(|(_, at)| *at)
     }
 
     /// Records whether another node is in the catalog.

@@ -39,7 +39,8 @@ impl StreamsCore {
                     self.with_producer(env, id, out, Producer::return_abandoned)
                 }
                 Timer::Audience(id) => self.with_producer(env, id, out, Producer::review_audience),
-                Timer::Linger(id) => self.with_producer(env, id, out, Producer::review_linger),
+                Timer::Linger(id) => self.on_linger_timer(env, id, out),
+                Timer::Successors(stream, id) => self.renew_successors(stream, id, now),
                 Timer::Reclaim => self.reclaim(env, out),
                 Timer::ReplayBuffer(id) => {
                     self.with_producer(env, id, out, Producer::on_buffer_timer)

@@ -6,7 +6,7 @@ use core::ops::Range;
 use crate::limits;
 
 /// Ranges of sequence numbers: sorted, and neither empty nor adjacent.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Withheld(Vec<Range<u64>>);
 
 impl Withheld {

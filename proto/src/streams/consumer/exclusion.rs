@@ -5,12 +5,21 @@ use alloc::vec::Vec;
 
 use super::Consumer;
 use crate::{
-    discovery::PeerEntry,
+    discovery::{PeerEntry, PeerEntryVersion},
     ids::PeerId,
     limits,
     streams::{context::Cx, frames, incoming_subscription::Phase},
     support::paths::DownReason,
+    time::Instant,
 };
+
+/// A consumer's last refusal of a producer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Exclusion {
+    pub(super) version: PeerEntryVersion,
+    /// When the producer first passed the check again.
+    pub(super) ended_at: Option<Instant>,
+}
 
 impl Consumer {
     /// Makes the next subscription to a producer omit what it has sent under this record.
@@ -18,7 +27,8 @@ impl Consumer {
         if let Some(incoming) = self.producers.get_mut(&entry.id()) {
             incoming.interest.allowed = None;
         }
-        let is_new = self.excluded.insert(entry.id(), entry.update_version()).is_none();
+        let exclusion = Exclusion { version: entry.update_version(), ended_at: None };
+        let is_new = self.excluded.insert(entry.id(), exclusion).is_none();
         // A consumer is not told when a refused producer leaves the catalog.
         if is_new && self.excluded.len().is_multiple_of(limits::REMEMBERED_PRODUCERS) {
             self.excluded.retain(|peer, _| {

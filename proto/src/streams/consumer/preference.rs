@@ -131,9 +131,12 @@ impl Consumer {
         self.selection.as_ref().is_none_or(|selection| working < selection.places())
     }
 
-    /// Starts the wait for a successor, if the subscription that ends has filled a place.
+    /// Starts the wait for a successor, if the subscription that ends has filled the last place.
     pub(super) fn vacate_place(&mut self, peer: &PeerId, cx: &Cx<'_>) {
-        if self.selection.is_some() && self.producers.get(peer).is_some_and(is_working) {
+        if self.selection.is_some()
+            && !self.has_free_place()
+            && self.producers.get(peer).is_some_and(is_working)
+        {
             self.waiting_since = cx.now();
         }
     }

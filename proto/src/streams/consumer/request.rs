@@ -60,8 +60,12 @@ impl Consumer {
             && cx.shared.records.known_since(&peer).is_some_and(|at| at < cx.now());
         let is_new = interest.saw_start || self.waiting_since + limits::STREAM_LINGER <= cx.now();
         interest.unanswered_since = (is_new && cx.supports_starts()).then(|| cx.now());
-        interest.allow(entry, self.excluded.get(&peer).copied(), cx.now());
-        if self.selection.is_some() {
+        let exclusion = self.excluded.get(&peer);
+        interest.allow(entry, exclusion.map(|it| it.version), cx.now());
+        // A producer that has only just qualified was no standby, but takes over a role.
+        let allowed_at = exclusion.and_then(|it| it.ended_at);
+        let has_just_qualified = allowed_at.is_some_and(|at| cx.now() < at + limits::RETURN);
+        if self.selection.is_some() && !(has_just_qualified && self.has_free_place()) {
             // PREF-11: other producers have served until a place became free.
             interest.restart(if self.has_free_place() { interest.since } else { cx.now() });
         }
@@ -99,7 +103,7 @@ impl Consumer {
 
     fn wait(&mut self, peer: &PeerId, cx: &Cx<'_>) -> Option<Wait> {
         let incoming = self.producers.get_mut(peer)?;
-        let refused = self.excluded.get(peer).copied();
+        let refused = self.excluded.get(peer).map(|it| it.version);
         let interest = &mut incoming.interest;
         // A verdict on one process says nothing about the first records of the next.
         let process = incoming.entry.update_version().incarnation;

@@ -28,22 +28,22 @@ pub(in crate::streams) enum VacancyCause {
 impl ConsumerGroup {
     /// Withholds the items that were offered while the group had no worker, as far as its new worker
     /// was excluded from them. All other items were accepted for the group, and any worker gets them.
-    /// The worker has allowed the producer since the item `allowed`.
+    /// `allowed` is the first item after the worker's own refusal of the producer, if it has named one.
     pub(in crate::streams) fn end_vacancy(
         &mut self,
         peer: PeerId,
         of_peer: &Withheld,
-        allowed: u64,
+        allowed: Option<u64>,
+        log: &Log,
     ) {
         let Some(Vacancy { first, cause }) = self.vacancy.take() else { return };
-        match cause {
-            VacancyCause::RefusedBy(last) if last == peer => {
-                self.withheld.insert(first..allowed);
-                of_peer.since(first).for_each(|range| self.withheld.insert(range));
-            }
-            VacancyCause::Left(last) if last != peer => {}
-            _ => of_peer.since(first).for_each(|range| self.withheld.insert(range)),
-        }
+        let allowed = match cause {
+            VacancyCause::Left(last) if last != peer => return,
+            VacancyCause::RefusedBy(last) if last == peer => allowed.unwrap_or(log.next()),
+            _ => allowed.unwrap_or(first),
+        };
+        self.withheld.insert(first..allowed);
+        of_peer.since(first).for_each(|range| self.withheld.insert(range));
     }
 
     /// Moves the cursor past withheld items. Returns the gap, and a worker that is to learn of it.

@@ -60,8 +60,9 @@ impl Producer {
         // Items of a worker have no order, so there is no first one.
         let subscription = self.register(None, worker, 0, cx);
         if let Some(group) = self.groups.get_mut(&name) {
-            let allowed = start.map_or(self.log.next(), |it| it.first);
-            group.end_vacancy(peer, self.audience.withheld_from(&peer), allowed);
+            let refused = share.wait.and_then(|wait| wait.refused);
+            let allowed = refused.and(start).map(|start| start.first);
+            group.end_vacancy(peer, self.audience.withheld_from(&peer), allowed, &self.log);
             group.join(subscription, peer, window, tracked, cx.now());
             if let Some(start) = first_start.filter(|it| it.due < group.first_due) {
                 let last = core::mem::replace(&mut group.first_due, start.due) - 1;

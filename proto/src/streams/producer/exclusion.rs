@@ -30,13 +30,12 @@ pub(super) struct Audience {
     review_at: Option<Instant>,
     /// The changes that wait for the host's count of accepted items, if the host gives counts.
     uncounted: Option<VecDeque<(PeerId, Access)>>,
-    /// The items that may have been withheld from a peer which was forgotten for lack of room.
-    forgotten: Withheld,
 }
 
 impl Audience {
     pub(super) fn withheld_from(&self, peer: &PeerId) -> &Withheld {
-        self.peers.get(peer).map_or(&self.forgotten, |peer| &peer.withheld)
+        static NOTHING: Withheld = Withheld::new();
+        self.peers.get(peer).map_or(&NOTHING, |peer| &peer.withheld)
     }
 
     /// Returns the first item from `first` on that a waiting consumer of this peer is owed.
@@ -166,7 +165,7 @@ impl Producer {
                 departed.push(peer.entry.clone());
             }
         }
-        self.review_audience_at(Some(cx.now() + limits::TICKET_LOOK));
+        self.audience.review_at = Some(cx.now() + limits::TICKET_LOOK);
         if !self.has_requirements() {
             return;
         }
@@ -238,7 +237,8 @@ impl Producer {
         subject.rtt = subject.rtt.or(peer.and_then(|it| it.rtt));
         let decision = self.requirements().check(subject, &mut cx.shared.resources, cx.env.now);
         let timer = Timer::Audience(self.id);
-        if decision.outcome.is_ok() {
+        // This node usually fails a predicate for its consumers' role, and is not worth a timer.
+        if decision.outcome.is_ok() || id == cx.env.catalog.local_id() {
             self.review_audience_at(decision.recheck);
         } else if cx.shared.timers.at(&timer).is_none() {
             // A grant applies only to the items that are accepted after it, so it needs a timer.
@@ -256,7 +256,7 @@ impl Producer {
             entry: entry.clone(),
             rtt: None,
             access: Access::Granted,
-            withheld: self.audience.forgotten.clone(),
+            withheld: Withheld::new(),
             was_subscriber: false,
             last_grant: None,
             first_due: 0,
@@ -264,10 +264,8 @@ impl Producer {
         };
         if self.audience.peers.len() > cx.env.catalog.signed_count() + limits::ABSENT_CONSUMERS {
             let departed = self.audience.peers.iter().filter(|(id, _)| cx.entry(id).is_none());
-            if let Some((&id, oldest)) = departed.min_by_key(|(_, peer)| peer.seen_at) {
-                let first_withheld =
-                    oldest.withheld.since(0).next().map_or(u64::MAX, |it| it.start);
-                self.audience.forgotten.insert(first_withheld..oldest.seen_at);
+            let oldest = departed.min_by_key(|(_, peer)| (peer.was_subscriber, peer.seen_at));
+            if let Some((&id, _)) = oldest {
                 self.forget(&id, cx);
             }
         }

@@ -21,7 +21,7 @@ pub(super) struct Linger {
     pub(super) is_over: bool,
     /// True if the node knew no peer at first, so that its search may find further consumers.
     opened_alone: bool,
-    /// When an earlier producer of the stream last accepted a consumer, which comes here next.
+    /// When an earlier producer of the stream last had a subscriber.
     renewed_at: Instant,
     /// The peers whose subscriptions have ended since the producer was sealed.
     served: BTreeSet<PeerId>,
@@ -66,14 +66,23 @@ impl Producer {
         self.report_linger(false, cx);
     }
 
-    pub(in crate::streams) const fn renew_linger(&mut self, now: Instant) {
-        self.linger.renewed_at = now;
-    }
-
-    pub(super) fn note_served(&mut self, peer: PeerId) {
+    /// Records the end of a subscription.
+    pub(super) fn note_served(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         if self.total.is_some() && !self.linger.is_over {
             self.linger.served.insert(peer);
         }
+        if self.closing && cx.supports_starts() {
+            cx.set_timer(Timer::Successors(self.config.stream, self.id), Some(cx.now()));
+        }
+    }
+
+    pub(in crate::streams) fn has_subscribers(&self) -> bool {
+        !self.consumers.is_empty()
+    }
+
+    /// Restarts the wait, because the consumers of an earlier producer of the stream come next.
+    pub(in crate::streams) const fn renew_linger(&mut self, now: Instant) {
+        self.linger.renewed_at = now;
     }
 
     /// Returns `true` if this closing producer has items that the consumer was waiting for.
@@ -98,7 +107,10 @@ impl Producer {
                 share.wait.filter(|_| is_new && is_open)
             }
         };
-        !self.ending && self.start_for(peer, wait, cx).is_some_and(|it| it.due < self.log.next())
+        !self.ending
+            && self.consumers.len() < self.config.max_consumers
+            && self.audience.first_due(peer, self.log.next()) < u64::MAX
+            && self.start_for(peer, wait, cx).is_some_and(|it| it.due < self.log.next())
     }
 
     fn report_linger(&self, lingers: bool, cx: &mut Cx<'_>) {

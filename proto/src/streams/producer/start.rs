@@ -24,6 +24,8 @@ pub(super) struct Beginnings {
     pub(super) first_subscriber: Option<Beginning>,
     /// The last time that an excluded peer passed the check.
     pub(super) last_grant: Option<Beginning>,
+    /// The items before this one went to a consumer that has freed the last place.
+    pub(super) taken: u64,
     /// The versions of the node's record that have changed its credentials, oldest first.
     credentials: Vec<(PeerEntryVersion, Beginning)>,
     /// The last of these that was forgotten.
@@ -109,7 +111,7 @@ impl Producer {
             Some(refused) => match beginnings.credentials.get(beginnings.changes_until(refused)) {
                 Some((version, change)) if Some(*version) <= wait.allowed => change.first,
                 // The consumer's predicate reads another part of the record.
-                _ => self.log.first_since(records.changed_at),
+                _ => self.log.first_since(records.time_of(wait.allowed?)?),
             },
         };
         if beginnings.first_item_at.is_some_and(|at| at < records.admitted_at) {
@@ -117,7 +119,7 @@ impl Producer {
         }
         let allowed = wait.allowed.map_or(0, |version| beginnings.of_version(version).first);
         let first = allowed.max(due);
-        let due = self.audience.first_due(peer, due).min(self.log.next());
+        let due = self.audience.first_due(peer, due.max(beginnings.taken)).min(self.log.next());
         Some(Start { due, first: first.max(due) })
     }
 

@@ -1,0 +1,65 @@
+//! The closing producers of one stream, which a consumer visits in order (STR-28, STR-56).
+
+use alloc::vec::Vec;
+
+use super::{Env, Output, StreamsCore, context::Cx, frames::SubscribeRequest, producer::Producer};
+use crate::{
+    core::Outbox,
+    ids::{PeerId, ProducerId, StreamId},
+    time::Instant,
+};
+
+impl StreamsCore {
+    /// Returns the oldest closing producer that still has items for a consumer, or else the open one.
+    pub(super) fn producer_for(
+        &mut self,
+        env: Env<'_>,
+        peer: &PeerId,
+        request: &SubscribeRequest,
+        out: &mut Outbox<Output>,
+    ) -> Option<ProducerId> {
+        let closing = self.closing_of(request.stream());
+        let cx = Cx { env, shared: &mut self.shared, out };
+        let owing = closing.into_iter().find(|id| {
+            let producer = &self.producers[id];
+            producer.expects(peer, request) || producer.owes(peer, request, &cx)
+        });
+        owing.or_else(|| self.serving.get(&request.stream()).copied())
+    }
+
+    pub(super) fn update_lingering(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
+        for id in self.closing.iter().map(|(_, id)| *id).collect::<Vec<_>>() {
+            self.with_producer(env, id, out, Producer::update_linger);
+        }
+    }
+
+    pub(super) fn on_linger_timer(
+        &mut self,
+        env: Env<'_>,
+        id: ProducerId,
+        out: &mut Outbox<Output>,
+    ) {
+        let Some(producer) = self.producers.get(&id) else { return };
+        let closing = self.closing_of(producer.config.stream);
+        let is_next = closing.iter().any(|it| *it < id && self.producers[it].has_subscribers());
+        self.with_producer(env, id, out, |producer, cx| {
+            if is_next {
+                producer.renew_linger(cx.now());
+            }
+            producer.review_linger(cx);
+        });
+    }
+
+    pub(super) fn renew_successors(&mut self, stream: StreamId, of: ProducerId, now: Instant) {
+        for id in self.closing_of(stream).iter().chain(self.serving.get(&stream)) {
+            if let Some(producer) = self.producers.get_mut(id).filter(|_| *id > of) {
+                producer.renew_linger(now);
+            }
+        }
+    }
+
+    fn closing_of(&self, stream: StreamId) -> Vec<ProducerId> {
+        let range = (stream, ProducerId(0))..=(stream, ProducerId(u64::MAX));
+        self.closing.range(range).map(|(_, id)| *id).collect()
+    }
+}
