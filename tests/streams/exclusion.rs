@@ -1,6 +1,14 @@
 //! Tests that a consumer never gets the items of a time in which it or the producer was excluded.
 
-use std::{iter, ops::Range, time::Duration};
+use std::{
+    iter,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::StreamExt as _;
 use mosaik::{
@@ -15,7 +23,7 @@ use crate::common::{Pass, simulated_nodes::Nodes};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn leads(peer: &PeerInfo) -> bool {
+pub(super) fn leads(peer: &PeerInfo) -> bool {
     peer.tags().contains(&"leader".into())
 }
 
@@ -26,7 +34,7 @@ fn set_leader(sim: &mut Cluster, node: &Network, leads: bool) {
     sim.pass(SECOND);
 }
 
-fn send(sim: &mut Cluster, producer: &Producer<u32>, items: Range<u32>) {
+pub(super) fn send(sim: &mut Cluster, producer: &Producer<u32>, items: Range<u32>) {
     for item in items {
         sim.wait(producer.send(item)).expect("accepted");
         sim.pass(SECOND / 100);
@@ -34,7 +42,7 @@ fn send(sim: &mut Cluster, producer: &Producer<u32>, items: Range<u32>) {
 }
 
 /// Returns the items that arrive until none has for a second.
-fn received(sim: &mut Cluster, consumer: &mut Consumer<u32>) -> Vec<u32> {
+pub(super) fn received(sim: &mut Cluster, consumer: &mut Consumer<u32>) -> Vec<u32> {
     iter::from_fn(|| sim.within(SECOND, consumer.next()).flatten()).collect()
 }
 
@@ -177,6 +185,43 @@ fn str_49_a_first_replay_omits_the_time_without_the_tag() -> anyhow::Result<()> 
     }
     let mut consumer = node.streams().consumer().with_replay(Replay::Tail).build();
     assert_eq!(received(&mut sim, &mut consumer), [1, 3]);
+    Ok(())
+}
+
+#[test]
+fn str_49_a_first_replay_follows_the_verdicts_of_its_time() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, node] = sim.connected();
+    let is_allowed = Arc::new(AtomicBool::new(false));
+    let verdict = Arc::clone(&is_allowed);
+    let builder = source.streams().producer().require(move |_| verdict.load(Ordering::Relaxed));
+    let producer = builder.lossy().build()?;
+    for turn in 0..20 {
+        is_allowed.store(turn % 2 == 1, Ordering::Relaxed);
+        sim.pass(2 * SECOND);
+        send(&mut sim, &producer, turn..turn + 1);
+    }
+    let mut consumer = node.streams().consumer().with_replay(Replay::Tail).build();
+    assert_eq!(received(&mut sim, &mut consumer), Vec::from_iter((1..20).step_by(2)));
+    Ok(())
+}
+
+#[test]
+fn str_49_a_first_replay_omits_the_time_with_an_expired_ticket() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, node] = sim.connected();
+    let pass = || Pass::new("member");
+    node.discovery().add_ticket(pass().until(sim.expiry_in(5 * SECOND)))?;
+    let producer = source.streams().producer().require_ticket(pass()).lossy().build()?;
+    for item in 0..2 {
+        sim.pass(3 * SECOND);
+        send(&mut sim, &producer, item..item + 1);
+    }
+    pass().grant([&node]);
+    sim.pass(SECOND);
+    send(&mut sim, &producer, 2..3);
+    let mut consumer = node.streams().consumer().with_replay(Replay::Tail).build();
+    assert_eq!(received(&mut sim, &mut consumer), [0, 2]);
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Integration tests of streams over real connections.
 
+mod accounting;
 mod application_faults;
 #[cfg(feature = "tdx")]
 mod attested;
@@ -15,6 +16,7 @@ mod drain;
 mod encodings;
 mod end_reasons;
 mod exclusion;
+mod first_items;
 mod local_producers;
 mod losses;
 mod lossy;

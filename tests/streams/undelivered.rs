@@ -1,11 +1,17 @@
 //! Tests the reporting of items that a producer accepted but no consumer received.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    iter,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
+use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
     Data2, nodes,
+    simulated_nodes::Nodes,
     streams::{assert_delivers, send_range},
 };
 
@@ -120,5 +126,59 @@ async fn a_sink_that_panics() -> anyhow::Result<()> {
     eventually(|| sorted(&seen) == [0, 2, 4, 6, 8]).await;
     // The event loop still runs.
     soon(n0.shutdown()).await;
+    Ok(())
+}
+
+/// What follows the crash of the only consumer.
+#[derive(Clone, Copy, Debug)]
+enum Next {
+    Nothing,
+    Flush,
+    Drop,
+    Shutdown,
+}
+
+#[test]
+fn str_20_the_items_sent_to_a_crashed_consumer_reach_the_sink() -> anyhow::Result<()> {
+    for next in [Next::Nothing, Next::Flush, Next::Drop, Next::Shutdown] {
+        let mut sim = Cluster::empty(1);
+        let [source, node] = [(); 2].map(|()| sim.start_node(|builder| builder));
+        let (seen, sink) = sink();
+        let producer = source.network.streams().producer().with_undelivered_sink(sink).build()?;
+        let _consumer = node.network.streams().consume::<Data2>();
+        (0..5).try_for_each(|n| sim.wait(producer.send(Data2(n))))?;
+        sim.pass(Duration::from_secs(1));
+        sim.crash(node.host);
+        (5..8).try_for_each(|n| producer.try_send(Data2(n)))?;
+        match next {
+            Next::Nothing => sim.pass(Duration::from_secs(30)),
+            Next::Flush => sim.wait(producer.flush())?,
+            Next::Drop => {
+                drop(producer);
+                sim.pass(Duration::from_secs(30));
+            }
+            Next::Shutdown => sim.wait(source.network.shutdown_within(Duration::from_secs(1))),
+        }
+        assert_eq!(sorted(&seen), [5, 6, 7], "{next:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn str_20_items_that_are_evicted_in_flight_do_not_reach_the_sink() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, node] = [(); 2].map(|()| sim.start_node(|builder| builder));
+    sim.world().set_latency(source.host, node.host, Duration::from_millis(50));
+    let (seen, sink) = sink();
+    let builder = source.network.streams().producer().with_tail(2, 1_000);
+    let producer = builder.with_undelivered_sink(sink).build()?;
+    let mut consumer = node.network.streams().consume::<Data2>();
+    for n in 0..50 {
+        sim.wait(producer.send(Data2(n)))?;
+        sim.pass(Duration::from_millis(1));
+    }
+    sim.stop(source.host);
+    assert_eq!(iter::from_fn(|| consumer.try_recv().ok()).count(), 50);
+    assert_eq!(sorted(&seen), [0; 0]);
     Ok(())
 }

@@ -17,7 +17,7 @@ use mosaik_driver::{
         producer::{self, Producer},
     },
 };
-use mosaik_proto::{PeerId, internal::sorted::SortedMap, rng::Rng};
+use mosaik_proto::{PeerId, internal::sorted::SortedMap, limits, rng::Rng, time::Instant};
 use serde::{Deserialize, Serialize};
 
 use self::preferring::Preferring;
@@ -53,6 +53,8 @@ pub(super) struct StreamUsers {
 struct Item {
     run: usize,
     number: u64,
+    /// When the producer was opened, in milliseconds of simulated time.
+    opened_ms: u64,
     padding: String,
 }
 
@@ -67,6 +69,7 @@ struct Run {
 #[derive(Debug)]
 struct View {
     peer: PeerId,
+    opened_at: Instant,
     events: Events<StreamEvent>,
     sources: SortedMap<PeerId, Source>,
     /// For each run of which an item has arrived, the number after the latest.
@@ -174,9 +177,10 @@ impl StreamUsers {
         let producer = self.producer(node);
         let run = lock(&self.runs).len();
         lock(&self.runs).push(Run { peer: node.network().local().id(), accepted: 0 });
+        let opened_ms = node.host().world_now().as_millis();
         for number in 0.. {
             node.next_operation(self.pause).await;
-            let item = Item { run, number, padding: "x".repeat(self.item_bytes) };
+            let item = Item { run, number, opened_ms, padding: "x".repeat(self.item_bytes) };
             if let Err(error) = producer.send(item).await {
                 return node.note_error(error);
             }
@@ -220,6 +224,7 @@ impl View {
     fn new(node: &Node, consumer: &Consumer<Item>) -> Self {
         Self {
             peer: node.network().local().id(),
+            opened_at: node.host().world_now(),
             events: consumer.events().with_history(),
             sources: SortedMap::new(),
             next: SortedMap::new(),
@@ -246,7 +251,11 @@ impl View {
     fn on_item(&mut self, item: &Item, from: Sender) -> Result<(), String> {
         self.has_news = true;
         let Item { run, number, .. } = *item;
-        let next = self.next.insert(run, number + 1).unwrap_or(number);
+        // STR-54: the order of two openings is known only up to the delay of a request.
+        let was_waiting =
+            self.opened_at + limits::SUBSCRIBE_TIMEOUT < Instant::from_millis(item.opened_ms);
+        let first = if was_waiting { 0 } else { number };
+        let next = self.next.insert(run, number + 1).unwrap_or(first);
         let source = self.source(from.peer);
         let last_run = source.run.replace(run).unwrap_or(run);
         source.later_runs += u64::from(run > last_run);

@@ -1,0 +1,181 @@
+//! Tests which consumers get the items that were sent before they subscribed.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use mosaik::driver::Network;
+use mosaik_sim::{Cluster, Role};
+
+use super::exclusion::{leads, received, send};
+use crate::common::{Pass, simulated_nodes::Nodes};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Starts a source, a node near it, and one that is 30 ms away.
+fn near_and_far(sim: &mut Cluster) -> [Network; 3] {
+    let hosts = [(); 3].map(|()| sim.add_node(Role::Server, |node| node));
+    sim.world().set_latency(hosts[0], hosts[2], Duration::from_millis(30));
+    let nodes = hosts.map(|host| sim.start(host));
+    sim.pass(5 * SECOND);
+    nodes
+}
+
+#[test]
+fn str_54_consumers_that_are_opened_with_the_producer_get_everything() {
+    let mut sim = Cluster::empty(1);
+    let [source, nodes @ ..] = near_and_far(&mut sim);
+    let mut consumers = nodes.each_ref().map(|node| node.streams().consume());
+    let producer = source.streams().produce();
+    send(&mut sim, &producer, 0..3);
+    for consumer in &mut consumers {
+        assert_eq!(received(&mut sim, consumer), [0, 1, 2]);
+    }
+}
+
+#[test]
+fn str_54_a_new_node_starts_at_the_live_end() {
+    let mut sim = Cluster::empty(1);
+    let [source, near, _far] = near_and_far(&mut sim);
+    let _first = near.streams().consume::<u32>();
+    let producer = source.streams().produce();
+    send(&mut sim, &producer, 0..3);
+    let host = sim.add_node(Role::Client, |node| node);
+    let mut late = sim.start(host).streams().consume();
+    sim.wait(late.when().subscribed());
+    send(&mut sim, &producer, 3..4);
+    assert_eq!((received(&mut sim, &mut late), late.missed()), (vec![3], 0));
+}
+
+#[test]
+fn str_54_a_standby_does_not_repeat_the_items_of_its_predecessor() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, near, far] = near_and_far(&mut sim);
+    let mut active = near.streams().consume();
+    let mut standby = far.streams().consume();
+    let producer = source.streams().producer().with_max_consumers(1).build()?;
+    send(&mut sim, &producer, 0..3);
+    assert_eq!(received(&mut sim, &mut active), [0, 1, 2]);
+    drop(active);
+    sim.wait(standby.when().subscribed());
+    send(&mut sim, &producer, 3..4);
+    assert_eq!(received(&mut sim, &mut standby), [3]);
+    Ok(())
+}
+
+#[test]
+fn str_54_waiting_outside_the_network_does_not_count() -> anyhow::Result<()> {
+    for outsider in 0..2 {
+        let mut sim = Cluster::empty(1);
+        let pass = || Pass::new("member");
+        let nodes = [(); 2].map(|()| sim.start_node(move |it| it.require_ticket(pass())).network);
+        pass().grant([&nodes[1 - outsider]]);
+        let mut consumer = nodes[1].streams().consume();
+        sim.pass(SECOND);
+        let producer = nodes[0].streams().producer().lossy().build()?;
+        send(&mut sim, &producer, 0..3);
+        pass().grant([&nodes[outsider]]);
+        sim.wait(consumer.when().subscribed());
+        send(&mut sim, &producer, 3..4);
+        assert_eq!(received(&mut sim, &mut consumer), [3], "{outsider}");
+    }
+    Ok(())
+}
+
+#[test]
+fn str_55_a_tag_applies_from_the_next_send_in_every_turn() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, near, far] = near_and_far(&mut sim);
+    let _all = near.streams().consume::<u32>();
+    let mut consumer = far.streams().consumer().require(leads).build();
+    let producer = source.streams().produce::<u32>();
+    for first in [0, 2] {
+        sim.pass(2 * SECOND);
+        producer.try_send(first)?;
+        source.discovery().add_tags("leader")?;
+        producer.try_send(first + 1)?;
+        // The consumer sees only this later version of the record.
+        let _other = source.streams().produce::<String>();
+        assert_eq!(received(&mut sim, &mut consumer), [first + 1]);
+        source.discovery().remove_tags("leader")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn str_56_a_producer_for_each_item_loses_none() {
+    let mut sim = Cluster::empty(1);
+    let [source, nodes @ ..] = near_and_far(&mut sim);
+    let mut consumers = nodes.each_ref().map(|node| node.streams().consume());
+    sim.pass(SECOND);
+    for item in 0..20 {
+        send(&mut sim, &source.streams().produce(), item..item + 1);
+    }
+    for consumer in &mut consumers {
+        assert_eq!(received(&mut sim, consumer), Vec::from_iter(0..20));
+    }
+    assert!(source.discovery().me().streams().is_empty());
+}
+
+#[test]
+fn str_56_only_a_new_producer_with_items_delays_a_shutdown() {
+    for (items, age, lingers) in [(1, 0, true), (0, 0, false), (1, 2, false)] {
+        let mut sim = Cluster::empty(1);
+        let [source, near, _far] = near_and_far(&mut sim);
+        let _consumer = near.streams().consume::<u32>();
+        let producer = source.streams().produce();
+        sim.pass(age * SECOND);
+        send(&mut sim, &producer, 0..items);
+        let begin = sim.now();
+        sim.wait(source.shutdown());
+        let time = sim.now().since(begin);
+        assert_eq!(time > SECOND * 9 / 10, lingers, "{time:?} with {items} items after {age} s");
+        assert!(time < 2 * SECOND, "{time:?}");
+    }
+}
+
+#[test]
+fn str_56_later_producers_wait_for_a_consumer_that_still_reads_an_earlier_one() {
+    let mut sim = Cluster::empty(1);
+    let [source, near, far] = near_and_far(&mut sim);
+    let _fast = near.streams().consume::<u32>();
+    let mut slow = far.streams().consumer().with_window(2, 1_000).build();
+    sim.pass(SECOND);
+    for items in [0..5, 5..10] {
+        send(&mut sim, &source.streams().produce(), items);
+    }
+    sim.pass(3 * SECOND);
+    assert_eq!(received(&mut sim, &mut slow), Vec::from_iter(0..10));
+}
+
+#[test]
+fn str_56_a_lingering_producer_keeps_its_limit_of_consumers() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, nodes @ ..] = near_and_far(&mut sim);
+    let consumers = nodes.each_ref().map(|node| node.streams().consume());
+    send(&mut sim, &source.streams().producer().with_max_consumers(1).build()?, 0..1);
+    assert_eq!(consumers.map(|mut it| received(&mut sim, &mut it)).concat(), [0]);
+    Ok(())
+}
+
+#[test]
+fn str_55_a_preference_or_a_second_worker_changes_nothing() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, near, far] = near_and_far(&mut sim);
+    let _all = near.streams().consume::<u32>();
+    let mut preferring = far.streams().consumer().require(leads).prefer_lowest_rtt().build();
+    let join =
+        |node: &Network| node.streams().consumer::<u32>().require(leads).shared("workers").build();
+    let mut jobs = futures::stream::select(join(&near), join(&far));
+    let producer = source.streams().produce::<u32>();
+    for first in [0, 2] {
+        sim.pass(2 * SECOND);
+        producer.try_send(first)?;
+        source.discovery().add_tags("leader")?;
+        producer.try_send(first + 1)?;
+        assert_eq!(sim.wait(jobs.next()).map(|job| job.confirm()), Some(first + 1));
+        assert_eq!(sim.wait(preferring.next()), Some(first + 1));
+        sim.pass(SECOND);
+        source.discovery().remove_tags("leader")?;
+    }
+    Ok(())
+}
