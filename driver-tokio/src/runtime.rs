@@ -128,7 +128,13 @@ impl Timer for TokioTimer {
         if !self.armed {
             return Poll::Pending;
         }
-        ready!(Future::poll(self.sleep.as_mut(), cx));
+        // A runtime that shuts down ends its timers early, and polling one then panics. The
+        // futures of handles may outlive it on another executor.
+        if !self.sleep.is_elapsed() {
+            ready!(Future::poll(self.sleep.as_mut(), cx));
+        } else if tokio::time::Instant::now() < self.sleep.deadline() {
+            return Poll::Pending;
+        }
         self.armed = false;
         Poll::Ready(())
     }

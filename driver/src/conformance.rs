@@ -93,6 +93,7 @@ macro_rules! conformance {
             link_10_more_than_a_thousand_streams
             str_23_why_a_stream_has_nobody
             str_23_why_a_group_has_nobody
+            dropped_sleeps_leave_nothing
             str_27_what_was_accepted_arrives
             str_29_each_item_goes_to_one_worker
             str_31_a_lost_link_costs_no_work

@@ -50,7 +50,7 @@ pub use self::start::start;
 use self::{node_requests::NodeRequests, shutdown::Shutdown, timer::LoopTimer};
 use crate::{
     bootstrap, eventual, functions, groups,
-    runtime::{Runtime, Timer},
+    runtime::Runtime,
     streams,
     sync::event_source::Source,
     transport::{nat_traversal, portmap, quic::PolledDriver},
@@ -222,14 +222,12 @@ impl EventLoop {
         let stored = self.eventual.stop();
         let closing = futures_util::future::join(self.links.close(), self.groups.stop());
         let shared = Arc::clone(&self.requests.shared);
-        let mut timer = self.clock.runtime.timer();
-        timer.arm(Some(self.clock.now.mono + SHUTDOWN_GRACE));
+        let timeout = self.clock.runtime.sleep_until(self.clock.now.mono + SHUTDOWN_GRACE);
         let reported = self.groups.report_closed_stores(self.leave_by);
         let unmapped =
             portmap::unmapped(self.clock.runtime.clone(), Arc::clone(self.reach.state()));
         self.clock.runtime.spawn(async move {
             drop(publication);
-            let timeout = std::future::poll_fn(move |cx| timer.poll_fired(cx));
             futures_util::future::select(pin!(closing), timeout).await;
             stored.await;
             reported.await;

@@ -358,6 +358,8 @@ impl LocalNode {
 
     /// Sleeps for `time` on the node's clock. Resolves to `true` when the time has passed, or to
     /// `false` as soon as the node stops. So a periodic task is `while local.sleep(time).await { .. }`.
+    ///
+    /// The time starts at the first poll. Dropping the future cancels its timer.
     pub fn sleep(&self, time: Duration) -> impl Future<Output = bool> + Send + 'static {
         let shared = Arc::clone(&self.shared);
         async move {
@@ -367,12 +369,8 @@ impl LocalNode {
                 shared.budget.exhaust();
                 return false;
             }
-            let fired = Arc::new(Watched::new(false));
-            let (signal, ended) = (Arc::clone(&fired), stopped(Arc::clone(&shared)));
-            let at = shared.background.now() + time;
-            shared.background.call_at(at, ended, move || signal.change(|fired| *fired = true));
-            let expired = pin!(fired.until(|fired| fired.then_some(())));
-            matches!(select(expired, pin!(stopped(shared))).await, Either::Left(_))
+            let expired = shared.background.sleep(time);
+            matches!(select(pin!(stopped(shared)), expired).await, Either::Right(_))
         }
     }
 }

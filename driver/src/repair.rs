@@ -14,7 +14,6 @@ mod schedule;
 use std::{
     collections::BTreeSet,
     fmt,
-    future::Future,
     path::{Path, PathBuf},
     pin::pin,
     sync::{Arc, Mutex, Weak},
@@ -236,8 +235,8 @@ impl Repairs {
         let (done, rewritten) = oneshot::channel();
         store.rewrite(done);
         drop(store);
-        let timeout = self.sleep(PATIENCE + reading_time(bytes));
-        match select(pin!(rewritten), pin!(timeout)).await {
+        let timeout = self.background.sleep(PATIENCE + reading_time(bytes));
+        match select(pin!(rewritten), timeout).await {
             Either::Left((Some(result), _)) => result.map_err(|error| error.to_string())?,
             Either::Left((None, _)) => return Err("the store was closed or has failed".into()),
             Either::Right(_) => return Err("its new snapshot is not written yet".into()),
@@ -281,26 +280,8 @@ impl Repairs {
             let Some(bytes) = bytes? else { return Ok(()) };
             *total += bytes;
             if pace == Pace::Background {
-                self.sleep(reading_time(bytes)).await;
+                self.background.sleep(reading_time(bytes)).await;
             }
-        }
-    }
-
-    /// Resolves after `time`. Dropping the future cancels its timer.
-    fn sleep(&self, time: Duration) -> impl Future<Output = ()> + use<> {
-        let (alarm, fired) = oneshot::channel();
-        let (guard, dropped) = oneshot::channel::<()>();
-        let cancel = async move {
-            dropped.await;
-        };
-        self.background.call_at(self.background.now() + time, cancel, move || alarm.send(()));
-        async move {
-            // A runtime that shuts down drops its timers. If that ended a sleep, a loop of them
-            // would never yield, and the runtime would wait for it forever.
-            if fired.await.is_none() {
-                std::future::pending::<()>().await;
-            }
-            drop(guard);
         }
     }
 }
@@ -339,7 +320,7 @@ mod tests {
     #[test]
     fn checks_yield_to_a_runtime_that_shuts_down() {
         let repairs = Repairs::new(Background::new(ShuttingDown), None, Counter::noop());
-        assert_eq!(repairs.sleep(PATIENCE).now_or_never(), None);
+        assert_eq!(repairs.background.sleep(PATIENCE).now_or_never(), None);
         assert_eq!(repairs.run(Vec::new).now_or_never(), None);
     }
 }

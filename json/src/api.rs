@@ -24,9 +24,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use self::{keeper::Keeper, publisher::Publisher};
 use crate::{
     audience::{Audience, warn_replaced_zone},
-    clock::{Clock, before},
     resource::{Context, Resource, names::Names},
     server::OPEN_STREAMS,
+    wait::before,
     wire::{self, MAX_NAMES, NAMES},
 };
 
@@ -202,7 +202,7 @@ impl Api {
         let (stop, stopping) = oneshot::channel();
         let (tasks, spawned) = mpsc::channel(OPEN_STREAMS);
         let tasks = Arc::new(Mutex::new(tasks));
-        let clock = Clock::new(network.local());
+        let clock = network.local().clone();
         let table = Arc::default();
         let fixed = resources.iter().map(|(name, _)| name.clone()).collect();
         let names = store.map(|store| Arc::new(Names::new(&network, store, zone.clone(), fixed)));

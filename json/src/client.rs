@@ -27,9 +27,9 @@ use self::{router::Router, scope::Scope, write::Write};
 use crate::{
     arguments::Arguments,
     audience::{Audience, warn_replaced_zone},
-    clock::before,
     error::{Error, ErrorKind, Result},
     operations::{Class, Kind, Verb},
+    wait::{TICK, before},
     wire::{self, Description, KIND, NO_JOB, Request},
 };
 
@@ -194,7 +194,7 @@ impl Client {
                 let turn = lines::wait_for_turn(self, name, None).await;
                 // The next write reports a failure that lasts.
                 if turn.is_err() {
-                    self.router.clock.tick().await;
+                    self.router.clock.sleep(TICK).await;
                 }
                 turn
             };

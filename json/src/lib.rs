@@ -31,7 +31,6 @@ mod api;
 mod arguments;
 mod audience;
 mod client;
-mod clock;
 mod convert;
 mod document;
 mod equality;
@@ -43,6 +42,7 @@ mod operations;
 pub mod remote;
 mod resource;
 mod server;
+mod wait;
 mod wire;
 
 #[doc(hidden)]

@@ -32,7 +32,7 @@ use mosaik_collections::{
     self as collections, Admin, Exchange, ReadError, Version,
     internal::{Ticks, WhenExt},
 };
-use mosaik_driver::{Datum, groups::Groups};
+use mosaik_driver::{Datum, LocalNode, groups::Groups};
 use mosaik_proto::{discovery::PeerEntry, ids::StreamId};
 
 pub(crate) use self::transaction::{Directory, not_open};
@@ -43,10 +43,10 @@ use self::{
 use crate::{
     arguments::{Arguments, Json},
     audience::Audience,
-    clock::{Clock, before},
     convert::{Object, encode},
     error::{Error, ErrorKind, Result},
     operations::{Kind, Verb, subsets::Subset},
+    wait::{SECOND, before},
     wire::BatchHeader,
 };
 
@@ -73,7 +73,7 @@ pub struct Resource {
 type Operations<T> = Box<dyn Fn(&Request<'_>) -> Result<T> + Send + Sync>;
 
 /// Takes the cursor of the request, which for a lock is the caller's token.
-type Wait = Box<dyn Fn(Clock, Option<u64>) -> Response + Send + Sync>;
+type Wait = Box<dyn Fn(LocalNode, Option<u64>) -> Response + Send + Sync>;
 
 /// A write whose input is converted. It does nothing until it is polled.
 pub(crate) type Write = BoxFuture<'static, Result<String>>;
@@ -91,7 +91,7 @@ pub(crate) struct Request<'a> {
 /// What the requests of one `Api` share.
 #[derive(Clone)]
 pub(crate) struct Context {
-    pub(crate) clock: Clock,
+    pub(crate) clock: LocalNode,
     pub(crate) groups: Groups,
     pub(crate) directory: Directory,
     pub(crate) writers: Audience,
@@ -198,7 +198,8 @@ impl Response {
 impl Context {
     /// Returns a timer that has an item each second while the node runs.
     fn ticks(&self) -> Ticks {
-        let tick = |clock: Clock| async move { clock.second().await.then_some(((), clock)) };
+        let tick =
+            |clock: LocalNode| async move { clock.sleep(SECOND).await.then_some(((), clock)) };
         stream::unfold(self.clock.clone(), tick).boxed()
     }
 }

@@ -19,11 +19,11 @@ use mosaik_proto::{PeerId, discovery::PeerEntry, limits};
 
 use crate::{
     arguments::Arguments,
-    clock::before,
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::Verb,
     resource::{Context, Line, Replica, Request, Resource, Response},
+    wait::{SECOND, before},
     wire::{self, BatchHeader, Failure, Frame, Function, KIND},
 };
 
@@ -66,7 +66,7 @@ impl Server {
         let frames = stream::once(open).try_flatten().boxed();
         let frames = stream::unfold((frames, clock), |(mut frames, clock)| async move {
             let beat = async {
-                if !clock.second().await {
+                if !clock.sleep(SECOND).await {
                     std::future::pending::<()>().await;
                 }
             };

@@ -11,6 +11,8 @@ pub(crate) mod pool;
 pub type Work = Box<dyn FnOnce() + Send>;
 /// A future that cancels a delayed callback when it resolves.
 pub type Cancel = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// A future that resolves at a deadline.
+pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 /// Runs blocking work and delayed callbacks on a node's runtime.
 #[derive(Clone)]
@@ -26,6 +28,15 @@ pub trait Backend: Send + Sync {
 
     /// See [`Background::call_at`].
     fn call_at(&self, at: Instant, cancel: Cancel, call: Work);
+
+    /// See [`Background::sleep`]. The default is for backends without timers, and cancels nothing.
+    fn sleep_until(&self, at: Instant) -> Sleep {
+        let over = Arc::new(Watched::new(false));
+        let alarm = Arc::clone(&over);
+        let ring = move || alarm.change(|over| *over = true);
+        self.call_at(at, Box::pin(std::future::pending()), Box::new(ring));
+        Box::pin(async move { over.until(|over| over.then_some(())).await })
+    }
 
     /// See [`Background::offload`].
     fn offload(&self, work: Work) {
@@ -109,14 +120,9 @@ impl Background {
         self.0.spawn(std::any::type_name_of_val(&task), Box::pin(task));
     }
 
-    /// Resolves after `time`, which must be short: the timer runs on if the future is dropped.
-    pub async fn sleep(&self, time: Duration) {
-        let over = Arc::new(Watched::new(false));
-        let alarm = Arc::clone(&over);
-        self.call_at(self.now() + time, std::future::pending(), move || {
-            alarm.change(|over| *over = true)
-        });
-        over.until(|over| over.then_some(())).await;
+    /// Resolves `time` after this call. On a node's runtime, dropping the future frees its timer.
+    pub fn sleep(&self, time: Duration) -> Sleep {
+        self.0.sleep_until(self.now() + time)
     }
 }
 

@@ -2,7 +2,7 @@
 
 pub use crate::{
     advisory_lock::{AdvisoryLock, LockMode},
-    blocking::{Backend, Background, Cancel, Work},
+    blocking::{Backend, Background, Cancel, Sleep, Work},
     directory::{Directory, LOCK, Owner},
     file_lock::FileLock,
     file_sharing::has_several_names,

@@ -5,6 +5,7 @@ use std::{
     future::Future,
     pin::pin,
     task::{Context, Waker},
+    time::Duration,
 };
 
 use futures::Sink;
@@ -74,6 +75,7 @@ async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
     for (what, left) in [
         ("send, offline", poll_and_drop(|| (), || producer.send(Data2(0))).await),
         ("sink, offline", poll_and_drop_sinks(|| (), &producer).await),
+        ("sleep()", poll_and_drop(|| (), || n0.local().sleep(Duration::MAX)).await),
         ("online()", poll_and_drop(|| (), || producer.when().online()).await),
         ("subscribed()", poll_and_drop(|| (), || producer.when().subscribed()).await),
     ] {
@@ -108,5 +110,19 @@ async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
     // No dropped send was delivered, and none still reserves buffer space.
     expect_range(&mut consumer, 0..sent).await;
     assert_delivers(&producer, &mut consumer, Data2(sent)).await;
+    Ok(())
+}
+
+/// A timer of tokio panics if it is polled after its runtime has shut down.
+#[test]
+fn a_timer_may_outlive_its_runtime() -> anyhow::Result<()> {
+    use mosaik_driver::runtime::{Runtime as _, Timer as _};
+
+    let tokio = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = mosaik_driver_tokio::TokioRuntime::with_handle(tokio.handle().clone());
+    let mut timer = runtime.timer();
+    timer.arm(Some(runtime.mono() + Duration::from_secs(3_600)));
+    drop(tokio);
+    assert!(timer.poll_fired(&mut Context::from_waker(Waker::noop())).is_pending());
     Ok(())
 }

@@ -17,7 +17,7 @@ use std::{ops::Range, time::Duration};
 use mosaik_proto::ids::StreamId;
 
 pub use self::{
-    cancel::str_04_given_up_anywhere,
+    cancel::{dropped_sleeps_leave_nothing, str_04_given_up_anywhere},
     derived_ids::str_22_one_struct_in_two_programs,
     diagnostics::{str_23_why_a_group_has_nobody, str_23_why_a_stream_has_nobody},
     discovery::{disc_12_sync, disc_31_a_lost_peer_comes_back, disc_35_departure},

@@ -1,6 +1,6 @@
 //! Retirement: a member gives up its vote, waits until that is committed, and leaves.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc};
 
 use futures_util::future::{Either, select};
 use mosaik_proto::{
@@ -19,7 +19,6 @@ use super::{
     },
     sessions::drain::Stopping,
 };
-use crate::sync::watch::Watched;
 
 /// A member could not retire. Keep its data directory: the group may still need it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,20 +54,18 @@ pub enum RetireError {
 pub(super) struct Retirement {
     member: Arc<LocalMember>,
     demoted: bool,
-    /// Cancels the timers when set.
-    ended: Arc<Watched<bool>>,
 }
 
 impl Retirement {
     pub(super) fn new(member: Arc<LocalMember>) -> Self {
         member.change_handles(|handles| handles.retirements += 1);
-        Self { member, demoted: false, ended: Arc::default() }
+        Self { member, demoted: false }
     }
 
     pub(super) async fn run(mut self) -> Result<(), RetireError> {
         self.member.published.budget.proceed_if_stopping().await;
-        let deadline = self.timer(self.member.settings.timing.command_timeout);
-        let removed = match select(pin!(self.remove()), pin!(deadline)).await {
+        let deadline = self.member.background.sleep(self.member.settings.timing.command_timeout);
+        let removed = match select(pin!(self.remove()), deadline).await {
             Either::Left((removed, _)) => removed,
             Either::Right(_) => Err(RetireError::TimedOut),
         };
@@ -119,8 +116,8 @@ impl Retirement {
         let stopping = Stopping::new(now, now + limits::DELIVERY);
         if self.member.drain.on_retirement(Some(stopping)) {
             self.member.request_upkeep();
-            let deadline = self.timer(stopping.ends_at.since(now));
-            select(pin!(self.member.drain.drained()), pin!(deadline)).await;
+            let deadline = self.member.background.sleep(stopping.ends_at.since(now));
+            select(pin!(self.member.drain.drained()), deadline).await;
         }
     }
 
@@ -133,7 +130,7 @@ impl Retirement {
             match self.member.callers.request(remove).until(Option::take).await {
                 Ok(()) => return Ok(()),
                 Err(OperatorError::Closed) => return Err(RetireError::Closed),
-                Err(_) => self.timer(limits::COMMAND_RETRY).await,
+                Err(_) => self.member.background.sleep(limits::COMMAND_RETRY).await,
             }
         }
     }
@@ -151,28 +148,15 @@ impl Retirement {
         };
         let view = &self.member.published.view;
         let passed = view.until(|view| Some(result(view)).filter(|it| it.is_ok() || view.closed));
-        match select(pin!(passed), pin!(self.timer(limits::RETIRE_WAIT))).await {
+        match select(pin!(passed), self.member.background.sleep(limits::RETIRE_WAIT)).await {
             Either::Left((passed, _)) => passed,
             Either::Right(_) => view.read(result),
         }
-    }
-
-    fn timer(&self, after: Duration) -> impl Future<Output = ()> + use<> {
-        let fired = Arc::new(Watched::new(false));
-        let (fire, ended) = (Arc::clone(&fired), Arc::clone(&self.ended));
-        let background = &self.member.background;
-        background.call_at(
-            background.now() + after,
-            async move { ended.until(|ended| ended.then_some(())).await },
-            move || fire.change(|fired| *fired = true),
-        );
-        async move { fired.until(|fired| fired.then_some(())).await }
     }
 }
 
 impl Drop for Retirement {
     fn drop(&mut self) {
-        self.ended.change(|ended| *ended = true);
         let has_failed = self.member.change_handles(|handles| {
             handles.retirements -= 1;
             handles.demotions -= usize::from(self.demoted);

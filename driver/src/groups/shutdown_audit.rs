@@ -1,6 +1,6 @@
 //! Reports the closed stores that a graceful stop cannot hand over (NODE-06).
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt as _,
@@ -12,7 +12,7 @@ use super::{
     audit::{Audit, Eventual},
     registry::Registry,
 };
-use crate::runtime::{DynRuntime, Runtime as _, Timer as _};
+use crate::runtime::{DynRuntime, Runtime as _};
 
 /// The time that the check gets even if the shutdown has none left.
 const TIME_MIN: Duration = Duration::from_millis(500);
@@ -38,9 +38,8 @@ impl ShutdownAudit {
 
     /// Logs the result, or that there is none by the deadline.
     pub(super) async fn finish(self, runtime: &DynRuntime, by: Instant) {
-        let mut timer = runtime.timer();
-        timer.arm(Some(by.max(runtime.mono() + TIME_MIN)));
-        if let Either::Right(_) = select(self.0, poll_fn(|cx| timer.poll_fired(cx))).await {
+        let timeout = runtime.sleep_until(by.max(runtime.mono() + TIME_MIN));
+        if let Either::Right(_) = select(self.0, timeout).await {
             tracing::error!(
                 "the shutdown ended before the closed stores were checked; keep this node's data \
                  directory, or start the node again and run `mosaik retire DIR`"

@@ -47,7 +47,7 @@ impl Repairs {
             self.on_files_repaired(&self.background.run_and_wait(move || node_files()).await);
         }
         loop {
-            self.sleep(pause).await;
+            self.background.sleep(pause).await;
             lock(&self.open).retain(|_, entry| entry.store.strong_count() > 0);
             let mut stores: BTreeSet<_> = lock(&self.open).keys().copied().collect();
             if let Some(dir) = self.data_dir.clone() {
@@ -78,7 +78,7 @@ impl Repairs {
             self.retries.until(|retries| (!retries.is_empty()).then_some(())).await;
             let mut pause = RETRY_MIN;
             while self.retries.read(|retries| !retries.is_empty()) {
-                self.sleep(pause).await;
+                self.background.sleep(pause).await;
                 for id in self.retries.change(take) {
                     // Another failure adds the store again.
                     let _ = self.check(id, Pace::Background).await;
@@ -91,13 +91,13 @@ impl Repairs {
     async fn check_suspects(&self) {
         loop {
             self.suspects.until(|suspects| (!suspects.is_empty()).then_some(())).await;
-            self.sleep(SUSPECT_DELAY).await;
+            self.background.sleep(SUSPECT_DELAY).await;
             let mut failed = false;
             for id in self.suspects.change(take) {
                 failed |= self.repair(id).await.is_err();
             }
             if failed {
-                self.sleep(SUSPECT_PAUSE).await;
+                self.background.sleep(SUSPECT_PAUSE).await;
             }
         }
     }

@@ -2,7 +2,6 @@
 
 use std::{
     fmt,
-    sync::Arc,
     task::{Context, Waker},
     time::Duration,
 };
@@ -15,27 +14,18 @@ use crate::sync::scheduler::Scheduler;
 
 /// A type-erased handle of the runtime's monotonic and wall clocks.
 #[derive(Clone)]
-pub(crate) struct Clock(Arc<dyn Clocks>);
-
-trait Clocks: Send + Sync {
-    fn now(&self) -> Now;
-    fn mono(&self) -> Instant;
-    fn uptime(&self) -> Duration;
-    fn defer(&self, waker: &Waker);
-    fn wake_at(&self, at: Instant, waker: &Waker) -> Box<dyn Send>;
-    fn has_virtual_time(&self) -> bool;
-}
+pub(crate) struct Clock(DynRuntime);
 
 impl Clock {
     /// Creates a handle of this runtime's clocks.
     pub(crate) fn of(runtime: &DynRuntime) -> Self {
-        Self(Arc::new(OfRuntime(runtime.clone())))
+        Self(runtime.clone())
     }
 
     /// Creates clocks that never advance, for tests.
     #[cfg(test)]
     pub(crate) fn frozen() -> Self {
-        Self(Arc::new(Now::default()))
+        Self(DynRuntime::new(Frozen))
     }
 
     /// Reads the monotonic clock and the wall clock.
@@ -72,7 +62,12 @@ impl Scheduler for Clock {
     }
 
     fn wake_at(&self, at: Instant, waker: &Waker) -> Box<dyn Send> {
-        self.0.wake_at(at, waker)
+        let mut timer = self.0.timer();
+        timer.arm(Some(at));
+        if timer.poll_fired(&mut Context::from_waker(waker)).is_ready() {
+            waker.wake_by_ref();
+        }
+        Box::new(timer)
     }
 
     fn call_on_thread(&self, delay: Duration, call: Box<dyn FnOnce() + Send>) {
@@ -86,62 +81,34 @@ impl fmt::Debug for Clock {
     }
 }
 
-struct OfRuntime(DynRuntime);
-
-impl Clocks for OfRuntime {
-    fn now(&self) -> Now {
-        self.0.now()
-    }
-
-    fn mono(&self) -> Instant {
-        self.0.mono()
-    }
-
-    fn uptime(&self) -> Duration {
-        self.0.uptime()
-    }
-
-    fn defer(&self, waker: &Waker) {
-        self.0.defer(waker);
-    }
-
-    fn has_virtual_time(&self) -> bool {
-        self.0.has_virtual_time()
-    }
-
-    fn wake_at(&self, at: Instant, waker: &Waker) -> Box<dyn Send> {
-        let mut timer = self.0.timer();
-        timer.arm(Some(at));
-        if timer.poll_fired(&mut Context::from_waker(waker)).is_ready() {
-            waker.wake_by_ref();
-        }
-        Box::new(timer)
-    }
-}
+/// A runtime, and its timer, on which no time passes and no task runs.
+#[cfg(test)]
+struct Frozen;
 
 #[cfg(test)]
-impl Clocks for Now {
+impl Runtime for Frozen {
+    type Timer = Self;
+
     fn now(&self) -> Now {
-        *self
+        Now::default()
     }
 
-    fn mono(&self) -> Instant {
-        self.mono
+    fn timer(&self) -> Self {
+        Self
     }
 
-    fn uptime(&self) -> Duration {
-        self.mono.since(Instant::ZERO)
-    }
-
-    fn defer(&self, waker: &Waker) {
-        waker.wake_by_ref();
-    }
+    fn spawn(&self, _: impl Future<Output = ()> + Send + 'static) {}
 
     fn has_virtual_time(&self) -> bool {
         true
     }
+}
 
-    fn wake_at(&self, _: Instant, _: &Waker) -> Box<dyn Send> {
-        Box::new(())
+#[cfg(test)]
+impl super::Timer for Frozen {
+    fn arm(&mut self, _: Option<Instant>) {}
+
+    fn poll_fired(&mut self, _: &mut Context<'_>) -> std::task::Poll<()> {
+        std::task::Poll::Pending
     }
 }

@@ -9,7 +9,7 @@ mod http;
 #[cfg(feature = "upnp")]
 mod upnp;
 
-use std::{future::poll_fn, io, net::UdpSocket, pin::pin, sync::Arc, time::Duration};
+use std::{io, net::UdpSocket, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::select;
 use mosaik_proto::{
@@ -21,7 +21,7 @@ use mosaik_proto::{
 
 use super::nat_traversal::state::ReachState;
 use crate::{
-    runtime::{DynRuntime, Runtime, Timer as _},
+    runtime::{DynRuntime, Runtime},
     shared::env_flags::{is_switched_off, is_switched_on},
 };
 
@@ -75,10 +75,9 @@ pub(crate) async fn run(runtime: DynRuntime, state: Arc<ReachState>, config: Con
 /// Resolves when the port mapping has been deleted, or after [`DELETE_TIMEOUT`] at the latest.
 pub(crate) async fn unmapped(runtime: DynRuntime, state: Arc<ReachState>) {
     if state.leased.read(|leased| *leased) {
-        let mut timer = runtime.timer();
-        timer.arm(Some(runtime.mono() + DELETE_TIMEOUT));
+        let timeout = runtime.sleep_until(runtime.mono() + DELETE_TIMEOUT);
         let deleted = pin!(state.leased.until(|leased| (!*leased).then_some(())));
-        select(deleted, poll_fn(|cx| timer.poll_fired(cx))).await;
+        select(deleted, timeout).await;
     }
 }
 

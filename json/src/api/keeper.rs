@@ -19,12 +19,12 @@ use mosaik_driver::functions::handler::BuilderError;
 
 use super::publisher::{Published, Publisher, Served};
 use crate::{
-    clock::before,
     error::{Error, ErrorKind, Result},
     resource::{
         Resource,
         names::{Entries, Entry, Names, Opened},
     },
+    wait::{SECOND, TICK, before},
     wire::{self, NAMES},
 };
 
@@ -116,7 +116,7 @@ impl Keeper {
         }
         let clock = self.publisher.context.clock.clone();
         if has_failed {
-            if !clock.second().await {
+            if !clock.sleep(SECOND).await {
                 pending::<()>().await;
             }
             return;
@@ -128,7 +128,7 @@ impl Keeper {
             if !self.kept.values().all(Kept::is_open) {
                 return;
             }
-            join(updated, clock.tick()).await;
+            join(updated, clock.sleep(TICK)).await;
         }
     }
 

@@ -20,10 +20,10 @@ use mosaik_proto::{PeerId, tickets::Zone};
 
 use crate::{
     audience::{Audience, AudienceExt},
-    clock::lock,
     operations::Kind,
     resource::{Context, Directory, Resource, names::Names, not_open},
     server::Server,
+    wait::lock,
     wire::{self, Description, Function, LISTINGS},
 };
 

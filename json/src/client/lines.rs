@@ -12,7 +12,7 @@ use futures::{
     Stream, StreamExt, future,
     stream::{self, BoxStream, Fuse},
 };
-use mosaik_driver::{functions::Answers, internal::CallerStreaming};
+use mosaik_driver::{LocalNode, functions::Answers, internal::CallerStreaming};
 use mosaik_proto::PeerId;
 
 use super::{
@@ -22,9 +22,9 @@ use super::{
     run::Run,
 };
 use crate::{
-    clock::{Clock, before, lock},
     error::{Error, ErrorKind, Result},
     operations::Verb,
+    wait::{TICK, before, lock},
     wire::{Failure, Frame, Function, RESET, Request},
 };
 
@@ -55,7 +55,7 @@ struct Cursor(Arc<Mutex<Option<u64>>>);
 struct Response {
     frames: Answers<Frame, Failure>,
     route: Arc<Route>,
-    clock: Clock,
+    clock: LocalNode,
     /// The node, once it has accepted the request.
     node: Option<PeerId>,
     cursor: Cursor,
@@ -193,7 +193,7 @@ impl Reader {
                 )));
             }
             self.request.cursor = self.response.cursor.get();
-            self.client.router.clock.tick().await;
+            self.client.router.clock.sleep(TICK).await;
             let response =
                 read(&self.client, &self.name, Function::Read, &self.request, future::ok);
             self.response = Response { cursor: self.response.cursor.clone(), ..response.await? };

@@ -14,8 +14,8 @@ use super::{
     router::{Router, builder},
 };
 use crate::{
-    clock::before,
     error::{Error, Result},
+    wait::{SECOND, TICK, before},
     wire::{self, Description, LISTINGS},
 };
 
@@ -34,9 +34,9 @@ pub(super) async fn list(router: &Router, timeout: Duration) -> Result<Vec<Descr
             let target = (wire::listing_name(0), router.scope.node);
             let caller = builder::<(), String, ()>(&router.scope, &target).build();
             if !caller.when().is_online() {
-                before(router.clock.second(), caller.when().online()).await;
+                before(router.clock.sleep(SECOND), caller.when().online()).await;
             } else {
-                router.clock.tick().await;
+                router.clock.sleep(TICK).await;
             }
         }
     };

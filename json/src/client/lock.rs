@@ -8,10 +8,10 @@ use serde::Deserialize;
 use super::{Client, lines, new_request, parse};
 use crate::{
     arguments::Arguments,
-    clock::{SECOND, before, lock},
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::{LOCK_TTL, Verb},
+    wait::{SECOND, TICK, before, lock},
     wire::Request,
 };
 
@@ -185,7 +185,7 @@ impl Lock {
                 Err(error) if error.kind() == ErrorKind::UnknownOutcome => {}
                 Err(error) => return Err(error),
             }
-            if before(&mut stop, self.client.router.clock.tick()).await.is_none() {
+            if before(&mut stop, self.client.router.clock.sleep(TICK)).await.is_none() {
                 return Ok(None);
             }
         }
@@ -264,7 +264,7 @@ impl Lease {
                     let turn = async {
                         // The next renewal reports a failure that lasts.
                         if lines::wait_for_turn(client, name, Some(self.token)).await.is_err() {
-                            clock.tick().await;
+                            clock.sleep(TICK).await;
                         }
                     };
                     before(self.until_remaining(*ttl * 2 / 3), turn).await;
@@ -316,7 +316,7 @@ impl Lease {
             let pause = async {
                 client.router.clock.sleep((*ttl / 30).min(SECOND / 2)).await;
                 // The timers of a node that has stopped resolve at once.
-                if !client.router.clock.tick().await {
+                if !client.router.clock.sleep(TICK).await {
                     pending::<()>().await;
                 }
             };
@@ -332,9 +332,8 @@ impl Lease {
     async fn until_remaining(&self, time: Duration) {
         let clock = &self.lock.client.router.clock;
         while self.remaining() > time {
-            let is_near = self.remaining() <= time + SECOND;
-            let is_running = if is_near { clock.tick().await } else { clock.second().await };
-            if !is_running {
+            // Timers stand still while the host is suspended, but the lease does not.
+            if !clock.sleep(self.remaining().saturating_sub(time).min(SECOND)).await {
                 return;
             }
         }

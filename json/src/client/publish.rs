@@ -6,8 +6,8 @@ use mosaik_proto::PeerId;
 
 use super::router::Route;
 use crate::{
-    clock::{SECOND, lock},
     error::Error,
+    wait::{SECOND, lock},
     wire::CUT_OFF,
 };
 

@@ -16,7 +16,7 @@ use futures::{
     stream::FuturesUnordered,
 };
 use mosaik_driver::{
-    Datum,
+    Datum, LocalNode,
     functions::{CallError, Caller, caller::Builder},
     internal::CallerBuilderExt,
 };
@@ -24,8 +24,8 @@ use mosaik_proto::{Digest, PeerId, functions::Ranking, tickets::Refusal, wire::C
 
 use super::{retries::Setback, scope::Scope};
 use crate::{
-    clock::{Clock, SECOND, before, lock},
     error::{Error, ErrorKind, Result},
+    wait::{SECOND, before, lock},
     wire::{self, Failure, Frame, Function, LISTINGS, Request},
 };
 
@@ -38,7 +38,7 @@ const FORGIVE_AFTER: u32 = 1_024;
 
 pub(super) struct Router {
     pub(super) scope: Scope,
-    pub(super) clock: Clock,
+    pub(super) clock: LocalNode,
     routes: Mutex<BTreeMap<Target, Arc<Route>>>,
 }
 
@@ -70,7 +70,7 @@ struct State {
 
 impl Router {
     pub(super) fn new(scope: Scope) -> Self {
-        let clock = Clock::new(scope.network.local());
+        let clock = scope.network.local().clone();
         Self { scope, clock, routes: Mutex::default() }
     }
 

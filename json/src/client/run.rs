@@ -10,8 +10,8 @@ use super::{
     router::{Route, Router},
 };
 use crate::{
-    clock::before,
     error::{Error, Result},
+    wait::{TICK, before},
     wire::Function,
 };
 
@@ -21,7 +21,7 @@ pub(super) struct Run<'a> {
     name: &'a str,
     function: Function,
     retries: Retries,
-    timeout: BoxFuture<'a, ()>,
+    timeout: BoxFuture<'a, bool>,
 }
 
 impl<'a> Run<'a> {
@@ -99,7 +99,7 @@ impl<'a> Run<'a> {
     }
 
     async fn pause(&mut self) -> Result<()> {
-        if self.in_time(self.router.clock.tick()).await? {
+        if self.in_time(self.router.clock.sleep(TICK)).await? {
             return Ok(());
         }
         Err(self.abort(Error::unavailable("this node has shut down; nothing changed")))

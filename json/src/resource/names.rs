@@ -17,7 +17,7 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture, lock::Mutex};
 use mosaik_collections::{Cell, Store, Version};
-use mosaik_driver::{Cbor, Network, streams::Streams};
+use mosaik_driver::{Cbor, LocalNode, Network, streams::Streams};
 use mosaik_proto::tickets::Zone;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,6 @@ use self::members::Members;
 use super::{Replica, Request, Resource, Write, read_error, write_error};
 use crate::{
     arguments::Arguments,
-    clock::Clock,
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::{Kind, subsets::NamesWrite},
@@ -55,7 +54,7 @@ pub(crate) struct Names {
     streams: Streams,
     zone: Option<Zone>,
     members: Members,
-    clock: Clock,
+    clock: LocalNode,
     /// The names that the program itself exposes in the same `Api`.
     fixed: BTreeSet<String>,
     /// Held from reading the cell to replacing it, so that the requests of one node do not conflict.
@@ -122,7 +121,7 @@ impl Names {
         zone: Option<Zone>,
         fixed: BTreeSet<String>,
     ) -> Self {
-        let clock = Clock::new(network.local());
+        let clock = network.local().clone();
         Self {
             cell: store.cell(NAMES),
             streams: network.streams().clone(),

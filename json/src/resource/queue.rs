@@ -9,6 +9,7 @@ use mosaik_collections::{
     JobId, JobState, NewJob, Queue, Value,
     internal::{QueueExt, QueueScan, Reopenable},
 };
+use mosaik_driver::LocalNode;
 use mosaik_proto::{
     collections::queue::{Answer, Command, Delivery, Failure, Receipt},
     limits,
@@ -19,13 +20,13 @@ use super::{
 };
 use crate::{
     arguments::{Arguments, Json},
-    clock::{Clock, SECOND},
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::{
         Kind,
         subsets::{QueueRead, QueueWrite},
     },
+    wait::{SECOND, TICK},
     wire::{MAX_REQUEST_BYTES, NO_JOB},
 };
 
@@ -59,7 +60,7 @@ struct Waiters<T: Value> {
 }
 
 impl<T: Value> Waiters<T> {
-    fn wait(self: Arc<Self>, clock: Clock) -> Response {
+    fn wait(self: Arc<Self>, clock: LocalNode) -> Response {
         let lines = stream::unfold((self, clock, None), |(this, clock, woken)| async move {
             // A client ends its request once it has the job. One that has stalled gives it up here.
             if let Some(_woken) = woken {
@@ -71,7 +72,7 @@ impl<T: Value> Waiters<T> {
         Response::following(None, lines)
     }
 
-    async fn next_job(&self, clock: &Clock) -> Arc<()> {
+    async fn next_job(&self, clock: &LocalNode) -> Arc<()> {
         let turn = self.turn.lock().await;
         loop {
             let updated = self.queue.when().updated();
@@ -80,7 +81,7 @@ impl<T: Value> Waiters<T> {
                 return Arc::clone(&turn);
             }
             // No write shows that a woken client has left without its job.
-            if ready == 0 || !clock.tick().await {
+            if ready == 0 || !clock.sleep(TICK).await {
                 updated.await;
             }
         }

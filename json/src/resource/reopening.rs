@@ -8,11 +8,12 @@ use futures::{
     future::{BoxFuture, select},
 };
 use mosaik_collections::OpenError;
+use mosaik_driver::LocalNode;
 
 use super::{Context, Replica, Resource};
 use crate::{
-    clock::{Clock, lock},
     error::Result,
+    wait::{SECOND, lock},
 };
 
 /// Makes the resource of a new collection with the same name and settings.
@@ -74,7 +75,7 @@ impl Successor {
         mut replica: Replica,
         reopen: Reopen,
         mut woken: mpsc::Receiver<()>,
-        clock: Clock,
+        clock: LocalNode,
     ) {
         while let Replica::Raft(admin, when) = replica.clone() {
             // A new group needs its founders, so all members join it at once. A collection in a store
@@ -92,7 +93,7 @@ impl Successor {
                 }
                 Err(error) => {
                     tracing::warn!(group = %admin, %error, "cannot open a deleted collection again yet");
-                    if !clock.second().await {
+                    if !clock.sleep(SECOND).await {
                         return;
                     }
                 }

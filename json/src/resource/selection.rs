@@ -7,9 +7,9 @@ use mosaik_driver::Datum;
 use super::{Replica, Write, read_error, write_error};
 use crate::{
     arguments::{Arguments, Json},
-    clock::yield_now,
     convert::Object,
     error::{Error, ErrorKind, Result},
+    wait::yield_now,
 };
 
 /// The keys that one `del_prefix` removes.

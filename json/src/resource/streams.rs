@@ -15,7 +15,7 @@ use futures::{
     stream,
 };
 use mosaik_driver::{
-    Datum,
+    Datum, LocalNode,
     functions::{CallError, Caller},
     groups::Groups,
     internal::{CallerExt, GroupsExt},
@@ -29,13 +29,13 @@ use mosaik_proto::Digest;
 use super::{Context, Line, Replica, Resource, Response, rust_type};
 use crate::{
     arguments::Json,
-    clock::{Clock, SECOND, before, lock, yield_now},
     convert::{Object, decode, encode},
     error::{Error, ErrorKind, Result},
     operations::{
         Kind,
         subsets::{FunctionWrite, StreamRead, StreamWrite},
     },
+    wait::{SECOND, before, lock, yield_now},
     wire::CUT_OFF,
 };
 
@@ -125,7 +125,7 @@ impl Resource {
 async fn publish<D: Datum>(
     producer: Producer<D>,
     items: Vec<D>,
-    clock: Clock,
+    clock: LocalNode,
     patience: Option<Duration>,
 ) -> Result<String> {
     let none = || Error::unavailable("the stream has no consumer; nothing was sent");
@@ -155,7 +155,7 @@ async fn call<Req: Datum, Res: Datum + Json, E: Datum + Json>(
     caller: Caller<Req, Res, E>,
     request: Req,
     once: Option<String>,
-    clock: Clock,
+    clock: LocalNode,
 ) -> Result<String> {
     // Another node may have a handler, and the client should hear of none before it gives up.
     if before(clock.sleep(SECOND), caller.when().online()).await.is_none() {
@@ -232,11 +232,11 @@ impl Buffer {
 /// Resolves when this node has lost the quorums of its groups, and so probably its producers (JSON-16).
 ///
 /// If a tail has come here although that is so, the other nodes are no better, and it stays.
-async fn cut_off(groups: Groups, clock: Clock, is_resumed: bool) {
+async fn cut_off(groups: Groups, clock: LocalNode, is_resumed: bool) {
     let mut may_move = !is_resumed || !groups.is_cut_off();
     let mut seconds = 0;
     while seconds < CUT_OFF_SECONDS {
-        if !clock.second().await {
+        if !clock.sleep(SECOND).await {
             return std::future::pending().await;
         }
         if groups.is_cut_off() {

@@ -148,3 +148,16 @@ async fn ends<H: Harness>(bench: &Bench<H>, a: crate::Network, b: crate::Network
     bench.soon(a.closed()).await;
     bench.until(|| bench.tasks(id) == 0).await;
 }
+
+/// A dropped sleep leaves no task, and a sleep yields even if its time is zero.
+pub async fn dropped_sleeps_leave_nothing<H: Harness>(bench: Bench<H>) {
+    let node = bench.node("a");
+    let day = Duration::from_secs(86_400);
+    for time in [Duration::ZERO, day].repeat(500) {
+        assert_eq!(futures_util::FutureExt::now_or_never(node.local().sleep(time)), None);
+    }
+    assert!(bench.soon(node.local().sleep(Duration::ZERO)).await);
+    assert!(bench.tasks(node.local().id()) < 100);
+    let stopped = futures_util::future::join(node.local().sleep(day), node.shutdown());
+    assert_eq!(bench.soon(stopped).await, (false, ()));
+}

@@ -33,7 +33,7 @@ pub(crate) fn spawn(
     let applies = registry.shared.data_dir.is_none();
     let Some(book) = books.host_book().filter(|_| applies).cloned() else { return };
     let responder = Responder::new(Arc::clone(registry), eventual);
-    let server = Server { runtime: runtime.clone(), responder };
+    let server = Server { responder };
     let task = OnDemand { server, registry: Arc::clone(registry), book, id: Digest::random() };
     runtime.spawn(task.run());
 }
@@ -50,7 +50,7 @@ impl OnDemand {
     async fn run(self) {
         let shared = &self.registry.shared;
         let mut has_warned = false;
-        while self.wanted().await && self.server.pause(OPEN_DELAY).await {
+        while self.wanted().await && self.server.responder.pause(OPEN_DELAY).await {
             if !self.is_blocked() {
                 continue;
             }
@@ -94,7 +94,7 @@ impl OnDemand {
         let background = &self.registry.shared.background;
         let mut polling = Polling::START;
         let mut needed_at = background.now();
-        while self.server.pause(polling.interval).await {
+        while self.server.responder.pause(polling.interval).await {
             if self.server.poll(&channel.files, &mut polling).await || self.is_blocked() {
                 needed_at = background.now();
             }

@@ -22,7 +22,6 @@ use crate::{
         registry::Registry,
     },
     shared::Lifecycle,
-    sync::watch::Watched,
 };
 
 const NOT_OPEN: &str = "the group is not open on this node";
@@ -32,9 +31,6 @@ pub struct Responder {
     registry: Arc<Registry>,
     eventual: Arc<dyn Eventual>,
 }
-
-/// Holds true once the timer has fired or was dropped.
-struct Timer(Arc<Watched<bool>>);
 
 impl Responder {
     pub(crate) fn new(registry: Arc<Registry>, eventual: Arc<dyn Eventual>) -> Self {
@@ -108,14 +104,7 @@ impl Responder {
 
     /// Resolves after `time`. Dropping the future stops the timer.
     pub async fn sleep(&self, time: Duration) {
-        let background = &self.registry.shared.background;
-        let timer = Timer(Arc::new(Watched::new(false)));
-        let watched = Arc::clone(&timer.0);
-        let alarm = Arc::clone(&timer.0);
-        let cancel = async move { watched.until(|is_over| is_over.then_some(())).await };
-        let fire = move || alarm.change(|is_over| *is_over = true);
-        background.call_at(background.now() + time, cancel, fire);
-        timer.0.until(|is_over| is_over.then_some(())).await;
+        self.registry.shared.background.sleep(time).await;
     }
 
     /// Returns the addresses that the members of these groups advertise.
@@ -212,7 +201,7 @@ impl Responder {
     }
 
     /// Sleeps, or returns false as soon as the node shuts down.
-    async fn pause(&self, time: Duration) -> bool {
+    pub(super) async fn pause(&self, time: Duration) -> bool {
         matches!(select(pin!(self.stopping()), pin!(self.sleep(time))).await, Either::Right(_))
     }
 }
@@ -220,11 +209,5 @@ impl Responder {
 impl fmt::Debug for Responder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Responder").finish_non_exhaustive()
-    }
-}
-
-impl Drop for Timer {
-    fn drop(&mut self) {
-        self.0.change(|is_over| *is_over = true);
     }
 }

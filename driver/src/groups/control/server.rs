@@ -1,15 +1,12 @@
 //! The node's end of the control channel.
 
 use std::{
-    future::poll_fn,
     io,
     path::Path,
-    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use futures_util::future::{Either, select};
 use mosaik_proto::{limits, time::Backoff};
 
 use super::{
@@ -20,7 +17,7 @@ use super::{
 };
 use crate::{
     groups::{audit::Eventual, registry::Registry},
-    runtime::{DynRuntime, Runtime, Timer},
+    runtime::{DynRuntime, Runtime},
     sync::watch::lock,
 };
 
@@ -32,12 +29,11 @@ pub(in crate::groups) fn spawn(
 ) {
     let Some(data_dir) = &registry.shared.data_dir else { return };
     let responder = Responder::new(Arc::clone(registry), eventual);
-    let server = Server { runtime: runtime.clone(), responder };
+    let server = Server { responder };
     runtime.spawn(server.run(data_dir.dir().into()));
 }
 
 pub(super) struct Server {
-    pub(super) runtime: DynRuntime,
     pub(super) responder: Responder,
 }
 
@@ -56,7 +52,7 @@ impl Server {
     async fn run(self, dir: Arc<Path>) {
         let Some(files) = self.open(dir).await else { return };
         let mut polling = Polling::START;
-        while self.pause(polling.interval).await {
+        while self.responder.pause(polling.interval).await {
             self.poll(&files, &mut polling).await;
         }
     }
@@ -90,7 +86,7 @@ impl Server {
     /// Opens the files, and retries while the node runs: a full disk may get space again.
     async fn open(&self, dir: Arc<Path>) -> Option<Arc<Files>> {
         let (mut warned, mut interval) = (false, Duration::ZERO);
-        while self.pause(interval).await {
+        while self.responder.pause(interval).await {
             let dir = Arc::clone(&dir);
             match self.responder.background().run_and_wait(move || Files::create(&dir)).await {
                 Ok(Some(files)) => return Some(Arc::new(files)),
@@ -103,18 +99,6 @@ impl Server {
             interval = limits::CONTROL_POLL_MAX;
         }
         None
-    }
-
-    /// Sleeps, or returns false as soon as the node shuts down.
-    pub(super) async fn pause(&self, time: Duration) -> bool {
-        let ended = self.responder.stopping();
-        matches!(select(pin!(ended), pin!(self.sleep(time))).await, Either::Right(_))
-    }
-
-    async fn sleep(&self, time: Duration) {
-        let mut timer = self.runtime.timer();
-        timer.arm(Some(self.runtime.mono() + time));
-        poll_fn(|cx| timer.poll_fired(cx)).await;
     }
 }
 

@@ -102,7 +102,7 @@ impl Upgrade {
             if (self.is_done)() {
                 return;
             }
-            self.sleep().await;
+            self.admin.member.background.sleep(RETRY).await;
         }
     }
 
@@ -111,22 +111,12 @@ impl Upgrade {
             return;
         }
         (self.send)();
-        let mut timeout = pin!(self.sleep());
+        let mut timeout = self.admin.member.background.sleep(RETRY);
         loop {
             let changed = self.admin.when().committed().changed();
             if (self.is_done)() || matches!(select(&mut timeout, changed).await, Either::Left(_)) {
                 return;
             }
         }
-    }
-
-    /// Waits for [`RETRY`], with a timer that does not outlive the member.
-    async fn sleep(&self) {
-        let background = &self.admin.member.background;
-        let over = Arc::new(Watched::new(false));
-        let alarm = Arc::clone(&over);
-        let ring = move || alarm.change(|over| *over = true);
-        background.call_at(background.now() + RETRY, self.admin.when().closed(), ring);
-        over.until(|over| over.then_some(())).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Support for backup and restore in running groups: flushing to disk and reporting a restore.
 
-use std::{pin::pin, sync::Arc};
+use std::pin::pin;
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{
@@ -11,10 +11,7 @@ use mosaik_proto::{
 };
 
 use super::LocalMember;
-use crate::{
-    groups::{admin::Admin, client::read_barrier, registry::Registry},
-    sync::watch::Watched,
-};
+use crate::groups::{admin::Admin, client::read_barrier, registry::Registry};
 
 impl LocalMember {
     /// Raises [`Notice::Restored`] if the store that was just loaded comes from a backup or a copy.
@@ -54,24 +51,16 @@ impl AdminRestore for Admin {
 impl Registry {
     /// STORE-24: brings the stores of all groups up to date. Returns the groups for which that failed.
     pub(crate) async fn backup_barrier(&self) -> Vec<GroupId> {
-        let (background, over) = (&self.shared.background, Arc::new(Watched::new(false)));
-        let timed_out = || {
-            let over = Arc::clone(&over);
-            async move { over.until(|over| over.then_some(())).await }
-        };
-        let (deadline, alarm) = (background.now() + limits::BACKUP_BARRIER, Arc::clone(&over));
-        background.call_at(deadline, timed_out(), move || alarm.change(|over| *over = true));
         let mut flushes = Vec::new();
         for member in self.members().into_iter().filter(|member| member.settings.durable) {
-            let (id, timed_out) = (*member.id(), timed_out());
+            let id = *member.id();
+            let timed_out = self.shared.background.sleep(limits::BACKUP_BARRIER);
             flushes.push(async move {
-                let (flush, timed_out) = (pin!(member.flush()), pin!(timed_out));
+                let flush = pin!(member.flush());
                 let flushed = matches!(select(flush, timed_out).await, Either::Left((true, _)));
                 (!flushed).then_some(id)
             });
         }
-        let failed = join_all(flushes).await;
-        over.change(|over| *over = true);
-        failed.into_iter().flatten().collect()
+        join_all(flushes).await.into_iter().flatten().collect()
     }
 }

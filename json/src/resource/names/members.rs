@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use mosaik_collections::Admin;
-use mosaik_driver::{Network, discovery::Discovery};
+use mosaik_driver::{LocalNode, Network, discovery::Discovery};
 use mosaik_proto::{PeerId, discovery::PeerEntry, ids::FunctionId, tickets::Zone};
 
 use crate::{
-    clock::{Clock, SECOND, before},
+    wait::{SECOND, before},
     wire::{EXISTS, Function},
 };
 
@@ -19,11 +19,16 @@ pub(super) struct Members {
     discovery: Discovery,
     store: Admin,
     zone: Option<Zone>,
-    clock: Clock,
+    clock: LocalNode,
 }
 
 impl Members {
-    pub(super) fn new(network: &Network, store: Admin, zone: Option<Zone>, clock: Clock) -> Self {
+    pub(super) fn new(
+        network: &Network,
+        store: Admin,
+        zone: Option<Zone>,
+        clock: LocalNode,
+    ) -> Self {
         let node = network.local().id();
         Self { node, discovery: network.discovery().clone(), store, zone, clock }
     }
