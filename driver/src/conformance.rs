@@ -95,6 +95,8 @@ macro_rules! conformance {
             str_23_why_a_group_has_nobody
             dropped_sleeps_leave_nothing
             str_27_what_was_accepted_arrives
+            str_61_a_shutdown_lets_a_consumer_finish
+            str_62_a_closed_consumer_keeps_its_items
             str_29_each_item_goes_to_one_worker
             str_31_a_lost_link_costs_no_work
             str_35_a_hung_worker_loses_its_jobs

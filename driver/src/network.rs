@@ -20,10 +20,11 @@ mod shutdown_guard;
 
 use std::{
     fmt,
-    future::{Future, pending},
+    future::{Future, pending, poll_fn},
     panic::{self, AssertUnwindSafe},
     pin::pin,
     sync::Arc,
+    task::Poll,
     time::Duration,
 };
 
@@ -208,6 +209,12 @@ impl Network {
     /// timeout. After that, running functions are cancelled, and the log and the producers' events
     /// report which consumers missed which items.
     ///
+    /// This node's consumers leave their producers. Those that are being read get that time, less a
+    /// second, to finish the items that they have, and half of it for any one item. Open producers,
+    /// callers, groups and collections work until then. A consumer that is never read, or whose task
+    /// awaits this future instead of reading, is given up within a second. A warning counts the items
+    /// that are left, which stay readable.
+    ///
     /// The workers of durable queues get no more jobs, and running jobs get the same time to finish.
     /// Those that do not are told to stop, and are returned to their queues within one more second.
     ///
@@ -236,8 +243,8 @@ impl Network {
     }
 
     /// Like [`shutdown`](Self::shutdown), but waits at most `deliveries` for calls in flight,
-    /// running jobs, undelivered items and the successors of its group members. Zero does not wait
-    /// for them. Allow enough time for a new member to download the groups' data.
+    /// running jobs, unread and undelivered items, and the successors of its group members. Zero
+    /// does not wait for them. Allow enough time for a new member to download the groups' data.
     ///
     /// Notifying peers afterwards takes up to two more seconds. A later call can shorten the
     /// timeout, but cannot extend it. Dropping the `Network` does not change it.
@@ -252,9 +259,17 @@ impl Network {
     /// Resolves when the node has stopped, for any reason. Does not start a shutdown. Cancel safe.
     pub fn closed(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let shared = Arc::clone(&self.shared);
+        let streams = Arc::downgrade(&self.streams.registry);
         async move {
-            if shared.has_stopped() {
-                shared.budget.proceed().await;
+            match shared.lifecycle.read(|lifecycle| *lifecycle) {
+                Lifecycle::Running => {}
+                Lifecycle::Stopping => {
+                    let task = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+                    if let Some(streams) = streams.upgrade() {
+                        streams.on_shutdown_awaited(&task);
+                    }
+                }
+                Lifecycle::Stopped => shared.budget.proceed().await,
             }
             stopped(shared).await;
         }

@@ -28,6 +28,7 @@ pub mod consumer;
 mod corridor;
 mod dead_letter;
 mod defaults;
+pub(crate) mod drain;
 mod error;
 mod event;
 mod handle;

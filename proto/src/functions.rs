@@ -136,6 +136,7 @@ impl FunctionsCore {
             Request::IncludeOwn(caller) => client.include_own(caller, cx),
             Request::ProbeUntilStart(call) => client.probe_until(call, Progress::Started, cx),
             Request::ProbeUntilResponse(call) => client.probe_until(call, Progress::Responding, cx),
+            Request::ServeOwn(serves) => server.serves_own = serves,
             Request::Drain => {
                 server.drain(cx);
                 client.drain();

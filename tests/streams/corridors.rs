@@ -498,3 +498,20 @@ fn str_53_a_flush_succeeds_if_the_shutdown_of_the_source_delivers_everything() {
     let (flushed, ()) = pipeline.sim.wait(join(pipeline.source.flush(), node.shutdown()));
     flushed.expect("delivered");
 }
+
+#[test]
+fn cor_03_a_closed_input_returns_its_unread_items() {
+    let mut pipeline = Pipeline::new(1, records());
+    let (_, node) = member(&mut pipeline.sim);
+    let (mut input, output) =
+        node.streams().corridor_stage::<u32, u32>(&records(), "redacted").expect("a stage");
+    pipeline.add_stage("trimmed");
+    pipeline.send(0..20);
+    assert_eq!(pipeline.sim.wait(input.next()), Some(0));
+    input.close();
+    pipeline.sim.wait(output.send(0)).expect("accepted");
+    assert_eq!(pipeline.sim.wait(input.next()), None);
+    pipeline.sim.wait(input.when().unsubscribed());
+    pipeline.add_stage("redacted");
+    pipeline.assert_received(0..20);
+}

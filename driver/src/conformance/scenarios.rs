@@ -29,7 +29,8 @@ pub use self::{
     many_streams::link_10_more_than_a_thousand_streams,
     shutdown::{
         link_12_dropped_networks, node_02_shutdown_with_work_in_flight, str_13_a_thousand_handles,
-        str_27_what_was_accepted_arrives,
+        str_27_what_was_accepted_arrives, str_61_a_shutdown_lets_a_consumer_finish,
+        str_62_a_closed_consumer_keeps_its_items,
     },
     streams::{
         str_05_back_pressure, str_09_reconnect_and_resume, str_10_predicates, str_11_clock_jump,

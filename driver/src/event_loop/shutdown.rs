@@ -1,13 +1,18 @@
-//! Graceful shutdown: calls and jobs finish and accepted items are delivered before the node leaves.
+//! Graceful shutdown: work in flight finishes and accepted items are delivered before the node leaves.
 //!
-//! New calls are refused at once. Producers close when the calls and jobs in flight have ended, because they may still send
-//! items. The node stays in the network until its peers' transports have acknowledged the last responses and items, or the
-//! time is over. Only then the core is told to shut down.
+//! 1. New calls are refused, and subscriptions end.
+//! 2. Calls, jobs and the consumers that are being read finish. They may still send, call and write.
+//! 3. Producers close, and the peers' transports acknowledge the last responses and items.
+//! 4. The core is told to shut down, which closes the groups.
+//!
+//! Each wait ends when its time is over.
 
-use mosaik_proto::{discovery::Tombstone, eventual, groups::Fact, limits, node, time::Instant};
+use mosaik_proto::{
+    discovery::Tombstone, eventual, functions, groups::Fact, limits, node, streams, time::Instant,
+};
 
 use super::EventLoop;
-use crate::{groups::Stopping, sync::event_source::Source};
+use crate::{groups::Stopping, streams::drain::ConsumerDrain, sync::event_source::Source};
 
 /// A graceful shutdown that is waiting for calls and deliveries to finish.
 #[derive(Debug)]
@@ -20,11 +25,13 @@ pub(super) struct Shutdown {
     close_producers: Option<Instant>,
     /// The schedule of the workers of durable queues, which ends a little after `by`.
     workers: Stopping,
+    consumers: ConsumerDrain,
 }
 
 impl Shutdown {
     pub(super) fn deadline(&self) -> Instant {
-        self.close_producers.unwrap_or(self.by)
+        let at = self.close_producers.unwrap_or(self.by);
+        self.consumers.deadline().map_or(at, |check| check.min(at))
     }
 
     /// Returns the time after which the node only delivers what it has accepted.
@@ -37,6 +44,7 @@ impl Shutdown {
     fn shorten(&mut self, by: Instant, now: Instant) {
         self.by = self.by.min(by);
         self.close_producers = self.close_producers.map(|at| at.min(self.end_of_work(now)));
+        self.consumers.shorten(self.end_of_work(now), self.by);
         if by < self.workers.cancel_at {
             self.workers = Stopping::new(now, by);
         }
@@ -57,7 +65,9 @@ impl EventLoop {
         }
         if let Some(tombstone) = tombstone {
             let workers = Stopping::new(self.clock.now.mono, by);
-            self.shutdown = Some(Shutdown { tombstone, by, close_producers: Some(by), workers });
+            let consumers = self.streams.begin_drain(self.clock.now.mono);
+            self.shutdown =
+                Some(Shutdown { tombstone, by, close_producers: Some(by), workers, consumers });
         }
         if let Some(shutdown) = &mut self.shutdown {
             shutdown.shorten(by, self.clock.now.mono);
@@ -73,6 +83,7 @@ impl EventLoop {
         }
         self.functions.drain();
         self.turn(Source::Functions);
+        self.drain_consumers();
         self.close_producers_if_due();
         // Send the local workers' acknowledgements, and return their other jobs for redelivery.
         for worker in self.streams.stop_workers() {
@@ -80,23 +91,46 @@ impl EventLoop {
         }
     }
 
-    fn close_producers_if_due(&mut self) {
-        let is_idle = || self.functions.is_drained() && !self.groups.is_draining();
-        let due = |at: &mut Instant| *at <= self.clock.now.mono || is_idle();
-        if self
-            .shutdown
-            .as_mut()
-            .and_then(|shutdown| shutdown.close_producers.take_if(due))
-            .is_some()
-        {
-            for producer in self.streams.close_input() {
-                self.turn(Source::Producer(producer));
-            }
+    /// Returns true while calls or the jobs of durable queues are running.
+    fn is_working(&self) -> bool {
+        !self.functions.is_drained() || self.groups.is_draining()
+    }
+
+    fn drain_consumers(&mut self) {
+        let is_working = self.is_working();
+        let Some(Shutdown { consumers, .. }) = &mut self.shutdown else { return };
+        let was_busy = consumers.is_busy();
+        let leaving = self.streams.check_drain(consumers, is_working, self.clock.now.mono);
+        if consumers.is_busy() != was_busy {
+            self.step(node::Event::Functions(functions::Request::ServeOwn(!was_busy)));
         }
+        for consumer in leaving {
+            self.step(node::Event::Streams(streams::Request::Unsubscribe(consumer)));
+        }
+    }
+
+    fn close_producers_if_due(&mut self) {
+        let is_working = self.is_working();
+        let Some(shutdown) = &mut self.shutdown else { return };
+        let Some(at) = shutdown.close_producers else { return };
+        let closed = if at <= self.clock.now.mono || !(is_working || shutdown.consumers.is_busy()) {
+            shutdown.close_producers = None;
+            self.streams.close_input(None)
+        } else if let Some(stream) = shutdown.consumers.only_source().filter(|_| !is_working) {
+            self.streams.close_input(Some(stream))
+        } else {
+            return;
+        };
+        for producer in closed {
+            self.turn(Source::Producer(producer));
+        }
+        // Local consumers may just have received the last items.
+        self.drain_consumers();
     }
 
     /// Shuts the node down if everything is delivered or the shutdown deadline has passed.
     pub(super) fn check_shutdown(&mut self) {
+        self.drain_consumers();
         self.close_producers_if_due();
         self.eventual.publish(&self.node, self.clock.now.mono);
         let is_draining = self.shutdown.is_some() && self.groups.is_draining();
@@ -108,6 +142,7 @@ impl EventLoop {
             shutdown.by = if is_draining { ends_at } else { cancel_at };
         }
         let delivered = !is_draining
+            && !self.shutdown.as_ref().is_some_and(|shutdown| shutdown.consumers.is_busy())
             && self.functions.is_drained()
             && self.streams.has_delivered()
             && self.links.has_settled()

@@ -1,6 +1,7 @@
 //! [`Consumer`], the receiving side of a stream.
 
 pub(crate) mod builder;
+mod reader;
 pub(crate) mod shared_state;
 mod stage_input;
 
@@ -87,7 +88,7 @@ pub enum TryRecvError {
     /// No item has arrived; more may come.
     #[error("no item is available")]
     Empty,
-    /// The network has shut down, and all received items have been read.
+    /// The network has shut down or the consumer is closed, and all items have been read.
     #[error("the network has shut down")]
     Disconnected,
 }
@@ -97,7 +98,9 @@ pub enum TryRecvError {
 /// Items from one producer arrive in order; items from different producers interleave. Each
 /// producer may send ahead only as much as the consumer's flow-control window allows. A consumer
 /// that is not read therefore uses bounded memory and applies backpressure to its producers, until
-/// they disconnect it as too slow. Dropping the consumer ends all its subscriptions.
+/// they disconnect it as too slow. Dropping the consumer ends all its subscriptions, and discards
+/// its unread items; [`close`](Self::close) keeps them. A [shutdown](crate::Network::shutdown) gives
+/// a consumer that is being read time to finish.
 ///
 /// # Examples
 /// ```no_run
@@ -240,7 +243,8 @@ impl<D: Datum> Consumer<D> {
 
     /// Receives the next item from any producer, waiting until one arrives.
     ///
-    /// Returns `None` only when the network has shut down and all received items have been read.
+    /// Returns `None` only when the network has shut down or the consumer is [closed](Self::close),
+    /// and all received items have been read.
     /// When producers close or disconnect, it keeps waiting for new ones. Items that cannot be
     /// decoded are skipped and reported in [`events`](Self::events).
     ///
@@ -313,13 +317,34 @@ impl<D: Datum> Consumer<D> {
     ///
     /// # Errors
     /// Returns [`TryRecvError::Empty`] if no item is available, or [`TryRecvError::Disconnected`]
-    /// if the network has shut down and all items have been read.
+    /// if the network has shut down or the consumer is closed, and all items have been read.
     pub fn try_recv(&mut self) -> Result<D, TryRecvError> {
         match self.poll_recv(None) {
             Poll::Ready(Some(item)) => Ok(item),
             Poll::Ready(None) => Err(TryRecvError::Disconnected),
             Poll::Pending => Err(TryRecvError::Empty),
         }
+    }
+
+    /// Ends all subscriptions, and keeps the items that have been received. [`next`](Self::next)
+    /// returns those, and then `None`. Closing again has no effect.
+    ///
+    /// Items can arrive until the node's event loop has run, so [`try_recv`](Self::try_recv) may
+    /// still return [`Empty`](TryRecvError::Empty). Later items do not count as
+    /// [`missed`](Self::missed). A stage of a named corridor returns its unread items to their
+    /// producers instead.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(mut consumer: mosaik_driver::streams::Consumer<String>) {
+    /// consumer.close();
+    /// while let Some(line) = consumer.next().await {
+    ///     println!("{line}");
+    /// }
+    /// # }
+    /// ```
+    pub fn close(&mut self) {
+        self.state.close();
     }
 
     #[inline(always)]

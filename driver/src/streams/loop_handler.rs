@@ -18,6 +18,7 @@ use super::{
     StreamEvent,
     consumer::shared_state::ConsumerState,
     corridor::loop_handler::{Corridors, NewParts},
+    drain::ConsumerDrain,
     handle::Streams,
     producer::shared_state::ProducerState,
     queue_sampler::QueueSampler,
@@ -25,7 +26,7 @@ use super::{
     stall_log::StallMonitor,
     subscriptions::Subscriptions,
 };
-use crate::{sync::send_queue::Dequeued, telemetry::trace};
+use crate::{shared::Lifecycle, sync::send_queue::Dequeued, telemetry::trace};
 
 /// The maximum number of batches taken from one producer per turn of the event loop.
 const BATCHES: usize = 4;
@@ -208,11 +209,15 @@ impl LoopHandler {
     /// Returns the consumer's next event for the node, or `None` when its turn is over.
     pub(crate) fn next_of_consumer(&mut self, turn: &mut ConsumerTurn) -> Option<Event> {
         let event = self.events.pop_front();
-        if event.is_none() && turn.closed {
-            self.consumers.remove(&turn.state.id);
-            turn.state.subscriptions.close();
-        }
         if event.is_none() {
+            if turn.closed {
+                turn.state.end();
+            }
+            if turn.state.is_gone() {
+                self.consumers.remove(&turn.state.id);
+                let lifecycle = &self.registry.shared.lifecycle;
+                turn.state.report_unread(lifecycle.read(|now| *now != Lifecycle::Running));
+            }
             self.corridors.wake(Owner::Consumer(turn.state.id));
         }
         event
@@ -254,6 +259,7 @@ impl LoopHandler {
         if self.report_at.is_some_and(|at| at <= now) {
             // Consumers that still have a backlog set the time again.
             self.report_at = None;
+            self.consumers.values().for_each(|state| state.observe(now));
             for state in self.consumers.values().filter(|state| state.has_backlog()) {
                 self.report_at = Some(now + REPORT_INTERVAL);
                 state.report(&mut self.events);
@@ -274,12 +280,32 @@ impl LoopHandler {
         self.run_corridors(now);
     }
 
-    /// Makes all producers reject new items, except those that corridors close later. Returns their
-    /// ids, so that the loop takes the items that they have already accepted.
-    pub(crate) fn close_input(&self) -> Vec<ProducerId> {
+    pub(crate) fn begin_drain(&self, now: Instant) -> ConsumerDrain {
+        ConsumerDrain::new(now, self.producers.values().cloned().collect())
+    }
+
+    /// Runs [`ConsumerDrain::check`], and lets corridors react.
+    pub(crate) fn check_drain(
+        &mut self,
+        drain: &mut ConsumerDrain,
+        is_working: bool,
+        now: Instant,
+    ) -> Vec<ConsumerId> {
+        let leaving = drain.check(&self.consumers, is_working, now);
+        self.corridors.set_drained(!drain.is_busy());
+        self.run_corridors(now);
+        leaving
+    }
+
+    /// Makes all producers, or only that of one stream, reject new items, except those that corridors
+    /// close later. Returns their ids, so that the loop takes the items that they have accepted.
+    pub(crate) fn close_input(&self, only: Option<StreamId>) -> Vec<ProducerId> {
         let held = self.corridors.held_producers();
         let mut open = self.registry.open_producers();
         open.retain(|state| !held.contains(&state.id));
+        if let Some(stream) = only {
+            open.retain(|state| state.subscriptions.stream == stream && !state.has_ended());
+        }
         open.iter().for_each(|state| state.close_input());
         open.iter().map(|state| state.id).collect()
     }
@@ -304,6 +330,7 @@ impl LoopHandler {
 
     /// Closes all producers and consumers, including producers whose handles were dropped.
     pub(crate) fn end(&self) {
+        self.consumers.values().for_each(|state| state.report_unread(true));
         self.registry.end();
         self.producers.values().for_each(|state| state.end());
     }

@@ -8,6 +8,7 @@ use std::{
         Arc, Mutex, Weak,
         atomic::{AtomicU64, Ordering},
     },
+    task::Waker,
 };
 
 use mosaik_proto::{
@@ -241,10 +242,19 @@ impl Registry {
     /// Returns the streams that have this name although their id does not derive from it alone.
     pub(crate) fn with_alias(&self, name: &str) -> Vec<StreamId> {
         let producers = self.open_producers();
-        let consumers: Vec<_> = lock(&self.consumers).values().filter_map(Weak::upgrade).collect();
+        let consumers = self.open_consumers();
         let produced = producers.iter().map(|state| &state.subscriptions);
         let all = produced.chain(consumers.iter().map(|state| &state.subscriptions));
         all.filter(|it| it.has_alias(name)).map(|it| it.stream).collect()
+    }
+
+    /// Records that this task awaits the node's shutdown (STR-61).
+    pub(crate) fn on_shutdown_awaited(&self, waker: &Waker) {
+        self.open_consumers().iter().for_each(|state| state.on_shutdown_awaited(waker));
+    }
+
+    fn open_consumers(&self) -> Vec<Arc<ConsumerState>> {
+        lock(&self.consumers).values().filter_map(Weak::upgrade).collect()
     }
 
     /// Returns the number of producers and consumers that the application holds.
@@ -257,7 +267,7 @@ impl Registry {
     pub(crate) fn end(&self) {
         // The lock is not held, because this calls functions of the application.
         self.open_producers().iter().for_each(|state| state.end());
-        let consumers: Vec<_> = lock(&self.consumers).values().filter_map(Weak::upgrade).collect();
+        let consumers = self.open_consumers();
         consumers.iter().for_each(|state| state.end());
     }
 }

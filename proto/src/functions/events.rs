@@ -181,6 +181,8 @@ pub enum Request {
     KeyedTimeout(FunctionId, Duration),
     /// Refuse new calls from now on and finish those in flight; answered by [`Report::Drained`].
     Drain,
+    /// Set whether a draining node accepts the calls of its own callers (FUN-13).
+    ServeOwn(bool),
 }
 
 /// The encoded return value of a function.

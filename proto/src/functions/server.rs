@@ -41,6 +41,8 @@ pub(super) struct Server {
     queue: Queue,
     /// True once the node is shutting down.
     draining: bool,
+    /// True while this node's own calls are exempt from draining.
+    pub(super) serves_own: bool,
     last: u64,
 }
 
@@ -100,6 +102,7 @@ impl Server {
             responses: ResponseCache::default(),
             queue: Queue::default(),
             draining: false,
+            serves_own: false,
             last: 0,
         }
     }
@@ -198,7 +201,7 @@ impl Server {
         if served.form != streamed.map_or(Form::PLAIN, |streamed| streamed.form) {
             return Err(CloseCode::FUNCTION_OTHER_FORM);
         }
-        if self.draining {
+        if self.draining && !(self.serves_own && *peer == cx.env.catalog.local_id()) {
             return Err(CloseCode::FUNCTION_DRAINING);
         }
         if served.running >= served.max_concurrent {

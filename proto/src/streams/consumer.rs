@@ -59,6 +59,8 @@ pub(super) struct Consumer {
     online: bool,
     /// True if the consumer also subscribes to this node's producer (STR-26).
     own: bool,
+    /// False once the consumer has left the producers on other nodes (STR-60).
+    remote: bool,
     /// The name of the consumer group, if the consumer is a worker (STR-29).
     group: Option<String>,
     /// True if the host handles recalls and gated jobs (STR-34).
@@ -91,6 +93,7 @@ impl Consumer {
             selection: cx.shared.selections.remove(&id),
             online: false,
             own: false,
+            remote: true,
             group,
             tracked: cx.shared.tracked.remove(&id),
         };
@@ -140,7 +143,8 @@ impl Consumer {
         entry: Option<&PeerEntry>,
         cx: &mut Cx<'_>,
     ) {
-        if !self.own && *peer == cx.env.catalog.local_id() {
+        let follows = if *peer == cx.env.catalog.local_id() { self.own } else { self.remote };
+        if !follows {
             return;
         }
         let Some(entry) = entry else { return self.on_gone(peer, cx) };
@@ -587,12 +591,29 @@ impl Consumer {
     pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
         self.end_selection(cx);
         for peer in self.peers().collect::<Vec<_>>() {
-            // A consumer that leaves does not want further items, so it misses none.
-            if let Some(incoming) = self.producers.get_mut(&peer) {
-                incoming.remainder.end = incoming.position().map(|at| at.next);
-            }
-            self.unsubscribe_gracefully(&peer, cx);
+            self.decline(&peer, cx);
         }
+    }
+
+    /// STR-60: ends all subscriptions but the one to this node's own producer.
+    pub(super) fn unsubscribe(&mut self, cx: &mut Cx<'_>) {
+        let me = cx.env.catalog.local_id();
+        self.remote = false;
+        // A preference that has passed over the local producer must not fall back to it.
+        self.own &= self.selection.is_none() || self.producers.contains_key(&me);
+        self.end_selection(cx);
+        for peer in self.peers().filter(|peer| *peer != me).collect::<Vec<_>>() {
+            self.report_if_over(&peer, cx);
+            self.decline(&peer, cx);
+        }
+    }
+
+    fn decline(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        // A consumer that leaves does not want further items, so it misses none.
+        if let Some(incoming) = self.producers.get_mut(peer) {
+            incoming.remainder.end = incoming.position().map(|at| at.next);
+        }
+        self.unsubscribe_gracefully(peer, cx);
     }
 
     /// Marks a subscription as disconnected, and retries it after a backoff (STR-10).

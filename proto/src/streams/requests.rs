@@ -50,6 +50,9 @@ pub enum Request {
     },
     /// Subscribe this consumer to the node's own producer too (STR-26).
     FollowOwn(ConsumerId),
+    /// End a consumer's subscriptions to other nodes, and start no new ones, because its node is
+    /// shutting down (STR-60).
+    Unsubscribe(ConsumerId),
     /// Make a consumer a worker of the named consumer group (STR-29). Send this before the consumer
     /// is opened. Its window then limits unconfirmed items.
     Share {
@@ -186,6 +189,7 @@ impl StreamsCore {
                 self.follows_own = true;
                 self.with_consumer(env, consumer, out, Consumer::follow_own);
             }
+            Request::Unsubscribe(id) => self.with_consumer(env, id, out, Consumer::unsubscribe),
             Request::Share { consumer, crew } => drop(self.shared.groups.insert(consumer, crew)),
             Request::Settle {
                 consumer,

@@ -1,6 +1,6 @@
 //! Shutdown scenarios for nodes, producers and consumers.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
 use mosaik_proto::{PeerId, discovery::EndpointAddr, ids::StreamId};
@@ -8,7 +8,7 @@ use mosaik_proto::{PeerId, discovery::EndpointAddr, ids::StreamId};
 use super::{Bench, Harness, connect, fill, numbers, pair, produce, send_all, subscribed, take};
 use crate::{
     discovery::{Error, RecvError},
-    streams::{StreamDef, producer},
+    streams::{StreamDef, consumer::TryRecvError, producer},
 };
 
 /// NODE-02, LINK-12, DISC-35: shutting a node down resolves all pending futures and stops all of
@@ -72,6 +72,55 @@ pub async fn str_27_what_was_accepted_arrives<H: Harness>(bench: Bench<H>) {
     bench.soon(ended).await;
     assert!(take(&bench, &mut own, 99).await.into_iter().eq(1..100));
     assert_eq!((producer.missed(), consumer.missed()), (0, 0));
+}
+
+/// STR-60, STR-61: a node that shuts down unsubscribes, and forwards the items that it has received.
+pub async fn str_61_a_shutdown_lets_a_consumer_finish<H: Harness>(bench: Bench<H>) {
+    let (a, b) = pair(&bench).await;
+    let results = StreamDef::<u64>::with_stream_id(StreamId::hash(b"results"));
+    let source = produce(&a);
+    let mut input = b.streams().consumer_of(numbers()).build();
+    let output = b.streams().producer_of(results).build().expect("the stream has no producer yet");
+    let mut sink = a.streams().consumer_of(results).build();
+    subscribed(&bench, &source, &input).await;
+    subscribed(&bench, &output, &sink).await;
+    send_all(&bench, &source, 0..20).await;
+    bench.soon(source.flush()).await.expect("the node runs");
+    let stats = input.stats().clone();
+    let local = b.local().clone();
+    bench.spawn(async move {
+        while let Some(item) = input.next().await {
+            input.when().unsubscribed().await;
+            local.sleep(Duration::from_millis(5)).await;
+            _ = output.send(item).await;
+        }
+    });
+    bench.until(|| stats.datums() == 1).await;
+    bench.soon(b.shutdown_within(Duration::from_secs(600))).await;
+    assert!(take(&bench, &mut sink, 20).await.into_iter().eq(0..20));
+}
+
+/// STR-62: a closed consumer unsubscribes, returns its items, and ends.
+pub async fn str_62_a_closed_consumer_keeps_its_items<H: Harness>(bench: Bench<H>) {
+    let (a, b) = pair(&bench).await;
+    let producer = produce(&a);
+    let mut unused = b.streams().consumer_of(numbers()).build();
+    unused.close();
+    assert_eq!(bench.soon(unused.next()).await, None);
+    let mut consumer = b.streams().consumer_of(numbers()).build();
+    subscribed(&bench, &producer, &consumer).await;
+    send_all(&bench, &producer, 0..20).await;
+    bench.soon(producer.flush()).await.expect("the node runs");
+    assert_eq!(consumer.try_recv(), Ok(0));
+    consumer.close();
+    bench.soon(producer.when().unsubscribed()).await;
+    consumer.close();
+    for item in 1..20 {
+        let (taken, from) = bench.soon(consumer.recv_from()).await.expect("an item");
+        assert_eq!((taken, from.peer, from.number), (item, a.local().id(), item));
+    }
+    assert_eq!(bench.soon(consumer.next()).await, None);
+    assert_eq!((consumer.try_recv(), consumer.missed()), (Err(TryRecvError::Disconnected), 0));
 }
 
 /// STR-13, DISC-01: dropping a thousand handles withdraws their streams from the peer entry,

@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
 };
 
 use mosaik_proto::{
@@ -13,8 +13,10 @@ use mosaik_proto::{
     internal::sorted::SortedMap,
     node,
     streams::{Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Request, StreamType},
+    time::Instant,
 };
 
+use super::reader::Reader;
 use crate::{
     streams::{
         corridor::stage_inputs::StageInputs,
@@ -61,10 +63,20 @@ struct Consumption {
     /// True if the application chose the window.
     fixed_window: bool,
     announced: bool,
-    dropped: bool,
+    handle: Handle,
     close_reported: bool,
     /// Pending requests for the core; at most one per subscription or job, plus one.
     requests: Vec<Request>,
+}
+
+/// What the application has done with its handle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Handle {
+    #[default]
+    Open,
+    /// It wants no new items, and reads those that have arrived.
+    Closed,
+    Dropped,
 }
 
 impl Consumption {
@@ -99,6 +111,8 @@ pub(crate) struct ConsumerState {
     /// The item type, if the stream id is derived from it.
     of: Option<StreamType>,
     preference: Option<Preference>,
+    pub(in crate::streams) follows_own: bool,
+    pub(in crate::streams) reader: Reader,
     pub(crate) subscriptions: Subscriptions,
     /// The counts of items that the application has received, updated with every item.
     pub(super) taken: Stats,
@@ -145,6 +159,8 @@ impl ConsumerState {
             config,
             of,
             preference: None,
+            follows_own: own,
+            reader: Reader::default(),
             subscriptions,
             taken,
             queue,
@@ -187,6 +203,9 @@ impl ConsumerState {
         self.queued.clear();
         let queue = &mut self.queue.lock().extra;
         let consumer = self.id;
+        if queue.close_reported {
+            return queue.requests.clear();
+        }
         if !queue.announced {
             queue.announced = true;
             let config = self.config.clone();
@@ -211,7 +230,7 @@ impl ConsumerState {
         if let Some(job_queue) = &self.job_queue {
             job_queue.requests(consumer, events);
         }
-        if queue.dropped && !queue.close_reported {
+        if queue.handle != Handle::Open {
             queue.close_reported = true;
             events.push_back(node::Event::CloseConsumer(consumer));
         }
@@ -242,7 +261,10 @@ impl ConsumerState {
 
     /// Takes counts of the items that the application consumed since the last report.
     pub(crate) fn report(&self, events: &mut VecDeque<node::Event>) {
-        self.progress(&mut self.queue.lock().extra, events);
+        let queue = &mut self.queue.lock().extra;
+        if !queue.close_reported {
+            self.progress(queue, events);
+        }
     }
 
     fn progress(&self, queue: &mut Consumption, events: &mut VecDeque<node::Event>) {
@@ -327,7 +349,7 @@ impl ConsumerState {
     /// True while the application has not taken everything that was delivered.
     pub(crate) fn has_backlog(&self) -> bool {
         let queue = &self.queue.lock().extra;
-        !queue.dropped && queue.delivered > self.taken.datums()
+        queue.handle != Handle::Dropped && queue.delivered > self.taken.datums()
     }
 
     /// Drops the totals of a subscription that has ended for good, once its items are consumed.
@@ -337,7 +359,41 @@ impl ConsumerState {
         queue.forget_if_done(subscription);
     }
 
-    /// Closes the consumer because its node has stopped.
+    /// True once neither the application nor the core uses the consumer.
+    pub(crate) fn is_gone(&self) -> bool {
+        let queue = &self.queue.lock().extra;
+        queue.close_reported && queue.handle == Handle::Dropped
+    }
+
+    /// Samples the progress of the application.
+    pub(crate) fn observe(&self, now: Instant) {
+        let (taken, _, unread) = self.counts();
+        self.reader.observe(taken, unread, now);
+    }
+
+    pub(crate) fn on_shutdown_awaited(&self, waker: &Waker) {
+        self.reader.on_shutdown_awaited(waker, self.taken.datums());
+    }
+
+    /// Logs the items that the application has left unread. Their producers count them as delivered.
+    pub(crate) fn report_unread(&self, is_stopping: bool) {
+        let stream = &self.subscriptions.stream;
+        match self.counts() {
+            (.., 0) => {}
+            (.., unread) if is_stopping => tracing::warn!(
+                %stream, unread,
+                "the node is shutting down before a consumer's items were read; keep reading during \
+                 the shutdown, allow more time with `shutdown_within`, or `close` and drain it first"
+            ),
+            (.., unread) => tracing::info!(%stream, unread, "dropped a consumer with unread items"),
+        }
+    }
+
+    pub(crate) const fn is_worker(&self) -> bool {
+        self.job_queue.is_some()
+    }
+
+    /// Ends the consumer after its last delivery. The items that it has received stay readable.
     pub(crate) fn end(&self) {
         self.subscriptions.close();
         self.queue.end();
@@ -357,7 +413,7 @@ impl ConsumerState {
 
     /// Releases a worker's jobs, and closes it in its next turn.
     pub(crate) fn close_worker(&self) {
-        self.queue.lock().extra.dropped = true;
+        self.queue.lock().extra.handle = Handle::Dropped;
         self.job_queue().stop();
     }
 
@@ -376,8 +432,28 @@ impl ConsumerState {
 
     // --- called by the handle --------------------------------------------------------------
 
+    /// STR-62: asks the core to end the subscriptions. The queue ends only after that, because the
+    /// core acknowledges items until then.
+    pub(super) fn close(&self) {
+        if let Some(stage) = self.stage() {
+            self.job_queue().stop();
+            stage.on_handle_closed();
+        } else {
+            let mut queue = self.queue.lock();
+            queue.extra.handle = queue.extra.handle.max(Handle::Closed);
+            // The event loop may not have started, and need not tell the core of this consumer.
+            if !queue.extra.announced {
+                queue.extra.close_reported = true;
+                drop(queue);
+                self.end();
+            }
+        }
+        self.notify_loop();
+    }
+
     /// Ends the consumer when its handle is dropped; items that were not taken are lost.
     pub(super) fn leave(&self) {
+        self.reader.set_task(None);
         // The releases have to reach the core before the consumer is closed.
         if let Some(job_queue) = &self.job_queue {
             job_queue.stop();
@@ -386,7 +462,7 @@ impl ConsumerState {
             stage.on_handle_dropped();
         } else {
             let mut queue = self.queue.lock();
-            queue.extra.dropped = true;
+            queue.extra.handle = Handle::Dropped;
             queue.items.clear();
         }
         self.notify_loop();
@@ -447,12 +523,15 @@ impl ConsumerState {
     }
 
     pub(super) fn next_batch(&self, cx: Option<&mut Context<'_>>) -> Poll<Option<Delivery>> {
-        self.queue.poll_next(cx, |queue, batch| {
+        let waker = cx.as_ref().map(|cx| cx.waker());
+        let next = self.queue.poll_next(cx, |queue, batch| {
             queue.totals_by_id.entry(batch.subscription).and_modify(|totals| totals.batches -= 1);
             if let Some(previous) = queue.open.replace(batch.subscription) {
                 queue.forget_if_done(previous);
             }
-        })
+        });
+        self.reader.on_poll(waker, matches!(next, Poll::Ready(Some(_))));
+        next
     }
 }
 

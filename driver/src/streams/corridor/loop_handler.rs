@@ -34,6 +34,8 @@ pub(crate) struct Corridors {
     timers: TimerQueue<Owner>,
     /// When the stages must have stopped, once the node is shutting down.
     stop_by: Option<Instant>,
+    /// True while the shutdown waits for no plain consumer.
+    is_drained: bool,
 }
 
 impl Corridors {
@@ -65,6 +67,12 @@ impl Corridors {
     pub(crate) fn stop(&mut self, by: Instant) {
         self.stop_by = Some(by);
         self.ready.extend(self.parts.keys());
+    }
+
+    pub(crate) fn set_drained(&mut self, is_drained: bool) {
+        if std::mem::replace(&mut self.is_drained, is_drained) != is_drained {
+            self.ready.extend(self.parts.keys());
+        }
     }
 
     /// Returns the producers that stay open during a shutdown, until their parts have ended.
@@ -100,7 +108,8 @@ impl Corridors {
             }
             Part::Input { consumer, reporter, stage: None } => {
                 reporter.report_input();
-                if stop_by.is_some() || consumer.subscriptions.is_closed() {
+                let is_over = consumer.subscriptions.is_closed() && !consumer.has_backlog();
+                if is_over || stop_by.is_some() && self.is_drained {
                     let (_, _, unread) = consumer.counts();
                     if unread > 0 {
                         reporter.report_unknown();

@@ -70,7 +70,7 @@ impl Stage {
     /// Confirms the inputs whose outputs are delivered. Returns how the stage has ended, if it has.
     pub(super) fn advance(&mut self, input: &ConsumerState, now: Instant) -> Option<Ending> {
         let inputs = Arc::clone(&self.inputs);
-        if self.stop_by.is_none() && lock(&inputs.state).is_dropped {
+        if self.stop_by.is_none() && lock(&inputs.state).is_closed {
             self.stop(input, now + limits::DELIVERY);
         }
         self.confirm_delivered(input);

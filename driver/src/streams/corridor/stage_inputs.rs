@@ -22,6 +22,8 @@ pub(super) struct State {
     pub(super) running: Vec<Input>,
     /// The processed inputs, each with the number of outputs that must be delivered first.
     pub(super) processed: VecDeque<(Input, u64)>,
+    /// True once the application has closed or dropped the input.
+    pub(super) is_closed: bool,
     pub(super) is_dropped: bool,
 }
 
@@ -60,7 +62,12 @@ impl StageInputs {
         confirms
     }
 
+    pub(crate) fn on_handle_closed(&self) {
+        lock(&self.state).is_closed = true;
+    }
+
     pub(crate) fn on_handle_dropped(&self) {
+        self.on_handle_closed();
         lock(&self.state).is_dropped = true;
     }
 }

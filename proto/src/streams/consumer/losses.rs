@@ -124,10 +124,15 @@ impl Consumer {
     /// Reports what the consumer misses from producers that have ended or are lost, because its
     /// node is shutting down and it cannot wait for them.
     pub(in crate::streams) fn report_at_shutdown(&mut self, cx: &mut Cx<'_>) {
+        for peer in self.peers().collect::<Vec<_>>() {
+            self.report_if_over(&peer, cx);
+        }
+    }
+
+    pub(super) fn report_if_over(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let over = |it: &Incoming| it.remainder.end.is_some() || !(it.is_active() || it.migrating);
-        let peers = self.producers.iter().filter(|(_, it)| over(it)).map(|(peer, _)| *peer);
-        for peer in peers.collect::<Vec<_>>() {
-            self.report_remainder(&peer, cx);
+        if self.producers.get(peer).is_some_and(over) {
+            self.report_remainder(peer, cx);
         }
     }
 
