@@ -34,6 +34,19 @@ pub type GroupFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'static
 ///
 /// A condition is checked when the future is polled. It resolves at once if the condition holds,
 /// and may miss a state that lasts only briefly.
+///
+/// # Examples
+/// A task that must end with the node also waits for [`closed`](Self::closed):
+/// ```no_run
+/// # async fn example(when: mosaik_driver::groups::When) {
+/// use mosaik::futures::future::{Either, select};
+///
+/// match select(when.is_leader(), when.closed()).await {
+///     Either::Left(_) => println!("this node leads"),
+///     Either::Right(_) => println!("this node has left"),
+/// }
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct When {
     group: GroupId,
