@@ -275,7 +275,14 @@ fn cor_06_a_corridor_without_a_name_reports_the_unread_items_of_a_stage() -> any
     let [first, _] = STAGES.map(|stage| pipeline.add_stage(stage));
     pipeline.send(0..200);
     pipeline.sim.stop(first);
-    assert!(pipeline.received().len() < 200);
+    pipeline.assert_received(0..200);
+
+    // These take longer than a shutdown allows.
+    pipeline.start_stage(first, STAGES[0]);
+    pipeline.sim.pass(2 * SECOND);
+    pipeline.send(0..800);
+    pipeline.sim.stop(first);
+    assert!(pipeline.received().len() < 800);
     assert_eq!(pipeline.sink.unknown_gaps(), 1);
     Ok(())
 }
