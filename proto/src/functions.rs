@@ -47,6 +47,7 @@ mod frames;
 mod handlers;
 mod hang_detector;
 mod health;
+mod health_table;
 mod idempotency_key;
 mod invariants;
 mod key_bindings;

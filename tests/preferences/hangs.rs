@@ -1,4 +1,4 @@
-//! FUN-23: a preference yields when the preferred handler's function hangs.
+//! FUN-23: calls leave a handler whose function hangs, even a preferred one.
 
 use std::{
     sync::{
@@ -38,6 +38,10 @@ struct Sites {
 
 impl Sites {
     fn new(form: Form) -> Self {
+        Self::with_slots(form, None)
+    }
+
+    fn with_slots(form: Form, slots: Option<usize>) -> Self {
         let mut star = Star::new(&[2, 40]);
         let delays: [Arc<AtomicU64>; 2] = Default::default();
         let mut handlers = Vec::new();
@@ -49,7 +53,10 @@ impl Sites {
                 let delay = secs(delay.load(SeqCst));
                 async move { network.local().sleep(delay).await.then_some(number).ok_or(()) }
             };
-            let builder = server.network.functions().handler().with_function_id("where");
+            let mut builder = server.network.functions().handler().with_function_id("where");
+            if let Some(slots) = slots {
+                builder = builder.with_max_concurrent(slots);
+            }
             let handler = match form {
                 Form::Unary => builder.with_keyed_timeout(secs(1)).serve(move |(), _| respond()),
                 Form::Stream => builder
@@ -74,6 +81,14 @@ impl Sites {
     fn without_preference(mut self) -> Self {
         self.caller = self.star.caller(|all| all);
         self
+    }
+
+    /// Replaces the caller with a default one, after a pause in which the function has no caller.
+    fn renew_caller(&mut self, pause: Duration) {
+        let functions = self.star.client.network.functions();
+        self.caller = functions.caller().with_function_id("unused").build();
+        self.star.sim.pass(pause);
+        self.caller = functions.caller().with_function_id("where").build();
     }
 
     fn call_once(&mut self) -> Option<usize> {
@@ -191,4 +206,62 @@ fn streams_that_are_quiet_from_the_start_stay_with_the_preferred_handler() {
         sites.star.sim.pass(secs(3));
     }
     assert!(streams.iter_mut().all(|stream| stream.next().now_or_never().is_none()));
+}
+
+#[test]
+fn calls_wait_for_a_full_handler_rather_than_go_to_one_that_hangs() {
+    for (form, is_keyed) in
+        [(Form::Unary, false), (Form::Unary, true), (Form::Stream, false), (Form::Upload, false)]
+    {
+        let mut sites = Sites::with_slots(form, Some(2)).without_preference();
+        sites.set_delay(NEAR, HANG);
+        let caller = sites.caller.clone();
+        let call = async |number: u32| match form {
+            Form::Unary if is_keyed => caller.call_once(number.to_string().as_str(), ()).await.ok(),
+            Form::Unary => caller.call(()).await.ok(),
+            Form::Stream => caller.stream(()).next().await?.ok(),
+            Form::Upload => caller.upload(stream::iter([()])).await.ok(),
+        };
+        let mut burst =
+            |first| sites.star.sim.within(secs(2), join_all((first..first + 5).map(&call)));
+        assert_ne!(burst(0), Some(vec![Some(FAR); 5]));
+        for first in [5, 10] {
+            assert_eq!(burst(first), Some(vec![Some(FAR); 5]), "{form:?}, keyed: {is_keyed}");
+        }
+    }
+}
+
+#[test]
+fn fun_24_a_new_caller_for_each_call_leaves_a_handler_that_hangs_and_returns() {
+    let kinds: [(Form, Call, u64); 5] = [
+        (Form::Unary, Sites::call, 1),
+        (Form::Unary, Sites::call_once, 1),
+        (Form::Stream, Sites::first_item, 1),
+        (Form::Upload, Sites::upload, 1),
+        (Form::Unary, Sites::call, 200),
+    ];
+    for (kind, (form, call, pause)) in kinds.into_iter().enumerate() {
+        let mut sites = Sites::new(form);
+        let call = |sites: &mut Sites| {
+            sites.renew_caller(secs(pause));
+            call(sites)
+        };
+        sites.set_delay(NEAR, HANG);
+        assert_eq!((0..22).filter(|_| call(&mut sites).is_none()).count(), 2, "kind {kind}");
+        sites.set_delay(NEAR, 0);
+        assert!((0..3).all(|_| call(&mut sites) == Some(NEAR)), "kind {kind}");
+    }
+}
+
+#[test]
+fn fun_24_a_busy_caller_causes_no_trials_by_a_quiet_one() {
+    let mut sites = Sites::new(Form::Unary);
+    let far = sites.star.peers()[FAR];
+    let busy = sites.star.caller(|all| all.prefer(move |peer| u32::from(peer.id() != far)));
+    sites.set_delay(NEAR, HANG);
+    for round in 0..6 {
+        assert_eq!(sites.call(), (round >= 2).then_some(FAR));
+        sites.star.sim.wait(join_all((0..25).map(|_| busy.call(()))));
+        sites.star.sim.pass(secs(3));
+    }
 }

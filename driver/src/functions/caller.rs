@@ -51,7 +51,8 @@ pub use super::error::CallError;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for one function, which calls it on whichever nodes serve it. Calls can be made
-/// concurrently. Clones share their queue and their knowledge of the handlers.
+/// concurrently. Clones share their queue and their response times. All callers of a function on
+/// one node share which handlers fail or hang.
 ///
 /// A caller avoids a handler whose recent rate of errors or panics is more than 25 percentage
 /// points above that of another responsive handler. It sends a trial call at most once a second and

@@ -21,6 +21,7 @@ use super::{
     frames,
     handlers::{Caller, Choice},
     health::Outcome,
+    health_table::HealthTable,
     idempotency_key::Key,
     key_bindings::{self, Binding, KeyBindings},
     probes::Probes,
@@ -52,6 +53,7 @@ pub(super) struct Client {
     calls: SortedMap<CallId, Call>,
     attempts: SortedMap<u64, Attempt>,
     keys: KeyBindings,
+    health: HealthTable,
     /// The functions that this node serves itself.
     own: BTreeSet<FunctionId>,
     /// Peers that are shutting down, with the connection on which they announced it. A restarted
@@ -167,6 +169,7 @@ impl Client {
             calls: SortedMap::new(),
             attempts: SortedMap::new(),
             keys: KeyBindings::new(),
+            health: HealthTable::new(),
             own: BTreeSet::new(),
             draining: SortedMap::new(),
             probes: Probes::new(),
@@ -269,9 +272,11 @@ impl Client {
             let meant = pin.map_or_else(|| !self.is_avoided(peer), |pin| pin == *peer);
             if meant && !call.tried.contains(peer) { cx.rtt(peer) } else { None }
         };
-        caller.best(cx.now(), may, |peer, handler| {
-            let asked = call.attempts.iter().any(|number| self.attempts[number].peer == *peer);
-            !asked && !call.full.contains(peer) && (!queued || handler.has_room())
+        let has_call =
+            |peer: &PeerId| call.attempts.iter().any(|number| self.attempts[number].peer == *peer);
+        let Some(health) = self.health.get(&caller.function) else { return Choice::NoHandler };
+        caller.best(health, cx.now(), may, has_call, |peer, handler| {
+            !call.full.contains(peer) && (!queued || handler.has_room())
         })
     }
 
@@ -295,9 +300,11 @@ impl Client {
         // A call can be in the backlog while it has an attempt on a silent node.
         caller.backlog.remove(id);
         let Some(handler) = caller.begin(&peer, now) else { return };
-        let bound = call.key.map(|key| {
-            self.keys.begin(key, peer, key_bindings::process_start(&handler.entry, cx.env.paths))
-        });
+        let process_start = key_bindings::process_start(&handler.entry, cx.env.paths);
+        if let Some(health) = self.health.get_mut(&function) {
+            health.on_call(peer, process_start, now);
+        }
+        let bound = call.key.map(|key| self.keys.begin(key, peer, process_start));
         let supported = handler.entry.abilities().has(Abilities::CALL_OPTIONS);
         let (key, options) = call.options(bound, supported);
         self.last += 1;
@@ -485,8 +492,11 @@ impl Client {
         if let Some(caller) = self.callers.get_mut(&id) {
             if let Some(handler) = caller.handlers.get_mut(&attempt.peer) {
                 handler.end(outcome, attempt.timed.then(|| cx.now().since(attempt.at)), cx.now());
+            }
+            if let Some(health) = self.health.handler_mut(&caller.function, &attempt.peer) {
+                health.rates.record(outcome);
                 if !attempt.is_responding {
-                    handler.end_wait(outcome, attempt.at, cx.now());
+                    health.end_wait(outcome, attempt.at, cx.now());
                 }
             }
             if !caller.backlog.is_empty() {
@@ -519,9 +529,11 @@ impl Client {
         let call = self.calls.get_mut(&id)?;
         if !call.has_started() {
             call.progress = Progress::Started;
-            let handler =
-                self.callers.get_mut(&call.caller).and_then(|it| it.handlers.get_mut(peer));
-            handler.into_iter().for_each(|handler| handler.streams = true);
+            if let Some(caller) = self.callers.get(&call.caller)
+                && let Some(health) = self.health.handler_mut(&caller.function, peer)
+            {
+                health.streams = true;
+            }
             cx.shared.timers.cancel(&Timer::Deadline(id));
             self.update_probes(id, cx);
         }

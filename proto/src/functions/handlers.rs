@@ -6,8 +6,9 @@ use core::time::Duration;
 use super::{
     Demands,
     backlog::Backlog,
-    hang_detector::{HangDetector, longest_silence},
-    health::{Health, Outcome},
+    hang_detector::longest_silence,
+    health::Outcome,
+    health_table::{FunctionHealth, HandlerHealth},
 };
 use crate::{
     discovery::PeerEntry,
@@ -71,11 +72,8 @@ pub(super) struct Handler {
     last_response: Instant,
     /// The smoothed response time, and the time of the last sample.
     response_time: Option<(Duration, Instant)>,
-    /// True once the handler has started a streaming call. Those can stay open indefinitely, so
-    /// silence does not indicate a failure.
-    pub(super) streams: bool,
-    health: Health,
-    hang_detector: HangDetector,
+    /// The caller's attempt count when it last called this handler.
+    last_attempt: Option<u64>,
     /// The time at which the handler counts as responsive again. Set when a call gets no response,
     /// and cleared by the next response.
     missed: Option<Instant>,
@@ -95,9 +93,7 @@ impl Handler {
             pending: 0,
             last_response: Instant::ZERO,
             response_time: None,
-            streams: false,
-            health: Health::default(),
-            hang_detector: HangDetector::default(),
+            last_attempt: None,
             missed: None,
             window: u32::MAX,
             growth: 0,
@@ -107,7 +103,6 @@ impl Handler {
     /// Records the end of an attempt. `took` is `None` for streams, whose duration says nothing about the handler.
     pub(super) fn end(&mut self, outcome: Outcome, took: Option<Duration>, now: Instant) {
         self.pending = self.pending.saturating_sub(1);
-        self.health.record(outcome);
         if !matches!(outcome, Outcome::Cancelled | Outcome::Expired) {
             (self.last_response, self.missed) = (now, None);
         } else if let Some(took) = took {
@@ -125,22 +120,11 @@ impl Handler {
         }
     }
 
-    /// Records how the wait for the beginning of a response has ended.
-    pub(super) fn end_wait(&mut self, outcome: Outcome, sent: Instant, now: Instant) {
-        let detector = &mut self.hang_detector;
-        match outcome {
-            Outcome::Success | Outcome::Error | Outcome::Panic => detector.on_response(sent, now),
-            Outcome::Cancelled => detector.on_cancelled(sent, now),
-            Outcome::Expired | Outcome::TimedOut => detector.on_missed(sent, now),
-            Outcome::Refused | Outcome::Full | Outcome::Neutral => detector.forget(sent),
-        }
-    }
-
     /// Returns `false` if calls to this handler hang without a response.
     fn is_responsive(&self, now: Instant) -> bool {
         let patience = longest_silence(self.response_time.unwrap_or_default().0);
         let silent = self.pending > 0 && now.since(self.last_response) > patience;
-        self.streams || !silent && self.missed.is_none_or(|until| until <= now)
+        !silent && self.missed.is_none_or(|until| until <= now)
     }
 
     pub(super) const fn has_room(&self) -> bool {
@@ -198,46 +182,70 @@ impl Caller {
     }
 
     /// Returns the best `free` handler among the eligible ones, for which `may` returns a
-    /// round-trip time. An outlier is skipped even if the healthy handlers are full, because it
-    /// would fail the whole backlog. So is one that hangs, if the caller has a preference.
+    /// round-trip time. One that is an outlier or hangs is skipped even if the healthy handlers are
+    /// full, because it would fail the whole backlog. `has_call` is true for a handler that has an
+    /// attempt of this call already.
     pub(super) fn best(
         &self,
+        health: &FunctionHealth,
         now: Instant,
         may: impl Fn(&PeerId) -> Option<Duration>,
+        has_call: impl Fn(&PeerId) -> bool,
         free: impl Fn(&PeerId, &Handler) -> bool,
     ) -> Choice {
-        let eligible = || self.handlers.iter().filter_map(|(id, it)| Some((id, it, may(id)?)));
-        let has_preference = self.selection.is_some();
-        let all_hang = has_preference && eligible().all(|(_, it, _)| self.avoids(it, now));
-        // A hang is only a suspicion, so a handler that panics is no alternative.
-        let works = |it: &Handler| !self.avoids(it, now) && !it.health.panics(self.attempts, now);
-        let has_fallback = eligible().any(|(_, it, _)| works(it));
-        let is_last = |it: &Handler| has_fallback && self.avoids(it, now);
-        let candidates = || eligible().filter(|(_, it, _)| !(has_preference && is_last(it)));
-        // Taking turns finds the first that recovers. Streams are more likely quiet everywhere.
-        let turn = |it: &Handler| (all_hang && !it.streams).then(|| it.health.last_attempt());
-        let is_outlier = |it: &Handler| {
-            it.health.is_suspect(self.attempts, now)
-                && candidates().any(|(_, other, _)| {
-                    it.health.is_worse_than(&other.health, it.rank < other.rank)
-                        && other.is_responsive(now)
+        let eligible = || {
+            let all = self.handlers.iter();
+            all.filter_map(|(id, it)| Some(self.candidate(id, it, may(id)?, health, now)))
+        };
+        let all_hang = eligible().all(|it| it.hangs);
+        // A hang is only a suspicion, so a handler that panics is no alternative. Nor is the one that
+        // a hedged call is waiting for.
+        let panics = |it: &Candidate<'_>| it.is_suspect && it.health.rates.panics();
+        let has_fallback = eligible().any(|it| !it.hangs && !panics(&it) && !has_call(it.peer));
+        let candidates = || eligible().filter(|it| !(has_fallback && it.hangs));
+        let is_outlier = |it: &Candidate<'_>| {
+            it.is_suspect
+                && candidates().any(|other| {
+                    let is_preferred = it.handler.rank < other.handler.rank;
+                    it.health.rates.is_worse_than(&other.health.rates, is_preferred)
+                        && (other.health.streams || other.handler.is_responsive(now))
                 })
         };
-        let usable = candidates().filter(|(id, it, _)| free(id, it) && !is_outlier(it));
-        let order = |it: &Handler, rtt| (is_last(it), turn(it), it.rank, it.cost(rtt, now));
-        match usable.map(|(id, it, rtt)| (order(it, rtt), *id)).min() {
-            Some((_, peer)) => Choice::Handler(peer),
+        let usable = candidates()
+            .filter(|it| !has_call(it.peer) && free(it.peer, it.handler) && !is_outlier(it));
+        let order = |it: Candidate<'_>| {
+            // Taking turns finds the first that recovers. Streams are more likely quiet everywhere.
+            let turn = (all_hang && !it.health.streams).then(|| it.health.rates.last_attempt());
+            (turn, it.handler.rank, it.handler.cost(it.rtt, now), *it.peer)
+        };
+        match usable.map(order).min() {
+            Some((.., peer)) => Choice::Handler(peer),
             None if candidates().next().is_some() => Choice::Full,
             None => Choice::NoHandler,
         }
     }
 
-    /// FUN-23: returns `true` if a handler hangs, and no trial call is due.
-    fn avoids(&self, handler: &Handler, now: Instant) -> bool {
-        let detector = &handler.hang_detector;
-        let is_trial_due =
-            || detector.allows_trial(now) && handler.health.is_trial_due(self.attempts, now);
-        detector.hangs(handler.streams, now) && !is_trial_due()
+    fn candidate<'a>(
+        &self,
+        peer: &'a PeerId,
+        handler: &'a Handler,
+        rtt: Duration,
+        function: &'a FunctionHealth,
+        now: Instant,
+    ) -> Candidate<'a> {
+        let health = function.of(peer);
+        // FUN-24: the calls of a busy caller must not turn each call of a quiet one into a trial.
+        let is_trial_due = || {
+            health.rates.is_trial_due(function.attempts, now)
+                && handler
+                    .last_attempt
+                    .is_none_or(|last| self.attempts - last >= limits::CALL_TRIAL_CALLS)
+        };
+        let detector = &health.hang_detector;
+        let hangs =
+            detector.hangs(health.streams, now) && !(detector.allows_trial(now) && is_trial_due());
+        let is_suspect = health.rates.is_suspect() && !is_trial_due();
+        Candidate { peer, handler, health, rtt, hangs, is_suspect }
     }
 
     /// Records that a call goes to a handler, and returns that handler.
@@ -248,8 +256,7 @@ impl Caller {
         }
         handler.pending += 1;
         self.attempts += 1;
-        handler.health.called(self.attempts, now);
-        handler.hang_detector.on_call(now);
+        handler.last_attempt = Some(self.attempts);
         Some(handler)
     }
 
@@ -272,6 +279,18 @@ impl Caller {
     }
 }
 
+/// A handler that is eligible for a call.
+struct Candidate<'a> {
+    peer: &'a PeerId,
+    handler: &'a Handler,
+    health: &'a HandlerHealth,
+    rtt: Duration,
+    /// FUN-23: true if the handler hangs, and no trial call is due.
+    hangs: bool,
+    /// FUN-12: true if the handler may be an outlier, and no trial call is due.
+    is_suspect: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -291,8 +310,10 @@ mod tests {
         let ms = Duration::from_millis;
         let rtt = move |peer: &PeerId| Some(if *peer == near { ms(5) } else { ms(50) });
         let mut now = Instant::from_millis(1_000);
+        let health = FunctionHealth::default();
+        let choose = |caller: &Caller, now| caller.best(&health, now, rtt, |_| false, |_, _| true);
         let serve = |caller: &mut Caller, now: &mut Instant, took: fn(bool) -> u64| {
-            let Choice::Handler(best) = caller.best(*now, rtt, |_, _| true) else { panic!("two") };
+            let Choice::Handler(best) = choose(caller, *now) else { panic!("two") };
             let took = ms(took(best == near));
             *now = *now + took;
             caller.handlers.get_mut(&best).expect("known").measured(took, *now);
@@ -309,17 +330,17 @@ mod tests {
         assert_eq!(serve(&mut caller, &mut now, |_| 6), near, "the near handler is tried again");
         // Many calls at once are shared.
         caller.handlers.get_mut(&near).expect("known").pending = 20;
-        assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(far));
+        assert_eq!(choose(&caller, now), Choice::Handler(far));
         // A handler that stops responding gets no more calls, even if it was the fastest.
         for handler in caller.handlers.values_mut() {
             (handler.pending, handler.last_response, handler.response_time) = (1, now, None);
         }
-        assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(near));
+        assert_eq!(choose(&caller, now), Choice::Handler(near));
         now = now + ms(200);
         caller.handlers.get_mut(&far).expect("known").last_response = now;
-        assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(far));
+        assert_eq!(choose(&caller, now), Choice::Handler(far));
         // A preference goes before the cost.
         caller.handlers.get_mut(&far).expect("known").rank = 1;
-        assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(near));
+        assert_eq!(choose(&caller, now), Choice::Handler(near));
     }
 }

@@ -13,7 +13,7 @@ const WAITING: u32 = 3;
 /// The smoothing factor of the usual wait: each sample has a weight of one over this.
 const SMOOTHING: u32 = 4;
 
-/// Follows the calls of one caller at one handler, up to the beginning of their responses.
+/// Follows the calls of this node at one handler, up to the beginning of their responses.
 ///
 /// Only calls since the last response count. Older ones may hang on after the handler has recovered.
 #[derive(Clone, Debug, Default)]
@@ -84,6 +84,10 @@ impl HangDetector {
             None => limits::CALL_FIRST_SILENCE,
         };
         keeps_missing || self.waiting >= WAITING && now.since(self.silent_since) > patience
+    }
+
+    pub(super) const fn has_misses(&self) -> bool {
+        self.misses & RECENT != 0
     }
 
     pub(super) fn allows_trial(&self, now: Instant) -> bool {

@@ -40,7 +40,7 @@ pub(super) struct Health {
     errors: u32,
     panics: u32,
     last_failed: bool,
-    /// The caller's attempt count and the time when this handler last got a call.
+    /// The node's attempt count and the time when this handler last got a call.
     last_call: (u64, Instant),
 }
 
@@ -63,16 +63,18 @@ impl Health {
         self.last_failed = error > 0;
     }
 
-    /// True if the handler may be an outlier, and no trial call is due.
-    pub(super) fn is_suspect(&self, attempts: u64, now: Instant) -> bool {
-        self.last_failed
-            && self.errors.max(self.panics) > MARGIN
-            && !self.is_trial_due(attempts, now)
+    pub(super) const fn has_failures(&self) -> bool {
+        self.errors > 0
     }
 
-    /// True if the handler is suspect because of its panics.
-    pub(super) fn panics(&self, attempts: u64, now: Instant) -> bool {
-        self.panics > MARGIN && self.is_suspect(attempts, now)
+    /// True if the handler may be an outlier.
+    pub(super) fn is_suspect(&self) -> bool {
+        self.last_failed && self.errors.max(self.panics) > MARGIN
+    }
+
+    /// True if the handler panics too often to be an alternative to another.
+    pub(super) const fn panics(&self) -> bool {
+        self.panics > MARGIN
     }
 
     /// True if the handler has been without a call for long enough to be tried again.
@@ -81,7 +83,7 @@ impl Health {
             && now.since(self.last_call.1) >= limits::CALL_TRIAL_INTERVAL
     }
 
-    /// Returns the caller's attempt count when this handler last got a call.
+    /// Returns the node's attempt count when this handler last got a call.
     pub(super) const fn last_attempt(&self) -> u64 {
         self.last_call.0
     }

@@ -19,6 +19,8 @@ pub const CALLS_PER_PEER: usize = 16 * 1_024;
 pub const CALLS: usize = 64 * 1_024;
 /// The maximum handlers that a caller tracks for its function.
 pub const HANDLERS: usize = 256;
+/// The maximum functions without a caller whose handlers' failures a node remembers.
+pub(crate) const IDLE_FUNCTIONS: usize = 256;
 /// Time for which a permanent refusal is retried, because the handler may have a stale entry of ours.
 pub const CALL_GRACE: Duration = Duration::from_secs(1);
 /// The initial backoff before a call that every handler refused is retried.

@@ -10,6 +10,7 @@ use crate::{
         Demands, Output, Ranking, Report,
         context::{Cx, Timer},
         handlers::{Caller, Handler},
+        key_bindings::process_start,
     },
     ids::{CallerId, FunctionId, PeerId},
     limits,
@@ -27,6 +28,7 @@ impl Client {
     ) {
         self.callers.insert(id, Caller::new(function, demands, ranking));
         self.by_function.insert((function, id));
+        self.health.on_caller_opened(function);
         for peer in cx.env.catalog.peers().filter(|entry| entry.serves(&function)) {
             self.update_handler(id, &peer.id(), Some(peer), cx);
         }
@@ -39,6 +41,9 @@ impl Client {
         }
         let Some(caller) = self.callers.remove(&id) else { return };
         self.by_function.remove(&(caller.function, id));
+        if self.callers_of(caller.function).next().is_none() {
+            self.health.on_last_caller_closed(caller.function);
+        }
         self.former.retain(|(_, of), _| *of != id);
         cx.shared.timers.cancel(&Timer::Probe(id));
         cx.shared.timers.cancel(&Timer::Rank(id));
@@ -148,8 +153,12 @@ impl Client {
         let remote = !cx.is_me(peer);
         let entry = entry.filter(|entry| match remote {
             true => entry.serves(&caller.function),
-            false => caller.own && self.own.contains(&caller.function),
+            false => self.own.contains(&caller.function),
         });
+        if let Some(health) = self.health.get_mut(&caller.function) {
+            health.on_peer_changed(peer, entry.map(|entry| process_start(entry, cx.env.paths)));
+        }
+        let entry = entry.filter(|_| remote || caller.own);
         let known = caller.handlers.contains_key(peer);
         let stage = Stage::open_if(known);
         let entry = entry.filter(|entry| cx.check_peer(&caller.demands, entry, stage).is_ok());

@@ -25,11 +25,11 @@ impl Client {
         {
             call.progress = Progress::Responding;
             if let Some(attempt) = call.attempts.first().and_then(|it| self.attempts.get_mut(it))
-                && let Some(caller) = self.callers.get_mut(&call.caller)
-                && let Some(handler) = caller.handlers.get_mut(&attempt.peer)
+                && let Some(caller) = self.callers.get(&call.caller)
+                && let Some(health) = self.health.handler_mut(&caller.function, &attempt.peer)
             {
                 attempt.is_responding = true;
-                handler.end_wait(Outcome::Success, attempt.at, cx.now());
+                health.end_wait(Outcome::Success, attempt.at, cx.now());
             }
             self.update_probes(id, cx);
         }

@@ -43,6 +43,7 @@ impl Client {
         }
         let mut handlers = 0;
         for (id, caller) in check.each(&self.callers) {
+            assert!(self.health.get(&caller.function).is_some(), "{id:?} has no health table");
             let is_indexed = self.by_function.contains(&(caller.function, *id));
             assert!(is_indexed, "{id:?} is not listed under its function");
             for (peer, handler) in check.each(&caller.handlers) {
@@ -58,6 +59,7 @@ impl Client {
                 assert_eq!(owner, Some(*id), "the caller of the waiting {call:?}");
             }
         }
+        assert!(self.health.in_use() <= self.callers.len(), "health outlives its callers");
         assert_eq!(self.by_function.len(), self.callers.len(), "callers by function");
         assert_eq!(self.known.iter().count(), handlers, "handlers by peer");
     }
