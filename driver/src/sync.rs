@@ -17,6 +17,7 @@ pub(crate) mod primitives;
 pub(crate) mod ready_set;
 pub(crate) mod receipts;
 pub(crate) mod receive_queue;
+pub(crate) mod replica_use;
 pub(crate) mod reply;
 pub(crate) mod scheduler;
 pub(crate) mod send_queue;

@@ -336,6 +336,8 @@ impl GroupsCore {
             | Fact::Memory { group, .. }
             | Fact::Compact { group, .. }
             | Fact::Repair { group }
+            | Fact::Released { group }
+            | Fact::Reopened { group }
             | Fact::Salvage { group, .. }
             | Fact::BootPending { group } => {
                 self.with_group(env, group, out, |group, cx| group.on_fact(fact, cx));

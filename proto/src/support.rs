@@ -15,5 +15,6 @@ pub(crate) mod meter;
 pub(crate) mod paths;
 pub mod refusals;
 pub(crate) mod resources;
+pub(crate) mod retention;
 pub(crate) mod sorted;
 pub(crate) mod token_bucket;

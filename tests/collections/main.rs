@@ -10,6 +10,7 @@ mod config;
 mod damage;
 mod deletion;
 mod deployment_helpers;
+mod dropped_handles;
 mod error_causes;
 mod eventual;
 mod failure_scopes;

@@ -109,6 +109,10 @@ impl<F: Fn(&Blob) -> bool> Member for LocalMember<'_, F> {
         self.here.can_vote()
     }
 
+    fn is_unused(&self) -> bool {
+        self.here.is_unused()
+    }
+
     fn is_delay(&self, key: &Blob) -> bool {
         (self.is_delay)(key)
     }

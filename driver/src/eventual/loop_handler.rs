@@ -25,7 +25,7 @@ use super::{
     store::{Event, Job},
     write_queue::{Failure, Next},
 };
-use crate::sync::event_source::Source;
+use crate::sync::{event_source::Source, replica_use::Unused};
 
 /// How long a write waits for a disk that has reported a failure, before it ends as `Unknown`.
 const FAILED_DISK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -129,7 +129,12 @@ impl LoopHandler {
                 }
             }
         }
-        match (running.phase == Phase::Open).then(|| member.writes.take()) {
+        let next = (running.phase == Phase::Open).then(|| member.writes.take());
+        // In this order, because the writes may come from a handle that was opened a moment ago.
+        if member.take_reopened() {
+            inputs.push(Input::Reopened);
+        }
+        match next {
             Some(Next::Writes(writes)) => inputs.push(Input::Write(writes)),
             Some(Next::Later) if member.writes.queued.set() => self.deferred.push(id),
             _ => {}
@@ -139,9 +144,13 @@ impl LoopHandler {
             inputs.push(Input::TrackPersisted(wanted));
         }
         let is_open = matches!(running.phase, Phase::Loading | Phase::Open);
-        if is_open && member.is_released() && !member.writes.has_unapplied() {
-            running.phase = Phase::Closing;
-            inputs.push(Input::CloseWithin(limits::DELIVERY));
+        match is_open.then(|| member.next_unused()).flatten() {
+            Some(Unused::Release) => inputs.push(Input::Released),
+            Some(Unused::Close) => {
+                running.phase = Phase::Closing;
+                inputs.push(Input::CloseWithin(limits::DELIVERY));
+            }
+            None => {}
         }
         if changed {
             self.touch(id);
@@ -178,6 +187,7 @@ impl LoopHandler {
             Report::NotHandedOver { writes } => {
                 running.member.change(|view| view.not_handed_over = writes);
             }
+            Report::Dispensable => running.member.on_dispensable(),
             Report::Closed => running.phase = Phase::Closed,
             // The collection is published after every report.
             Report::Updated => {}
@@ -222,7 +232,7 @@ impl LoopHandler {
                     self.remove(&id);
                 }
             } else if running.phase != Phase::Closing && member.is_released() {
-                // The member may have waited for these writes before it closes.
+                // The member may have waited for these writes, or for the core, before it closes.
                 member.writes.notify();
             }
         }

@@ -31,6 +31,7 @@ use crate::{
     storage::LogStore,
     sync::{
         budget::Budget,
+        replica_use::{ReplicaUse, Unused},
         watch::{Watched, lock},
     },
 };
@@ -51,8 +52,9 @@ pub(super) struct Member {
     events: Arc<Mutex<Vec<Event>>>,
     /// The highest number of members with storage that a handle has waited for.
     pub(super) durable_wanted: AtomicUsize,
-    /// True once the last handle is dropped.
-    released: AtomicBool,
+    leases: Mutex<Leases>,
+    /// EVT-46: true if the core may keep the replica without a lease.
+    may_stay: bool,
     /// True once the requirements of a later handle were reported as ignored.
     has_warned: AtomicBool,
 }
@@ -90,13 +92,19 @@ pub struct View {
     pub(super) journal: Option<(usize, SharedJournal<Change>)>,
 }
 
-/// Keeps a member open. All handles of a collection share one.
+/// The number of a member's leases, and what the core knows of them.
+struct Leases {
+    count: usize,
+    usage: ReplicaUse,
+}
+
+/// Keeps a member open. A new member has one, and the clones of a handle share theirs.
 #[derive(Debug)]
 pub(super) struct Lease(pub(super) Arc<Member>);
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.0.released.store(true, Ordering::SeqCst);
+        lock(&self.0.leases).count -= 1;
         self.0.writes.notify();
     }
 }
@@ -108,6 +116,7 @@ impl Member {
         Self {
             writes: Arc::new(WriteQueue::new(settings.id, Arc::clone(&shared.inbox), space)),
             budget: Budget::shared(&shared.monitor),
+            may_stay: shared.member_options.autopilot && !settings.config.durable,
             settings,
             view: RwLock::default(),
             changed: Watched::default(),
@@ -115,7 +124,7 @@ impl Member {
             store: OnceLock::new(),
             events: Arc::default(),
             durable_wanted: AtomicUsize::new(0),
-            released: AtomicBool::new(false),
+            leases: Mutex::new(Leases { count: 1, usage: ReplicaUse::Open }),
             has_warned: AtomicBool::new(false),
         }
     }
@@ -171,7 +180,35 @@ impl Member {
     }
 
     pub(super) fn is_released(&self) -> bool {
-        self.released.load(Ordering::SeqCst)
+        lock(&self.leases).count == 0
+    }
+
+    /// Returns another lease, unless the member is closing. Only one that `may_stay` outlasts its leases.
+    pub(super) fn lease(self: &Arc<Self>) -> Option<Lease> {
+        {
+            let leases = &mut *lock(&self.leases);
+            if leases.count == 0 && !self.may_stay || !leases.usage.reopen() {
+                return None;
+            }
+            leases.count += 1;
+        }
+        self.writes.notify();
+        Some(Lease(Arc::clone(self)))
+    }
+
+    pub(super) fn take_reopened(&self) -> bool {
+        lock(&self.leases).usage.take_reopened()
+    }
+
+    /// Returns what to tell the core, once the member has neither leases nor queued writes.
+    pub(super) fn next_unused(&self) -> Option<Unused> {
+        let leases = &mut *lock(&self.leases);
+        let is_unused = leases.count == 0 && !self.writes.has_unapplied();
+        if is_unused { leases.usage.next_unused(self.may_stay) } else { None }
+    }
+
+    pub(super) fn on_dispensable(&self) {
+        lock(&self.leases).usage.on_dispensable();
     }
 
     /// Passes the memory that this node has left to the core.

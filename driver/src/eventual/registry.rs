@@ -2,7 +2,7 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex},
 };
 
 use futures_util::future::BoxFuture;
@@ -81,8 +81,6 @@ pub struct Registry {
 #[derive(Debug, Default)]
 struct Slot {
     members: VecDeque<Arc<Member>>,
-    /// The lease of the last member.
-    lease: Weak<Lease>,
 }
 
 impl Registry {
@@ -98,14 +96,14 @@ impl Registry {
         let (id, shared) = (settings.id, &self.shared);
         let mut open = lock(&self.open);
         let mut mismatch = None;
-        if let Some(lease) = open.get(&id).and_then(|slot| slot.lease.upgrade()) {
+        if let Some(lease) = open.get(&id).and_then(|slot| slot.members.back()?.lease()) {
             let found = settings.types.schema().mismatch(lease.0.settings.types.schema());
             mismatch = found.map(|it| it.explain("in another handle on this node"));
             if mismatch.is_none() {
                 // Validators are code of the application, so they run without the lock.
                 drop(open);
                 lease.0.warn_of_ignored(has_predicate, &settings.config.validators);
-                return Replica::new(lease);
+                return Replica::new(Arc::new(lease));
             }
         }
         let member = Arc::new(Member::new(settings, log, shared));
@@ -121,7 +119,6 @@ impl Registry {
             member.writes.notify();
             let slot = open.entry(id).or_default();
             slot.members.push_back(member);
-            slot.lease = Arc::downgrade(&lease);
             shared.start_search();
         }
         Replica::new(lease)

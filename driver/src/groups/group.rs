@@ -49,6 +49,12 @@ pub enum Consistency {
 /// Clones and further [`join`](crate::groups::GroupBuilder::join)s are handles of the same member.
 /// The node leaves the group gracefully when the last handle is dropped or the node shuts down.
 ///
+/// Without a data directory, the writes end with the last member. A node with
+/// [autopilot](crate::NetworkBuilder::with_autopilot) therefore stays in the group if no other member
+/// takes over, until the group is [deleted](Admin::delete_group) or [left](Self::leave). Its state
+/// machine stays too, so one that owns a `Network` keeps the node running until it is shut down.
+/// Without autopilot, the node logs a warning and emits [`Notice::HandoverFailed`].
+///
 /// # Write order
 ///
 /// [`execute`](Self::execute), [`feed`](Self::feed) and their variants queue their commands before
@@ -466,6 +472,7 @@ impl<M: StateMachine> Group<M> {
     /// member cannot retire.
     pub fn retire(self) -> GroupFuture<()> {
         self.member.change_handles(|handles| handles.read_only = true);
+        self.member.require_leave();
         let released = self.when.released();
         Box::pin(async move {
             released.await;
@@ -478,6 +485,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Queued commands are submitted first. A durable member normally remains a voter, so that it
     /// can resume after a restart; use [`Admin::retire`] to remove it permanently.
+    /// The only replica of a group in memory is discarded with a warning, even with autopilot.
     ///
     /// ```no_run
     /// # use mosaik_driver::groups::{Group, StateMachine};
@@ -490,6 +498,7 @@ impl<M: StateMachine> Group<M> {
     /// The handle is dropped before this method returns, so the node also leaves if the future is
     /// dropped.
     pub fn leave(self) -> GroupFuture<()> {
+        self.member.require_leave();
         let closed = self.when.closed();
         drop(self);
         closed

@@ -142,8 +142,14 @@ impl LoopHandler {
     /// one member of a group, so it opens only one version at a time.
     fn waits_for_other_version(&mut self, member: &LocalMember) -> bool {
         let settings = &member.settings;
-        let waits = settings.family().is_some()
-            && self.groups.values().any(|other| other.settings.is_other_version(settings));
+        let other = settings.family().and_then(|_| {
+            self.groups.values().find(|other| other.settings.is_other_version(settings))
+        });
+        if let Some(other) = other {
+            // A replica that outlasts its handles would keep this one waiting for ever.
+            other.require_leave();
+        }
+        let waits = other.is_some();
         if waits && self.waiting.insert(*member.id()) {
             let why = "this node has the collection open with another version of its types; it \
                        opens when those handles are dropped";
@@ -281,6 +287,11 @@ impl LoopHandler {
             Report::RewriteLog { group, lineage, runs } => {
                 member(group)?.store.rewrite_log(lineage, runs);
             }
+            Report::Kept { group } => member(group)?.on_kept(),
+            Report::Dispensable { group } => member(group)?.on_dispensable(),
+            // Data in memory is expected to end with the node.
+            Report::NotHandedOver { .. } if !self.registry.is_running() => {}
+            Report::NotHandedOver { group } => member(group)?.on_not_handed_over(),
             Report::Salvage { group } => member(group)?.on_salvage(),
             Report::Barrier { group, barrier } => member(group)?.out.barrier(barrier),
             Report::OutsideZone { group, has_data } => {

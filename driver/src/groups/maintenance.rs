@@ -110,6 +110,10 @@ pub trait HereExt {
     #[must_use]
     fn can_vote(&self) -> bool;
 
+    /// Returns true while the node keeps the replica without a handle.
+    #[must_use]
+    fn is_unused(&self) -> bool;
+
     /// Returns the schedule for workers, if the node shuts down or retires.
     #[must_use]
     fn stopping(&self) -> Option<Stopping>;
@@ -172,6 +176,10 @@ impl HereExt for Here<'_> {
 
     fn can_vote(&self) -> bool {
         self.0.published.view.read(|view| view.status.can_vote)
+    }
+
+    fn is_unused(&self) -> bool {
+        self.0.published.is_unused.load(Ordering::SeqCst)
     }
 
     fn stopping(&self) -> Option<Stopping> {

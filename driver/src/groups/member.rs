@@ -12,6 +12,7 @@ pub(super) mod outbox;
 mod probes;
 pub(super) mod problem;
 mod resume;
+mod retention;
 mod salvage;
 pub(super) mod status_log;
 pub(crate) mod view;
@@ -230,11 +231,9 @@ impl LocalMember {
     /// Takes the next message for the core. Call it until it returns `None`.
     pub(crate) fn take(&self, now: Instant) -> Option<Message> {
         self.out.clear_queued();
-        self.out.next(|| self.next_role()).or_else(|| {
-            let queued = || self.callers.commands.has_waiting();
-            let leave = || lock(&self.handles).next_leave(queued).then_some(Input::Leave);
-            self.callers.take(now).or_else(leave).map(Message::Input)
-        })
+        self.out
+            .next(|| self.next_role())
+            .or_else(|| self.callers.take(now).map(Message::Input).or_else(|| self.next_leave()))
     }
 
     /// Returns true if this node has left the group.
@@ -250,6 +249,10 @@ impl LocalMember {
     /// that writes continue.
     pub(super) fn next_role(&self) -> Option<Message> {
         let handles = &mut *lock(&self.handles);
+        if handles.usage.take_reopened() {
+            self.published.is_unused.store(false, Ordering::SeqCst);
+            return Some(Message::Fact(Fact::Reopened { group: *self.id() }));
+        }
         if let Some(options) = handles.next_options(self.settings.retires_on_leave) {
             self.published
                 .view
@@ -397,9 +400,11 @@ impl LocalMember {
         lock(&self.handles).adopt(access)
     }
 
-    /// Counts a clone of a live handle.
+    /// Counts a clone of a live handle, or a handle for the CLI.
     pub(crate) fn join(&self, access: Access) {
-        *lock(&self.handles).count(access) += 1;
+        let handles = &mut *lock(&self.handles);
+        handles.usage.reopen();
+        *handles.count(access) += 1;
     }
 
     pub(super) fn has_autopilot(&self) -> bool {

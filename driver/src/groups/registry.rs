@@ -127,7 +127,7 @@ impl Registry {
             let why = Some(Blocked::InUse(why));
             member.published.view.change(|view| Arc::make_mut(&mut view.status).blocked = why);
         }
-        let running = shared.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Running);
+        let running = self.is_running();
         let has_room = (groups.len() < limits::GROUPS || groups.contains_key(&id))
             && (!running || zone.is_some() || advertise(&groups, &member, shared).is_ok());
         if !has_room {
@@ -205,6 +205,11 @@ impl Registry {
         read(&mut lock(&self.stored))
     }
 
+    /// Returns true until the node begins to shut down.
+    pub(super) fn is_running(&self) -> bool {
+        self.shared.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Running)
+    }
+
     /// Returns true while the program is expected to open more groups after its start.
     pub(super) fn is_starting(&self) -> bool {
         self.age() < limits::OPEN_GRACE
@@ -274,8 +279,16 @@ fn adopt(
     access: Access,
     lock_type: TypeId,
 ) -> Option<Arc<LocalMember>> {
-    let member = groups.get(&id).filter(|member| member.adopt(access))?;
-    if (*member.machine_lock).type_id() != lock_type {
+    let member = groups.get(&id)?;
+    let has_other_type = (*member.machine_lock).type_id() != lock_type;
+    if has_other_type && member.is_released() {
+        member.require_leave();
+        return None;
+    }
+    if !member.adopt(access) {
+        return None;
+    }
+    if has_other_type {
         member.leave(access);
         panic!("this node has already joined group {id} with a state machine of a different type");
     }

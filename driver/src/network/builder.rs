@@ -311,6 +311,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// - A new group waits for a majority of the [seeds](Self::with_bootstrap). Give names or
     ///   addresses that outlive their hosts, without peer ids. If one name stands for all hosts and
     ///   lists only those that run, also set the [founders](Self::with_founders).
+    /// - A group or collection in memory outlasts its last handle if no other member takes over its
+    ///   writes. Delete it to free its memory.
     /// - A job queue enables sessions once it is in use and all members support them.
     /// - The indexes of a new group start at the time in microseconds. So versions, offsets and
     ///   fencing tokens keep rising even if all copies of its data were lost.

@@ -139,7 +139,9 @@ fn check_groups(registry: &Registry) -> Vec<String> {
     let shared = &registry.shared;
     // Read first, so that a group that is opened meanwhile is in one of the two lists.
     let unopened = registry.unopened();
-    let members = registry.members();
+    let mut members = registry.members();
+    // The program does not depend on a replica for which it has no handle.
+    members.retain(|member| !member.is_released());
     let used_dir = shared.data_dir.as_ref().filter(|dir| dir.was_used);
     let groups = Groups {
         open: members.iter().map(|member| read_group(&member.published)).collect(),

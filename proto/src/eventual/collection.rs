@@ -5,6 +5,7 @@ mod diagnostics;
 mod hand_over;
 mod invariants;
 mod pull;
+mod retention;
 mod unfinished;
 
 use alloc::{format, string::String, vec::Vec};
@@ -30,7 +31,10 @@ use crate::{
     admission::MemberRoom,
     ids::PeerId,
     limits,
-    support::fmt::Short,
+    support::{
+        fmt::Short,
+        retention::{Release, Retention},
+    },
     time::{Instant, earliest},
     wire::CloseCode,
 };
@@ -58,6 +62,7 @@ pub struct Collection {
     close_by: Option<Instant>,
     /// When it stops waiting for seeds.
     search_ends: Option<Instant>,
+    retention: Retention,
     /// The latest unresolved problem with a member.
     problem: Option<(PeerId, String)>,
     /// The memory that this node has left, if it has a limit.
@@ -90,6 +95,7 @@ impl Collection {
             on_disks: Vector::default(),
             close_by: None,
             search_ends: None,
+            retention: Retention::default(),
             problem: None,
             memory: None,
             neighbour_memory: NeighbourMemory::default(),
@@ -131,10 +137,14 @@ impl Collection {
             }
             (Input::Memory(room), _) => self.on_memory(room),
             (Input::Recycle(old), _) => self.replica.state.recycle(old),
+            (Input::Released, _) => self.on_released(cx),
+            (Input::Reopened, _) => self.on_reopened(),
             (Input::Close, _) => {
+                self.confirm_close(cx);
                 self.close_by.get_or_insert_with(|| cx.now() + limits::EVENTUAL_LINGER);
             }
             (Input::CloseWithin(time), _) => {
+                self.confirm_close(cx);
                 self.close_by = earliest([self.close_by, Some(cx.now() + time)]);
             }
             (Input::TrackPersisted(members), _) => {
@@ -259,14 +269,14 @@ impl Collection {
                 self.advance_join(cx);
             }
         }
+        // Before the flags are sent, which say whether this replica is leaving.
+        self.advance_release(cx);
         self.send(cx);
         self.pull(cx);
         let content = self.replica.state.content();
         self.neighbour_memory.update(content, &self.channels, &self.members, cx.now());
         self.channels.values_mut().for_each(|it| it.sender.count_into(&mut self.counters));
-        let closed = self.close_by.is_some_and(|by| {
-            by <= cx.now() || self.phase != Phase::Running || self.has_handed_over(cx)
-        });
+        let closed = self.retention.release == Release::None && self.is_handover_over(cx);
         if self.phase == Phase::Running {
             self.replica.persist(closed, cx);
         }

@@ -121,6 +121,13 @@ pub enum Input {
     /// A clone of the state that the host has replaced. The next writes reuse its memory.
     #[doc(hidden)]
     Recycle(State),
+    /// The last handle of a replica in memory was dropped. It runs on, and may report
+    /// [`Report::Dispensable`] (EVT-46).
+    #[doc(hidden)]
+    Released,
+    /// A released replica has a handle again.
+    #[doc(hidden)]
+    Reopened,
 }
 
 /// An output for one collection's handles or storage. The host processes them in order.
@@ -163,6 +170,9 @@ pub enum Report {
     },
     /// The replica has closed. This is its last report.
     Closed,
+    /// A released replica has nothing to keep, and closes at [`Input::Close`].
+    #[doc(hidden)]
+    Dispensable,
 }
 
 /// The state of a replica's replication and storage.

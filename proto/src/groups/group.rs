@@ -41,6 +41,7 @@ mod recovery;
 mod redundancy_checks;
 mod removals;
 mod repair;
+mod retention;
 mod schemas;
 mod session_state;
 mod steady;
@@ -247,6 +248,8 @@ impl Group {
             Fact::DataDeleted { .. } => self.reclaim.on_data_deleted(member),
             Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
             Fact::Salvage { request, .. } => Recovery::salvage(member, request, cx),
+            Fact::Released { .. } => self.on_released(),
+            Fact::Reopened { .. } => self.on_reopened(cx),
             Fact::Repair { .. } => self.repair.begin(member, &self.recovery, cx),
             _ => debug_assert!(false, "the groups core handles the other facts"),
         }
@@ -302,7 +305,13 @@ impl Group {
         self.member.announce(cx);
         self.member.note_write_time(cx);
         // Leaving waits for those outcomes, and must be last to act: nothing follows `Closed`.
+        let was_leaving = self.member.leaving.has_begun();
         self.advance_leave(cx);
+        self.advance_release(cx);
+        if was_leaving != self.member.leaving.has_begun() {
+            // GRP-147: a release has begun or cancelled a leave, each at most once. Every part has to see that.
+            return self.run_parts(cx);
+        }
         if !self.member.is_closed() {
             self.removals.settle(&self.member, cx);
             self.member.report_commit(cx);

@@ -39,6 +39,7 @@ use crate::{
     ids::{PeerId, RequestId},
     raft::{self, Kind, Lineage, LogIndex, Message, Origin, RaftCore, Role, Seat},
     rng::Rng,
+    support::retention::{Release, Retention},
     time::{Instant, earliest},
 };
 
@@ -64,6 +65,7 @@ pub(super) struct LocalMember {
     pub(super) snapshots: Snapshots,
     pub(super) faults: Faults,
     pub(super) leaving: Leaving,
+    pub(super) retention: Retention,
     /// GRP-82: true if this member stopped participating because its schema is incompatible.
     pub(super) withdrawn: bool,
     /// The abilities that a member needs to apply this replica's log (COL-12, COL-15, QUE-21).
@@ -94,6 +96,7 @@ impl LocalMember {
             snapshots: Snapshots::new(&config),
             faults: Faults::new(),
             leaving: Leaving::No,
+            retention: Retention::default(),
             withdrawn: false,
             required: Abilities::NONE,
             changes: Changes::BONDS | Changes::CLUSTER,
@@ -153,6 +156,7 @@ impl LocalMember {
             && !self.cluster.is_copy()
             && !self.cluster.gap_excludes_member
             && !self.leaving.has_begun()
+            && self.retention.release != Release::Writing
             && !self.operator.is_yielding()
             && self.replaced_by.is_none()
             && self.snapshots.is_idle()
@@ -358,8 +362,10 @@ impl LocalMember {
     }
 
     /// Updates whether new commands are rejected, and with which reason.
-    fn update_rejection(&mut self) {
-        let rejection = if self.leaving.has_begun() || self.withdrawn {
+    pub(super) fn update_rejection(&mut self) {
+        // `Closed` is final, and the leave of a released member may be cancelled.
+        let closes = self.leaving.has_begun() && self.retention.release == Release::None;
+        let rejection = if closes || self.withdrawn {
             Some(Rejection::Closed)
         } else if self.config.timing.check().is_err() {
             Some(Rejection::Timing)

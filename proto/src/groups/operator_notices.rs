@@ -66,7 +66,8 @@ pub enum Notice {
         /// The index of the last write that the group has kept.
         through: Index,
     },
-    /// This member had to close before a connected successor had taken over its vote.
+    /// This member had to close before a connected successor had taken over its vote. Or its last
+    /// handle was dropped, and no other member is known to keep the writes that it had in memory.
     HandoverFailed,
 }
 

@@ -292,6 +292,19 @@ pub enum Fact {
     LeaveWithin(Duration),
     /// The process is about to end. Every group closes in this step, and says so to its members.
     LeaveNow,
+    /// The last handle of a member in memory was dropped. The response is [`Report::Kept`] or
+    /// [`Report::Dispensable`] (GRP-147).
+    #[doc(hidden)]
+    Released {
+        /// The id of the group.
+        group: GroupId,
+    },
+    /// A released member has a handle again.
+    #[doc(hidden)]
+    Reopened {
+        /// The id of the group.
+        group: GroupId,
+    },
 }
 
 /// The content of a [`Fact::Deletion`]. Requests end with [`Output::Reply`](super::Output::Reply).
@@ -501,6 +514,25 @@ pub enum Report {
         peer: PeerId,
         /// The run to check.
         process: ProcessId,
+    },
+    /// A released member stays, because its replica may be the only one with the writes (GRP-147).
+    #[doc(hidden)]
+    Kept {
+        /// The id of the group.
+        group: GroupId,
+    },
+    /// A released member has nothing to keep, and closes at [`Input::Leave`](super::Input::Leave).
+    #[doc(hidden)]
+    Dispensable {
+        /// The id of the group.
+        group: GroupId,
+    },
+    /// This member closes, and no other is known to keep its writes. Needs
+    /// [`MemberOptions::reports_health`] (GRP-148).
+    #[doc(hidden)]
+    NotHandedOver {
+        /// The id of the group.
+        group: GroupId,
     },
 }
 

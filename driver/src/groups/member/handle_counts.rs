@@ -2,6 +2,8 @@
 
 use mosaik_proto::{groups::MemberOptions, internal::Housekeeping};
 
+use crate::sync::replica_use::{ReplicaUse, Unused};
+
 /// The access level of a handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
@@ -29,9 +31,16 @@ pub(crate) struct HandleCounts {
     pub(crate) retired: bool,
     /// Stays set after a non-voting writer is dropped, because its writes may still be queued.
     had_writer: bool,
+    /// True if a voting handle was opened since the core last got the role. It may have been dropped
+    /// already, with its writes still queued.
+    has_new_voter: bool,
     can_vote: bool,
     options: MemberOptions,
-    left: bool,
+    pub(crate) usage: ReplicaUse,
+    /// Set by `Group::leave`: the member leaves with its last handle, even if its writes are lost.
+    pub(crate) must_leave: bool,
+    /// Set once the core has kept the replica, which then votes whatever its handles are.
+    pub(crate) is_kept: bool,
 }
 
 impl HandleCounts {
@@ -47,10 +56,12 @@ impl HandleCounts {
 
     /// Counts a handle from a new `join`. Returns false if the member is leaving.
     pub(crate) const fn adopt(&mut self, access: Access) -> bool {
-        if self.left || self.retired {
+        if self.retired || !self.usage.reopen() {
             return false;
         }
         self.read_only = false;
+        self.must_leave = false;
+        self.has_new_voter |= matches!(access, Access::Vote);
         self.had_writer |= matches!(access, Access::Write);
         *self.count(access) += 1;
         true
@@ -67,6 +78,7 @@ impl HandleCounts {
     /// Whether the member may vote, if that changed. Initially it may not.
     pub(crate) fn next_vote(&mut self) -> Option<bool> {
         let can_vote = self.votes();
+        self.has_new_voter = false;
         (std::mem::replace(&mut self.can_vote, can_vote) != can_vote).then_some(can_vote)
     }
 
@@ -84,20 +96,26 @@ impl HandleCounts {
         (std::mem::replace(&mut self.options, options) != options).then_some(options)
     }
 
-    /// Returns true once, when the member has to leave.
-    pub(crate) fn next_leave(&mut self, has_queued_writes: impl FnOnce() -> bool) -> bool {
+    /// Returns each step towards leaving once.
+    pub(crate) fn next_leave(
+        &mut self,
+        is_durable: bool,
+        has_queued_writes: impl FnOnce() -> bool,
+    ) -> Option<Unused> {
         let unused = self.all() == 0 && self.retirements == 0 && self.deletions == 0;
-        let leaves = !self.left && (self.retired || unused && !has_queued_writes());
-        self.left |= leaves;
-        leaves
+        let may_stay = self.options.autopilot && !is_durable && !self.retired && !self.must_leave;
+        let is_due = self.retired || unused && !has_queued_writes();
+        if is_due { self.usage.next_unused(may_stay) } else { None }
     }
 
     const fn votes(&self) -> bool {
         if self.demotions > 0 || self.retired {
             false
+        } else if self.is_kept {
+            !self.read_only
         } else if self.all() == 0 {
             // A member without handles leaves in the role that it had.
-            self.can_vote
+            self.can_vote || self.has_new_voter && self.options.autopilot && !self.read_only
         } else {
             (self.voters > 0 || self.deletions > 0 && self.can_vote) && !self.read_only
         }

@@ -42,6 +42,8 @@ pub(crate) struct Published {
     pub(crate) outages: Outages,
     /// True if the state machine wants its upkeep to run when the member is online.
     pub(crate) upkeep_when_online: AtomicBool,
+    /// True while the node keeps the replica without a handle (GRP-147).
+    pub(crate) is_unused: AtomicBool,
     /// True if the last notice was that of an automatic recovery.
     pub(super) has_just_recovered: AtomicBool,
 }
@@ -59,6 +61,7 @@ impl Published {
             probes: Probes::default(),
             outages: Outages::default(),
             upkeep_when_online: AtomicBool::new(false),
+            is_unused: AtomicBool::new(false),
             has_just_recovered: AtomicBool::new(false),
         }
     }

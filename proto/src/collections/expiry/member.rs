@@ -24,6 +24,11 @@ pub trait Member {
 
     /// Returns true if this key times a delay, which nobody renews.
     fn is_delay(&self, key: &Blob) -> bool;
+
+    /// Returns true if the member runs without handles, which ends its own sessions (GRP-147).
+    fn is_unused(&self) -> bool {
+        false
+    }
 }
 
 /// A period that has ended, during which a member had no quorum.

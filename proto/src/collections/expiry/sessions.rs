@@ -94,7 +94,8 @@ impl Holders {
         for session in table.sessions() {
             self.next_check = Some(now + limits::MEMBER_PROBE);
             let local = online_as == Some(session.peer);
-            let responsible = if local { !session.is_derived_from(own) } else { leads };
+            let responsible =
+                if local { !session.is_derived_from(own) || member.is_unused() } else { leads };
             if !responsible {
                 continue;
             }

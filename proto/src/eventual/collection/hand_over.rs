@@ -1,14 +1,21 @@
 //! Passes the content of a closing replica on to the members that stay (EVT-22).
 
-use super::Collection;
+use super::{Collection, Phase};
 use crate::{
     eventual::{channel::Channel, context::Cx, events::Report, frames::Flags, vector::Vector},
     support::fmt::Short,
 };
 
 impl Collection {
+    /// Returns true if a handover has succeeded, cannot succeed, or has run out of time.
+    pub(super) fn is_handover_over(&self, cx: &Cx<'_>) -> bool {
+        self.close_by.is_some_and(|by| {
+            by <= cx.now() || self.phase != Phase::Running || self.has_handed_over(cx)
+        })
+    }
+
     /// Returns true if a closing replica has nothing left to wait for.
-    pub(super) fn has_handed_over(&self, cx: &Cx<'_>) -> bool {
+    fn has_handed_over(&self, cx: &Cx<'_>) -> bool {
         let seen = self.content().seen();
         let is_leaving = |channel: &&Channel| channel.says(Flags::LEAVING);
         // When all members leave together, those with storage take the writes of the others.
@@ -39,11 +46,15 @@ impl Collection {
             || searches && cx.shared.search.is_running(cx.now())
     }
 
+    /// Returns the writes that other members are known to keep.
+    pub(super) fn handed_over(&self) -> Vector {
+        let keepers = self.neighbours().filter(|it| it.stays() || it.says(Flags::DURABLE));
+        keepers.flat_map(|it| it.has.iter()).chain(self.on_disks.iter()).collect()
+    }
+
     /// Reports the writes that no other member is known to keep, if there are any.
     pub(super) fn report_not_handed_over(&self, cx: &mut Cx<'_>) {
-        let keepers = self.neighbours().filter(|it| it.stays() || it.says(Flags::DURABLE));
-        let kept: Vector =
-            keepers.flat_map(|it| it.has.iter()).chain(self.on_disks.iter()).collect();
+        let kept = self.handed_over();
         let writes = self.content().seen().ahead_of(&kept);
         if writes == 0 {
             return;

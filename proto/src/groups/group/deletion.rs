@@ -23,6 +23,7 @@ use crate::{
     ids::{PeerId, RequestId},
     limits,
     raft::{Lineage, RaftCore, Term},
+    support::retention::{Release, Retention},
     time::{Instant, UnixMillis, earliest},
 };
 
@@ -179,7 +180,9 @@ impl Deletion {
         let closes = self.served == Some(lineage)
             || !self.requests.is_empty()
             || !member.config.restartable
+            || member.retention.release != Release::None
             || member.leaving.has_begun();
+        member.retention = Retention::default();
         cx.shared.reports.push(Report::Deleted { group: member.config.id, tombstone, closes });
         cx.add_tombstones(&[tombstone]);
         for peer in member.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {

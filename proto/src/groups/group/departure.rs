@@ -12,13 +12,23 @@ use crate::{
     },
     limits,
     raft::{self, MIN_VOTERS_KEPT, Seat},
+    support::retention::Release,
     time::Instant,
 };
 
 impl Group {
+    /// Leaves the group, whatever happens to its data.
+    pub(in crate::groups) fn leave(&mut self, cx: &mut Cx<'_>) {
+        match core::mem::take(&mut self.member.retention).release {
+            Release::Dispensable => self.close(cx),
+            Release::HandingOver => self.member.update_rejection(),
+            Release::None | Release::Writing | Release::Idle => self.begin_leave(cx),
+        }
+    }
+
     /// GRP-24: starts a graceful leave. A durable voter without a durable successor normally stays
     /// listed, so that a group whose members all stop can restart with any quorum.
-    pub(in crate::groups) fn leave(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn begin_leave(&mut self, cx: &mut Cx<'_>) {
         let member = &mut self.member;
         if member.leaving.has_begun() {
             return;
@@ -64,8 +74,13 @@ impl Group {
                 Leaving::Until { since, end: limit.min(now + limits::MEETING), led, vote };
             return;
         }
+        if self.defer_close(cx) {
+            return;
+        }
         if heard.is_some() {
-            member.notice(Notice::HandoverFailed, cx);
+            self.member.notice(Notice::HandoverFailed, cx);
+        } else {
+            self.report_not_handed_over(cx);
         }
         self.close(cx);
     }
@@ -96,7 +111,12 @@ impl Group {
                 });
                 self.advance_leave(cx);
             }
-            Departure::Now => self.close(cx),
+            Departure::Now => {
+                if !self.defer_close(cx) {
+                    self.report_not_handed_over(cx);
+                    self.close(cx);
+                }
+            }
         }
     }
 

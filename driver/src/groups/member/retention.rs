@@ -1,0 +1,55 @@
+//! What happens to a member after its last handle (GRP-147, GRP-148).
+
+use std::sync::atomic::Ordering;
+
+use mosaik_proto::groups::{Fact, Input, Notice};
+
+use super::{LocalMember, outbox::Message};
+use crate::sync::{replica_use::Unused, watch::lock};
+
+impl LocalMember {
+    /// Returns the message that releases the member or makes it leave, if one is due.
+    pub(super) fn next_leave(&self) -> Option<Message> {
+        let queued = || self.callers.commands.has_waiting();
+        let next = lock(&self.handles).next_leave(self.settings.durable, queued)?;
+        Some(match next {
+            Unused::Release => Message::Fact(Fact::Released { group: *self.id() }),
+            Unused::Close => Message::Input(Input::Leave),
+        })
+    }
+
+    /// Returns true if the member has no handles, and the core decides whether it stays.
+    pub(crate) fn is_released(&self) -> bool {
+        lock(&self.handles).usage.is_released()
+    }
+
+    /// Makes the member leave with its last handle, even if it has the only replica.
+    pub(in crate::groups) fn require_leave(&self) {
+        self.change_handles(|handles| handles.must_leave = true);
+    }
+
+    pub(in crate::groups) fn on_kept(&self) {
+        self.published.is_unused.store(true, Ordering::SeqCst);
+        if !self.change_handles(|handles| std::mem::replace(&mut handles.is_kept, true)) {
+            tracing::info!(
+                group = %self.settings.title(),
+                "the last handle was dropped, and no other member has taken over the writes; this node \
+                 keeps them in memory until the group is deleted"
+            );
+        }
+    }
+
+    pub(in crate::groups) fn on_dispensable(&self) {
+        self.change_handles(|handles| handles.usage.on_dispensable());
+    }
+
+    pub(in crate::groups) fn on_not_handed_over(&self) {
+        tracing::warn!(
+            group = %self.settings.title(),
+            "left a group that has no data directory, and no other member has taken over its writes; \
+             unless one has them, they are lost. Keep a handle, or use `with_data_dir`. With \
+             `with_autopilot`, dropping a handle keeps the writes. Delete what is no longer needed"
+        );
+        self.published.notices.send(Notice::HandoverFailed);
+    }
+}
