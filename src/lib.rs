@@ -64,10 +64,10 @@
 //! | `upnp` | port mapping by UPnP |
 //! | `tdx`, `libtdx-attest` | Intel TDX attestation, optionally through Intel's library |
 
+#[doc(hidden)]
+pub mod __private;
 mod collection_traits;
 mod function_traits;
-#[doc(hidden)]
-pub mod internal;
 #[cfg(any(doc, doctest))]
 pub mod manual;
 mod stream_traits;
@@ -83,6 +83,9 @@ pub mod driver {
     // The operator's commands are built on the driver, so only this crate can give them this path.
     #[doc(hidden)]
     pub use mosaik_operator::internal as operator;
+
+    #[allow(hidden_glob_reexports, reason = "keeps the driver's module out of glob imports")]
+    mod internal {}
 }
 /// The protocol cores without I/O.
 pub use mosaik_proto as proto;
@@ -345,7 +348,7 @@ pub mod declare {
 #[macro_export]
 macro_rules! id {
     ($($t:tt)*) => {
-        $crate::internal::__unique_id_impl!(@$crate; $($t)*)
+        $crate::__private::__unique_id_impl!(@$crate; $($t)*)
     };
 }
 
@@ -358,7 +361,7 @@ macro_rules! id {
 #[macro_export]
 macro_rules! unique_id {
     ($($t:tt)*) => {
-        $crate::internal::__unique_id_impl!(@$crate; $($t)*)
+        $crate::__private::__unique_id_impl!(@$crate; $($t)*)
     };
 }
 
@@ -421,7 +424,7 @@ macro_rules! unique_id {
 #[macro_export]
 macro_rules! stream {
     ($($t:tt)*) => {
-        $crate::internal::__stream_impl! { @$crate; $($t)* }
+        $crate::__private::__stream_impl! { @$crate; $($t)* }
     };
 }
 
@@ -463,7 +466,7 @@ macro_rules! stream {
 #[macro_export]
 macro_rules! function {
     ($($t:tt)*) => {
-        $crate::internal::__function_impl! { @$crate; $($t)* }
+        $crate::__private::__function_impl! { @$crate; $($t)* }
     };
 }
 
@@ -501,6 +504,6 @@ macro_rules! function {
 #[macro_export]
 macro_rules! collection {
     ($($t:tt)*) => {
-        $crate::internal::__collection_impl! { @$crate; $($t)* }
+        $crate::__private::__collection_impl! { @$crate; $($t)* }
     };
 }

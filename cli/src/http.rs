@@ -19,7 +19,7 @@ use std::{
 };
 
 use clap::Args;
-use mosaik::{Network, driver::internal::NetworkDraining, json::Client};
+use mosaik::{__private::driver::NetworkDraining, Network, json::Client};
 use tokio::net::TcpListener;
 
 use self::{routes::Routes, server::Server, token::Token};

@@ -12,9 +12,9 @@ use std::{
 
 use clap::{ArgAction, Args, builder::BoolishValueParser};
 use mosaik::{
+    __private::driver::NetworkExt as _,
     Dht, Network, NetworkBuilder, PeerId, Tag,
     discovery::{EndpointAddr, Event, RecvError},
-    driver::internal::NetworkExt as _,
     inspect::Inspection,
     network::{Error as StartError, RelayMode},
     proto::internal::address::Address,

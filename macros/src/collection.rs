@@ -152,9 +152,9 @@ fn implementation(
     let resolved = match id {
         Id::Text(text) => {
             let id = facade.unique_id(id_of(text));
-            quote!((#id, #facade::internal::resolve(#config, #text).1))
+            quote!((#id, #facade::__private::resolve(#config, #text).1))
         }
-        Id::Expr(expr) => quote!(#facade::internal::resolve(#config, #expr)),
+        Id::Expr(expr) => quote!(#facade::__private::resolve(#config, #expr)),
     };
     // The locals are hygienic: expressions of the caller cannot see them.
     let network = Ident::new("network", Span::mixed_site());
@@ -172,7 +172,7 @@ fn implementation(
         impl #parameters #head #name #arguments #where_clause {
             #handle
 
-            #visibility fn #word(#network: &#facade::internal::NetworkHandle) -> #result {
+            #visibility fn #word(#network: &#facade::__private::NetworkHandle) -> #result {
                 let #config = #facade::collections::CollectionConfig::default();
                 let (#store, #config) = #resolved;
                 #(let #config = #settings;)*

@@ -65,7 +65,7 @@ pub(crate) fn online_constructor(
         ["network", "made", "online"].map(|it| Ident::new(it, Span::mixed_site()));
     quote! {
         fn #name(
-            #network: &#facade::internal::NetworkHandle,
+            #network: &#facade::__private::NetworkHandle,
         ) -> impl ::core::future::Future<Output = #handle>
             + ::core::marker::Send + ::core::marker::Sync + 'static
         {
@@ -125,7 +125,7 @@ fn implementation(
         impl #parameters #facade::streams::#contract for #name #arguments #where_clause {
             type #handle = #facade::streams::#handle<#datum>;
 
-            fn #open(#network: &#facade::internal::NetworkHandle) -> Self::#handle {
+            fn #open(#network: &#facade::__private::NetworkHandle) -> Self::#handle {
                 #warnings
                 #build
             }
@@ -153,7 +153,7 @@ fn worker(
         impl #parameters #facade::streams::StreamWorker for #name #arguments #where_clause {
             type Worker = #facade::streams::Worker<#datum>;
 
-            fn worker(#network: &#facade::internal::NetworkHandle, #shared: &str) -> Self::Worker {
+            fn worker(#network: &#facade::__private::NetworkHandle, #shared: &str) -> Self::Worker {
                 #builder.shared(#shared).build()
             }
         }
@@ -209,7 +209,7 @@ mod tests {
             impl ::mosaik::streams::StreamProducer for Ticks {
                 type Producer = ::mosaik::streams::Producer<u64>;
 
-                fn producer(network: &::mosaik::internal::NetworkHandle) -> Self::Producer {
+                fn producer(network: &::mosaik::__private::NetworkHandle) -> Self::Producer {
                     match network.streams().producer::<u64>()
                         .with_stream_id(ID)
                         .require(demand)
@@ -223,7 +223,7 @@ mod tests {
                 }
 
                 fn online_producer(
-                    network: &::mosaik::internal::NetworkHandle,
+                    network: &::mosaik::__private::NetworkHandle,
                 ) -> impl ::core::future::Future<Output = Self::Producer>
                     + ::core::marker::Send
                     + ::core::marker::Sync
@@ -240,12 +240,12 @@ mod tests {
             impl ::mosaik::streams::StreamConsumer for Ticks {
                 type Consumer = ::mosaik::streams::Consumer<u64>;
 
-                fn consumer(network: &::mosaik::internal::NetworkHandle) -> Self::Consumer {
+                fn consumer(network: &::mosaik::__private::NetworkHandle) -> Self::Consumer {
                     network.streams().consumer::<u64>().with_stream_id(ID).with_backoff(policy).build()
                 }
 
                 fn online_consumer(
-                    network: &::mosaik::internal::NetworkHandle,
+                    network: &::mosaik::__private::NetworkHandle,
                 ) -> impl ::core::future::Future<Output = Self::Consumer>
                     + ::core::marker::Send
                     + ::core::marker::Sync
@@ -269,7 +269,7 @@ mod tests {
             impl ::mosaik::streams::StreamWorker for Ticks {
                 type Worker = ::mosaik::streams::Worker<u64>;
 
-                fn worker(network: &::mosaik::internal::NetworkHandle, name: &str) -> Self::Worker {
+                fn worker(network: &::mosaik::__private::NetworkHandle, name: &str) -> Self::Worker {
                     network.streams().consumer::<u64>().with_stream_id(ID).with_backoff(policy)
                         .shared(name)
                         .build()

@@ -204,10 +204,10 @@ pub(crate) fn expand(facade: &CratePath, declared: &Function) -> TokenStream {
 fn definition(facade: &CratePath, declared: &Function) -> TokenStream {
     let Function { request, result, error, id, .. } = declared;
     let id = match id {
-        Some(Id::Text(text)) => quote!(#facade::internal::declare(#text)),
-        Some(Id::Expr(expr)) => quote!(#facade::internal::declare(#expr)),
+        Some(Id::Text(text)) => quote!(#facade::__private::declare(#text)),
+        Some(Id::Expr(expr)) => quote!(#facade::__private::declare(#expr)),
         None => quote! {
-            #facade::internal::id_of_types(&[
+            #facade::__private::id_of_types(&[
                 ::core::any::type_name::<Self>(),
                 ::core::any::type_name::<#request>(),
                 ::core::any::type_name::<#result>(),
@@ -245,7 +245,7 @@ fn handler(facade: &CratePath, declared: &Function) -> TokenStream {
             type Err = #error;
 
             fn handler_builder(
-                #network: &#facade::internal::NetworkHandle,
+                #network: &#facade::__private::NetworkHandle,
             ) -> #facade::functions::handler::Builder<'_, #request, #result, #error> {
                 #warnings
                 #network.functions().handler_of(#definition) #(#calls)*
@@ -271,7 +271,7 @@ fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
         impl #parameters #facade::functions::FunctionCaller for #name #arguments #where_clause {
             type Caller = #facade::functions::Caller<#request, #result, #error>;
 
-            fn caller(#network: &#facade::internal::NetworkHandle) -> Self::Caller {
+            fn caller(#network: &#facade::__private::NetworkHandle) -> Self::Caller {
                 #warnings
                 #network.functions().caller_of(#definition) #(#calls)* .build()
             }

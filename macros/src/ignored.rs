@@ -18,7 +18,7 @@ pub(crate) fn warning(facade: &CratePath, name: &Ident, side: &str, key: &Ident)
         {
             #[deprecated(note = #text)]
             const IGNORED_REQUIREMENT: &str = #text;
-            #facade::internal::warn(IGNORED_REQUIREMENT);
+            #facade::__private::warn(IGNORED_REQUIREMENT);
         }
     }
 }

@@ -15,7 +15,7 @@
 //! Generated code uses these items of `mosaik`: `UniqueId::from_bytes`; in `streams`, the traits
 //! `StreamProducer`, `StreamConsumer` and `StreamWorker`, the handles `Producer`, `Consumer` and
 //! `Worker`, and `producer::BuilderError`; in `collections`, the traits `CollectionReader`,
-//! `CollectionWriter` and `CollectionFromDef`, and `CollectionConfig`; and the module `internal`. It
+//! `CollectionWriter` and `CollectionFromDef`, and `CollectionConfig`; and the module `__private`. It
 //! does not depend on the caller's prelude or edition.
 
 mod collection;

@@ -4,6 +4,7 @@ mod collections;
 mod function_faults;
 mod function_streams;
 mod functions;
+mod glob_imports;
 mod ids;
 mod ignored_guards;
 mod node_defaults;

@@ -15,7 +15,7 @@ use futures::FutureExt as _;
 use hyper::{StatusCode, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use mosaik::{
-    driver::internal::descriptors::Share,
+    __private::driver::descriptors::Share,
     json::{Error, ErrorKind},
 };
 use tokio::{

@@ -17,8 +17,8 @@ const AUTO: [&str; 2] = ["Send", "Sync"];
 const UNSEEN: [&str; 2] = ["Drop", "StructuralPartialEq"];
 /// Items that are public for tests of this project only.
 const FOR_TESTS: [&str; 2] = ["mosaik::proto::mutant", "mosaik_proto::mutant"];
-/// The module in which a crate has what only the other crates of the workspace may use.
-const INTERNAL: &str = "internal";
+/// The modules in which a crate has what only macros and the other crates of the workspace may use.
+const INTERNAL: [&str; 2] = ["internal", "__private"];
 
 /// The JSON of rustdoc for each crate, by the crate's name. It includes hidden items.
 pub(super) struct Docs(BTreeMap<String, Crate>);
@@ -74,7 +74,7 @@ impl Docs {
             let above = [above, vec![id]].concat();
             for (name, item) in self.children(module) {
                 let place = format!("{place}::{name}");
-                if name == INTERNAL || FOR_TESTS.contains(&&*place) {
+                if INTERNAL.contains(&&*name) || FOR_TESTS.contains(&&*place) {
                     continue;
                 }
                 let first = item.is_some_and(|item| seen.insert(item.identity()));
