@@ -14,6 +14,7 @@ mod seed_lists;
 mod simulated_failures;
 mod simulated_files;
 mod simulated_tokio;
+mod spawned_calls;
 mod stream_macro;
 mod test_scopes;
 mod ticket_clocks;

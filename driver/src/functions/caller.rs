@@ -93,7 +93,7 @@ pub struct Caller<Req, Res, E = ()> {
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
-/// Keeps a caller registered with the core until its handles and all its streams are dropped.
+/// Keeps a caller registered with the core until its handles and all its calls are dropped.
 #[derive(Debug)]
 pub(super) struct Registration {
     pub(super) id: CallerId,
@@ -142,6 +142,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// retried on another handler, so **the function may run more than once**. Use
     /// [`call_once`](Self::call_once) if it is not idempotent.
     ///
+    /// The future does not borrow the caller, so it can be spawned, and may outlive the caller.
+    ///
     /// # Cancel safety
     /// Dropping the future cancels the call. The function stops at its next `await`, but may
     /// already have run in part or completely.
@@ -166,7 +168,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     pub fn call(
         &self,
         request: Req,
-    ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, Req, Res, E> {
+    ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<Req, Res, E> {
         self.call_with_timeout(request, self.timeout.unwrap_or(TIMEOUT))
     }
 
@@ -179,7 +181,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         request: Req,
         timeout: Duration,
-    ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, Req, Res, E> {
+    ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<Req, Res, E> {
         let terms = Terms { timeout, hedge: self.hedge, ..self.terms(Form::PLAIN) };
         self.begin(&request, terms, None)
     }
@@ -228,7 +230,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         key: K,
         request: Req,
-    ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, K, Req, Res, E> {
+    ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + 'static + use<K, Req, Res, E>
+    {
         self.begin(&request, self.terms(Form::PLAIN), Some(key.into()))
     }
 
@@ -240,7 +243,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     pub fn call_all(
         &self,
         request: &Req,
-    ) -> impl Stream<Item = (PeerId, Result<Res, CallError<E>>)> + Send + use<'_, Req, Res, E> {
+    ) -> impl Stream<Item = (PeerId, Result<Res, CallError<E>>)> + Send + use<Req, Res, E> {
         let mut all: FuturesUnordered<_> = self
             .handlers()
             .iter()
@@ -251,7 +254,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
                 async move { (peer, result.await) }
             })
             .collect();
-        let budget = &self.open.registry.shared.budget;
+        let budget = Arc::clone(&self.open.registry.shared.budget);
         stream::poll_fn(move |cx| {
             // Without handlers the stream ends at once, and the application may try again.
             if all.is_empty() {
@@ -288,16 +291,18 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         request: &Req,
         terms: Terms,
         key: Option<Digest>,
-    ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, Req, Res, E> {
+    ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<Req, Res, E> {
         let argument = self.encode_request(request);
+        let open = Arc::clone(&self.open);
+        let state = Arc::clone(&self.state);
         async move {
-            let registry = &self.open.registry;
+            let registry = &open.registry;
             if argument.is_err() {
                 registry.shared.budget.proceed().await;
             }
             registry.shared.budget.proceed_if_stopping().await;
             let call = registry.next_call_id();
-            let pending = registry.call(call, &self.state, argument?, terms, key);
+            let pending = registry.call(call, &state, argument?, terms, key);
             let guard = CancelGuard { call, pending: &pending, registry };
             let result = poll_fn(|cx| guard.pending.poll(cx)).await;
             // The call is complete, so there is nothing to cancel.

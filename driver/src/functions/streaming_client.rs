@@ -66,8 +66,15 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// # Errors
     /// As for [`call`](Self::call). A request that cannot be encoded aborts the upload with
     /// [`CallError::Transport`], because the function may have read earlier ones.
-    pub async fn upload(
+    pub fn upload<S: Stream<Item = Req> + Send>(
         &self,
+        requests: S,
+    ) -> impl Future<Output = Result<Res, CallError<E>>> + use<S, Req, Res, E> {
+        self.clone().run_upload(requests)
+    }
+
+    async fn run_upload(
+        self,
         requests: impl Stream<Item = Req> + Send,
     ) -> Result<Res, CallError<E>> {
         self.open.registry.shared.budget.proceed_if_stopping().await;
