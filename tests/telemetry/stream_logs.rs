@@ -56,5 +56,6 @@ async fn blocked_sends_and_undecodable_items_are_logged_once() -> anyhow::Result
     assert!(soon(reader).await?.is_none());
     assert!(soon(lone).await?.is_err() && soon(deaf).await?.is_err());
     assert_eq!(lines("send is blocked"), 3, "each once");
+    assert_eq!(lines("WARN mosaik_driver::streams::stall_log"), 2, "backpressure is no fault");
     Ok(())
 }

@@ -85,14 +85,18 @@ impl Watch {
         }
         match cause {
             Cause::NoConsumers if has_own(stream) => {
-                tracing::info!(
+                tracing::warn!(
                     %stream,
                     "send is blocked: no other node consumes the stream, and consumers on this \
                      node receive it only if they are built with `with_own(true)`"
                 );
             }
             Cause::NoConsumers => {
-                tracing::info!(%stream, "send is blocked: the stream has no consumers yet");
+                tracing::warn!(
+                    %stream,
+                    "send is blocked: the stream has no consumers yet; if this task creates the \
+                     consumer, do that before it awaits `send`"
+                );
             }
             Cause::Condition => {
                 let consumers = consumers.len();
