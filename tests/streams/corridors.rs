@@ -522,3 +522,65 @@ fn cor_03_a_closed_input_returns_its_unread_items() {
     pipeline.add_stage("redacted");
     pipeline.assert_received(0..20);
 }
+
+/// Runs the last stage until it gets item 3, and returns its handles.
+async fn forward_until_3(network: &Network, corridor: &Corridor) -> (Consumer<u32>, Producer<u32>) {
+    let (mut input, output) =
+        network.streams().corridor_stage(corridor, "trimmed").expect("a stage");
+    while let Some(item) = input.next().await.filter(|item| *item != 3) {
+        output.send(item).await.expect("accepted");
+    }
+    (input, output)
+}
+
+#[test]
+fn cor_07_an_item_on_which_a_stage_always_fails_is_given_up_and_counted() {
+    let corridor = records().with_max_deliveries(3);
+    let mut pipeline = Pipeline::new(1, corridor.clone());
+    pipeline.add_stage("redacted");
+    let (_, node) = member(&mut pipeline.sim);
+    // More than the window of the first stage.
+    pipeline.send(0..300);
+    for _ in 0..3 {
+        pipeline.sim.wait(forward_until_3(&node, &corridor));
+    }
+    pipeline.add_stage("trimmed");
+    let mut items = pipeline.received();
+    items.sort_unstable();
+    assert_eq!(items, Vec::from_iter((0..3).chain(4..300)));
+    assert_eq!(pipeline.sink.missed(), 1);
+    pipeline.sim.wait(pipeline.source.flush()).expect("nothing is left");
+}
+
+#[test]
+fn cor_07_an_item_that_always_crashes_a_stage_is_given_up() {
+    let corridor = records().with_max_deliveries(3);
+    let mut pipeline = Pipeline::new(1, corridor.clone());
+    pipeline.add_stage("redacted");
+    pipeline.send(0..10);
+    let (host, _) = member(&mut pipeline.sim);
+    let survives = (0..10).any(|_| {
+        let node = restart(&mut pipeline.sim, host);
+        let stage = pipeline.sim.within(40 * SECOND, forward_until_3(&node, &corridor));
+        pipeline.sim.crash(host);
+        stage.is_none()
+    });
+    assert!(survives);
+    assert_eq!(BTreeSet::from_iter(pipeline.received()), (0..3).chain(4..10).collect());
+}
+
+#[test]
+fn cor_07_only_the_stage_that_hangs_misses_its_deadline() {
+    let corridor = records().with_ack_timeout(SECOND).with_max_deliveries(2);
+    let mut pipeline = Pipeline::new(1, corridor.clone());
+    pipeline.add_stage("redacted");
+    let (_, node) = member(&mut pipeline.sim);
+    pipeline.send(0..10);
+    let _hung = pipeline.sim.wait(forward_until_3(&node, &corridor));
+    pipeline.sim.pass(10 * SECOND);
+    pipeline.add_stage("trimmed");
+    let mut items = pipeline.received();
+    items.sort_unstable();
+    assert_eq!(items, Vec::from_iter(0..10));
+    assert_eq!(pipeline.sink.missed(), 0);
+}

@@ -10,7 +10,7 @@ mod losses;
 mod stage;
 pub(super) mod stage_inputs;
 
-use std::{any::type_name, sync::Arc};
+use std::{any::type_name, sync::Arc, time::Duration};
 
 use mosaik_proto::{ids::StreamId, limits, tickets::Zone};
 
@@ -67,6 +67,8 @@ pub struct Corridor {
     name: Option<String>,
     /// The name of each stream, and its id before it is placed in the zone. There are at least two.
     streams: Vec<(String, StreamId)>,
+    max_deliveries: Option<u32>,
+    ack_timeout: Option<Duration>,
 }
 
 impl Corridor {
@@ -87,7 +89,13 @@ impl Corridor {
         for (stream, id) in &mut streams {
             *id = corridor.derive(stream);
         }
-        Ok(Self { zone: zone.clone(), name: Some(name), streams })
+        Ok(Self {
+            zone: zone.clone(),
+            name: Some(name),
+            streams,
+            max_deliveries: None,
+            ack_timeout: None,
+        })
     }
 
     /// Defines a corridor whose stages are plain consumers: each instance gets every item, and loses
@@ -104,7 +112,40 @@ impl Corridor {
         names: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Self, CorridorError> {
         let streams = chain(names.into_iter().map(Into::into).collect())?;
-        Ok(Self { zone: zone.clone(), name: None, streams })
+        Ok(Self {
+            zone: zone.clone(),
+            name: None,
+            streams,
+            max_deliveries: None,
+            ack_timeout: None,
+        })
+    }
+
+    /// Gives up an item on which one stage has failed this many times. Default: no limit, so an
+    /// item that always fails holds up the corridor.
+    ///
+    /// A stage fails if it drops the job, or its consumer while that has the item, or misses the
+    /// [deadline](Self::with_ack_timeout). Crashes count as for [any
+    /// worker](super::producer::Builder::with_max_deliveries). Later items can overtake a failed
+    /// one. An item that is given up is a dead letter of the previous stage or the source, and
+    /// counts in each sink's [`missed`](Consumer::missed).
+    ///
+    /// Set it on the source and all stages. It does not change the corridor's identity.
+    #[must_use]
+    pub const fn with_max_deliveries(mut self, deliveries: u32) -> Self {
+        self.max_deliveries = Some(deliveries);
+        self
+    }
+
+    /// Sets the time that a stage has for one item. After that, the delivery has failed, and the
+    /// item goes to another instance if there is one. The stage is not interrupted. Default: none.
+    ///
+    /// The time includes a `send` that waits for room, but not the results' way to the sink. It
+    /// applies to the stages that are opened with this value, so each can have its own.
+    #[must_use]
+    pub const fn with_ack_timeout(mut self, timeout: Duration) -> Self {
+        self.ack_timeout = Some(timeout);
+        self
     }
 
     const fn is_named(&self) -> bool {
@@ -305,8 +346,11 @@ impl Streams {
         at: usize,
     ) -> ProducerBuilder<'_, D> {
         let hop = Hop { streams: self.clone(), corridor: corridor.clone(), at };
-        let builder =
+        let mut builder =
             self.producer().with_stream_id(corridor.streams[at].1).in_zone(&corridor.zone);
+        if let Some(deliveries) = corridor.max_deliveries {
+            builder = builder.with_max_deliveries(deliveries);
+        }
         builder
             .disconnect_lagging(!corridor.is_named())
             .on_open(move |state| hop.on_producer(state))
@@ -337,10 +381,12 @@ impl Streams {
         let builder = self.corridor_consumer(corridor, at - 1);
         let (input, stage) = match completion {
             Some(completion) => {
-                let inputs = Arc::new(StageInputs::new(Arc::clone(output.state())));
+                let has_limit = corridor.max_deliveries.is_some();
+                let inputs = Arc::new(StageInputs::new(Arc::clone(output.state()), has_limit));
                 let stage = Stage::new(Arc::clone(&inputs), completion, Box::new(output.clone()));
                 let group = STAGE_GROUP.to_owned();
-                let worker = WorkerConfig { group, ack_timeout: None, stage: Some(inputs) };
+                let ack_timeout = corridor.ack_timeout;
+                let worker = WorkerConfig { group, ack_timeout, stage: Some(inputs) };
                 let builder = builder.with_window(stage::WINDOW, limits::WINDOW_BYTES);
                 (builder.open(Some(worker)), Some(stage))
             }

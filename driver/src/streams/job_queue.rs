@@ -106,6 +106,10 @@ impl JobQueue {
         self.config.stage.as_deref()
     }
 
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.arrived.lock().extra.stopped
+    }
+
     /// Splits a batch into jobs and queues them, so that each can be acknowledged separately.
     pub(crate) fn put(&self, jobs: &Jobs, peer: PeerId) {
         let Jobs { subscription, incarnation, first, deliveries, .. } = *jobs;
@@ -145,6 +149,8 @@ impl JobQueue {
             if stage.start(*claim, *peer) {
                 return next;
             }
+            self.lift_deadline(*claim);
+            notify_loop();
         }
     }
 
@@ -189,6 +195,13 @@ impl JobQueue {
         running || self.config.ack_timeout.is_none()
     }
 
+    /// COR-07: a processed input waits for the sink, which may take any time.
+    fn lift_deadline(&self, claim: Claim) {
+        if self.config.ack_timeout.is_some() {
+            self.extend(claim, Duration::MAX);
+        }
+    }
+
     /// Applies a new status of a job. Returns `false` if this worker no longer has the job.
     pub(crate) fn set_status(&self, claim: Claim, status: JobStatus) -> bool {
         let mut arrived = self.arrived.lock();
@@ -224,7 +237,7 @@ impl JobQueue {
     /// Records that the application is done with a job. A stage confirms it later.
     pub(crate) fn finish(&self, claim: Claim, done: bool) {
         match self.stage() {
-            Some(stage) if stage.finish(claim, done) => {}
+            Some(stage) if stage.finish(claim, done) => self.lift_deadline(claim),
             Some(_) => self.settle(claim, false),
             None => self.settle(claim, done),
         }

@@ -43,7 +43,13 @@ impl CurrentJob {
     /// Returns the current job to its producer, because the consumer is dropped.
     pub(super) fn abandon(&mut self, state: &ConsumerState) {
         if let Some(((claim, _), stage)) = self.0.take().zip(state.stage()) {
-            state.job_queue().give_back(claim);
+            let jobs = state.job_queue();
+            // COR-07: a failure costs the job its place in the order, which only a limit justifies.
+            if stage.has_delivery_limit && !jobs.is_stopped() {
+                jobs.settle(claim, false);
+            } else {
+                jobs.give_back(claim);
+            }
             stage.finish(claim, false);
         }
     }

@@ -14,6 +14,7 @@ use crate::{streams::producer::shared_state::ProducerState, sync::watch::lock};
 pub(crate) struct StageInputs {
     pub(super) output: Arc<ProducerState>,
     pub(super) state: Mutex<State>,
+    pub(crate) has_delivery_limit: bool,
 }
 
 #[derive(Debug, Default)]
@@ -28,8 +29,8 @@ pub(super) struct State {
 }
 
 impl StageInputs {
-    pub(super) fn new(output: Arc<ProducerState>) -> Self {
-        Self { output, state: Mutex::default() }
+    pub(super) fn new(output: Arc<ProducerState>, has_delivery_limit: bool) -> Self {
+        Self { output, state: Mutex::default(), has_delivery_limit }
     }
 
     /// Records that the application takes an input. Returns `false` if it has processed that input
