@@ -13,6 +13,7 @@ mod secret_files;
 mod seed_lists;
 mod simulated_failures;
 mod simulated_files;
+mod simulated_reports;
 mod simulated_tokio;
 mod spawned_calls;
 mod stream_macro;

@@ -17,8 +17,11 @@ mosaik_testkit::before_main!({
     if !mosaik_testkit::alone::is_child() {
         let record = fmt::layer().with_ansi(false).with_writer(|| Recorder);
         let print = fmt::layer().with_writer(io::stderr);
+        // The simulator's span would be formatted at every poll.
+        let recorded =
+            Targets::new().with_default(Level::WARN).with_target("mosaik_sim", LevelFilter::OFF);
         tracing_subscriber::registry()
-            .with(record.with_filter(LevelFilter::WARN))
+            .with(record.with_filter(recorded))
             .with(print.with_filter(Targets::new().with_target("mosaik", level())))
             .init();
     }

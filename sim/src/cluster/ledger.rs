@@ -7,6 +7,11 @@ mod wrong_read;
 use std::{collections::BTreeMap, fmt};
 
 use mosaik_collections::Error;
+use mosaik_driver::{
+    Datum,
+    groups::{CallError, CommandError, StateMachine},
+};
+use mosaik_json::ErrorKind;
 use mosaik_proto::{
     groups::Rejection,
     internal::sorted::{SortedMap, SortedSet},
@@ -171,6 +176,44 @@ impl<T, I> From<&Result<T, Error<I>>> for Outcome {
             ) => Self::Unknown,
             Err(Error::Refused(_, Rejection::DiskFull)) => Self::DiskFull,
             Err(_) => Self::Refused,
+        }
+    }
+}
+
+impl<T, M: StateMachine> From<&Result<T, CommandError<M>>> for Outcome {
+    fn from(result: &Result<T, CommandError<M>>) -> Self {
+        result.as_ref().map_or_else(Self::of_failed_command, |_| Self::Acknowledged)
+    }
+}
+
+impl<T, M: StateMachine, A: Datum> From<&Result<T, CallError<M, A>>> for Outcome {
+    fn from(result: &Result<T, CallError<M, A>>) -> Self {
+        match result {
+            Ok(_) => Self::Acknowledged,
+            Err(CallError::Command(error)) => Self::of_failed_command(error),
+            // The missing response may have been a refusal.
+            Err(_) => Self::Unknown,
+        }
+    }
+}
+
+impl<T> From<&Result<T, mosaik_json::Error>> for Outcome {
+    fn from(result: &Result<T, mosaik_json::Error>) -> Self {
+        let Err(error) = result else { return Self::Acknowledged };
+        match error.kind() {
+            ErrorKind::UnknownOutcome => Self::Unknown,
+            _ if error.message().contains(&Rejection::DiskFull.to_string()) => Self::DiskFull,
+            _ => Self::Refused,
+        }
+    }
+}
+
+impl Outcome {
+    const fn of_failed_command<M: StateMachine>(error: &CommandError<M>) -> Self {
+        match error {
+            CommandError::Rejected(_, Rejection::DiskFull) => Self::DiskFull,
+            _ if error.is_certain() => Self::Refused,
+            _ => Self::Unknown,
         }
     }
 }

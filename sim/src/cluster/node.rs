@@ -280,7 +280,8 @@ impl Write {
         self.id
     }
 
-    /// Records the outcome, such as `&map.insert(..).await`. `Ok` counts as acknowledged, so pass
+    /// Records the outcome, such as `&map.insert(..).await`, `&group.execute(..).await` or the
+    /// result of a JSON client. `Ok` counts as acknowledged, which that of `feed` is not. Pass
     /// [`Outcome::Refused`] for a conditional write that did not match.
     pub fn finish(self, outcome: impl Into<Outcome>) {
         let outcome = outcome.into();

@@ -90,8 +90,15 @@ impl Host {
                 CURRENT.set(self.0.take());
             }
         }
+        let _span = host.as_ref().map(Self::enter_span);
         let _leave = Leave(CURRENT.replace(host));
         task()
+    }
+
+    /// Adds the host and the virtual time to log lines. The span has the highest level, so that a
+    /// subscriber that shows only warnings keeps it.
+    fn enter_span(&self) -> tracing::span::EnteredSpan {
+        tracing::error_span!("sim", host = %self.id, time = ?self.world_now()).entered()
     }
 
     /// The number of the host.

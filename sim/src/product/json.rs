@@ -7,8 +7,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{TryStreamExt, future::join};
 use mosaik_collections::{Log, Map};
-use mosaik_json::{Api, Audience, Client, Error, ErrorKind, Resource};
-use mosaik_proto::{groups::Rejection, rng::Rng};
+use mosaik_json::{Api, Audience, Client, Error, Resource};
+use mosaik_proto::rng::Rng;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -253,13 +253,10 @@ pub(super) fn client(node: &Node) -> Client {
 
 /// Notes the error of a write, and returns its outcome.
 pub(super) fn outcome<T>(node: &Node, result: &Result<T, Error>) -> Outcome {
-    let Err(error) = result else { return Outcome::Acknowledged };
-    node.note_error(error);
-    match error.kind() {
-        ErrorKind::UnknownOutcome => Outcome::Unknown,
-        _ if error.message().contains(&Rejection::DiskFull.to_string()) => Outcome::DiskFull,
-        _ => Outcome::Refused,
+    if let Err(error) = result {
+        node.note_error(error);
     }
+    result.into()
 }
 
 /// An item that a client has tried to insert.
