@@ -6,6 +6,10 @@ use mosaik_driver::{
 };
 
 /// A declared stream that this program can produce.
+#[diagnostic::on_unimplemented(
+    note = "`ProducerOf` takes a type that `stream!` has declared; for items of type `{Self}`, use \
+            `mosaik::streams::Producer<{Self}>`"
+)]
 pub trait StreamProducer {
     /// The producer type of this stream.
     type Producer;
@@ -20,6 +24,10 @@ pub trait StreamProducer {
 }
 
 /// A declared stream that this program can consume.
+#[diagnostic::on_unimplemented(
+    note = "`ConsumerOf` takes a type that `stream!` has declared; for items of type `{Self}`, use \
+            `mosaik::streams::Consumer<{Self}>`"
+)]
 pub trait StreamConsumer {
     /// The consumer type of this stream.
     type Consumer;

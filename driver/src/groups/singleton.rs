@@ -50,6 +50,19 @@ impl GroupBuilder<'_, NoOp> {
     /// # }
     /// ```
     ///
+    /// # State that outlasts a run
+    /// The task's future cannot borrow mutably from the closure; the compiler then says that the
+    /// closure does not implement `FnMut`. Create such state in the task, or lend it through an
+    /// async mutex:
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::GroupKey;
+    /// # async fn example(network: &mosaik_driver::Network, key: GroupKey) {
+    /// let orders = mosaik::futures::lock::Mutex::new(network.streams().consume::<u64>());
+    /// network.groups().singleton(key, |_| async { orders.lock().await.next().await }).await;
+    /// # }
+    /// ```
+    ///
     /// # Fencing
     /// The task gets a fencing token. A paused process can wake when another member already runs
     /// the task, so pass the token to whatever the task changes, and have that reject lower ones.
