@@ -27,6 +27,7 @@ guide!(functions, "guides/functions.md");
 guide!(collections, "guides/collections.md");
 guide!(eventual_collections, "guides/eventual-collections.md");
 guide!(groups, "guides/groups.md");
+guide!(failover, "guides/failover.md");
 guide!(testing, "guides/testing.md", "json");
 guide!(changing_types, "guides/changing-types.md");
 guide!(json_access, "guides/json-access.md", "json");

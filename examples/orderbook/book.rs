@@ -1,12 +1,7 @@
-//! An order book with price-time priority, as a replicated state machine.
+//! An order book with price-time priority.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
-use mosaik::{
-    UniqueId,
-    groups::{ApplyContext, LogReplaySync, StateMachine},
-    unique_id,
-};
 use serde::{Deserialize, Serialize};
 
 /// Whether an order buys or sells.
@@ -21,7 +16,7 @@ pub(crate) enum Side {
 pub(crate) struct Order {
     /// The trader's name.
     pub(crate) trader: String,
-    /// A number that increases with each order of a trader. The book uses it to drop duplicates.
+    /// A number that increases with each order of a trader. The exchange uses it to drop duplicates.
     pub(crate) number: u64,
     pub(crate) side: Side,
     pub(crate) quantity: u64,
@@ -41,31 +36,11 @@ pub(crate) struct Fill {
     pub(crate) price: u64,
 }
 
-/// The queries that the order book supports.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum BookQuery {
-    /// Returns the trades starting at this sequence number.
-    FillsFrom(u64),
-    /// Returns whether the book has accepted the order with this trader and number.
-    Taken(String, u64),
-    /// All resting orders, and the total numbers of orders and trades.
-    Depth,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum BookResponse {
-    Fills(Vec<Fill>),
-    Taken(bool),
-    Depth {
-        /// The price and quantity of each buy order, best first.
-        bids: Vec<(u64, u64)>,
-        /// The price and quantity of each sell order, best first.
-        asks: Vec<(u64, u64)>,
-        /// The number of orders accepted so far.
-        orders: u64,
-        /// The number of trades so far.
-        fills: u64,
-    },
+/// The price and total quantity of each level of resting orders, best first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Depth {
+    pub(crate) bids: Vec<(u64, u64)>,
+    pub(crate) asks: Vec<(u64, u64)>,
 }
 
 /// A resting order, with its unfilled quantity.
@@ -80,16 +55,12 @@ struct RestingOrder {
 pub(crate) struct Book {
     bids: BTreeMap<u64, VecDeque<RestingOrder>>,
     asks: BTreeMap<u64, VecDeque<RestingOrder>>,
-    fills: Vec<Fill>,
-    taken: BTreeSet<(String, u64)>,
+    pub(crate) fills: Vec<Fill>,
 }
 
 impl Book {
     /// Matches an order against resting orders, and adds any remainder to the book.
-    fn place(&mut self, order: Order) {
-        if order.quantity == 0 || !self.taken.insert((order.trader.clone(), order.number)) {
-            return;
-        }
+    pub(crate) fn place(&mut self, order: Order) {
         let mut left = order.quantity;
         while left > 0
             && let Some((price, rest)) = self.best_against(&order)
@@ -139,48 +110,14 @@ impl Book {
         self.fills.push(Fill { number, buyer, seller, quantity, price });
     }
 
-    fn depth(&self) -> BookResponse {
+    pub(crate) fn depth(&self) -> Depth {
         let sum = |(price, level): (&u64, &VecDeque<RestingOrder>)| {
             (*price, level.iter().map(|rest| rest.quantity).sum())
         };
-        BookResponse::Depth {
+        Depth {
             bids: self.bids.iter().rev().map(sum).collect(),
             asks: self.asks.iter().map(sum).collect(),
-            orders: self.taken.len() as u64,
-            fills: self.fills.len() as u64,
         }
-    }
-}
-
-impl StateMachine for Book {
-    type Command = Order;
-    type Query = BookQuery;
-    type QueryResult = BookResponse;
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        unique_id!("mosaik.example.orderbook.v1")
-    }
-
-    fn apply(&mut self, order: Order, _: &dyn ApplyContext) {
-        self.place(order);
-    }
-
-    fn query(&self, question: BookQuery) -> BookResponse {
-        match question {
-            BookQuery::FillsFrom(number) => {
-                let from = (number.max(1) - 1) as usize;
-                BookResponse::Fills(self.fills.get(from..).unwrap_or_default().to_vec())
-            }
-            BookQuery::Taken(trader, number) => {
-                BookResponse::Taken(self.taken.contains(&(trader, number)))
-            }
-            BookQuery::Depth => self.depth(),
-        }
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
     }
 }
 
@@ -207,7 +144,7 @@ mod tests {
         let expected = [(5, 1000, "c"), (5, 1010, "a"), (2, 1010, "b")];
         assert_eq!(trades, expected.map(|(quantity, price, who)| (quantity, price, who.into())));
         let (bids, asks) = (vec![], vec![(1010, 3)]);
-        assert_eq!(book.depth(), BookResponse::Depth { bids, asks, orders: 4, fills: 3 });
+        assert_eq!(book.depth(), Depth { bids, asks });
     }
 
     #[test]
@@ -215,17 +152,7 @@ mod tests {
         let (book, trades) = trades(&["a buy 5 @ 9.99", "b sell 7 @ 10", "c buy 9 @ 10.00"]);
         assert_eq!(trades, [(7, 1000, "b".into())]);
         let bids = vec![(1000, 2), (999, 5)];
-        assert_eq!(book.depth(), BookResponse::Depth { bids, asks: vec![], orders: 3, fills: 1 });
-    }
-
-    #[test]
-    fn a_duplicate_order_counts_once() {
-        let mut book = Book::default();
-        let order = orders::parse("a buy 5 @ 1", 1).unwrap().unwrap();
-        book.place(order.clone());
-        book.place(order);
-        let bids = vec![(100, 5)];
-        assert_eq!(book.depth(), BookResponse::Depth { bids, asks: vec![], orders: 1, fills: 0 });
+        assert_eq!(book.depth(), Depth { bids, asks: vec![] });
     }
 
     #[test]

@@ -9,29 +9,29 @@
 //! ```
 //!
 //! ```text
-//! traders ── Order ──► every matcher ──► execute ──► the book, the same on all three
-//!    ▲                                                        │
-//!    └──────────────────────── Fill ◄─────────────────────────┘
+//! traders ── Order ──► the leading matcher ──► execute ──► the book, the same on all three
+//!    ▲                         │
+//!    └───────── Fill ──────────┘
 //! ```
 
 mod book;
+mod exchange;
 mod orders;
 
 use std::{
-    collections::BTreeMap,
     error::Error,
     io::{self, BufRead},
+    sync::Arc,
     time::Duration,
 };
 
-use mosaik::{
-    discovery::Config,
-    groups::{CommandError, QueryError},
-    *,
-};
+use mosaik::{discovery::Config, groups::QueryError, *};
 use tokio::task::JoinHandle;
 
-use self::book::{Book, BookQuery, BookResponse, Fill, Order, Side};
+use self::{
+    book::{Depth, Fill, Order, Side},
+    exchange::{Exchange, Subscriber},
+};
 
 const MATCHERS: usize = 3;
 
@@ -40,99 +40,75 @@ type Failure = Box<dyn Error + Send + Sync>;
 /// A node that receives orders, replicates the order book and publishes trades.
 struct Matcher {
     network: Network,
-    group: std::sync::Arc<Group<Book>>,
-    tasks: Vec<JoinHandle<()>>,
+    group: Arc<Group<Exchange>>,
+    task: JoinHandle<()>,
 }
 
 impl Matcher {
-    async fn start(key: GroupKey, number: usize) -> Result<Self, Failure> {
-        let network = node(&format!("matcher-{number}")).await?;
-        let group = network.groups().with_key(key).with_state_machine(Book::default()).join();
-        let group = std::sync::Arc::new(group);
-        let mut orders = network.streams().consume::<Order>();
-        let taking = tokio::spawn({
-            let group = group.clone();
+    async fn start(number: usize) -> Result<Self, Failure> {
+        let network = node("matcher", number).await?;
+        let group = Arc::new(exchange::join(&network));
+        let task = tokio::spawn({
+            let network = network.clone();
+            let group = Arc::clone(&group);
             async move {
-                while let Some(order) = orders.next().await {
-                    // Every matcher submits every order, so no order depends on one matcher, and
-                    // the book drops duplicates. A committed order survives the loss of any
-                    // matcher.
-                    while let Err(error) = group.execute(order.clone()).await {
-                        eprintln!("failed to submit an order: {error}");
-                        if !matches!(error, CommandError::Offline(_) | CommandError::Unknown(_)) {
-                            break;
-                        }
-                    }
+                if let Err(error) = exchange::serve(&network, &group).await {
+                    eprintln!("matcher {number} has failed: {error}");
                 }
             }
         });
-        let fills = network.streams().produce::<Fill>();
-        let publishing = tokio::spawn({
-            let group = group.clone();
-            async move {
-                let mut next = 1;
-                fills.when().subscribed().minimum_of(1).await;
-                loop {
-                    let advanced = group.when().committed().advanced();
-                    if let Ok(answer) = group.query(BookQuery::FillsFrom(next), Weak).await
-                        && let BookResponse::Fills(new) = answer.result()
-                    {
-                        next += new.len() as u64;
-                        for fill in new {
-                            if fills.send(fill.clone()).await.is_err() {
-                                return;
-                            }
-                        }
-                    }
-                    advanced.await;
-                }
-            }
-        });
-        Ok(Self { network, group, tasks: vec![taking, publishing] })
+        Ok(Self { network, group, task })
     }
 
-    /// Reads the order book at this matcher with a linearizable query.
-    async fn read(&self, query: BookQuery) -> Result<BookResponse, Failure> {
-        loop {
-            match self.group.query(query.clone(), Strong).await {
-                // No leader answered in time, for example during an election.
-                Err(QueryError::Offline(_)) => self.group.when().online().await,
-                answer => return Ok(answer?.result().clone()),
+    /// Reads this matcher's replica once it has every committed order.
+    async fn summary(&self) -> Result<Summary, Failure> {
+        while let Err(error) = self.group.query((), Strong).await {
+            // `Offline` means that no leader answered in time, for example during an election.
+            if !matches!(error, QueryError::Offline(())) {
+                return Err(error.into());
             }
         }
+        Ok(self.group.read(|exchange| Summary {
+            depth: exchange.book.depth(),
+            orders: exchange.placed.len(),
+            trades: exchange.book.fills.len() as u64,
+        }))
     }
 
-    /// Shuts this matcher's node down without leaving the group first.
+    /// Stops this matcher without time to finish its work.
     async fn kill(self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
-        self.network.shutdown().await;
+        self.task.abort();
+        self.network.shutdown_within(Duration::ZERO).await;
     }
 }
 
+#[derive(PartialEq)]
+struct Summary {
+    depth: Depth,
+    orders: usize,
+    trades: u64,
+}
+
 /// Starts a node with local discovery enabled, so that it finds the others immediately.
-async fn node(name: &str) -> Result<Network, Failure> {
+async fn node(role: &str, number: usize) -> Result<Network, Failure> {
     let at_once = Config::builder().with_local_discovery(true);
+    let name = format!("{role}-{number}");
     let inspection = Inspection::anybody().named(name).with_labels(["orderbook"]);
     Ok(Network::builder("orderbook")
         .with_discovery(at_once)
+        .with_tags(role)
         .with_inspection(inspection)
         .build()
         .await?)
 }
 
-/// Prints each trade once, in order, whichever matcher reports it first.
-async fn print_fills(fills: &mut streams::Consumer<Fill>, first: u64, until: u64) {
-    let (mut next, mut early) = (first, BTreeMap::new());
-    while next <= until
-        && let Some(fill) = fills.next().await
+/// Prints the trades up to the one with this number.
+async fn print_fills(fills: &mut Subscriber, until: u64) {
+    while fills.last < until
+        && let Some(Fill { number, buyer, seller, quantity, price }) = fills.next().await
     {
-        early.insert(fill.number, fill);
-        while let Some(Fill { number, buyer, seller, quantity, price }) = early.remove(&next) {
-            let price = orders::price(price);
-            println!("trade {number}: {buyer} buys {quantity} from {seller} at {price}");
-            next += 1;
-        }
-        early.retain(|number, _| *number >= next);
+        let price = orders::price(price);
+        println!("trade {number}: {buyer} buys {quantity} from {seller} at {price}");
     }
 }
 
@@ -153,16 +129,15 @@ async fn main() -> Result<(), Failure> {
     let dies_at =
         if args.iter().any(|arg| arg == "--kill") { orders.len() / 2 } else { usize::MAX };
 
-    let key = GroupKey::from_secret("the market of the example");
     let mut matchers = Vec::new();
     for number in 1..=MATCHERS {
-        matchers.push(Matcher::start(key, number).await?);
+        matchers.push(Matcher::start(number).await?);
     }
-    let traders = [node("trader-1").await?, node("trader-2").await?];
-    let books = traders.each_ref().map(|trader| trader.streams().produce::<Order>());
-    let mut fills = traders[0].streams().consume::<Fill>();
-    for book in &books {
-        book.when().subscribed().minimum_of(MATCHERS).await;
+    let traders = [node("trader", 1).await?, node("trader", 2).await?];
+    let books = [exchange::trade(&traders[0])?, exchange::trade(&traders[1])?];
+    let mut fills = Subscriber::new(&traders[0]);
+    for matcher in &matchers {
+        matcher.group.when().online().await;
     }
 
     for (at, order) in orders.into_iter().enumerate() {
@@ -172,21 +147,21 @@ async fn main() -> Result<(), Failure> {
             matchers.remove(leads).kill().await;
         }
         // Traders take turns, and the next order waits until the market has this one.
-        let taken = order.clone();
         books[at % 2].send(order).await?;
-        while !has(&matchers[0], &taken).await? {
-            tokio::task::yield_now().await;
-        }
+        books[at % 2].flush().await?;
+        let trades = matchers[0].group.read(|exchange| exchange.book.fills.len());
+        print_fills(&mut fills, trades as u64).await;
     }
 
     let mut seen = Vec::new();
     for matcher in &matchers {
-        seen.push(matcher.read(BookQuery::Depth).await?);
+        seen.push(matcher.summary().await?);
     }
-    let BookResponse::Depth { bids, asks, orders, fills: trades } = &seen[0] else {
-        unreachable!()
-    };
-    print_fills(&mut fills, 1, *trades).await;
+    let Summary { depth: Depth { bids, asks }, orders, trades } = &seen[0];
+    print_fills(&mut fills, *trades).await;
+    if fills.missed > 0 {
+        println!("missed {} trades", fills.missed);
+    }
     let level = |(price, quantity): &(u64, u64)| format!("{quantity} @ {}", orders::price(*price));
     println!("bids: {}", bids.iter().map(level).collect::<Vec<_>>().join(", "));
     println!("asks: {}", asks.iter().map(level).collect::<Vec<_>>().join(", "));
@@ -196,7 +171,7 @@ async fn main() -> Result<(), Failure> {
     if args.iter().any(|arg| arg == "--live") {
         tokio::select! {
             result = keep_trading(&books) => result?,
-            () = print_fills(&mut fills, trades + 1, u64::MAX) => {}
+            () = print_fills(&mut fills, u64::MAX) => {}
             result = tokio::signal::ctrl_c() => result?,
         }
     } else {
@@ -220,10 +195,4 @@ async fn keep_trading(books: &[streams::Producer<Order>; 2]) -> Result<(), Failu
         }
     }
     Ok(())
-}
-
-/// Returns true if the order book has accepted the order.
-async fn has(matcher: &Matcher, order: &Order) -> Result<bool, Failure> {
-    let question = BookQuery::Taken(order.trader.clone(), order.number);
-    Ok(matcher.read(question).await? == BookResponse::Taken(true))
 }
