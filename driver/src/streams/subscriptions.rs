@@ -98,7 +98,8 @@ impl Stats {
         Self { counters: Arc::new(counters), clock }
     }
 
-    /// Returns the number of items transferred so far.
+    /// Returns the number of items transferred so far. A producer with an undelivered sink counts a
+    /// consumer's items when they are acknowledged.
     #[must_use]
     #[inline]
     pub fn datums(&self) -> u64 {

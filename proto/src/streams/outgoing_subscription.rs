@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use serde::Serialize;
 
 use super::{
-    StreamKind, Terms,
+    Change, Owner, StreamKind, Terms,
     context::Cx,
     frames::{self, Credit, Resize, Subscribe},
     incoming_subscription::half,
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     discovery::PeerEntry,
-    ids::{ChannelId, PeerId},
+    ids::{ChannelId, PeerId, SubscriptionId},
     limits,
     support::invariants::{Check, Invariants},
     time::Instant,
@@ -69,8 +69,10 @@ pub(super) struct Outgoing {
     pub(super) reads_asks: bool,
     /// The number of the first item that the consumer is not known to have.
     pub(super) first_unconfirmed: u64,
-    /// The sequence number at which an `ASK` frame was sent, until the consumer responds.
-    asked: Option<u64>,
+    /// The sequence number at which an `ASK` frame was sent, and `sent` then, until the consumer responds.
+    asked: Option<(u64, Credit)>,
+    /// The part of `sent` that is acknowledged, if the rest may return to the host (STR-20).
+    pub(super) acknowledged: Option<Credit>,
 }
 
 /// A frame of items to write.
@@ -121,6 +123,7 @@ impl Outgoing {
             reads_asks: false,
             first_unconfirmed: cursor.seq,
             asked: None,
+            acknowledged: None,
         };
         outgoing.grant(subscribe.grant)?;
         Ok(outgoing)
@@ -270,6 +273,20 @@ impl Outgoing {
         }
     }
 
+    /// Returns the subscription's counts. No item counts as both transferred and undelivered.
+    #[inline]
+    pub(super) fn progress(&self, owner: Owner, subscription: SubscriptionId) -> Change {
+        let transferred = self.acknowledged.unwrap_or(self.sent);
+        Change::Progress {
+            owner,
+            subscription,
+            items: transferred.items + self.earlier.items,
+            bytes: transferred.bytes + self.earlier.bytes,
+            next: self.cursor.seq,
+            before: self.cursor.payload,
+        }
+    }
+
     /// True if the consumer is known to have all items before `upto`.
     pub(super) const fn has_all(&self, upto: u64) -> bool {
         if self.reads_asks { self.first_unconfirmed >= upto } else { self.cursor.seq >= upto }
@@ -288,7 +305,7 @@ impl Outgoing {
     /// Sends `ASK` if all items before `upto` are sent, and no earlier one is unanswered.
     pub(super) fn ask(&mut self, upto: u64, cx: &mut Cx<'_>) {
         if self.reads_asks && self.asked.is_none() && self.cursor.seq >= upto {
-            self.asked = Some(self.cursor.seq);
+            self.asked = Some((self.cursor.seq, self.sent));
             let (head, body) = frames::bare(frames::ASK);
             self.add_undrained(head.len());
             cx.write(self.channel, head, body);
@@ -299,7 +316,10 @@ impl Outgoing {
     /// `false` if none was sent.
     pub(super) const fn on_have(&mut self) -> bool {
         match self.asked.take() {
-            Some(all) => {
+            Some((all, sent)) => {
+                if let Some(acknowledged) = &mut self.acknowledged {
+                    *acknowledged = sent;
+                }
                 self.first_unconfirmed = all;
                 true
             }

@@ -238,6 +238,9 @@ impl Producer {
             self.resume(&mut consumer, migrated, at.next, cx);
         }
         consumer.reads_asks = frames::supports_control_frames(&consumer.entry);
+        if self.unacknowledged.is_some() && consumer.reads_asks && cx.supports_starts() {
+            consumer.acknowledged = Some(Credit::default());
+        }
         let subscription = self.register(migrated, consumer, next, cx);
         if let Some(at) = resume {
             self.missed(subscription, at.next, cursor.seq, cx);
@@ -378,7 +381,10 @@ impl Producer {
         let sent = consumer.cursor.seq;
         match frames::read::<Undecodable>(payload) {
             _ if kind == frames::HAVE && payload.is_empty() && consumer.on_have() => {
-                if let Some(unacknowledged) = &mut self.unacknowledged {
+                if let Some(unacknowledged) = &mut self.unacknowledged
+                    && consumer.acknowledged.is_some()
+                {
+                    cx.publish(consumer.progress(Owner::Producer(self.id), subscription));
                     unacknowledged.acknowledge(subscription, consumer.first_unconfirmed);
                     self.request_acknowledgement(subscription, cx);
                     self.return_evicted(self.log.first(), self.replay_buffer.limit, cx);
@@ -602,7 +608,7 @@ impl Producer {
                 }
             }
             if let Some(unacknowledged) = &mut self.unacknowledged {
-                if consumer.reads_asks && cx.supports_starts() {
+                if consumer.acknowledged.is_some() {
                     unacknowledged.on_sent(subscription, frame.first, frame.items);
                 } else {
                     unacknowledged.remove(frame.first, frame.items);
@@ -631,10 +637,7 @@ impl Producer {
             }
         }
         if progress {
-            let (sent, earlier) = (consumer.sent, consumer.earlier);
-            let (items, bytes) = (sent.items + earlier.items, sent.bytes + earlier.bytes);
-            let Cursor { seq: next, payload: before, .. } = consumer.cursor;
-            cx.publish(Change::Progress { owner, subscription, items, bytes, next, before });
+            cx.publish(consumer.progress(owner, subscription));
         }
         if consumer.replaying {
             self.check_replay(subscription);
