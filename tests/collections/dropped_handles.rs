@@ -10,6 +10,7 @@ use mosaik::{
     groups::Notice,
 };
 use mosaik_sim::Cluster;
+use mosaik_testkit::{TempDir, soon};
 
 use crate::common::{
     counter, log,
@@ -231,4 +232,56 @@ fn a_kept_replica_gives_way_to_another_version_of_its_types() {
     }
     let is_loss = |line: &str| line.contains("grp-147-types") && line.contains("they are lost");
     assert!(log::warnings().lines().any(is_loss));
+}
+
+#[test]
+fn another_version_replaces_the_replica_only_while_it_waits() {
+    mod old {
+        #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+        pub(super) struct User {
+            pub(super) id: u8,
+        }
+    }
+    mod new {
+        #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+        pub(super) struct User {
+            id: u8,
+            age: u8,
+        }
+    }
+    let (mut sim, [node]) = start(1);
+    let open_old = || Map::<u8, old::User>::new(&node.network, "users");
+    let open_new = || Map::<u8, new::User>::new(&node.network, "users");
+    let users = open_old();
+    sim.wait(users.insert(1, old::User { id: 1 })).expect("committed");
+    sim.assert_pending(SETTLE, open_new().when().online());
+    drop(users);
+    sim.pass(SETTLE);
+    let users = open_old();
+    assert_eq!(users.len(), 1);
+
+    let next = open_new();
+    sim.pass(SETTLE);
+    drop(users);
+    sim.wait(next.when().online());
+}
+
+#[tokio::test]
+async fn a_join_with_storage_does_not_adopt_a_kept_replica() -> anyhow::Result<()> {
+    let network = mosaik::Network::builder(mosaik::NetworkId::random())
+        .with_autopilot()
+        .with_addresses(([127, 0, 0, 1], 0))
+        .build()
+        .await?;
+    let dir = TempDir::new();
+    let builder = || {
+        network
+            .groups()
+            .with_key(GroupKey::from_secret("kept"))
+            .with_state_machine(counter::Counter::default())
+    };
+    soon(builder().join().execute(1)).await?;
+    soon(builder().with_data_dir(dir.join("data")).join().execute(1)).await?;
+    assert!(dir.join("data").read_dir()?.next().is_some(), "nothing was stored");
+    Ok(())
 }

@@ -96,9 +96,15 @@ impl Registry {
         let (id, shared) = (settings.id, &self.shared);
         let mut open = lock(&self.open);
         let mut mismatch = None;
-        if let Some(lease) = open.get(&id).and_then(|slot| slot.members.back()?.lease()) {
+        let last = open.get(&id).and_then(|slot| slot.members.back());
+        let place = if last.is_some_and(|member| member.is_released()) {
+            "in the replica that this node keeps until it is cleared"
+        } else {
+            "in another handle on this node"
+        };
+        if let Some(lease) = last.and_then(Member::lease) {
             let found = settings.types.schema().mismatch(lease.0.settings.types.schema());
-            mismatch = found.map(|it| it.explain("in another handle on this node"));
+            mismatch = found.map(|it| it.explain(place));
             if mismatch.is_none() {
                 // Validators are code of the application, so they run without the lock.
                 drop(open);

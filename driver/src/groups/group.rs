@@ -53,7 +53,7 @@ pub enum Consistency {
 /// [autopilot](crate::NetworkBuilder::with_autopilot) therefore stays in the group if no other member
 /// takes over, until the group is [deleted](Admin::delete_group) or [left](Self::leave). Its state
 /// machine stays too, so one that owns a `Network` keeps the node running until it is shut down.
-/// Without autopilot, the node logs a warning and emits [`Notice::HandoverFailed`].
+/// Without autopilot, a running node logs a warning and emits [`Notice::HandoverFailed`].
 ///
 /// # Write order
 ///

@@ -102,6 +102,12 @@ impl JoinOptions {
             validators: self.validators.clone(),
             founders: self.founders.clone(),
         };
+        // A kept replica is in memory, so adopting it would acknowledge writes that are not stored.
+        if !matches!(self.store, StorageChoice::NodeDataDir | StorageChoice::Memory)
+            && let Some(member) = registry.find(&id)
+        {
+            member.give_way();
+        }
         let lock_type = (*new.typed_lock).type_id();
         let member = registry.join(id, access, lock_type, || {
             #[cfg(feature = "conformance")]

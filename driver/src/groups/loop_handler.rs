@@ -145,9 +145,9 @@ impl LoopHandler {
         let other = settings.family().and_then(|_| {
             self.groups.values().find(|other| other.settings.is_other_version(settings))
         });
-        if let Some(other) = other {
+        if let Some(other) = other.filter(|_| member.has_handles()) {
             // A replica that outlasts its handles would keep this one waiting for ever.
-            other.require_leave();
+            other.give_way();
         }
         let waits = other.is_some();
         if waits && self.waiting.insert(*member.id()) {
@@ -287,7 +287,13 @@ impl LoopHandler {
             Report::RewriteLog { group, lineage, runs } => {
                 member(group)?.store.rewrite_log(lineage, runs);
             }
-            Report::Kept { group } => member(group)?.on_kept(),
+            Report::Kept { group } => {
+                member(group)?.on_kept();
+                // Another version of its types may be waiting for it.
+                for waiter in self.waiting.iter().filter_map(|id| self.registry.find(id)) {
+                    waiter.out.notify_again();
+                }
+            }
             Report::Dispensable { group } => member(group)?.on_dispensable(),
             // Data in memory is expected to end with the node.
             Report::NotHandedOver { .. } if !self.registry.is_running() => {}

@@ -281,9 +281,8 @@ fn adopt(
 ) -> Option<Arc<LocalMember>> {
     let member = groups.get(&id)?;
     let has_other_type = (*member.machine_lock).type_id() != lock_type;
-    if has_other_type && member.is_released() {
-        member.require_leave();
-        return None;
+    if has_other_type {
+        member.give_way();
     }
     if !member.adopt(access) {
         return None;

@@ -39,6 +39,8 @@ pub(crate) struct HandleCounts {
     pub(crate) usage: ReplicaUse,
     /// Set by `Group::leave`: the member leaves with its last handle, even if its writes are lost.
     pub(crate) must_leave: bool,
+    /// Set when another member replaces this one, which then takes no new handle.
+    pub(crate) gives_way: bool,
     /// Set once the core has kept the replica, which then votes whatever its handles are.
     pub(crate) is_kept: bool,
 }
@@ -56,7 +58,7 @@ impl HandleCounts {
 
     /// Counts a handle from a new `join`. Returns false if the member is leaving.
     pub(crate) const fn adopt(&mut self, access: Access) -> bool {
-        if self.retired || !self.usage.reopen() {
+        if self.retired || self.gives_way || !self.usage.reopen() {
             return false;
         }
         self.read_only = false;
@@ -96,6 +98,13 @@ impl HandleCounts {
         (std::mem::replace(&mut self.options, options) != options).then_some(options)
     }
 
+    /// Returns true if the core may keep the replica without handles.
+    pub(crate) const fn may_stay(&self, is_durable: bool) -> bool {
+        self.options.autopilot
+            && !is_durable
+            && !(self.retired || self.must_leave || self.gives_way)
+    }
+
     /// Returns each step towards leaving once.
     pub(crate) fn next_leave(
         &mut self,
@@ -103,7 +112,7 @@ impl HandleCounts {
         has_queued_writes: impl FnOnce() -> bool,
     ) -> Option<Unused> {
         let unused = self.all() == 0 && self.retirements == 0 && self.deletions == 0;
-        let may_stay = self.options.autopilot && !is_durable && !self.retired && !self.must_leave;
+        let may_stay = self.may_stay(is_durable);
         let is_due = self.retired || unused && !has_queued_writes();
         if is_due { self.usage.next_unused(may_stay) } else { None }
     }

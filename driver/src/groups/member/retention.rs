@@ -28,6 +28,17 @@ impl LocalMember {
         self.change_handles(|handles| handles.must_leave = true);
     }
 
+    /// Makes a member that only the core would keep leave, for a join that it cannot serve.
+    pub(in crate::groups) fn give_way(&self) {
+        self.change_handles(|handles| {
+            handles.gives_way |= handles.all() == 0 && handles.may_stay(self.settings.durable);
+        });
+    }
+
+    pub(in crate::groups) fn has_handles(&self) -> bool {
+        lock(&self.handles).all() > 0
+    }
+
     pub(in crate::groups) fn on_kept(&self) {
         self.published.is_unused.store(true, Ordering::SeqCst);
         if !self.change_handles(|handles| std::mem::replace(&mut handles.is_kept, true)) {
