@@ -89,7 +89,7 @@ pub enum TryRecvError {
     #[error("no item is available")]
     Empty,
     /// The network has shut down or the consumer is closed, and all items have been read.
-    #[error("the network has shut down")]
+    #[error("the network has shut down, or the consumer is closed")]
     Disconnected,
 }
 

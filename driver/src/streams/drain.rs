@@ -15,6 +15,9 @@ use super::{consumer::shared_state::ConsumerState, producer::shared_state::Produ
 /// The interval at which readers are observed. They do not notify the event loop of each item.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
+/// How long a backlog must last before its consumer counts as behind.
+const BACKLOG_TIME: Duration = Duration::from_millis(250);
+
 /// The progress of a node's consumers, other than workers, during its shutdown.
 #[derive(Debug)]
 pub(crate) struct ConsumerDrain {
@@ -25,6 +28,8 @@ pub(crate) struct ConsumerDrain {
     /// The producers with unconfirmed jobs, and how many items they had accepted at the start.
     jobs: Vec<(Arc<ProducerState>, u64)>,
     unsubscribed: SortedSet<ConsumerId>,
+    /// The consumers that were seen without unread items.
+    caught_up: SortedSet<ConsumerId>,
     busy: Busy,
     checked_at: Option<Instant>,
 }
@@ -45,6 +50,7 @@ impl ConsumerDrain {
             item_time: Duration::ZERO,
             jobs: producers.into_iter().map(flush).collect(),
             unsubscribed: SortedSet::new(),
+            caught_up: SortedSet::new(),
             busy: Busy::Nobody,
             checked_at: None,
         }
@@ -69,7 +75,7 @@ impl ConsumerDrain {
         if self.deadline().is_some_and(|at| now < at) {
             return leaving;
         }
-        let is_first = self.checked_at.replace(now).is_none();
+        self.checked_at = Some(now);
         self.jobs.retain(|(state, accepted)| {
             state.receipts.delivered() < *accepted && !state.subscriptions.is_closed()
         });
@@ -77,9 +83,12 @@ impl ConsumerDrain {
         self.busy = Busy::Nobody;
         for state in consumers.values().filter(|state| !state.is_worker()) {
             state.observe(now);
+            if !state.has_backlog() {
+                self.caught_up.insert(state.id);
+            }
             // Work in flight may wait for an item, and workers may have to send their results
             // here. But a consumer that is behind needs the time more than a call needs it.
-            let is_behind = is_first && state.has_backlog();
+            let is_behind = self.began + BACKLOG_TIME <= now && !self.caught_up.contains(&state.id);
             let stays = (!self.jobs.is_empty() || is_working && !is_behind)
                 && now + reserve < self.ends_at
                 && !self.unsubscribed.contains(&state.id);
