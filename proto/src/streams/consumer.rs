@@ -188,7 +188,7 @@ impl Consumer {
             && cx.supports_starts()
         {
             // STR-57: this may be the next producer, which can end before the window has room.
-            incoming.interest.unanswered_since.get_or_insert(cx.now());
+            incoming.interest.unanswered_since.get_or_insert_with(|| cx.now());
         }
         match incoming.phase {
             Phase::Unlinked => {
@@ -256,7 +256,7 @@ impl Consumer {
             self.remove_candidate(&peer, cx);
             self.leave_with(&peer, EndReason::NotAllowed, code, cx);
         } else if let Some(exclusion) = self.excluded.get_mut(&peer) {
-            exclusion.ended_at.get_or_insert(cx.now());
+            exclusion.ended_at.get_or_insert_with(|| cx.now());
         }
         cx.set_timer(Timer::RecheckProducer(self.id, peer), decision.recheck);
         decision.outcome.is_ok()

@@ -39,7 +39,7 @@ impl ConsumerGroup {
         let Some(Vacancy { first, cause }) = self.vacancy.take() else { return };
         let allowed = match cause {
             VacancyCause::Left(last) if last != peer => return,
-            VacancyCause::RefusedBy(last) if last == peer => allowed.unwrap_or(log.next()),
+            VacancyCause::RefusedBy(last) if last == peer => allowed.unwrap_or_else(|| log.next()),
             _ => allowed.unwrap_or(first),
         };
         self.withheld.insert(first..allowed);

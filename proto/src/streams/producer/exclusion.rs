@@ -234,7 +234,7 @@ impl Producer {
         }
         let mut subject = Subject::new(entry, Stage::Open, cx.env.paths);
         // A lost connection alone must not exclude a peer.
-        subject.rtt = subject.rtt.or(peer.and_then(|it| it.rtt));
+        subject.rtt = subject.rtt.or_else(|| peer?.rtt);
         let decision = self.requirements().check(subject, &mut cx.shared.resources, cx.env.now);
         let timer = Timer::Audience(self.id);
         // This node usually fails a predicate for its consumers' role, and is not worth a timer.

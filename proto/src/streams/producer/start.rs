@@ -86,7 +86,8 @@ impl Producer {
         before: PeerEntryVersion,
         cx: &Cx<'_>,
     ) {
-        let beginning = Beginning { at: cx.now(), first: self.total.unwrap_or(self.log.next()) };
+        let beginning =
+            Beginning { at: cx.now(), first: self.total.unwrap_or_else(|| self.log.next()) };
         let beginnings = &mut self.beginnings;
         let is_reported = beginnings.is_reported && self.total.is_none()
             || beginnings.credentials.last().is_some_and(|(version, _)| *version > before);
@@ -137,7 +138,7 @@ impl Producer {
         };
         let race = beginnings.first_subscriber.filter(|it| is_within(it, elapsed + transit));
         let others = [
-            Some(Beginning { at: beginnings.first_item_at.unwrap_or(cx.now()), first: 0 }),
+            Some(Beginning { at: beginnings.first_item_at.unwrap_or_else(|| cx.now()), first: 0 }),
             wait.allowed.map(|version| beginnings.of_version(version)),
             self.audience.last_grant(peer),
         ];

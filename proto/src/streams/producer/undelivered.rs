@@ -125,7 +125,7 @@ impl Producer {
                 cx.out.push(Output::Undelivered { producer: self.id, items, data });
             }
         }
-        let oldest = items.first().unwrap_or(log.next());
+        let oldest = items.first().unwrap_or_else(|| log.next());
         log.drop_before(oldest);
         // A consumer that never acknowledges must not make its ranges grow.
         for ranges in in_flight.values_mut() {
