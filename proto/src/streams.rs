@@ -86,6 +86,7 @@ mod disconnected_consumers;
 mod events;
 mod frames;
 mod incoming_subscription;
+mod interest;
 mod invariants;
 pub mod item;
 mod jobs;

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use chrono::{DateTime, Utc};
 
 use self::exclusion::Exclusion;
-pub(super) use self::request::Interest;
 use super::{
     Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Output, Owner,
     context::{Cx, Direction, Route, Timer},

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::{
     ConsumerConfig, Terms,
     autotune::AutoWindow,
-    consumer::Interest,
     frames::{
         self, Accept, Credit, Position, Subscribe, Undecodable, Violation, supports_control_frames,
     },
+    interest::Interest,
     remainder::Remainder,
     unacked_jobs::UnackedJobs,
 };

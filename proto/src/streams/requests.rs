@@ -219,9 +219,7 @@ impl StreamsCore {
                 self.with_producer(env, producer, out, |producer, _| producer.spans.keep(0, spans));
             }
             Request::FixWindow(consumer) => drop(self.shared.fixed_windows.insert(consumer)),
-            Request::FixTail(producer) => {
-                self.with_producer(env, producer, out, Producer::fix_buffer_size)
-            }
+            Request::FixTail(id) => self.with_producer(env, id, out, Producer::fix_buffer_size),
             Request::Prefer { consumer, ranking, producers } => {
                 self.shared.selections.insert(consumer, Selection::new(ranking, producers));
             }
