@@ -160,6 +160,14 @@ impl LoopHandler {
         waits
     }
 
+    fn on_kept(&self, member: &LocalMember) {
+        member.on_kept();
+        // Another version of its types may be waiting for it.
+        for waiter in self.waiting.iter().filter_map(|id| self.registry.find(id)) {
+            waiter.out.notify_again();
+        }
+    }
+
     /// Returns the group's next event for the core. Handling any event may close the group.
     pub(crate) fn next(&mut self, turn: &mut Turn, now: Instant) -> Option<Event> {
         if let Some(event) = turn.first.pop_front() {
@@ -287,13 +295,7 @@ impl LoopHandler {
             Report::RewriteLog { group, lineage, runs } => {
                 member(group)?.store.rewrite_log(lineage, runs);
             }
-            Report::Kept { group } => {
-                member(group)?.on_kept();
-                // Another version of its types may be waiting for it.
-                for waiter in self.waiting.iter().filter_map(|id| self.registry.find(id)) {
-                    waiter.out.notify_again();
-                }
-            }
+            Report::Kept { group } => self.on_kept(member(group)?),
             Report::Dispensable { group } => member(group)?.on_dispensable(),
             // Data in memory is expected to end with the node.
             Report::NotHandedOver { .. } if !self.registry.is_running() => {}

@@ -35,10 +35,6 @@ impl LocalMember {
         });
     }
 
-    pub(in crate::groups) fn has_handles(&self) -> bool {
-        lock(&self.handles).all() > 0
-    }
-
     pub(in crate::groups) fn on_kept(&self) {
         self.published.is_unused.store(true, Ordering::SeqCst);
         if !self.change_handles(|handles| std::mem::replace(&mut handles.is_kept, true)) {
