@@ -54,7 +54,7 @@ fn publish_and_subscribe(publisher: &str, subscriber: &str) {
         assert_eq!(first.next_line(), "21.5 degrees");
     }
     let second = start(&host, &homes[1], subscriber);
-    // A publisher waits only for its first subscriber.
+    // The second subscriber may still be starting.
     eventually(|| {
         start(&host, &homes[0], publisher).finish().success();
         first.lines().len() > 2 && !second.lines().is_empty()
@@ -64,6 +64,22 @@ fn publish_and_subscribe(publisher: &str, subscriber: &str) {
 #[test]
 fn sensors_are_restarted_and_run_side_by_side() {
     publish_and_subscribe("sensor 21.5", "sensor");
+}
+
+#[test]
+fn three_subscribers_print_every_reading() {
+    let host = RuntimeDir::new();
+    let home = TempDir::new();
+    let subscribers = [(); 3].map(|()| start(&host, &home, "sensor"));
+    eventually(|| {
+        start(&host, &home, "sensor 0").finish().success();
+        subscribers.iter().all(|subscriber| !subscriber.lines().is_empty())
+    });
+    for reading in 1..=20 {
+        start(&host, &home, &format!("sensor {reading}")).finish().success();
+        let line = format!("{reading} degrees");
+        eventually(|| subscribers.iter().all(|subscriber| subscriber.lines().contains(&line)));
+    }
 }
 
 #[test]
