@@ -228,6 +228,11 @@ impl StreamsCore {
         self.with_producer(env, id, out, Producer::close);
     }
 
+    fn withdraw_producer(&mut self, env: Env<'_>, id: ProducerId, out: &mut Outbox<Output>) {
+        self.with_producer(env, id, out, Producer::withdraw);
+        self.close_producer(env, id, out);
+    }
+
     fn with_producer(
         &mut self,
         env: Env<'_>,
@@ -577,14 +582,6 @@ impl Core for StreamsCore {
             }
             Input::Request(request) => self.on_request(env, request, out),
             Input::MemoryShort => self.watch_budget(env.now.mono),
-            Input::Searching(is_searching) => {
-                self.shared.is_searching = is_searching;
-                self.update_lingering(env, out);
-            }
-            Input::LeaveWithin(time) => {
-                self.shared.linger_limit = Some(env.now.mono + time / 2);
-                self.update_lingering(env, out);
-            }
             Input::Shutdown => self.on_shutdown(env, out),
         }
         self.deliver_loopback(env, out);

@@ -171,7 +171,6 @@ pub enum Report {
     /// The replica has closed. This is its last report.
     Closed,
     /// A released replica has nothing to keep, and closes at [`Input::Close`].
-    #[doc(hidden)]
     Dispensable,
 }
 

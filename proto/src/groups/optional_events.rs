@@ -516,20 +516,17 @@ pub enum Report {
         process: ProcessId,
     },
     /// A released member stays, because its replica may be the only one with the writes (GRP-147).
-    #[doc(hidden)]
     Kept {
         /// The id of the group.
         group: GroupId,
     },
     /// A released member has nothing to keep, and closes at [`Input::Leave`](super::Input::Leave).
-    #[doc(hidden)]
     Dispensable {
         /// The id of the group.
         group: GroupId,
     },
     /// This member closes, and no other is known to keep its writes. Needs
     /// [`MemberOptions::reports_health`] (GRP-148).
-    #[doc(hidden)]
     NotHandedOver {
         /// The id of the group.
         group: GroupId,

@@ -135,7 +135,8 @@ impl Router {
             return Discovery(discovery::Input::Search(SearchEvent::Reading(on)));
         }
         if let groups::Fact::LeaveWithin(time) = fact {
-            self.queue.push_back(Streams(streams::Input::LeaveWithin(time)));
+            let request = streams::Request::LeaveWithin(time);
+            self.queue.push_back(Streams(streams::Input::Request(request)));
         }
         Groups(groups::CoreInput::Fact(fact))
     }
@@ -328,7 +329,8 @@ impl Router {
         let SearchStatus { looking, seeds, seeds_until, .. } = now;
         if (looking, seeds_until) != (before.looking, before.seeds_until) {
             let looking = looking == Some(true);
-            self.queue.push_back(Streams(streams::Input::Searching(looking)));
+            let request = streams::Request::Searching(looking);
+            self.queue.push_back(Streams(streams::Input::Request(request)));
             self.queue.push_front(Eventual(eventual::Event::Search { looking, seeds_until }));
         }
         let awaits_seeds = seeds.is_some();

@@ -1,6 +1,7 @@
 //! The closing producers of one stream, which a consumer visits in order (STR-28, STR-56).
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::{Env, Output, StreamsCore, context::Cx, frames::SubscribeRequest, producer::Producer};
 use crate::{
@@ -27,7 +28,28 @@ impl StreamsCore {
         owing.or_else(|| self.serving.get(&request.stream()).copied())
     }
 
-    pub(super) fn update_lingering(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
+    pub(super) fn on_searching(
+        &mut self,
+        env: Env<'_>,
+        is_searching: bool,
+        out: &mut Outbox<Output>,
+    ) {
+        self.shared.is_searching = is_searching;
+        self.update_lingering(env, out);
+    }
+
+    pub(super) fn on_leave_within(
+        &mut self,
+        env: Env<'_>,
+        time: Duration,
+        out: &mut Outbox<Output>,
+    ) {
+        // Groups need the other half for their handover.
+        self.shared.linger_limit = Some(env.now.mono + time / 2);
+        self.update_lingering(env, out);
+    }
+
+    fn update_lingering(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         for id in self.closing.iter().map(|(_, id)| *id).collect::<Vec<_>>() {
             self.with_producer(env, id, out, Producer::update_linger);
         }

@@ -199,10 +199,6 @@ pub enum Input {
     /// [`Resources::is_memory_short`](crate::Resources::is_memory_short) holds, so windows and replay
     /// buffers should shrink (WIN-05).
     MemoryShort,
-    /// The search for peers has begun or ended. New producers linger while it runs (STR-56).
-    Searching(bool),
-    /// The node will shut down within this time. Producers linger for at most half of it.
-    LeaveWithin(Duration),
 }
 
 impl Input {

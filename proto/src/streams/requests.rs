@@ -1,6 +1,7 @@
 //! Requests from a host about flushes, jobs, types and windows.
 
 use alloc::string::String;
+use core::time::Duration;
 
 use super::{
     Claim, Env, JobUpdate, Output, Replay, StreamType, StreamsCore,
@@ -159,6 +160,10 @@ pub enum Request {
         /// The new setting.
         replay: Replay,
     },
+    /// The search for peers has begun or ended. New producers linger while it runs (STR-56).
+    Searching(bool),
+    /// The node will shut down within this time. Producers linger for at most half of it.
+    LeaveWithin(Duration),
     /// The node's tags, tickets or location have changed (STR-55). A host with a send queue sends
     /// this after it opens the producer, and then for each change until it seals it.
     Credentials {
@@ -232,13 +237,12 @@ impl StreamsCore {
                 });
             }
             Request::Retain(producer) => self.with_producer(env, producer, out, |p, _| p.retain()),
-            Request::Withdraw(producer) => {
-                self.with_producer(env, producer, out, Producer::withdraw);
-                self.close_producer(env, producer, out);
-            }
+            Request::Withdraw(producer) => self.withdraw_producer(env, producer, out),
             Request::SetReplay { consumer, replay } => {
                 self.with_consumer(env, consumer, out, |it, _| it.config.replay = replay);
             }
+            Request::Searching(is_searching) => self.on_searching(env, is_searching, out),
+            Request::LeaveWithin(time) => self.on_leave_within(env, time, out),
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
         }
     }
