@@ -179,3 +179,18 @@ fn str_55_a_preference_or_a_second_worker_changes_nothing() -> anyhow::Result<()
     }
     Ok(())
 }
+
+#[test]
+fn str_56_a_subscribed_node_may_have_another_consumer_that_waits_for_a_tag() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, node] = sim.connected();
+    let _all = node.streams().consume::<u32>();
+    let mut consumer = node.streams().consumer().require(leads).build();
+    let producer = source.streams().produce::<u32>();
+    sim.pass(5 * SECOND);
+    source.discovery().add_tags("leader")?;
+    producer.try_send(1)?;
+    drop(producer);
+    assert_eq!(received(&mut sim, &mut consumer), [1]);
+    Ok(())
+}

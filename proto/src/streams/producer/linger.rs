@@ -123,14 +123,18 @@ impl Producer {
         let until =
             self.beginnings.latest(total).max(self.linger.renewed_at) + limits::STREAM_LINGER;
         let until = cx.shared.linger_limit.map_or(until, |limit| limit.min(until));
+        // A node that has subscribed may have further consumers, which wait for the new credentials.
+        let changed_at = self.beginnings.last_change(total);
+        let has_changed = changed_at.is_some_and(|at| cx.now() < at + limits::STREAM_LINGER);
         let could_subscribe = |entry: &PeerEntry| {
             let peer = entry.id();
+            let has_subscribed = self.linger.served.contains(&peer)
+                || self.is_subscribed(&peer, cx)
+                || self.disconnected.includes(&peer);
             frames::supports_starts(entry)
                 && peer != cx.env.catalog.local_id()
                 && !entry.is_guest()
-                && !self.linger.served.contains(&peer)
-                && !self.is_subscribed(&peer, cx)
-                && !self.disconnected.includes(&peer)
+                && (has_changed || !has_subscribed)
                 && self.audience.first_due(&peer, 0) < total
         };
         let is_searching =

@@ -48,6 +48,11 @@ impl Beginnings {
         all.filter(|it| it.first < end).map(|it| it.at).fold(self.opened_at, Instant::max)
     }
 
+    /// Returns when the credentials last changed, between the opening and the item `end`.
+    pub(super) fn last_change(&self, end: u64) -> Option<Instant> {
+        self.credentials.iter().skip(1).rfind(|(_, it)| it.first < end).map(|(_, it)| it.at)
+    }
+
     fn add_credentials(&mut self, version: PeerEntryVersion, beginning: Beginning) {
         self.credentials.insert(self.changes_until(version), (version, beginning));
         if self.credentials.len() > limits::CREDENTIAL_CHANGES {
