@@ -194,3 +194,16 @@ fn str_56_a_subscribed_node_may_have_another_consumer_that_waits_for_a_tag() -> 
     assert_eq!(received(&mut sim, &mut consumer), [1]);
     Ok(())
 }
+
+#[test]
+fn str_56_a_new_process_whose_send_never_waits_finds_its_consumers() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let mut consumer = sim.start_node(|node| node).network.streams().consume();
+    sim.assert_pending(2 * SECOND, consumer.next());
+    let source = sim.start_node(|node| node);
+    let producer = source.network.streams().producer::<u32>().lossy().build()?;
+    producer.try_send(1)?;
+    sim.stop(source.host);
+    assert_eq!(received(&mut sim, &mut consumer), [1]);
+    Ok(())
+}
