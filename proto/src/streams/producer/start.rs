@@ -138,8 +138,11 @@ impl Producer {
         // Elsewhere an estimate that is too high would deliver items from before the consumer.
         let transit = if wait.saw_start {
             limits::STREAM_LINGER
+        } else if self.consumers.is_empty() && self.total.is_none() {
+            Duration::ZERO
         } else {
-            cx.env.paths.min_rtt(peer).unwrap_or_default() / 2
+            // A consumer that could ask at once has not waited.
+            elapsed.min(cx.env.paths.min_rtt(peer).unwrap_or_default() / 2)
         };
         let race = beginnings.first_subscriber.filter(|it| is_within(it, elapsed + transit));
         let others = [
