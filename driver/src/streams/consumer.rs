@@ -336,7 +336,7 @@ impl<D: Datum> Consumer<D> {
     ///
     /// # Examples
     /// ```no_run
-    /// # async fn example(mut consumer: mosaik_driver::streams::Consumer<String>) {
+    /// # async fn example(mut consumer: mosaik_driver::streams::consumer::Consumer<String>) {
     /// consumer.close();
     /// while let Some(line) = consumer.next().await {
     ///     println!("{line}");
