@@ -221,6 +221,11 @@ impl Host {
         self.kernel.read_clock(self.id)
     }
 
+    /// Returns true while the tasks of the host's node do not run, but those of its program do.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.kernel.with(|state| state.hosts[self.id.0].stalled_until > state.now)
+    }
+
     /// Returns the global simulation time, which a real program could not observe.
     #[must_use]
     pub fn world_now(&self) -> Instant {

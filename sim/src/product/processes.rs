@@ -12,5 +12,8 @@ pub(super) async fn running_time(node: &Node, time: Duration) {
         if !node.network().local().sleep(Duration::from_secs(1)).await {
             pending::<()>().await;
         }
+        while node.host().is_stalled() {
+            node.host().sleep(Duration::from_millis(10)).await;
+        }
     }
 }
