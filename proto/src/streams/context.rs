@@ -65,7 +65,7 @@ pub(super) enum Timer {
     Audience(ProducerId),
     /// A producer stops waiting for further subscribers.
     Linger(ProducerId),
-    /// A consumer has finished with a closing producer, and goes on to the later ones.
+    /// A consumer has finished with a closing producer, and continues with the later ones.
     Successors(StreamId, ProducerId),
     /// Windows and replay buffers are shrunk, because the memory budget was short.
     Reclaim,
