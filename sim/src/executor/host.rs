@@ -223,7 +223,7 @@ impl Host {
 
     /// Returns true while the tasks of the host's node do not run, but those of its program do.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.kernel.with(|state| state.hosts[self.id.0].stalled_until > state.now)
+        self.kernel.read(|state| state.hosts[self.id.0].stalled_until > state.now)
     }
 
     /// Returns the global simulation time, which a real program could not observe.
