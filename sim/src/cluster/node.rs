@@ -85,6 +85,16 @@ impl Node {
         self.shared.lock().settings.has_zone.then(zone)
     }
 
+    /// Returns since when the zone, if there is one, has allowed this node without a lapse.
+    pub(crate) fn allowed_since(&self) -> Option<Instant> {
+        let now = self.host.world_now();
+        let shared = self.shared.lock();
+        if !shared.settings.has_zone {
+            return Some(Instant::ZERO);
+        }
+        shared.ticketed.get(&self.host.id()).filter(|it| it.contains(&now)).map(|it| it.start)
+    }
+
     /// Returns the settings of a collection on this host: in the zone, and voting only on servers.
     #[must_use]
     pub fn config(&self) -> CollectionConfig {

@@ -1,6 +1,9 @@
 //! The state that a cluster shares with its processes.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::{
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+};
 
 use mosaik_collections::LockGuard;
 use mosaik_proto::{
@@ -27,6 +30,8 @@ pub(super) struct SharedState {
     pub(super) is_cramped: bool,
     /// The hosts that cannot reach the issuer of tickets.
     pub(super) without_issuer: SortedSet<HostId>,
+    /// The latest time in which each host's process has had tickets without a lapse.
+    pub(super) ticketed: SortedMap<HostId, Range<Instant>>,
     pub(super) frozen_until: SortedMap<HostId, Instant>,
     /// The latest holder of each workload's lock.
     pub(super) holders: SortedMap<usize, Holder>,
@@ -57,6 +62,7 @@ impl Shared {
             active: SortedSet::new(),
             is_cramped: false,
             without_issuer: SortedSet::new(),
+            ticketed: SortedMap::new(),
             frozen_until: SortedMap::new(),
             holders: SortedMap::new(),
         })))

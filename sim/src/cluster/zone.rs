@@ -44,6 +44,7 @@ pub(super) fn zone() -> Zone {
 /// Obtains and renews the ticket of a node in the background.
 pub(super) async fn renew_ticket(host: Host, network: Network, shared: Shared) {
     let mut rng = host.rng(&format!("issuer at {:?}", host.world_now()));
+    shared.lock().ticketed.remove(&host.id());
     loop {
         let is_last = shared.lock().is_quiet;
         let latency_ms_max = if rng.chance(300_000) && !is_last { 8_000 } else { 100 };
@@ -54,6 +55,7 @@ pub(super) async fn renew_ticket(host: Host, network: Network, shared: Shared) {
         let lifetime_ms = if is_last { LAST_LIFETIME_MS } else { LIFETIME_MS };
         let expiry = (host.now().wall.0 + lifetime_ms).to_be_bytes();
         let ticket = Ticket::new(Unsigned.class(), Bytes::copy_from_slice(&expiry));
+        note_ticket(&host, &shared, Duration::from_millis(lifetime_ms));
         if network.discovery().replace_ticket(ticket).is_err() || is_last {
             return;
         }
@@ -64,4 +66,12 @@ pub(super) async fn renew_ticket(host: Host, network: Network, shared: Shared) {
             }
         }
     }
+}
+
+fn note_ticket(host: &Host, shared: &Shared, lifetime: Duration) {
+    let now = host.world_now();
+    let ticketed = &mut shared.lock().ticketed;
+    let current = ticketed.get(&host.id()).filter(|time| time.contains(&now));
+    let since = current.map_or(now, |time| time.start);
+    ticketed.insert(host.id(), since..now + lifetime);
 }

@@ -55,6 +55,8 @@ struct Item {
     number: u64,
     /// When the producer was opened, in milliseconds of simulated time.
     opened_ms: u64,
+    /// The first item after the last time that the producer had no ticket.
+    first_allowed: u64,
     padding: String,
 }
 
@@ -178,9 +180,21 @@ impl StreamUsers {
         let run = lock(&self.runs).len();
         lock(&self.runs).push(Run { peer: node.network().local().id(), accepted: 0 });
         let opened_ms = node.host().world_now().as_millis();
+        let mut allowed_since = node.allowed_since();
+        let mut first_allowed = 0;
         for number in 0.. {
             node.next_operation(self.pause).await;
-            let item = Item { run, number, opened_ms, padding: "x".repeat(self.item_bytes) };
+            let before = std::mem::replace(&mut allowed_since, node.allowed_since());
+            if before.is_none() || before != allowed_since {
+                first_allowed = number;
+            }
+            let item = Item {
+                run,
+                number,
+                opened_ms,
+                first_allowed,
+                padding: "x".repeat(self.item_bytes),
+            };
             if let Err(error) = producer.send(item).await {
                 return node.note_error(error);
             }
@@ -248,13 +262,15 @@ impl View {
         self.sources.entry(peer).or_default()
     }
 
-    fn on_item(&mut self, item: &Item, from: Sender) -> Result<(), String> {
+    fn on_item(&mut self, node: &Node, item: &Item, from: Sender) -> Result<(), String> {
         self.has_news = true;
         let Item { run, number, .. } = *item;
         // STR-54: the order of two openings is known only up to the delay of a request.
-        let was_waiting =
-            self.opened_at + limits::SUBSCRIBE_TIMEOUT < Instant::from_millis(item.opened_ms);
-        let first = if was_waiting { 0 } else { number };
+        let was_waiting = node.allowed_since().is_some_and(|since| {
+            since.max(self.opened_at) + limits::SUBSCRIBE_TIMEOUT
+                < Instant::from_millis(item.opened_ms)
+        });
+        let first = if was_waiting { item.first_allowed } else { number };
         let next = self.next.insert(run, number + 1).unwrap_or(first);
         let source = self.source(from.peer);
         let last_run = source.run.replace(run).unwrap_or(run);
@@ -319,7 +335,7 @@ pub(super) fn consumer_builder<'a, D: Datum>(
 async fn consume(node: Node, mut consumer: Consumer<Item>, view: Arc<Mutex<View>>) {
     let absent_after = node.rng().below(300);
     while let Some((item, from)) = consumer.recv_from().await {
-        if let Err(what) = lock(&view).on_item(&item, from) {
+        if let Err(what) = lock(&view).on_item(&node, &item, from) {
             node.fail(
                 Rule::NoSilentGap,
                 format_args!("item {} of {} {what}", item.number, from.peer),
