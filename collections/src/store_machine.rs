@@ -613,8 +613,9 @@ impl StateMachine for StoreMachine {
                 here.require(Abilities::SESSIONS);
                 continue;
             }
-            let Upkeep { commands, again } = replica.upkeep(here);
             let write = |command| Command::Write(*part, command).since(since);
+            let envelope = |command| encoded(&write(command));
+            let Upkeep { commands, again } = replica.upkeep(&here.for_part(&envelope));
             all.commands.extend(commands.into_iter().map(write));
             all.again = [all.again, again].into_iter().flatten().min();
         }

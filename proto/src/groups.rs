@@ -317,6 +317,7 @@ impl GroupsCore {
             | Fact::RemoveVoter { group, .. }
             | Fact::Probe { group, .. }
             | Fact::Session { group, .. }
+            | Fact::EndSession { group, .. }
             | Fact::SkipPast { group, .. }
             | Fact::CheckUpgraded { group, .. }
             | Fact::CheckRedundancy { group, .. }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use mosaik_driver::{
     groups::{Here, Upkeep},
     internal::HereExt,
@@ -13,15 +14,19 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     collections::{
-        Blob, Expiry, Table,
+        Blob, Expiry, Session, Table,
         expiry::{Env, Member, Outage},
         table::v2::Command,
     },
-    groups::SessionState,
+    groups::{Index, SessionState},
     time::Instant,
+    wire,
 };
 
 use super::SessionNumber;
+
+/// Encodes the command of a collection that ends these leases.
+type EncodeRemoval = fn(Vec<(Blob, Index)>) -> Bytes;
 
 /// This member's expiry timers for TTL and ephemeral entries.
 pub(super) struct Leases {
@@ -54,7 +59,7 @@ impl Leases {
     }
 
     pub(super) fn upkeep(&mut self, table: &Table, here: &Here<'_>) -> Upkeep<Command> {
-        self.upkeep_with_delays(table, here, |_| false)
+        self.upkeep_with_delays(table, here, |_| false, |keys| wire::encode(&Command::End(keys)))
     }
 
     /// Like [`upkeep`](Self::upkeep), for a table in which some keys time delays.
@@ -63,6 +68,7 @@ impl Leases {
         table: &Table,
         here: &Here<'_>,
         is_delay: impl Fn(&Blob) -> bool,
+        encode_removal: EncodeRemoval,
     ) -> Upkeep<Command> {
         if table.has_versions() {
             here.require_upgraded();
@@ -75,7 +81,7 @@ impl Leases {
         }
         let online_as = here.peer().filter(|_| here.is_online());
         let env = Env { now: here.now(), online_as, leads: online_as.is_some() && here.leads() };
-        let member = &mut LocalMember { here, is_delay, outage: OnceCell::new() };
+        let member = &mut LocalMember { here, is_delay, encode_removal, outage: OnceCell::new() };
         let (commands, again) = self.expiry.poll_on(table, env, member);
         Upkeep { commands, again }
     }
@@ -85,6 +91,7 @@ impl Leases {
 struct LocalMember<'a, F> {
     here: &'a Here<'a>,
     is_delay: F,
+    encode_removal: EncodeRemoval,
     outage: OnceCell<Option<Outage>>,
 }
 
@@ -111,6 +118,14 @@ impl<F: Fn(&Blob) -> bool> Member for LocalMember<'_, F> {
 
     fn is_unused(&self) -> bool {
         self.here.is_unused()
+    }
+
+    fn ends_sessions(&self) -> bool {
+        true
+    }
+
+    fn end_session(&mut self, session: Session, keys: Vec<(Blob, Index)>) {
+        self.here.end_session(session, (self.encode_removal)(keys));
     }
 
     fn is_delay(&self, key: &Blob) -> bool {

@@ -17,6 +17,7 @@ use mosaik_proto::{
     inspect::JobQueue,
     internal::invariants::{Check, Invariants},
     time::{Instant, UnixMillis},
+    wire,
 };
 
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases, local_workers::LocalWorkers};
@@ -259,7 +260,8 @@ impl<T: Value> Content for Jobs<T> {
         }
         self.log_incidents(here);
         let is_delay = |key: &Blob| self.queue.is_delay(key);
-        let expired = self.leases.upkeep_with_delays(self.queue.leases(), here, is_delay);
+        let removal = |keys| wire::encode(&Command::Expire(keys));
+        let expired = self.leases.upkeep_with_delays(self.queue.leases(), here, is_delay, removal);
         let mut upkeep = self.local.upkeep(&self.queue, self.session(), here);
         upkeep.commands.extend(expired.commands.into_iter().filter_map(|command| match command {
             v2::Command::End(keys) => Some(Command::Expire(keys)),

@@ -50,14 +50,13 @@ impl Claim {
             let session = Session { peer: lock.peer, number }.with_timeout(timeout);
             let step = Step::Lend(key.clone(), Blob::new(), Lease::While(session));
             local.lock().wanted.insert(key.clone());
-            let began = admin.uptime();
+            // Only a read confirms a session, since a leader also takes the writes of one that it is
+            // about to end. This starts the read beside the write.
+            let _hold = admin.hold_session();
             let timeout = session.timeout();
             let claim = Self { lock: lock.clone(), key, local, timeout, hold: None };
             match lock.write((), Ok(Command::of(Vec::new(), vec![step]))).await {
-                Ok(_) => {
-                    admin.confirm_session(began);
-                    return Ok(claim);
-                }
+                Ok(_) => return Ok(claim),
                 // The claim is removed if it was committed after all.
                 Err(Error::Unknown(())) => {}
                 Err(Error::Unheard(_)) if lock.available().is_ok() => {}

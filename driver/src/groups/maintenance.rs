@@ -9,9 +9,10 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use mosaik_proto::{
     PeerId, Short,
-    collections::expiry::Outage,
+    collections::{Session, expiry::Outage},
     discovery::Abilities,
     groups::{Fact, Index, SessionState},
     time::{Instant, UnixMillis},
@@ -31,7 +32,10 @@ use crate::{sync::watch::lock, telemetry::job_queues::QueueMetrics};
 /// apply context, it differs between members.
 #[derive(Clone, Copy)]
 #[doc(alias = "UpkeepContext")]
-pub struct Here<'a>(pub(super) &'a Environment, pub(super) &'a Requests);
+pub struct Here<'a>(pub(super) &'a Environment, pub(super) &'a Requests, pub(super) Envelope<'a>);
+
+/// Turns the encoded command of a part of a state machine into one of the whole.
+type Envelope<'a> = &'a (dyn Fn(Bytes) -> Option<Bytes> + Sync);
 
 /// What a state machine has asked for through [`Here`].
 #[derive(Debug, Default)]
@@ -89,6 +93,13 @@ pub trait HereExt {
     /// Like [`probe`](Here::probe), and also returns what the writer has announced.
     #[must_use]
     fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>);
+
+    /// Returns the context for a part of the state machine, whose commands need this envelope.
+    #[must_use]
+    fn for_part<'a>(&'a self, envelope: Envelope<'a>) -> Here<'a>;
+
+    /// Proposes an encoded command that removes entries of a session (COL-34).
+    fn end_session(&self, session: Session, removal: Bytes);
 
     /// Returns true if a quorum has answered this member at or after `at`. Otherwise the member asks
     /// one, and calls `upkeep` when it has the answer.
@@ -151,6 +162,16 @@ impl HereExt for Here<'_> {
         let Environment { out, published, .. } = self.0;
         let send = || out.fact(Fact::Probe { group: out.group, peer: *peer });
         published.probes.probe(peer, self.now(), send)
+    }
+
+    fn for_part<'a>(&'a self, envelope: Envelope<'a>) -> Here<'a> {
+        Here(self.0, self.1, envelope)
+    }
+
+    fn end_session(&self, session: Session, removal: Bytes) {
+        if let Some(removal) = self.2(removal) {
+            self.0.out.fact(Fact::EndSession { group: self.0.out.group, session, removal });
+        }
     }
 
     fn is_confirmed_since(&self, at: Instant) -> bool {

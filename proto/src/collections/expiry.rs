@@ -187,12 +187,15 @@ impl Expiry {
         let room = self.in_flight.0 < limits::EXPIRY_WINDOW;
         let mut batch = Batch::new(if room { budget } else { 0 });
         // A member may be waiting for a lock, so ephemeral entries go first.
-        let holders = self.holders.collect(table, now, &mut batch);
+        let holders = self.holders.collect(table, now, &mut batch, member);
         let timers = self.timers.collect(table, env, budget, &mut batch, member);
         let mut commands = Vec::new();
+        let weight = batch.weight();
+        if weight > 0 {
+            self.in_flight = (self.in_flight.0 + weight, now + limits::LEASE_AGAIN);
+        }
         let keys = batch.into_keys();
         if !keys.is_empty() {
-            self.in_flight = (self.in_flight.0 + batch::weight(&keys), now + limits::LEASE_AGAIN);
             commands.push(Command::End(keys));
         }
         let exchanged = self.timers.exchange(env, member.can_vote());

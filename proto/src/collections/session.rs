@@ -60,6 +60,11 @@ impl Session {
         Self { number, ..*self }.with_timeout(self.timeout()) == *self
     }
 
+    /// Returns true if the session is one of locks and workers.
+    pub(crate) const fn is_working(&self) -> bool {
+        self.number[4] != Self::number_from(self.number)[4]
+    }
+
     /// Returns true if the session is alive according to its member's announcement.
     pub(super) fn is_renewed_by(&self, state: SessionState) -> bool {
         self.number == state.number

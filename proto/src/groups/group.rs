@@ -16,6 +16,7 @@
 //! | [`Repair`] | the replacement of corrupt files |
 //! | [`Readiness`] | the published status |
 //! | [`Sessions`] | whether this member's locks and workers are alive |
+//! | [`SessionEnds`] | the sessions that this leader is ending, and the reads that wait for that |
 //!
 //! A handler only records what happened and sets [`Changes`]. Whatever follows from that belongs in
 //! [`Group::settle`], which is the only place where the order of the parts matters. The steps of a
@@ -43,6 +44,7 @@ mod removals;
 mod repair;
 mod retention;
 mod schemas;
+mod session_ends;
 mod session_state;
 mod steady;
 
@@ -53,7 +55,7 @@ use self::{
     leader_balance::LeaderBalance, log_on_disk::LogOnDisk, postponement::Postponement,
     readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
     redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
-    session_state::Sessions, steady::Steadiness,
+    session_ends::SessionEnds, session_state::Sessions, steady::Steadiness,
 };
 use super::{
     Fact, GroupConfig, Input, ProcessId, Rejection,
@@ -88,6 +90,7 @@ pub(super) struct Group {
     repair: Repair,
     readiness: Readiness,
     sessions: Sessions,
+    session_ends: SessionEnds,
     steadiness: Steadiness,
     /// The time for which the group's timer is set.
     timer: Option<Instant>,
@@ -113,6 +116,7 @@ impl Group {
             repair: Repair::default(),
             readiness: Readiness::new(),
             sessions: Sessions::default(),
+            session_ends: SessionEnds::default(),
             steadiness: Steadiness::Changed,
             timer: None,
             runs: Vec::new(),
@@ -209,6 +213,7 @@ impl Group {
             Fact::Copied { .. } => member.cluster.on_copied(),
             Fact::BootPending { .. } => member.faults.on_boot_pending(),
             Fact::Probe { peer, .. } => self.probe_writer(peer, cx),
+            Fact::EndSession { session, removal, .. } => self.end_session(session, &removal, cx),
             Fact::Session { number, .. } => self.sessions.on_session(number, member, cx),
             Fact::RemoveVoter { request, peer, .. } => {
                 self.removals.remove_voter(member, request, peer, cx)
@@ -358,6 +363,7 @@ impl Group {
         // A deleted replica is discarded before it can append or apply anything.
         self.deletion.settle(member, cx);
         self.removals.request_removals(member, cx);
+        self.session_ends.settle(member, cx);
         member.limit_votes(cx);
         // Compaction makes room in the log, and a marker must get it before new commands do.
         let unreadable = self.log_on_disk.unreadable_entry(member, cx);

@@ -5,10 +5,13 @@
 use alloc::{string::String, sync::Arc, vec::Vec};
 use core::time::Duration;
 
+use bytes::Bytes;
+
 use super::{DeletionClaim, Index, ProcessId, Schema, StoreFault, Tombstone};
 pub use crate::discovery::MissingSeeds;
 use crate::{
     admission::{MemberRoom, NodeRoom},
+    collections::Session,
     discovery::Abilities,
     ids::{GroupId, PeerId, RequestId, UniqueId},
     raft::{Lineage, LogIndex, Position, Run},
@@ -304,6 +307,16 @@ pub enum Fact {
     Reopened {
         /// The id of the group.
         group: GroupId,
+    },
+    /// The state machine removes entries of a session that has timed out. The command is dropped unless
+    /// this member leads, and no leader can have confirmed the session within its timeout (COL-34).
+    EndSession {
+        /// The id of the group.
+        group: GroupId,
+        /// The session of another member.
+        session: Session,
+        /// The encoded command, without a length prefix.
+        removal: Bytes,
     },
 }
 

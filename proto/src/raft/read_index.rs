@@ -62,6 +62,13 @@ impl Reads {
 }
 
 impl RaftCore {
+    /// Returns true if this member leads and has committed an entry of its term. No earlier leader can
+    /// answer a read that begins from then on.
+    pub(crate) fn leads_with_commit(&self) -> bool {
+        matches!(self.state, State::Leader(_))
+            && self.log.term_at(self.commit) == Some(self.hard.term)
+    }
+
     pub(super) fn on_read(&mut self, id: u64, out: &mut Outbox<Action>) {
         if self.reads.len() >= limits::READS {
             return out.push(Action::Refused(Refused::TooManyReads));

@@ -23,7 +23,7 @@ const NEVER_CONFIRMED: Duration = limits::SESSION_TIMEOUT_MAX.saturating_mul(2);
 pub struct LeaseCore {
     /// The number of locks and jobs that need the session.
     holds: usize,
-    /// The uptime at which the latest successful read or write began.
+    /// The uptime at which the latest successful read began.
     confirmed: Option<Duration>,
     state: State,
 }
@@ -58,7 +58,7 @@ pub enum Input {
     Hold,
     /// Ends one [`Hold`](Self::Hold). The reads end at the next tick, unless another follows.
     Release,
-    /// A holder's own read or write, which began at this uptime, has been applied.
+    /// A holder's own read, which began at this uptime, has been applied.
     Confirmed(Duration),
     /// The response to an [`Output::Read`] if a quorum has confirmed it.
     ReadSucceeded,

@@ -51,7 +51,7 @@ impl UpkeepTimers {
     pub(crate) fn run_upkeep<M: StateMachine>(&mut self, machine: &mut M, env: &Environment) {
         self.collect_outcomes(env);
         let is_draining = env.drain.is_busy();
-        let wanted = guarded(|| machine.upkeep(&Here(env, &self.requests)));
+        let wanted = guarded(|| machine.upkeep(&Here(env, &self.requests, &Some)));
         let Upkeep { commands, again } = wanted.unwrap_or_else(|why| {
             self.on_failure(&format_args!("`upkeep` {why}"), env);
             Upkeep::default()

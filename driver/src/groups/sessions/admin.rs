@@ -25,7 +25,7 @@ pub trait AdminSessions {
     #[must_use]
     fn uptime(&self) -> Duration;
 
-    /// Records that a read or a write which began at this uptime has been applied.
+    /// Records that a read which began at this uptime has been applied.
     fn confirm_session(&self, began: Duration);
 
     /// Makes a shutdown or a retirement wait for the state machine's upkeep.

@@ -65,7 +65,7 @@ impl Renewal {
         self.lease.read(|lease| lease.is_recent(self.clock.uptime()))
     }
 
-    /// Records that a read or a write which began at this uptime has been applied.
+    /// Records that a read which began at this uptime has been applied.
     pub(crate) fn confirm(self: &Arc<Self>, began: Duration) {
         self.step(Input::Confirmed(began));
     }

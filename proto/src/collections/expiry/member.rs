@@ -1,8 +1,15 @@
 //! What [`Expiry`](super::Expiry) asks of the member that runs it.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::{collections::Blob, groups::SessionState, ids::PeerId, limits, time::Instant};
+use crate::{
+    collections::{Blob, Session},
+    groups::{Index, SessionState},
+    ids::PeerId,
+    limits,
+    time::Instant,
+};
 
 /// The member's view of its group, for [`Expiry::poll_on`](super::Expiry::poll_on).
 pub trait Member {
@@ -29,6 +36,15 @@ pub trait Member {
     fn is_unused(&self) -> bool {
         false
     }
+
+    /// Returns true if the member implements [`end_session`](Self::end_session). Otherwise the poll
+    /// returns those removals with the other commands, and two callers can hold a lock at once.
+    fn ends_sessions(&self) -> bool {
+        false
+    }
+
+    /// Passes the removal of these keys to the group as a [`Fact::EndSession`](crate::groups::Fact::EndSession).
+    fn end_session(&mut self, _session: Session, _keys: Vec<(Blob, Index)>) {}
 }
 
 /// A period that has ended, during which a member had no quorum.

@@ -24,10 +24,12 @@ pub(super) struct Holders {
 #[derive(Debug)]
 enum Holder {
     Watched(Watch),
-    /// The entries up to the index `through` are being removed, even if the peer returns.
+    /// The entries up to the index `through` are being removed. A pass continues if the peer returns.
     Ended {
         through: Index,
         pass: Pass,
+        /// Present if the group checks the removals, and may drop them (COL-34).
+        watch: Option<Watch>,
     },
 }
 
@@ -49,7 +51,10 @@ impl Watch {
         }
         // A member that has stalled and then lost its connection may have recovered.
         let disowned = self.disowned.filter(|_| announced.is_some()).map(|at| now.since(at));
-        silence.min(now.since(self.since)).max(disowned.unwrap_or_default()) >= session.timeout()
+        // The group's check makes it safe to count the time before a lock was opened or deleted.
+        let is_checked = member.ends_sessions() && session.is_working();
+        let silence = if is_checked { silence } else { silence.min(now.since(self.since)) };
+        silence.max(disowned.unwrap_or_default()) >= session.timeout()
     }
 }
 
@@ -101,8 +106,13 @@ impl Holders {
             }
             let indexes = || table.ephemeral_from(session, FIRST).map(|(since, _)| since);
             let mut watch = match known.remove(&session) {
-                Some(Holder::Ended { through, pass }) if indexes().next() <= Some(through) => {
-                    self.sessions.insert(session, Holder::Ended { through, pass });
+                Some(Holder::Ended { through, pass, mut watch })
+                    if indexes().next() <= Some(through) =>
+                {
+                    let is_back = watch.as_mut().is_some_and(|it| !it.probe(&session, now, member));
+                    if !(is_back && matches!(pass, Pass::Done(_))) {
+                        self.sessions.insert(session, Holder::Ended { through, pass, watch });
+                    }
                     continue;
                 }
                 Some(Holder::Watched(watch)) => watch,
@@ -110,7 +120,10 @@ impl Holders {
             };
             let ended = local || watch.probe(&session, now, member);
             let holder = match indexes().next_back().filter(|_| ended) {
-                Some(through) => Holder::Ended { through, pass: Pass::From(FIRST) },
+                Some(through) => {
+                    let watch = (!local && member.ends_sessions()).then_some(watch);
+                    Holder::Ended { through, pass: Pass::From(FIRST), watch }
+                }
                 None => Holder::Watched(watch),
             };
             self.sessions.insert(session, holder);
@@ -123,19 +136,24 @@ impl Holders {
         table: &Table,
         now: Instant,
         batch: &mut Batch,
+        member: &mut impl Member,
     ) -> Option<Instant> {
         let mut next = None;
         for (session, holder) in &mut self.sessions {
-            let Holder::Ended { through, pass } = holder else { continue };
+            let Holder::Ended { through, pass, watch } = holder else { continue };
             let from = match pass {
                 Pass::From(from) => from.clone(),
                 Pass::Done(retry) if *retry <= now => FIRST,
                 Pass::Done(_) => continue,
             };
+            let earlier = batch.len();
             let rest = table
                 .ephemeral_from(*session, from)
                 .take_while(|(since, _)| since <= through)
                 .find(|(since, key)| !batch.push(key, *since));
+            if watch.is_some() && batch.len() > earlier {
+                member.end_session(*session, batch.split_off(earlier));
+            }
             next = earliest([next, rest.map(|_| now)]);
             *pass = match rest {
                 Some((since, key)) => Pass::From((since, key.clone())),

@@ -8,7 +8,6 @@ use super::{
 };
 use crate::{
     groups::{
-        Report,
         bonds::{
             BondEvent, FIRST_PROBE,
             frames::{Class, Frame, Signal, Told},
@@ -157,6 +156,9 @@ impl Group {
             && !replica.stale_copies.contains_key(&from.peer)
         {
             replica.hear(from, &message, cx.now());
+            if matches!(message, Message::Read { .. }) {
+                return self.session_ends.on_read(&mut self.member, from, message, cx);
+            }
             self.member.raft(raft::Input::Message { from, message }, cx);
         }
     }
@@ -196,7 +198,7 @@ impl Group {
                 member.bonds.on_memory(&peer, room);
                 member.changes |= Changes::STATUS;
             }
-            Signal::Sessions(state) => member.bonds.on_sessions(&peer, state),
+            Signal::Sessions(state) => member.bonds.on_sessions(&peer, state, cx.now()),
             Signal::Check(id) => RedundancyChecks::on_check(member, peer, id),
             Signal::Checked(id) => self.checks.on_checked(peer, id),
             Signal::Floor(last) => member.bonds.on_floor(last, cx),
@@ -225,19 +227,5 @@ impl Group {
             }
             self.member.raft(raft::Input::Channel { peer, room, rtt }, cx);
         }
-    }
-
-    /// COL-05: reports how long a writer has been unresponsive.
-    pub(super) fn probe_writer(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        let silence = self
-            .member
-            .cluster
-            .raft()
-            .map(|raft| self.member.bonds.probe(peer, raft.membership(), cx));
-        let (group, silence) = (self.member.config.id, silence.unwrap_or_default());
-        if let Some(state) = self.member.bonds.sessions(&peer) {
-            cx.shared.reports.push(Report::Sessions { group, peer, state });
-        }
-        cx.shared.reports.push(Report::Silence { group, peer, silence });
     }
 }

@@ -6,12 +6,15 @@ use super::Group;
 use crate::{
     groups::{
         bonds::frames::RefusalReason,
-        commands::{Admission, Proposal, ProposalHeader, Response},
+        commands::{Admission, Proposal, ProposalHeader, Response, control::Control},
         context::Cx,
     },
     ids::PeerId,
     raft::{self, Kind, LogIndex, Origin, Seat},
 };
+
+/// The owner of the client sessions in which leaders append commands of their own. No node has this id.
+const LEADERS: PeerId = PeerId::from_bytes([u8::MAX; 32]);
 
 impl Group {
     // --- appending -------------------------------------------------------------------------
@@ -136,6 +139,22 @@ impl Group {
                 Ok(self.member.commands.appended(&append, raft.log().commands()))
             }
         }
+    }
+
+    /// Appends one command that is neither forwarded nor resent, and returns its log index.
+    pub(super) fn append_as_leader(
+        &mut self,
+        data: Bytes,
+        cx: &mut Cx<'_>,
+    ) -> Result<LogIndex, RefusalReason> {
+        // Every command needs a client session, and that of this member would outlive the term.
+        let opening = Control::OpenSession { peer: LEADERS, nonce: 0 }.encode();
+        let at = self.propose(LEADERS, Kind::Control, 1, Origin::default(), opening, cx)?;
+        self.member.commands.opening(at, LEADERS, 0);
+        let header =
+            ProposalHeader { peer: LEADERS, session: at.0, number: 0, count: 1, attempt: 0 };
+        self.append_commands(&header, data, cx)?;
+        Ok(self.member.cluster.raft().ok_or(RefusalReason::NotLeader)?.log().last().index)
     }
 
     fn open_session(

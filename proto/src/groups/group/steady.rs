@@ -148,6 +148,7 @@ impl Group {
             && self.reclaim.is_idle()
             && self.postponement.is_idle(raft)
             && self.removals.is_idle()
+            && self.session_ends.is_idle()
             && self.checks.is_idle(&self.member)
             && self.log_on_disk.is_readable(raft)
             && !self.recovery.is_pending()
