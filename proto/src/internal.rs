@@ -2,7 +2,13 @@
 
 pub use crate::{
     books::dns::ext::SeedFinderExt,
-    collections::{housekeeping::Housekeeping, queue::follow_ups::Steps},
+    collections::{
+        housekeeping::Housekeeping,
+        queue::{
+            deadlines::{Deadlines, logged_ms},
+            follow_ups::Steps,
+        },
+    },
     discovery::{entry::PeerEntryExt, validate::Verifier},
     eventual::{
         collection::EventualCollectionExt,

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
     vec::Vec,
 };
 
@@ -11,8 +12,8 @@ use mosaik_driver::{
     internal::{HereExt, SessionHold, Stopping},
 };
 use mosaik_proto::{
-    collections::queue::{Command, Failure, Queue, WorkerId},
-    internal::sorted::SortedMap,
+    collections::queue::{Command, Failure, Queue, Receipt, WorkerId},
+    internal::{Deadlines, sorted::SortedMap},
     limits,
     time::{Instant, earliest},
 };
@@ -39,6 +40,8 @@ struct State {
     released_at: Option<Instant>,
     /// Present while jobs are assigned, so that a worker need not wait for a confirmation.
     hold: Option<SessionHold>,
+    /// Present once a worker has had a timeout.
+    deadlines: Option<Deadlines>,
 }
 
 #[derive(Debug)]
@@ -62,6 +65,21 @@ impl LocalWorkers {
     /// Returns the token of the worker's last job, or `None` if the worker has left.
     pub(crate) fn started(&self, worker: WorkerId) -> Option<u64> {
         self.lock().open.get(&worker).copied()
+    }
+
+    /// Begins to time deliveries. Call it before a worker with a timeout joins.
+    pub(crate) fn time_deliveries(&self, uptime: Duration) {
+        self.lock().deadlines.get_or_insert_with(|| Deadlines::new(uptime));
+    }
+
+    /// QUE-46: returns false while the deadline of a running delivery has to be restarted.
+    pub(crate) fn may_start(&self, queue: &Queue, receipt: Receipt, uptime: Duration) -> bool {
+        self.lock().deadlines.as_mut().is_none_or(|it| it.may_start(queue, receipt, uptime))
+    }
+
+    /// QUE-45: returns true if a running delivery has missed its deadline by this node's clock.
+    pub(crate) fn is_late(&self, queue: &Queue, receipt: Receipt, uptime: Duration) -> bool {
+        self.lock().deadlines.as_mut().is_some_and(|it| it.has_passed(queue, receipt, uptime))
     }
 
     pub(crate) fn on_start(&self, worker: WorkerId, token: u64) {
@@ -106,6 +124,11 @@ impl LocalWorkers {
             if here.is_online() {
                 commands = state.check(queue, session);
             }
+        }
+        if let Some(deadlines) = &mut state.deadlines {
+            let restarts =
+                deadlines.poll(queue, session, here.session_confirmed_at(), here.uptime());
+            commands.extend(restarts.into_iter().filter(|_| here.is_online()));
         }
         let has_workers = state.created > 0;
         if has_workers && queue.deliveries_to(session).next().is_some() {

@@ -6,6 +6,7 @@ use futures_util::{FutureExt, future::select};
 use mosaik_driver::internal::{AdminExt, AdminSessions, GroupWhenExt, SessionHold, WriteScope};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Failure, JobId, Receipt},
+    internal::logged_ms,
     limits,
 };
 
@@ -70,7 +71,8 @@ impl<T: Value> Job<T> {
 
     /// Returns true if the work on this job should stop. That is so if
     ///
-    /// - the delivery has ended: the job was removed, missed its deadline or went to another worker;
+    /// - the delivery has ended: the job was removed or went to another worker;
+    /// - its [deadline](super::Worker::with_ack_timeout) has passed, by this node's clock;
     /// - no quorum has confirmed the worker for 250 ms less than its
     ///   [session timeout](super::Worker::with_session_timeout), so that it may go to another;
     /// - or the node has stopped, or the time of its shutdown or retirement is used up.
@@ -168,7 +170,8 @@ impl<T: Value> Job<T> {
     /// # Errors
     /// [`Error::JobLost`] if the delivery has ended, or another [`Error`] if the write fails.
     pub fn extend_deadline(&self, time: Duration) -> WriteFuture<JobId> {
-        let command = Command::Extend { receipt: self.claim.receipt, time_ms: millis(time) };
+        let command =
+            Command::Extend { receipt: self.claim.receipt, time_ms: logged_ms(millis(time)) };
         self.claim.send(self.claim.handle.scope(), command)
     }
 }
@@ -283,16 +286,21 @@ impl<T: Value> Claim<T> {
     }
 
     fn is_lost(&self) -> bool {
+        let admin = self.handle.admin();
         self.hold.is_overdue(self.session_timeout)
-            || self.handle.admin().cancels_jobs()
+            || admin.cancels_jobs()
             || self.handle.group_when().closed().now_or_never().is_some()
-            || !self.is_running()
+            || self.handle.read(|jobs| {
+                !self.runs_in(jobs) || self.local.is_late(&jobs.queue, self.receipt, admin.uptime())
+            })
     }
 
     fn is_running(&self) -> bool {
-        self.handle.read(|jobs| {
-            Arc::ptr_eq(&jobs.local, &self.local) && jobs.queue.is_running(self.receipt)
-        })
+        self.handle.read(|jobs| self.runs_in(jobs))
+    }
+
+    fn runs_in(&self, jobs: &Jobs<T>) -> bool {
+        Arc::ptr_eq(&jobs.local, &self.local) && jobs.queue.is_running(self.receipt)
     }
 
     const fn release(&self, cause: Failure, delay_ms: Option<u64>) -> Command {

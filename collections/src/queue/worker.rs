@@ -20,6 +20,7 @@ use mosaik_proto::{
         Session,
         queue::{Command, Delivery, Failure, Receipt, WorkerId},
     },
+    internal::logged_ms,
     limits,
 };
 
@@ -161,6 +162,9 @@ impl<T: Value> Worker<T> {
     /// The time starts when the job is assigned, so use no more slots than jobs that you process at
     /// once. A worker that has missed a deadline gets no further job until it calls
     /// [`next`](Self::next) again.
+    ///
+    /// At the deadline, [`Job::is_lost`] becomes true by the worker's own clock, even if it is cut off.
+    /// The next delivery follows 750 ms later.
     pub fn with_ack_timeout(mut self, timeout: Duration) -> Self {
         self.leave();
         self.timeout = Some(timeout);
@@ -263,6 +267,11 @@ impl<T: Value> Worker<T> {
             if !is_confirmed {
                 return Found::Unconfirmed;
             }
+            if self.timeout.is_some()
+                && !this.local.may_start(&jobs.queue, receipt, self.admin.uptime())
+            {
+                return Found::Nothing;
+            }
             this.local.on_start(this.id, receipt.token);
             let (handle, local) = (Arc::clone(&self.handle), Arc::clone(&this.local));
             let hold = self.admin.hold_session();
@@ -274,8 +283,17 @@ impl<T: Value> Worker<T> {
         if is_active {
             return Found::Nothing;
         }
+        self.join(is_gated)
+    }
+
+    fn join(&mut self, is_gated: bool) -> Found<T> {
+        let Some(this) = &mut self.registration else { return Found::Nothing };
         let Registration { id: worker, session, .. } = *this;
-        let (slots, timeout_ms) = (self.slots, self.timeout.map(millis));
+        let slots = self.slots;
+        let timeout_ms = self.timeout.map(|timeout| logged_ms(millis(timeout)));
+        if timeout_ms.is_some() {
+            this.local.time_deliveries(self.admin.uptime());
+        }
         let join = if is_gated {
             Command::JoinWith { worker, session, slots, timeout_ms, max_crashes: self.max_crashes }
         } else {

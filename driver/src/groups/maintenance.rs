@@ -113,6 +113,14 @@ pub trait HereExt {
     #[must_use]
     fn hold_session(&self) -> SessionHold;
 
+    /// Returns the time by a clock that counts suspends.
+    #[must_use]
+    fn uptime(&self) -> Duration;
+
+    /// Returns the uptime at which the latest renewal of the session began, or zero.
+    #[must_use]
+    fn session_confirmed_at(&self) -> Duration;
+
     /// Returns the period without a quorum that still protects TTL entries for longest.
     #[must_use]
     fn outage(&self) -> Option<Outage>;
@@ -189,6 +197,14 @@ impl HereExt for Here<'_> {
 
     fn hold_session(&self) -> SessionHold {
         self.0.renewal.hold()
+    }
+
+    fn uptime(&self) -> Duration {
+        self.0.clock.uptime()
+    }
+
+    fn session_confirmed_at(&self) -> Duration {
+        self.0.renewal.confirmed().unwrap_or_default()
     }
 
     fn outage(&self) -> Option<Outage> {

@@ -4,6 +4,7 @@
 //! to an [`Expiry`], which ends the entries of a table of leases.
 
 mod command;
+pub(crate) mod deadlines;
 pub(crate) mod follow_ups;
 mod growth;
 mod invariants;
@@ -247,9 +248,14 @@ impl Queue {
 
     /// Returns the deliveries of all workers of a process, including those that are leaving.
     pub fn deliveries_to(&self, session: [u8; 8]) -> impl Iterator<Item = Receipt> {
+        self.deliveries_after(session, 0)
+    }
+
+    /// Returns those with a token above `after`.
+    fn deliveries_after(&self, session: [u8; 8], after: u64) -> impl Iterator<Item = Receipt> {
         let own =
             self.workers.iter().filter(move |(_, worker)| worker.session.is_derived_from(session));
-        own.flat_map(|(worker, _)| self.jobs.held_by(worker, 0))
+        own.flat_map(move |(worker, _)| self.jobs.held_by(worker, after))
             .map(|(token, id)| Receipt { id, token })
     }
 

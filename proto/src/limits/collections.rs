@@ -20,6 +20,9 @@ pub const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 pub const LOCK_UNCONFIRMED: Duration = MEMBER_AWAY.saturating_sub(MEMBER_PROBE);
 /// Time between the leader's probes of a member that has ephemeral entries.
 pub const MEMBER_PROBE: Duration = Duration::from_millis(250);
+/// Time from a job's deadline on its worker to the one in the log. It covers the usual age of the
+/// worker's last read, and the time to wake the job.
+pub(crate) const DEADLINE_GRACE: Duration = MEMBER_PROBE.saturating_mul(3);
 /// A longer time between two probes means that the leader stalled, and the silence is reset.
 pub const MEMBER_PROBE_GAP: Duration = Duration::from_millis(1_500);
 /// The maximum keys that one expiry step examines or removes, in addition to the number of keys

@@ -126,6 +126,12 @@ impl LeaseCore {
         self.age(uptime) < limits::LOCK_UNCONFIRMED / 2
     }
 
+    /// Returns the uptime at which the latest successful read began.
+    #[must_use]
+    pub const fn confirmed(&self) -> Option<Duration> {
+        self.confirmed
+    }
+
     fn age(&self, uptime: Duration) -> Duration {
         self.confirmed.map_or(NEVER_CONFIRMED, |began| uptime.saturating_sub(began))
     }

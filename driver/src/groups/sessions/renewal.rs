@@ -65,6 +65,11 @@ impl Renewal {
         self.lease.read(|lease| lease.is_recent(self.clock.uptime()))
     }
 
+    /// Returns the uptime at which the latest successful read began.
+    pub(crate) fn confirmed(&self) -> Option<Duration> {
+        self.lease.read(LeaseCore::confirmed)
+    }
+
     /// Records that a read which began at this uptime has been applied.
     pub(crate) fn confirm(self: &Arc<Self>, began: Duration) {
         self.step(Input::Confirmed(began));

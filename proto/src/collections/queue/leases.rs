@@ -5,7 +5,7 @@ use alloc::{vec, vec::Vec};
 use super::{JobId, NewJob, Step, WorkerId};
 use crate::{
     collections::{
-        Blob, Lease, Table,
+        Blob, Lease, Leased, Table,
         table::{self, v2::Command},
     },
     groups::Index,
@@ -68,7 +68,7 @@ impl Leases {
 
     /// Restarts a deadline with the longer of both timeouts, so that it never moves forward.
     pub(super) fn extend(&mut self, id: JobId, time_ms: u64, step: &mut Step<'_>) {
-        if let Some(Lease::For(current)) = self.table.leased(&key(JOB, id.0)).map(|it| it.lease) {
+        if let Some(Lease::For(current)) = self.of_job(id).map(|it| it.lease) {
             self.start_job(id, time_ms.max(current), step);
         }
     }
@@ -92,8 +92,12 @@ impl Leases {
         Owner::of(&ended?)
     }
 
+    pub(super) fn of_job(&self, id: JobId) -> Option<Leased> {
+        self.table.leased(&key(JOB, id.0)).copied()
+    }
+
     pub(super) fn has_job(&self, id: JobId) -> bool {
-        self.table.leased(&key(JOB, id.0)).is_some()
+        self.of_job(id).is_some()
     }
 
     pub(super) fn has_worker(&self, id: WorkerId) -> bool {
