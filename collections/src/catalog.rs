@@ -149,6 +149,18 @@ pub(crate) fn name(key: &[u8]) -> Blob {
     key.get(..NAME).unwrap_or(key).into()
 }
 
+/// Returns the name that a catalog key begins with.
+pub(crate) fn name_id(key: &[u8]) -> Option<StoreId> {
+    Some(StoreId::from_bytes(*key.first_chunk::<NAME>()?))
+}
+
+/// Returns the ids of the collections of a type.
+pub(crate) fn parts_of_type(catalog: &Table, type_name: &str) -> SortedSet<Part> {
+    let records =
+        catalog.iter().filter_map(|(_, it)| wire::decode_first::<(Part, String)>(it).ok());
+    records.filter_map(|((part, name), _)| (name == type_name).then_some(part)).collect()
+}
+
 /// Returns the part of a catalog key that identifies the name and the type names.
 pub(crate) fn family(key: &[u8]) -> Blob {
     key.get(..FAMILY).unwrap_or(key).into()
@@ -164,7 +176,7 @@ pub(crate) fn entries(catalog: &Table, prefix: &Blob) -> Vec<(Blob, Part)> {
 /// Returns the family, the name and the type of each entry.
 pub(crate) fn collections(catalog: &Table) -> impl Iterator<Item = (Blob, StoreId, String)> {
     catalog.iter().filter_map(|(key, record)| {
-        let name = StoreId::from_bytes(*key.first_chunk::<NAME>()?);
+        let name = name_id(key)?;
         let ((_, type_name), _) = wire::decode_first::<(Part, String)>(record).ok()?;
         Some((family(key), name, type_name))
     })

@@ -16,11 +16,12 @@ use std::any::Any;
 use mosaik_driver::{
     Datum,
     groups::{Command, Here, Index, Upkeep},
+    internal::LockLease,
 };
 use mosaik_proto::{
     PeerId,
     collections::{
-        Change, Decoder, Encoder, Expiry, RestoreError,
+        Change, Decoder, Encoder, Expiry, RestoreError, Table,
         queue::{Queue, Refusal},
         table::v2::Condition,
     },
@@ -184,6 +185,16 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Returns the background commands that are due, such as the removal of expired entries.
     fn upkeep(&mut self, _: &Here<'_>) -> Upkeep<Self::Command> {
         Upkeep::default()
+    }
+
+    /// Returns the table of a map or a lock.
+    fn table(&self) -> Option<&Table> {
+        None
+    }
+
+    /// Returns the lease of the holder of a standalone lock.
+    fn lock_lease(&self) -> Option<LockLease> {
+        None
     }
 
     /// Returns the nodes that have claims on a lock, or ephemeral entries.

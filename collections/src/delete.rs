@@ -1,10 +1,19 @@
 //! Deletes a collection or a store.
 
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
 use mosaik_driver::{
     groups::{Group, GroupFuture, Index, OperatorError},
     internal::{AdminExt, AdminHolders},
 };
-use mosaik_proto::{collections::Blob, discovery::Abilities, ids::StoreId};
+use mosaik_proto::{
+    collections::{Blob, Lease},
+    discovery::Abilities,
+    ids::StoreId,
+    internal::abilities,
+    limits,
+};
 
 use crate::{
     Error, SyncError, Version, catalog,
@@ -93,7 +102,12 @@ async fn submit(
         return Ok(Version(deleted));
     }
     let are_ahead = group.read_at(|machine, at| Some(machine.highest_id(&prefix, part)? > at.0));
-    let mut command = Command::Delete { prefix, part }.since(since);
+    let command = Command::Delete { prefix: prefix.clone(), part };
+    let mut command = match group.admin().check_last_known(abilities::DELETED_LOCKS).await {
+        Ok(()) => command.keeping_leases(since),
+        Err(OperatorError::Outdated(_)) => command.since(since),
+        Err(error) => return Err(DeleteError::Group(error)),
+    };
     // COL-33: every member has to continue at the same ids.
     if let Some(are_ahead) = are_ahead {
         match group.admin().check_last_known(Abilities::ID_FLOOR).await {
@@ -108,7 +122,27 @@ async fn submit(
         }
     }
     let deleted = group.execute(command).await;
-    deleted.map(Version).map_err(|error| DeleteError::Write(Error::of_command(error)))
+    let deleted = deleted.map_err(|error| DeleteError::Write(Error::of_command(error)))?;
+    wait_for_release(group, &prefix).await;
+    Ok(Version(deleted))
+}
+
+/// Gives a connected member a moment to release a deleted lock, so that the caller finds the name free.
+async fn wait_for_release(group: &Group<StoreMachine>, prefix: &Blob) {
+    let is_held = |machine: &StoreMachine| {
+        machine.revoked_holder(prefix).is_some_and(|it| matches!(it.lease, Lease::While(_)))
+    };
+    let admin = group.admin();
+    let mut limit = pin!(admin.pause(limits::LEASE_AGAIN));
+    loop {
+        let changed = group.when().committed().changed();
+        if !group.read(is_held) {
+            return;
+        }
+        if let Either::Left(_) = select(&mut limit, changed).await {
+            return;
+        }
+    }
 }
 
 /// GRP-136: returns the index of a deletion that has removed the collections meanwhile. What has their

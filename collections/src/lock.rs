@@ -2,6 +2,7 @@
 
 mod claim;
 pub(crate) mod client;
+mod deleted;
 mod guard;
 
 use std::time::Duration;
@@ -27,6 +28,9 @@ use crate::{
 /// Callers get the lock in the order in which their requests were committed, also within one
 /// process. It is not reentrant. The lock is released when its [guard](LockGuard) is dropped, and
 /// a [timeout](Self::with_session_timeout) of 3 s after its holder has crashed or become unreachable.
+///
+/// Deleting a lock takes it from its holder. A lock of the same name is granted once that holder has
+/// learned of the loss, or its timeout has passed.
 ///
 /// A standalone lock is a Raft group, in which every writer votes unless it is
 /// [non-voting](CollectionConfig::non_voting), so keep the handle for as long as the program runs. For
@@ -68,7 +72,7 @@ impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     /// Returns true if the lock is held according to the local replica, which may be stale.
     #[must_use]
     pub fn is_locked(&self) -> bool {
-        self.holder().is_some()
+        self.holder().is_some() || self.0.deleted_lease().is_some()
     }
 
     /// Returns the node that holds the lock according to the local replica.
@@ -78,7 +82,7 @@ impl<const IS_WRITER: bool> Lock<IS_WRITER> {
             let (key, leased) = content.first.as_ref()?;
             match leased.lease {
                 Lease::While(session) => Some(session.peer),
-                Lease::For(_) => wire::decode(content.table.get(key)?).ok(),
+                Lease::For(_) => Some(wire::decode_first(content.table.get(key)?).ok()?.0),
             }
         })
     }

@@ -44,6 +44,10 @@ impl Part {
         Self { kind, id: signature("part", &[name, types]) }
     }
 
+    pub(crate) const fn id(&self) -> UniqueId {
+        self.id
+    }
+
     /// Returns an id of the same kind that is never written, so that reads find it empty.
     pub(crate) fn unused(self) -> Self {
         Self { id: self.id.derive("unused"), ..self }

@@ -9,6 +9,7 @@ mod growth;
 mod hidden;
 mod id_floor;
 mod inspect;
+mod locks;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -39,7 +40,7 @@ use mosaik_proto::{
     ids::UniqueId,
     inspect::JobQueue,
     internal::{
-        encoded_len,
+        abilities, encoded_len,
         invariants::Check,
         sorted::{SortedMap, SortedSet},
     },
@@ -54,8 +55,9 @@ use self::{
 use crate::{
     catalog::{Declaration, Lookup},
     content::{
-        Content, Kind, SessionNumber, cell::CellContent, counter::CounterContent, log::LogContent,
-        map::Entries, priority_queue::QueueContent, queue::Jobs, vector::VecContent,
+        Content, Kind, SessionNumber, cell::CellContent, counter::CounterContent,
+        lock::holder::Holder, log::LogContent, map::Entries, priority_queue::QueueContent,
+        queue::Jobs, vector::VecContent,
     },
     key::Raw,
     part_id::Part,
@@ -147,6 +149,7 @@ trait AnyReplica: Any + Send + Sync {
     fn admits(&self, commands: &[&[u8]]) -> Result<(), Refusal>;
     fn job_queue(&self) -> Option<JobQueue>;
     fn holders(&self) -> Vec<PeerId>;
+    fn table(&self) -> Option<&Table>;
     fn highest_id(&self) -> u64;
     fn set_id_floor(&mut self, floor: u64);
     fn holds(&self, condition: &Condition) -> bool;
@@ -197,6 +200,10 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn holders(&self) -> Vec<PeerId> {
         self.content().holders()
+    }
+
+    fn table(&self) -> Option<&Table> {
+        self.content().table()
     }
 
     fn highest_id(&self) -> u64 {
@@ -310,6 +317,8 @@ pub(crate) struct StoreMachine {
     /// The index of the last deletion.
     last_deletion: Index,
     id_floor: IdFloor,
+    /// True once a deletion has kept the lease of a lock, which older versions would drop.
+    has_kept_lease: bool,
     /// The index at which the change journals of all collections begin. `None` from a snapshot to the next command.
     unchanged_since: Option<Index>,
     histories: HistoryBudget,
@@ -329,6 +338,7 @@ impl StoreMachine {
             restores_finished: 0,
             last_deletion: Index::ZERO,
             id_floor: IdFloor::default(),
+            has_kept_lease: false,
             unchanged_since: Some(Index::ZERO),
             histories: HistoryBudget::default(),
             claimed_kinds: Mutex::default(),
@@ -390,6 +400,7 @@ impl StoreMachine {
         };
         let unopened: Vec<_> = (self.parts.read().unwrap_or_else(PoisonError::into_inner).iter())
             .filter(|(part, it)| !part.is_reserved() && is_untyped(&***it) && it.digest() != 0)
+            .filter(|(_, it)| it.table().and_then(Holder::revoked).is_none())
             .map(|(part, _)| *part)
             .collect();
         !unopened.is_empty() && {
@@ -588,8 +599,12 @@ impl StateMachine for StoreMachine {
         }
         self.finish_restore();
         let (command, ids) = self.id_floor.begin(command, context.index());
+        let kept = self.holder_to_keep(&command);
         if let Some(answer) = self.execute(Index::ZERO, ids, command, context) {
             context.answer::<Self>(&answer);
+        }
+        if let Some((part, holder)) = kept {
+            self.keep_lease(part, holder, context);
         }
     }
 
@@ -604,6 +619,9 @@ impl StateMachine for StoreMachine {
         }
         if self.id_floor.is_required() {
             here.require(Abilities::ID_FLOOR);
+        }
+        if self.has_kept_lease {
+            here.require(abilities::DELETED_LOCKS);
         }
         for (part, replica) in self.parts() {
             if part.kind.is_gated() && replica.digest() != 0 {
@@ -686,6 +704,7 @@ impl StateMachine for StoreMachine {
             unchanged_since,
             last_deletion: Index::ZERO,
             id_floor: IdFloor::default(),
+            has_kept_lease: false,
             ..machine
         })
     }

@@ -8,6 +8,7 @@
 //! ├── lock, holder  the lock, and the process that holds it
 //! ├── tombstones    the groups that were deleted
 //! ├── log-ends      the indexes that deleted groups have used
+//! ├── deleted-locks the leases on the locks of deleted groups
 //! ├── restored      an empty file, if a backup was restored here
 //! └── <group>/      the store of a group
 //! ```
@@ -23,6 +24,7 @@ mod conflict;
 pub(crate) mod copies;
 pub(crate) mod eventual_log;
 mod incarnation;
+pub(crate) mod lease_file;
 mod lock;
 mod lock_owner;
 pub(crate) mod log_end_file;
@@ -325,6 +327,7 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         atomic_swap::STAGING,
         tombstone_file::FILE,
         log_end_file::FILE,
+        lease_file::FILE,
         "lost+found",
     ];
     for entry in fs::read_dir(dir)? {

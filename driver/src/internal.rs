@@ -20,7 +20,11 @@ pub use crate::{
         maintenance::HereExt,
         member::backup::AdminRestore,
         sessions::{
-            admin::AdminSessions, drain::Stopping, holders::AdminHolders, renewal::SessionHold,
+            admin::AdminSessions,
+            deleted_locks::{AdminDeletedLocks, LockLease},
+            drain::Stopping,
+            holders::AdminHolders,
+            renewal::SessionHold,
         },
         wait_conditions::GroupWhenExt,
     },

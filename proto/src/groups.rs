@@ -70,6 +70,7 @@ mod compat;
 mod config;
 mod context;
 mod death;
+mod deleted_leases;
 mod diagnostics;
 mod dirty_flags;
 mod events;
@@ -100,6 +101,7 @@ mod store_marks;
 pub(crate) mod tombstone;
 mod tombstone_delivery;
 mod tombstones;
+mod withheld_locks;
 pub(crate) mod write_history;
 
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
@@ -114,6 +116,7 @@ pub use self::{
     commands::control::is_snapshot_marker,
     config::{ConsensusConfig, ConsensusConfigBuilder, GroupConfig, InvalidTiming},
     death::ProcessId,
+    deleted_leases::DeletedLease,
     events::{
         Applying, CoreInput, CoreOutput, Counter, Env, Input, InstallFault, OperatorError, Outcome,
         Output,
@@ -219,6 +222,7 @@ impl GroupsCore {
             group.member.bonds.set_schema(versioned);
         }
         self.groups.insert(id, group);
+        self.withhold_locks(env, out);
         self.with_group(env, id, out, |_, _| {});
     }
 
@@ -311,6 +315,7 @@ impl GroupsCore {
                 self.with_all(env, out, Group::leave_now);
             }
             Fact::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
+            Fact::DeletedLeases(leases) => self.on_own_leases(env, &leases, out),
             Fact::IndexFloors(floors) => self.on_stored_floors(&floors),
             Fact::Options { group, .. }
             | Fact::Committed { group, .. }
@@ -475,6 +480,9 @@ impl GroupsCore {
         out: &mut Outbox<CoreOutput>,
     ) {
         match self.shared.channels.first_frame(channel, &mut chunk, frames::opening_limit) {
+            Some(Ok(opened)) if opened.frame.kind == frames::DELETED_LEASES => {
+                return self.on_leases(env, &opened, out);
+            }
             Some(Ok(opened)) if opened.frame.kind != frames::OPEN => {
                 return self.on_claims(env, &opened, out);
             }
@@ -569,6 +577,7 @@ impl GroupsCore {
                     self.with_group(env, id, out, Group::on_timeout);
                 }
                 Timer::Probe(peer) => self.on_probe(env, peer, out),
+                Timer::DeletedLeases => self.withhold_locks(env, out),
                 Timer::Tombstones(peer) => self.context(env, out).send_tombstones(peer),
             }
         }

@@ -37,6 +37,8 @@ pub mod abilities {
 
     /// The node has a data directory.
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
+    /// The node keeps the lease on a deleted lock.
+    pub const DELETED_LOCKS: Abilities = Abilities::DELETED_LOCKS;
     /// The node reads tombstones that say where a log ended.
     pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
     /// The node reads the details of a member's announcement, and proofs of death.

@@ -1,5 +1,7 @@
 //! The replicated state of a lock: a table with one entry for each claim. See ADR 0034.
 
+pub(crate) mod holder;
+
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     vec::Vec,
@@ -7,7 +9,7 @@ use std::{
 
 use mosaik_driver::{
     groups::{Here, Index, Upkeep},
-    internal::HereExt,
+    internal::{HereExt, LockLease},
 };
 use mosaik_proto::{
     PeerId,
@@ -15,6 +17,7 @@ use mosaik_proto::{
         Blob, Decoder, Encoder, Exchanged, Growth, Lease, Leased, RestoreError, Session, Table,
         table::v2::{Command, Condition},
     },
+    ids::UniqueId,
     internal::{
         invariants::{Check, Invariants},
         sorted::SortedSet,
@@ -23,6 +26,7 @@ use mosaik_proto::{
     time::{Instant, earliest},
 };
 
+use self::holder::Holder;
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
 use crate::{Undecodable, types::Types};
 
@@ -32,6 +36,9 @@ const CLAIM: u8 = 0;
 const TIMER: u8 = 1;
 /// The length of the key of a member's claim, and of a client's without its suffix.
 const ID_BYTES: usize = 16;
+
+/// The id of a standalone lock within its group.
+pub(crate) const STANDALONE: UniqueId = UniqueId::zero();
 
 /// The claims on a lock, of which the oldest holds it.
 pub(crate) struct LockContent {
@@ -202,6 +209,14 @@ impl Content for LockContent {
 
     fn holds(&self, condition: &Condition) -> bool {
         self.table.holds_v2(condition)
+    }
+
+    fn table(&self) -> Option<&Table> {
+        Some(&self.table)
+    }
+
+    fn lock_lease(&self) -> Option<LockLease> {
+        Some(Holder::of(&self.table)?.lease_on(STANDALONE))
     }
 
     fn holders(&self) -> Vec<PeerId> {

@@ -214,6 +214,10 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         self.table.holds_v2(condition)
     }
 
+    fn table(&self) -> Option<&Table> {
+        Some(&self.table)
+    }
+
     fn holders(&self) -> Vec<PeerId> {
         self.table.sessions().map(|session| session.peer).collect()
     }

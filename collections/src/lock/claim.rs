@@ -6,7 +6,7 @@ use futures_util::{
     FutureExt,
     future::{Either, select},
 };
-use mosaik_driver::internal::{AdminExt, AdminSessions, SessionHold};
+use mosaik_driver::internal::{AdminDeletedLocks, AdminExt, AdminSessions, SessionHold};
 use mosaik_proto::collections::{
     Blob, Lease, Session,
     table::v2::{Command, Step},
@@ -66,7 +66,7 @@ impl Claim {
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        self.place() == Place::Waiting
+        self.turn() == Place::Waiting
     }
 
     /// Returns true unless the claim is known to be removed or released.
@@ -79,9 +79,9 @@ impl Claim {
         let admin = self.lock.admin();
         let when = admin.when();
         loop {
-            let changed = when.committed().changed();
+            let changed = select(when.committed().changed(), admin.deleted_leases_changed());
             let is_recent = admin.is_session_confirmed();
-            match self.place() {
+            match self.turn() {
                 Place::Gone => return Ok(None),
                 Place::Waiting => {
                     if let Either::Right(_) = select(changed, when.closed()).await {
@@ -108,6 +108,7 @@ impl Claim {
         // First, so that the replica has all that was committed before the confirmation.
         let confirmed = self.hold.as_ref().is_some_and(|hold| !hold.is_overdue(self.timeout));
         let holds = !self.is_closed()
+            && !self.lock.group_when().is_deleted()
             && matches!(self.place(), Place::Holding(_))
             && self.local.lock().wanted.contains(&self.key);
         let lost = !(holds && confirmed);
@@ -165,6 +166,14 @@ impl Claim {
 
     fn removal(&self) -> Command {
         Command::Remove(vec![self.key.clone()])
+    }
+
+    /// Returns the place of a claim that has not held the lock yet.
+    fn turn(&self) -> Place {
+        match self.place() {
+            Place::Holding(_) if self.lock.deleted_lease().is_some() => Place::Waiting,
+            place => place,
+        }
     }
 
     fn place(&self) -> Place {

@@ -15,7 +15,7 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::{read_full, write_full};
 
-use super::log_end_file;
+use super::{lease_file::StoredLeases, log_end_file};
 use crate::storage::disk::{Disk, DiskFile};
 
 /// The name of the file in a data directory.
@@ -30,6 +30,7 @@ pub(crate) struct StoredTombstones {
     pub(crate) tombstones: Vec<Tombstone>,
     /// The claims that set the index floors.
     pub(crate) floors: Vec<DeletionClaim>,
+    pub(crate) leases: StoredLeases,
 }
 
 impl StoredTombstones {
@@ -42,7 +43,7 @@ impl StoredTombstones {
             end.map_or(tombstone, |claim| tombstone.with_end_of(claim, None))
         };
         let tombstones = load(disk).into_iter().map(complete).collect();
-        Self { tombstones, floors }
+        Self { tombstones, floors, leases: StoredLeases::load(disk) }
     }
 }
 

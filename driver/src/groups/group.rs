@@ -25,6 +25,7 @@ use super::{
     config::GroupConfig,
     member::{LocalMember, handle_counts::Access, view::View},
     member_connections::Bonds,
+    sessions::deleted_locks::LockLease,
     state_machine::StateMachine,
     wait_conditions::{GroupFuture, When},
 };
@@ -538,6 +539,9 @@ pub trait GroupExt<M: StateMachine> {
 
     /// Lets a deletion of the group find the nodes that have locks or ephemeral entries in it.
     fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>);
+
+    /// Lets the leases on its locks outlive a deletion of the group.
+    fn on_find_lock_leases(&self, find: fn(&M) -> Vec<LockLease>);
 }
 
 impl<M: StateMachine> GroupExt<M> for Group<M> {
@@ -597,6 +601,15 @@ impl<M: StateMachine> GroupExt<M> for Group<M> {
     fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>) {
         let machine_lock = Arc::clone(&self.machine_lock);
         let _ = self.member.find_holders.set(Box::new(move || find(&machine_lock.read().machine)));
+    }
+
+    fn on_find_lock_leases(&self, find: fn(&M) -> Vec<LockLease>) {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let _ = self
+            .member
+            .deleted_locks
+            .find
+            .set(Arc::new(move || find(&machine_lock.read().machine)));
     }
 }
 

@@ -320,6 +320,12 @@ impl LoopHandler {
             Report::Silence { group, peer, silence } => {
                 member(group)?.published.probes.on_report(&peer, silence);
             }
+            Report::ReplicaDeleted { group, is_current } => {
+                member(group)?.deleted_locks.on_replica_deleted(is_current)
+            }
+            Report::WithheldLocks { group, leases } => {
+                member(group)?.deleted_locks.withheld.change(|it| *it = leases)
+            }
             Report::Deleted { group, tombstone, closes } => {
                 self.registry.on_deleted(member(group)?, tombstone, closes);
             }

@@ -55,6 +55,7 @@ use super::{
     config::GroupConfig as Settings,
     persist::{snapshots::Snapshots, store::Store, store_reports},
     sessions::{
+        deleted_locks::DeletedLocks,
         drain::{Drain, Stopping},
         renewal::Renewal,
     },
@@ -119,6 +120,7 @@ pub(crate) struct LocalMember {
     pub(super) find_hidden: OnceLock<FindHidden>,
     /// Set if the group is a collection or a store, for its deletion.
     pub(super) find_holders: OnceLock<FindHolders>,
+    pub(super) deleted_locks: DeletedLocks,
     /// Set once an automatic upgrade has started, and true after its first attempt.
     pub(super) upgrade_attempted: OnceLock<Arc<Watched<bool>>>,
     pub(super) me: PeerId,
@@ -194,6 +196,7 @@ impl LocalMember {
             delete_collection: OnceLock::new(),
             find_hidden: OnceLock::new(),
             find_holders: OnceLock::new(),
+            deleted_locks: DeletedLocks::default(),
             upgrade_attempted: OnceLock::new(),
             serials: AtomicU64::new(0),
         }
@@ -288,6 +291,9 @@ impl LocalMember {
             }
             Output::Reset => {
                 self.snapshots.reset();
+                if let Some(callback) = self.deleted_locks.before_reset() {
+                    self.jobs.push(Job::Call(callback));
+                }
                 self.work(Work::Reset);
             }
             Output::TakeDigest(at) => self.work(Work::Digest(at)),

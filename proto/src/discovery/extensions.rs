@@ -119,6 +119,8 @@ abilities! {
     /// Gives waiting consumers a producer's first items, and returns the items that nobody has
     /// acknowledged (STR-54, STR-20).
     pub(crate) STREAM_STARTS = 52,
+    /// Keeps the lease on a deleted lock until it has ended (LOCK-08, GRP-149).
+    pub(crate) DELETED_LOCKS = 53,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

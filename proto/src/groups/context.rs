@@ -41,6 +41,8 @@ pub(super) enum Timer {
     Probe(PeerId),
     /// The delivery of tombstones to a peer is retried.
     Tombstones(PeerId),
+    /// A lease on a lock of a deleted group may have ended.
+    DeletedLeases,
 }
 
 /// The progress of the node's search of its address sources (GRP-56).

@@ -76,6 +76,8 @@ const ROUNDS: usize = 16;
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) member: LocalMember,
+    /// The admitted nodes that report leases from a deleted generation of this group.
+    pub(super) lease_senders: Vec<PeerId>,
     eligibility: Eligibility,
     failover: Failover,
     inquiries: Inquiries,
@@ -102,6 +104,7 @@ impl Group {
     pub(super) fn join(config: GroupConfig, cx: &mut Cx<'_>) -> Self {
         Self {
             member: LocalMember::new(config, cx),
+            lease_senders: Vec::new(),
             eligibility: Eligibility::default(),
             failover: Failover::default(),
             inquiries: Inquiries::default(),

@@ -44,7 +44,10 @@ impl Invariants for GroupsCore {
                 Timer::Group(id) => self.groups.contains_key(&id),
                 Timer::Bond(id, peer) => bonds(id).is_some_and(|bonds| bonds.wants(&peer)),
                 // These are also set for peers that are not members, and are left to expire.
-                Timer::Recheck(..) | Timer::Probe(_) | Timer::Tombstones(_) => true,
+                Timer::Recheck(..)
+                | Timer::Probe(_)
+                | Timer::Tombstones(_)
+                | Timer::DeletedLeases => true,
             };
             assert!(has_owner, "{timer:?} has no owner");
         }

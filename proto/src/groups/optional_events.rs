@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{DeletionClaim, Index, ProcessId, Schema, StoreFault, Tombstone};
+use super::{DeletedLease, DeletionClaim, Index, ProcessId, Schema, StoreFault, Tombstone};
 pub use crate::discovery::MissingSeeds;
 use crate::{
     admission::{MemberRoom, NodeRoom},
@@ -318,6 +318,8 @@ pub enum Fact {
         /// The encoded command, without a length prefix.
         removal: Bytes,
     },
+    /// The leases that the driver has found after a [`Report::ReplicaDeleted`], or has stored (GRP-149).
+    DeletedLeases(Vec<DeletedLease>),
 }
 
 /// The content of a [`Fact::Deletion`]. Requests end with [`Output::Reply`](super::Output::Reply).
@@ -390,6 +392,22 @@ pub enum Report {
     Salvage {
         /// The id of the group.
         group: GroupId,
+    },
+    /// Precedes a [`Report::Deleted`] if an [`Output::Reset`](super::Output::Reset) follows. The driver
+    /// looks for the holders of locks before it resets the state machine.
+    ReplicaDeleted {
+        /// The id of the group.
+        group: GroupId,
+        /// True if the replica has every command, and the deletion is recent. Otherwise only this
+        /// node's own leases matter, which it releases.
+        is_current: bool,
+    },
+    /// The locks of a group that must not be granted until a later report omits them (GRP-151).
+    WithheldLocks {
+        /// The id of the group.
+        group: GroupId,
+        /// The leases from deleted generations of the group that can still run.
+        leases: Vec<DeletedLease>,
     },
     /// Precedes a [`Report::Silence`] if the writer is connected and has announced its sessions.
     Sessions {

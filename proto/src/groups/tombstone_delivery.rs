@@ -68,6 +68,7 @@ impl Cx<'_> {
 
     /// Sends a peer the tombstones that are due, and connects to it if its record names one.
     pub(super) fn send_tombstones(&mut self, peer: PeerId) {
+        self.send_leases(peer);
         let tombstones = &self.shared.tombstones;
         let mut delivery = tombstones.deliveries.get(&peer).copied().unwrap_or_default();
         if tombstones.is_empty() || delivery.channel.is_some() || peer == self.me {
@@ -105,10 +106,34 @@ impl Cx<'_> {
         self.shared.tombstones.deliveries.insert(peer, delivery);
     }
 
+    /// GRP-150: sends a connected peer this node's leases on deleted locks, if they have changed.
+    fn send_leases(&mut self, peer: PeerId) {
+        let tombstones = &self.shared.tombstones;
+        let mut delivery = tombstones.deliveries.get(&peer).copied().unwrap_or_default();
+        if delivery.leases == tombstones.leases.version
+            || delivery.channel.is_some()
+            || !self.supports_deletion(&peer)
+            || !self.has_ability(&peer, Abilities::DELETED_LOCKS)
+        {
+            return;
+        }
+        let leases = tombstones.leases.of_sender(&self.me, self.now());
+        let Some(link) = self.shared.links.get(&peer).filter(|_| !leases.is_empty()).copied()
+        else {
+            return;
+        };
+        delivery.leases = tombstones.leases.version;
+        let channel = self.open(link.link, (NO_GROUP, peer));
+        frames::put_leases(&leases, &mut |head, body| self.write(channel, head, body));
+        delivery.channel = Some(channel);
+        self.shared.tombstones.deliveries.insert(peer, delivery);
+    }
+
     /// Notes that the connection to a peer has ended, so that the next one gets all tombstones.
     pub(super) fn reset_tombstone_delivery(&mut self, peer: PeerId) {
         let Some(delivery) = self.shared.tombstones.deliveries.get_mut(&peer) else { return };
         delivery.sent = 0;
+        delivery.leases = 0;
         delivery.has_floors = false;
         if let Some(channel) = delivery.channel.take() {
             delivery.named = None;

@@ -3,6 +3,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use super::{
+    deleted_leases::DeletedLeases,
     index_floors::IndexFloors,
     tombstone::{DeletionClaim, Tombstone},
 };
@@ -24,6 +25,7 @@ pub(super) struct Tombstones {
     pub(super) added: u64,
     pub(super) deliveries: SortedMap<PeerId, Delivery>,
     pub(super) floors: IndexFloors,
+    pub(super) leases: DeletedLeases,
 }
 
 #[derive(Debug)]
@@ -42,6 +44,8 @@ pub(super) struct Delivery {
     pub(super) named: Option<Digest>,
     /// True once the index floors were passed on, on the current connection.
     pub(super) has_floors: bool,
+    /// The version of this node's leases that was sent on the current connection.
+    pub(super) leases: u64,
     /// The channel of a delivery that the peer has not acknowledged.
     pub(super) channel: Option<ChannelId>,
 }
@@ -53,6 +57,7 @@ impl Tombstones {
             added: 0,
             deliveries: SortedMap::new(),
             floors: IndexFloors::new(),
+            leases: DeletedLeases::new(),
         }
     }
 

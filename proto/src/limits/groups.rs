@@ -139,9 +139,15 @@ pub const TOMBSTONE_RETRY: Duration = Duration::from_secs(2);
 /// How long a deletion waits for running nodes to open the group, before it is refused.
 pub(crate) const DELETION_GRACE: Duration = Duration::from_secs(5);
 /// How long a deletion waits for an unresponsive member that has a lock or an ephemeral entry. A
-/// session can last an hour, and an operator may delete the lock to end it. This has to fit into the
-/// default timeout of the CLI.
+/// session can last an hour, and this has to fit into the default timeout of the CLI.
 pub const HOLDER_WAIT: Duration = Duration::from_secs(10);
+/// The leases on locks of deleted groups that a node keeps one by one. Further ones delay all locks of
+/// their group.
+pub(crate) const DELETED_LEASES: usize = 4_096;
+/// The number of such leases at which a node refuses those of its peers, which then retry.
+pub(crate) const DELETED_LEASES_OF_PEERS: usize = 32 * DELETED_LEASES;
+/// The longest time for which such a lease is kept. It exceeds the longest TTL of a client's lock.
+pub(crate) const DELETED_LEASE_MAX: Duration = Duration::from_secs(25 * 3_600);
 /// The maximum claims of deletions that wait to be checked against a node's closed stores.
 pub const DELETION_CLAIMS: usize = 8 * TOMBSTONES;
 /// The maximum members of one group that a node connects to.

@@ -1,7 +1,7 @@
 //! Delays a deletion for the holders of locks and ephemeral entries (GRP-136).
 //!
-//! A holder that is cut off would not hear of the deletion, and would keep its guard beside that of
-//! the next collection of the name. The wait ends when all holders have just responded, or after
+//! A holder that is cut off would not hear of the deletion, and its lease would delay the next lock of
+//! the name. The wait ends when all holders have just responded, or after
 //! [`limits::HOLDER_WAIT`]. The leader meanwhile ends the sessions of those that do not respond.
 
 use alloc::vec::Vec;

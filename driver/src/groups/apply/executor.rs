@@ -160,6 +160,10 @@ impl Executor {
                 env.out.fact(Fact::BarrierReached { group: env.out.group, barrier });
                 return WorkResult::Done;
             }
+            Job::Call(callback) => {
+                callback.0();
+                return WorkResult::Done;
+            }
             Job::End => {
                 callers.end();
                 store.close();

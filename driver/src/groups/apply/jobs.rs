@@ -34,6 +34,8 @@ pub(crate) enum Job {
     ReadFailed(u64),
     /// Tells the core that the jobs before the barrier with this id are done.
     Barrier(u64),
+    /// Calls a function of this crate once the earlier jobs are done.
+    Call(Callback),
     /// The node has left the group. This is the last job.
     End,
 }
@@ -60,6 +62,15 @@ pub(crate) enum Work {
     Reset,
 }
 
+/// The function of a [`Job::Call`].
+pub(crate) struct Callback(pub(crate) Box<dyn FnOnce() + Send>);
+
+impl fmt::Debug for Callback {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Callback").finish_non_exhaustive()
+    }
+}
+
 /// A snapshot to restore the state machine from, and the epoch in which it was opened.
 pub(crate) struct Source {
     pub(crate) epoch: u64,
@@ -81,6 +92,7 @@ impl Job {
             | Self::ReadReady(_)
             | Self::ReadFailed(_)
             | Self::Barrier(_)
+            | Self::Call(_)
             | Self::End => false,
         }
     }

@@ -10,7 +10,9 @@ use std::{
 use mosaik_host::internal::fs;
 use mosaik_proto::{
     PeerId,
-    groups::{DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone},
+    groups::{
+        DeletedLease, DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone,
+    },
     ids::{GroupId, UniqueId},
     internal::{DeletionClaimExt, TombstoneExt, WriteHistory, sorted::SortedMap},
     limits,
@@ -21,7 +23,7 @@ use super::Registry;
 use crate::{
     backup,
     data_dir::{
-        log_end_file,
+        lease_file, log_end_file,
         store_label::store_id,
         store_lock, store_removal,
         tombstone_file::{self, StoredTombstones},
@@ -50,6 +52,7 @@ pub(super) struct Deletions {
     copies: Mutex<Option<Copies>>,
     /// Tombstones that the core has not been given yet.
     unreported: Mutex<StoredTombstones>,
+    unreported_leases: Mutex<Vec<DeletedLease>>,
     /// The index floors to store, or `None` while no work stores any. At most [`limits::TOMBSTONES`].
     unstored: Mutex<Option<SortedMap<[u8; 8], DeletionClaim>>>,
     /// The claims of voters that have not sufficed to delete a closed store (GRP-130).
@@ -76,11 +79,29 @@ impl Deletions {
     }
 
     fn report(&self, stored: StoredTombstones, shared: &Shared) {
+        self.report_leases(&stored.leases.running_at(shared.clock.now().wall), shared);
         if !stored.tombstones.is_empty() || !stored.floors.is_empty() {
             let unreported = &mut *lock(&self.unreported);
             unreported.tombstones.extend(stored.tombstones);
             unreported.floors.extend(stored.floors);
             shared.inbox.push(Source::Group(NO_GROUP));
+        }
+    }
+
+    fn report_leases(&self, leases: &[DeletedLease], shared: &Shared) {
+        if !leases.is_empty() {
+            lock(&self.unreported_leases).extend(leases);
+            shared.inbox.push(Source::Group(NO_GROUP));
+        }
+    }
+
+    /// Blocks until the leases are durable.
+    fn store_leases(&self, leases: &[DeletedLease], shared: &Shared) {
+        if !leases.is_empty()
+            && let Err(error) =
+                self.write(|disk| lease_file::store(disk, leases, shared.clock.now().wall))
+        {
+            tracing::warn!(%error, "cannot store the leases on the locks of a deleted group; after a restart, this node relies on its peers for them");
         }
     }
 
@@ -135,9 +156,14 @@ impl Deletions {
 
 impl Registry {
     /// Takes the tombstones that the core has not been given yet.
-    pub(in crate::groups) fn take_tombstones(&self) -> [Fact; 2] {
+    pub(in crate::groups) fn take_tombstones(&self) -> [Fact; 3] {
         let stored = std::mem::take(&mut *lock(&self.deletions.unreported));
-        [Fact::IndexFloors(stored.floors), Fact::Tombstones(stored.tombstones)]
+        let leases = std::mem::take(&mut *lock(&self.deletions.unreported_leases));
+        [
+            Fact::DeletedLeases(leases),
+            Fact::IndexFloors(stored.floors),
+            Fact::Tombstones(stored.tombstones),
+        ]
     }
 
     /// GRP-131: stores the index floors that peers have told.
@@ -175,7 +201,9 @@ impl Registry {
         let (this, store) = (Arc::clone(self), Arc::clone(&member.store));
         let dir = member.settings.store_dir.clone();
         store.pause();
-        self.shared.background.run(move || {
+        let persist = move |leases: &[DeletedLease]| {
+            // The leases go first, because the log that has them is not read again after the tombstone.
+            this.deletions.store_leases(leases, &this.shared);
             let is_stored = this.deletions.store(&tombstone).is_ok();
             let finish = move || {
                 if let Some(dir) = dir.filter(|_| closes) {
@@ -187,6 +215,11 @@ impl Registry {
             };
             store.after_close(finish);
             store.resume();
+        };
+        let this = Arc::clone(self);
+        member.find_deleted_leases(tombstone.key, move |leases| {
+            this.deletions.report_leases(&leases, &this.shared);
+            this.shared.background.run(move || persist(&leases));
         });
     }
 
@@ -297,7 +330,8 @@ impl Registry {
         let store_lock = store_lock::lock(path)?.ok_or(io::ErrorKind::WouldBlock)?;
         let Some(tombstone) = deleted()? else { return Ok(()) };
         let is_stored = self.deletions.store(&tombstone).is_ok();
-        let stored = StoredTombstones { tombstones: vec![tombstone], floors: Vec::new() };
+        let stored =
+            StoredTombstones { tombstones: vec![tombstone], ..StoredTombstones::default() };
         self.deletions.report(stored, &self.shared);
         store_removal::remove(path, store_lock)?;
         self.forget_store(path);

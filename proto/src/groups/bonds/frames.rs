@@ -27,6 +27,7 @@
 //! | snapshot | 36 `NO_CHUNK` | acceptor | number |
 //! | none | 40 `TOMBSTONES` | opener, first and only | a list of [`DeletionClaim`]s; only to peers that read it |
 //! | none | 41 `TOMBSTONES_WITH_ENDS` | opener, first and only | a list of [`FullClaim`]s; only to peers that read it |
+//! | none | 42 `DELETED_LEASES` | opener, first and only | a list of [`DeletedLease`]s; only to peers that read it |
 
 mod announcement;
 mod append;
@@ -42,7 +43,7 @@ use crate::{
     Digest,
     admission::MemberRoom,
     groups::{
-        DeletionClaim, Index, SessionState,
+        DeletedLease, DeletionClaim, Index, SessionState,
         death::Death,
         split_brain::Negotiation,
         tombstone::{FullClaim, LogEnd},
@@ -84,6 +85,7 @@ const CHUNK: u8 = 35;
 const NO_CHUNK: u8 = 36;
 pub(in crate::groups) const TOMBSTONES: u8 = 40;
 pub(in crate::groups) const TOMBSTONES_WITH_ENDS: u8 = 41;
+pub(in crate::groups) const DELETED_LEASES: u8 = 42;
 
 /// The size in bytes of a membership proof.
 pub(super) const PROOF: usize = 32;
@@ -341,6 +343,7 @@ pub(in crate::groups) fn opening_limit(kind: u8) -> Option<u32> {
     match kind {
         OPEN => Some((64 + PROOF + ANNOUNCEMENT) as u32),
         TOMBSTONES => Some((8 + 34 * limits::TOMBSTONES) as u32),
+        DELETED_LEASES => Some((8 + 56 * 2 * limits::DELETED_LEASES) as u32),
         // As many index floors as tombstones.
         TOMBSTONES_WITH_ENDS => Some((8 + 56 * 2 * limits::TOMBSTONES) as u32),
         _ => None,
@@ -420,6 +423,11 @@ pub(in crate::groups) fn put_tombstones(
     } else {
         put(TOMBSTONES, &[], wire::encode(&claims), sink);
     }
+}
+
+/// Writes the only frame of a channel that delivers the leases on deleted locks.
+pub(in crate::groups) fn put_leases(leases: &[DeletedLease], sink: &mut impl Sink) {
+    put(DELETED_LEASES, &[], wire::encode(&leases), sink);
 }
 
 /// Writes the sender's encoded schema.

@@ -22,7 +22,7 @@ use crate::{
     },
     ids::{PeerId, RequestId},
     limits,
-    raft::{Lineage, RaftCore, Term},
+    raft::{Action, Lineage, Message, RaftCore, Seat, Term},
     support::retention::{Release, Retention},
     time::{Instant, UnixMillis, earliest},
 };
@@ -116,8 +116,11 @@ impl Deletion {
         self.pings.settle(member, cx);
         let key = member.bonds.key();
         if let Some(known) = member.lineage().and_then(|own| cx.shared.tombstones.find(key, own)) {
+            Self::report_replica(member, false, cx);
             self.on_deleted(member, known.at, known.end, cx);
         } else if let Some(claim) = self.claims.settle(member, cx) {
+            let is_complete = claim.end.is_some_and(|end| end.last == member.commands.index().0);
+            Self::report_replica(member, is_complete && member.cluster.leader().is_some(), cx);
             self.on_deleted(member, claim.at, claim.end, cx);
         }
         if self.retry.is_some_and(|at| at <= cx.now()) {
@@ -160,7 +163,25 @@ impl Deletion {
         let Some(term) = member.cluster.raft().map(RaftCore::term) else { return };
         // A generation without commands has not skipped the indexes of the one before.
         let last = member.commands.index().0.max(member.bonds.index_floor(cx).unwrap_or(0));
+        Self::announce_commit(member, cx);
+        Self::report_replica(member, true, cx);
         self.on_deleted(member, at, Some(LogEnd { term, last, was_voter: false }), cx);
+    }
+
+    /// GRP-149: makes the followers that have the entry apply it, so that a quorum knows the last leases.
+    fn announce_commit(member: &mut LocalMember, cx: &mut Cx<'_>) {
+        let Some(raft) = member.cluster.raft().filter(|_| member.cluster.leads()) else { return };
+        let message = Message::Commit { term: raft.term(), commit: raft.commit() };
+        let seats = member.bonds.peers().map(|(peer, it)| Seat { peer, id: it.seat });
+        for to in seats.collect::<Vec<_>>() {
+            member.execute(Action::Send { to, message: message.clone() }, cx);
+        }
+    }
+
+    fn report_replica(member: &LocalMember, is_current: bool, cx: &mut Cx<'_>) {
+        if !member.commands.index().is_zero() {
+            cx.shared.reports.push(Report::ReplicaDeleted { group: member.config.id, is_current });
+        }
     }
 
     /// GRP-115: discards this member's replica, whose lineage was deleted at the time `at`.

@@ -1,0 +1,81 @@
+//! Keeps a deleted lock from being granted while its holder's lease can run (LOCK-08).
+
+use std::{sync::PoisonError, vec::Vec};
+
+use mosaik_driver::{
+    groups::{ApplyContext, Index},
+    internal::LockLease,
+};
+use mosaik_proto::collections::{Blob, Table};
+
+use super::{AnyReplica, Command, StoreMachine, encoded};
+use crate::{
+    catalog,
+    content::{
+        Content,
+        lock::{LockContent, holder::Holder},
+    },
+    part_id::Part,
+};
+
+/// Marks a deletion that keeps the leases of locks. No deletion has this index.
+const KEEPS_LEASES: Index = Index(u64::MAX);
+
+impl Command {
+    /// Like [`since`](Self::since), for a deletion that keeps the leases of locks. Older versions read
+    /// a plain deletion, which has the same effect unless a lock has a holder.
+    pub(crate) fn keeping_leases(self, deletion: Index) -> Self {
+        Self::Since(KEEPS_LEASES, Box::new(Self::Since(deletion, Box::new(self))))
+    }
+}
+
+impl StoreMachine {
+    /// Returns the leases of the holders of all locks.
+    pub(crate) fn lock_leases(&self) -> Vec<LockLease> {
+        let locks = self.catalog(|it| catalog::parts_of_type(it, &LockContent::type_name()));
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let holder = |part: &Part, replica: &dyn AnyReplica| {
+            let table = replica.table()?;
+            if locks.contains(part) { Holder::of(table) } else { Holder::revoked(table) }
+        };
+        parts
+            .iter()
+            .filter_map(|(part, it)| Some(holder(part, &**it)?.lease_on(part.id())))
+            .collect()
+    }
+
+    /// Returns the holder that the deletion of the lock with this name has left behind.
+    pub(crate) fn revoked_holder(&self, prefix: &Blob) -> Option<Holder> {
+        Some(self.find_holder(prefix, Holder::revoked)?.1)
+    }
+
+    /// Returns the holder whose lease a command keeps if it deletes that holder's lock.
+    pub(super) fn holder_to_keep(&self, command: &Command) -> Option<(Part, Holder)> {
+        let Command::Since(KEEPS_LEASES, command) = command else { return None };
+        let Command::Since(_, command) = &**command else { return None };
+        let Command::Delete { prefix, .. } = &**command else { return None };
+        self.find_holder(prefix, Holder::of)
+    }
+
+    /// Makes the holder's lease the first claim on the next lock, if the lock was deleted.
+    pub(super) fn keep_lease(&mut self, part: Part, holder: Holder, context: &dyn ApplyContext) {
+        if !self.has_data(&part)
+            && let Some(command) = encoded(&holder.revocation())
+        {
+            self.write(part, &command, context);
+            self.has_kept_lease = true;
+        }
+    }
+
+    /// Looks into the lock with the name that `prefix` begins with.
+    fn find_holder(
+        &self,
+        prefix: &Blob,
+        find: fn(&Table) -> Option<Holder>,
+    ) -> Option<(Part, Holder)> {
+        let types = LockContent::types().signature();
+        let part = Part::new(LockContent::KIND, catalog::name_id(prefix)?, types);
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        Some((part, find(parts.get(&part)?.table()?)?))
+    }
+}

@@ -1,0 +1,127 @@
+//! Finds the holders of locks in a deleted replica, and shows their leases to its successor (GRP-149).
+
+use std::{
+    sync::{Arc, Mutex, OnceLock},
+    time::Duration,
+};
+
+use mosaik_proto::{
+    PeerId,
+    groups::{DeletedLease, Fact},
+    ids::{GroupId, UniqueId},
+};
+
+use crate::{
+    groups::{Admin, GroupFuture, apply::jobs::Callback, member::LocalMember},
+    sync::watch::{Watched, lock},
+};
+
+/// The lease of the caller that holds a lock.
+#[derive(Clone, Copy, Debug)]
+pub struct LockLease {
+    /// Identifies the lock within its group.
+    pub lock: UniqueId,
+    /// The fencing token.
+    pub token: u64,
+    /// The holder, unless it is a client.
+    pub member: Option<PeerId>,
+    /// The time for which a renewal lasts.
+    pub time: Duration,
+}
+
+type FindLeases = Arc<dyn Fn() -> Vec<LockLease> + Send + Sync>;
+
+/// A member's part in the deletion of locks with their group.
+#[derive(Default)]
+pub(crate) struct DeletedLocks {
+    /// Set if the group is a collection or a store.
+    pub(crate) find: OnceLock<FindLeases>,
+    /// The leases that the core has last reported for this group.
+    pub(crate) withheld: Watched<Vec<DeletedLease>>,
+    search: Mutex<Option<Search>>,
+}
+
+/// The progress of a search for leases within one step of the core.
+enum Search {
+    Requested {
+        is_current: bool,
+    },
+    /// It has to follow the last commands of the step.
+    BeforeReset(Callback),
+}
+
+impl DeletedLocks {
+    pub(crate) fn on_replica_deleted(&self, is_current: bool) {
+        *lock(&self.search) = Some(Search::Requested { is_current });
+    }
+
+    /// Returns what has to run before the state machine is reset.
+    pub(crate) fn before_reset(&self) -> Option<Callback> {
+        match lock(&self.search).take()? {
+            Search::BeforeReset(callback) => Some(callback),
+            Search::Requested { .. } => None,
+        }
+    }
+}
+
+impl LocalMember {
+    /// Calls `then` with the leases of this member's deleted replica, whose guards have ended.
+    pub(crate) fn find_deleted_leases(
+        &self,
+        key: UniqueId,
+        then: impl FnOnce(Vec<DeletedLease>) + Send + 'static,
+    ) {
+        let DeletedLocks { find, search, .. } = &self.deleted_locks;
+        let requested = lock(search).take();
+        let Some((Search::Requested { is_current }, find)) = requested.zip(find.get().cloned())
+        else {
+            return then(Vec::new());
+        };
+        let me = self.me;
+        let group = *self.id();
+        let convert = move |it: LockLease| {
+            let lease = DeletedLease::new(&key, public_id(&group, it.lock), it.token, it.time);
+            if it.member == Some(me) { Some(lease.released()) } else { is_current.then_some(lease) }
+        };
+        let callback = move || then(find().into_iter().filter_map(convert).collect());
+        *lock(search) = Some(Search::BeforeReset(Callback(Box::new(callback))));
+    }
+}
+
+/// The methods of [`Admin`] for the locks of a group that was deleted before.
+pub trait AdminDeletedLocks {
+    /// Returns a lease that keeps the lock with this [id](LockLease::lock) from being granted.
+    #[must_use]
+    fn deleted_lease(&self, lock: &dyn Fn() -> UniqueId) -> Option<DeletedLease>;
+
+    /// Resolves when the leases may have changed.
+    #[must_use]
+    fn deleted_leases_changed(&self) -> GroupFuture<()>;
+
+    /// Ends a lease on behalf of its holder.
+    fn release_deleted_lease(&self, lease: DeletedLease);
+}
+
+impl AdminDeletedLocks for Admin {
+    fn deleted_lease(&self, lock: &dyn Fn() -> UniqueId) -> Option<DeletedLease> {
+        let withheld = &self.member.deleted_locks.withheld;
+        if withheld.read(Vec::is_empty) {
+            return None;
+        }
+        let id = public_id(self.id(), lock());
+        withheld.read(|leases| leases.iter().copied().find(|lease| lease.covers(id)))
+    }
+
+    fn deleted_leases_changed(&self) -> GroupFuture<()> {
+        Box::pin(self.member.deleted_locks.withheld.listen())
+    }
+
+    fn release_deleted_lease(&self, lease: DeletedLease) {
+        self.member.out.fact(Fact::DeletedLeases(vec![lease.released()]));
+    }
+}
+
+/// Returns an id of a lock that tells a node outside its group nothing.
+fn public_id(group: &GroupId, lock: UniqueId) -> UniqueId {
+    group.derive("mosaik deleted lock").derive(lock.as_bytes())
+}

@@ -1,0 +1,225 @@
+//! The leases on the locks of deleted groups (GRP-149 to GRP-151).
+//!
+//! A holder that is cut off keeps its guard until its lease ends, but the log that says so is gone. So
+//! the former members keep the lease, and tell it to their peers, any of which may create the successor.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::DeletionClaim;
+use crate::{
+    ids::{PeerId, UniqueId},
+    limits,
+    support::sorted::SortedMap,
+    time::Instant,
+};
+
+/// Stands for all locks of a group whose leases exceed [`limits::DELETED_LEASES`].
+const ALL_LOCKS: UniqueId = UniqueId::zero();
+
+/// The lease that the holder of a lock had when its group was deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedLease {
+    id: LeaseId,
+    remaining_ms: u32,
+    /// True if the holder knows of its loss.
+    is_released: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct LeaseId {
+    /// The group's [tag](DeletionClaim::tag).
+    tag: [u8; 8],
+    lock: UniqueId,
+    token: u64,
+}
+
+impl DeletedLease {
+    /// Creates a lease that runs for this time from now. `key` is the [`Tombstone::key`](super::Tombstone::key),
+    /// and `lock` identifies the lock in every generation of the group.
+    #[must_use]
+    pub fn new(key: &UniqueId, lock: UniqueId, token: u64, time: Duration) -> Self {
+        let id = LeaseId { tag: DeletionClaim::tag_of(key), lock, token };
+        Self { id, remaining_ms: 0, is_released: false }.with_remaining(time)
+    }
+
+    /// Returns the same lease with another remaining time.
+    #[must_use]
+    pub fn with_remaining(self, time: Duration) -> Self {
+        let remaining_ms =
+            time.min(limits::DELETED_LEASE_MAX).as_nanos().div_ceil(1_000_000) as u32;
+        Self { remaining_ms, ..self }
+    }
+
+    /// Returns the statement that the holder has given this lease up.
+    #[must_use]
+    pub fn released(self) -> Self {
+        // It has to outlast the reports of the members that have applied the deletion later.
+        Self { is_released: true, ..self.with_remaining(self.remaining() + limits::HOLDER_WAIT) }
+    }
+
+    /// Returns the time for which the lease is kept.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        Duration::from_millis(self.remaining_ms.into()).min(limits::DELETED_LEASE_MAX)
+    }
+
+    /// Returns the holder's fencing token.
+    #[must_use]
+    pub const fn token(&self) -> u64 {
+        self.id.token
+    }
+
+    /// Returns true if the lease is on this lock of its group.
+    #[must_use]
+    pub fn covers(&self, lock: UniqueId) -> bool {
+        self.id.lock == lock || self.id.lock == ALL_LOCKS
+    }
+}
+
+/// The leases that one node has reported.
+#[derive(Debug, Default)]
+struct Reported(SortedMap<LeaseId, Kept>);
+
+#[derive(Clone, Copy, Debug)]
+struct Kept {
+    until: Instant,
+    is_released: bool,
+}
+
+/// The leases that this node and its peers have reported.
+#[derive(Debug)]
+pub(super) struct DeletedLeases {
+    by_sender: SortedMap<PeerId, Reported>,
+    /// How often this node has added leases of its own.
+    pub(super) version: u64,
+}
+
+impl DeletedLeases {
+    pub(super) const fn new() -> Self {
+        Self { by_sender: SortedMap::new(), version: 0 }
+    }
+
+    pub(super) fn add_own(&mut self, me: PeerId, leases: &[DeletedLease], now: Instant) {
+        self.version += 1;
+        self.by_sender.entry(me).or_default().add(leases, now);
+    }
+
+    /// Keeps the leases of a peer. Returns false if there is no room for them.
+    pub(super) fn add(&mut self, peer: PeerId, leases: &[DeletedLease], now: Instant) -> bool {
+        let total: usize = self.by_sender.values().map(|reported| reported.0.len()).sum();
+        let has_room = total < limits::DELETED_LEASES_OF_PEERS;
+        if has_room {
+            self.by_sender.entry(peer).or_default().add(leases, now);
+        }
+        has_room
+    }
+
+    /// Drops the leases that have ended, and returns when the next one does.
+    pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
+        self.by_sender.retain(|_, reported| {
+            reported.0.retain(|_, kept| kept.until > now);
+            !reported.0.is_empty()
+        });
+        self.by_sender.values().flat_map(|it| it.0.values()).map(|kept| kept.until).min()
+    }
+
+    pub(super) fn of_sender(&self, peer: &PeerId, now: Instant) -> Vec<DeletedLease> {
+        let all = self.by_sender.get(peer).into_iter().flat_map(|reported| reported.0.iter());
+        all.map(|(id, kept)| kept.lease(*id, now)).collect()
+    }
+
+    /// Returns the nodes that have reported leases of a group.
+    pub(super) fn senders(&self, tag: [u8; 8]) -> Vec<PeerId> {
+        let senders = self.by_sender.iter().filter(|(_, it)| it.of_group(tag).next().is_some());
+        senders.map(|(peer, _)| *peer).collect()
+    }
+
+    /// Returns the leases of a group that one of these nodes reports, and none reports as released.
+    pub(super) fn running(
+        &self,
+        tag: [u8; 8],
+        senders: &[PeerId],
+        now: Instant,
+    ) -> Vec<DeletedLease> {
+        let mut all = Reported::default();
+        for reported in senders.iter().filter_map(|peer| self.by_sender.get(peer)) {
+            reported.of_group(tag).for_each(|(id, kept)| all.merge(*id, *kept));
+        }
+        let running = all.0.iter().filter(|(_, kept)| !kept.is_released);
+        running.map(|(id, kept)| kept.lease(*id, now)).collect()
+    }
+}
+
+impl Reported {
+    fn add(&mut self, leases: &[DeletedLease], now: Instant) {
+        for lease in leases {
+            let kept = Kept { until: now + lease.remaining(), is_released: lease.is_released };
+            let all = LeaseId { lock: ALL_LOCKS, token: 0, ..lease.id };
+            if self.0.len() < limits::DELETED_LEASES || self.0.contains_key(&lease.id) {
+                self.merge(lease.id, kept);
+            } else if !kept.is_released && self.0.len() < 2 * limits::DELETED_LEASES {
+                self.merge(all, kept);
+            }
+        }
+    }
+
+    fn merge(&mut self, id: LeaseId, new: Kept) {
+        let kept = self.0.entry(id).or_insert(new);
+        kept.until = kept.until.max(new.until);
+        kept.is_released |= new.is_released;
+    }
+
+    fn of_group(&self, tag: [u8; 8]) -> impl Iterator<Item = (&LeaseId, &Kept)> {
+        let first = LeaseId { tag, lock: ALL_LOCKS, token: 0 };
+        self.0.range(first..).take_while(move |(id, _)| id.tag == tag)
+    }
+}
+
+impl Kept {
+    fn lease(self, id: LeaseId, now: Instant) -> DeletedLease {
+        DeletedLease { id, remaining_ms: 0, is_released: self.is_released }
+            .with_remaining(self.until.since(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{groups::bonds::frames, wire};
+
+    const KEY: UniqueId = UniqueId::from_bytes([9; 32]);
+    const PEERS: [PeerId; 2] = [PeerId::from_bytes([1; 32]), PeerId::from_bytes([2; 32])];
+
+    fn lease(number: usize) -> DeletedLease {
+        DeletedLease::new(&KEY, UniqueId::from_usize(number), u64::MAX, Duration::from_secs(5))
+    }
+
+    #[test]
+    fn grp_151_a_lease_runs_until_its_time_or_a_release_by_an_admitted_node() {
+        let mut leases = DeletedLeases::new();
+        let tag = DeletionClaim::tag_of(&KEY);
+        leases.add(PEERS[1], &[lease(1).released()], Instant::ZERO);
+        leases.add(PEERS[0], &[lease(1), lease(2)], Instant::ZERO);
+        assert_eq!(leases.running(tag, &PEERS, Instant::ZERO), [lease(2)]);
+        assert_eq!(leases.running(tag, &PEERS[..1], Instant::ZERO).len(), 2);
+        assert_eq!(leases.running([0; 8], &PEERS, Instant::ZERO), []);
+        assert_eq!(leases.expire(Instant::ZERO), Some(Instant::from_millis(5_000)));
+        assert_eq!(leases.expire(Instant::from_millis(60_000)), None);
+        assert_eq!(leases.senders(tag), []);
+    }
+
+    #[test]
+    fn grp_149_leases_beyond_the_limit_cover_all_locks_of_their_group() {
+        let mut leases = DeletedLeases::new();
+        let count = 3 * limits::DELETED_LEASES;
+        leases.add_own(PEERS[0], &(1..=count).map(lease).collect::<Vec<_>>(), Instant::ZERO);
+        let kept = leases.of_sender(&PEERS[0], Instant::ZERO);
+        assert_eq!(kept.len(), limits::DELETED_LEASES + 1);
+        assert!(kept.iter().any(|lease| lease.covers(UniqueId::from_usize(count))));
+        let limit = frames::opening_limit(frames::DELETED_LEASES).unwrap();
+        assert!(2 * wire::encode(&kept).len() <= limit as usize);
+    }
+}
