@@ -262,6 +262,37 @@ fn deleting_a_lock_ends_its_holder_and_its_waiters() {
     }
 }
 
+#[test]
+fn lock_08_a_connected_holder_frees_a_deleted_lock_at_once() {
+    let mut voters = Voters::new(17);
+    voters.locks[0] = voters.locks[0].clone().with_session_timeout(3_600 * SECOND);
+    let old = voters.acquire(0);
+    voters.hosts.wait(voters.locks[2].delete()).expect("deleted");
+    assert!(old.is_lost());
+    voters.locks[2] = voters.stores[2].lock("job");
+    assert!(voters.try_lock(2).expect("it is free").token() > old.token());
+}
+
+#[test]
+fn grp_151_the_holder_in_a_deleted_store_delays_only_its_own_lock() {
+    let mut voters = Voters::new(21);
+    voters.locks[0] = voters.locks[0].clone().with_session_timeout(3_600 * SECOND);
+    let old = voters.acquire(0);
+    let Voters { mut hosts, stores, .. } = voters;
+    let mend = hosts.isolate(HostId(0));
+    hosts.wait(stores[2].delete()).expect("deleted");
+    hosts.pass(SECOND);
+    let [store, _other] = [1, 2].map(|at| <Store>::new(&hosts.node_at(at), "app"));
+    assert!(hosts.wait(store.lock("another").try_lock()).expect("a quorum").is_some());
+    let lock = store.lock("job");
+    assert!(hosts.wait(lock.try_lock()).expect("a quorum").is_none());
+    assert!(lock.is_locked() && !old.is_lost());
+
+    hosts.world().inject(mend);
+    let _new = hosts.wait(lock.lock()).expect("a quorum");
+    assert!(old.is_lost());
+}
+
 /// GRP-136
 #[test]
 fn a_deletion_waits_until_a_holder_that_is_cut_off_has_lost_the_lock() {

@@ -1,6 +1,7 @@
 //! The job queue, standalone and in a store, over real connections.
 
 mod autopilot;
+mod deadlines;
 mod deployments;
 mod faults;
 mod refusals;

@@ -227,10 +227,7 @@ impl Shop {
         }
         while let Some(job) = worker.next().await {
             lock(&self.starts).begun.insert(job.id);
-            // A worker hears of a missed deadline only as its replica applies that.
-            if !has_deadline {
-                self.check_exclusion(&job);
-            }
+            self.check_exclusion(&job);
             self.node.spawn(self.clone().ship(job));
         }
     }

@@ -19,6 +19,7 @@ mod interruptions;
 mod job_limits;
 mod jobs;
 mod latency_bounds;
+mod lease_model;
 mod leases;
 mod level2;
 mod lifecycle;

@@ -45,7 +45,7 @@ pub(in crate::cluster) fn recreate_during_absence(operator: &mut Operator<'_>) -
     begin(operator, Action::Recreate);
     inject(operator.deployment, Kind::Isolate, ABSENCE, |host| host == absent)?;
     delete_collection(operator, server, workload)?;
-    // GRP-136: from here on, another process may take a new lock of this name.
+    // GRP-136: the deletion has waited for the holder.
     if holder.is_some_and(|(_, holder)| holder.holds()) {
         let what = "a guard holds a lock whose deletion has succeeded";
         let violation = Violation::new(Rule::Fencing, operator.deployment.now(), what);
@@ -72,8 +72,8 @@ fn wait_for_holder(deployment: &mut Deployment) -> Flow<Option<(usize, Holder)>>
     Ok(known_holder(deployment, start))
 }
 
-/// Returns a holder that every server knows of. The manual promises nothing if the deleting member
-/// has not caught up, so there must be no other incident from `since` on.
+/// Returns a holder that every server knows of. A deleting member that has not caught up does not
+/// wait for it, so there must be no other incident from `since` on.
 fn known_holder(deployment: &Deployment, since: Instant) -> Option<(usize, Holder)> {
     if deployment.faults.had_incidents(since) || deployment.faults.has_pending() {
         return None;
