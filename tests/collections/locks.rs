@@ -313,7 +313,7 @@ fn a_deletion_waits_until_a_holder_that_is_cut_off_has_lost_the_lock() {
 
 /// GRP-136
 #[test]
-fn a_deletion_ends_the_long_session_of_a_holder_that_is_down() {
+fn a_deletion_does_not_wait_for_the_long_session_of_a_holder_that_is_down() {
     for seed in [18, 19] {
         let mut voters = Voters::new(seed);
         voters.locks[0] = voters.locks[0].clone().with_session_timeout(3_600 * SECOND);
@@ -384,8 +384,8 @@ fn a_reader_is_refused_the_deletion_without_a_wait() {
 #[test]
 fn a_deletion_that_has_waited_spares_the_recreated_lock() {
     let mut voters = Voters::new(19);
-    voters.locks[0] = voters.locks[0].clone().with_session_timeout(3_600 * SECOND);
-    let _old = voters.acquire(0);
+    voters.locks[0] = voters.locks[0].clone().with_session_timeout(20 * SECOND);
+    let old = voters.acquire(0);
     voters.hosts.pass(SECOND);
     voters.hosts.isolate(HostId(0));
     let [first, second] = [1, 2].map(|at| voters.stores[at].delete_collection("job"));
@@ -396,7 +396,7 @@ fn a_deletion_that_has_waited_spares_the_recreated_lock() {
         store.lock("job").lock().await.expect("a quorum")
     };
     let (guard, deleted) = voters.hosts.wait(join(recreate, delay.then(|()| second)));
-    assert!(deleted.expect("deleted"));
+    assert!(deleted.expect("deleted") && old.is_lost());
     voters.hosts.pass(SECOND);
     assert!(!guard.is_lost());
 }
