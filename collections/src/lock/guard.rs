@@ -45,7 +45,7 @@ impl LockGuard {
     /// That is so if the lock was taken away or deleted, the node has shut down, or no quorum has
     /// confirmed the holder for 250 ms less than the [timeout](crate::Lock::with_session_timeout), so
     /// 2.75 s by default. Time during which the host was suspended counts. A holder that is cut off or
-    /// paused therefore normally learns of the loss before the leader passes the lock on.
+    /// paused therefore learns of the loss before the leader passes the lock on.
     ///
     /// A pause of up to a second less than the timeout does not lose the lock, nor does a change of
     /// leader with default timing.
