@@ -418,6 +418,7 @@ impl GroupsCore {
             return;
         }
         self.context(env, out).send_tombstones(peer);
+        self.check_lease_sender(env, &peer, out);
         let mut concerned: BTreeSet<GroupId> = self.shared.concerned.of(&peer).collect();
         if let Some(entry) = env.catalog.get(&peer) {
             self.shared.reset_unnamed_wait(entry);

@@ -329,6 +329,7 @@ impl LoopHandler {
             Report::Deleted { group, tombstone, closes } => {
                 self.registry.on_deleted(member(group)?, tombstone, closes);
             }
+            Report::DeletedLeases(leases) => self.registry.on_leases(leases),
             Report::IndexFloors(floors) => self.registry.on_floors(floors),
             Report::DeletionClaims { peer, claims } => {
                 let task = self.registry.on_claims(peer, claims);

@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::DeletionClaim;
 use crate::{
+    discovery::SignedPeerEntry,
     ids::{PeerId, UniqueId},
     limits,
     support::sorted::SortedMap,
-    time::Instant,
+    time::{Instant, earliest},
 };
 
 /// Stands for all locks of a group whose leases exceed [`limits::DELETED_LEASES`].
@@ -89,66 +90,95 @@ struct Kept {
     is_released: bool,
 }
 
-/// The leases that this node and its peers have reported.
+/// The leases that this node honours, and those whose senders no group has admitted yet.
 #[derive(Debug)]
 pub(super) struct DeletedLeases {
-    by_sender: SortedMap<PeerId, Reported>,
-    /// How often this node has added leases of its own.
+    own: Reported,
+    unadmitted: SortedMap<PeerId, Sender>,
+    /// Rises when the peers have to be told. Adopted leases do not count, so that none can circulate.
     pub(super) version: u64,
+}
+
+#[derive(Debug, Default)]
+struct Sender {
+    leases: Reported,
+    /// Its last record, because it may stop before the group is opened here.
+    entry: Option<SignedPeerEntry>,
 }
 
 impl DeletedLeases {
     pub(super) const fn new() -> Self {
-        Self { by_sender: SortedMap::new(), version: 0 }
+        Self { own: Reported(SortedMap::new()), unadmitted: SortedMap::new(), version: 1 }
     }
 
-    pub(super) fn add_own(&mut self, me: PeerId, leases: &[DeletedLease], now: Instant) {
+    /// Keeps leases of this node, and returns those that release a running one.
+    pub(super) fn add_own(&mut self, leases: &[DeletedLease], now: Instant) -> Vec<DeletedLease> {
+        let releases = |it: &&DeletedLease| self.own.0.contains_key(&it.id) && self.own.is_news(it);
+        let released = leases.iter().filter(releases).copied().collect();
         self.version += 1;
-        self.by_sender.entry(me).or_default().add(leases, now);
+        self.own.add(leases, now);
+        released
     }
 
     /// Keeps the leases of a peer. Returns false if there is no room for them.
     pub(super) fn add(&mut self, peer: PeerId, leases: &[DeletedLease], now: Instant) -> bool {
-        let total: usize = self.by_sender.values().map(|reported| reported.0.len()).sum();
-        let has_room = total < limits::DELETED_LEASES_OF_PEERS;
+        let total: usize = self.unadmitted.values().map(|sender| sender.leases.0.len()).sum();
+        let has_room = total < limits::DELETED_LEASES_OF_PEERS
+            && (self.unadmitted.len() < limits::BONDS || self.unadmitted.contains_key(&peer));
         if has_room {
-            self.by_sender.entry(peer).or_default().add(leases, now);
+            self.unadmitted.entry(peer).or_default().leases.add(leases, now);
         }
         has_room
     }
 
+    /// Updates the record of a peer. Returns true if it has unadmitted leases.
+    pub(super) fn on_record(&mut self, entry: &SignedPeerEntry) -> bool {
+        let Some(sender) = self.unadmitted.get_mut(&entry.entry().id()) else { return false };
+        sender.entry = Some(entry.clone());
+        true
+    }
+
     /// Drops the leases that have ended, and returns when the next one does.
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
-        self.by_sender.retain(|_, reported| {
-            reported.0.retain(|_, kept| kept.until > now);
-            !reported.0.is_empty()
+        let mut next = self.own.expire(now);
+        self.unadmitted.retain(|_, sender| {
+            next = earliest([next, sender.leases.expire(now)]);
+            !sender.leases.0.is_empty()
         });
-        self.by_sender.values().flat_map(|it| it.0.values()).map(|kept| kept.until).min()
+        next
     }
 
-    pub(super) fn of_sender(&self, peer: &PeerId, now: Instant) -> Vec<DeletedLease> {
-        let all = self.by_sender.get(peer).into_iter().flat_map(|reported| reported.0.iter());
-        all.map(|(id, kept)| kept.lease(*id, now)).collect()
+    /// Returns the records of the peers that have unadmitted leases of a group.
+    pub(super) fn senders(&self, tag: [u8; 8]) -> Vec<SignedPeerEntry> {
+        let senders =
+            self.unadmitted.values().filter(|it| it.leases.of_group(tag).next().is_some());
+        senders.filter_map(|sender| sender.entry.clone()).collect()
     }
 
-    /// Returns the nodes that have reported leases of a group.
-    pub(super) fn senders(&self, tag: [u8; 8]) -> Vec<PeerId> {
-        let senders = self.by_sender.iter().filter(|(_, it)| it.of_group(tag).next().is_some());
-        senders.map(|(peer, _)| *peer).collect()
+    /// Makes a peer's leases of a group those of this node, and returns the ones to store.
+    pub(super) fn adopt(&mut self, peer: &PeerId, tag: [u8; 8], now: Instant) -> Vec<DeletedLease> {
+        let Some(Sender { leases: theirs, .. }) = self.unadmitted.get_mut(peer) else {
+            return Vec::new();
+        };
+        let leases: Vec<_> = theirs.of_group(tag).map(|(id, kept)| kept.lease(*id, now)).collect();
+        theirs.0.retain(|id, _| id.tag != tag);
+        let news = leases.iter().filter(|lease| self.own.is_news(lease)).copied().collect();
+        self.own.add(&leases, now);
+        news
     }
 
-    /// Returns the leases of a group that one of these nodes reports, and none reports as released.
-    pub(super) fn running(
-        &self,
-        tag: [u8; 8],
-        senders: &[PeerId],
-        now: Instant,
-    ) -> Vec<DeletedLease> {
-        let mut all = Reported::default();
-        for reported in senders.iter().filter_map(|peer| self.by_sender.get(peer)) {
-            reported.of_group(tag).for_each(|(id, kept)| all.merge(*id, *kept));
-        }
-        let running = all.0.iter().filter(|(_, kept)| !kept.is_released);
+    /// Returns true if this node has no lease to send.
+    pub(super) fn is_empty(&self) -> bool {
+        self.own.0.is_empty()
+    }
+
+    pub(super) fn to_send(&self, now: Instant) -> Vec<DeletedLease> {
+        self.own.0.iter().map(|(id, kept)| kept.lease(*id, now)).collect()
+    }
+
+    /// Returns the leases of a group that are not released.
+    pub(super) fn running(&self, tag: [u8; 8], now: Instant) -> Vec<DeletedLease> {
+        let running = self.own.of_group(tag).filter(|(_, kept)| !kept.is_released);
         running.map(|(id, kept)| kept.lease(*id, now)).collect()
     }
 }
@@ -164,6 +194,15 @@ impl Reported {
                 self.merge(all, kept);
             }
         }
+    }
+
+    fn is_news(&self, lease: &DeletedLease) -> bool {
+        self.0.get(&lease.id).is_none_or(|kept| lease.is_released && !kept.is_released)
+    }
+
+    fn expire(&mut self, now: Instant) -> Option<Instant> {
+        self.0.retain(|_, kept| kept.until > now);
+        self.0.values().map(|kept| kept.until).min()
     }
 
     fn merge(&mut self, id: LeaseId, new: Kept) {
@@ -203,20 +242,23 @@ mod tests {
         let tag = DeletionClaim::tag_of(&KEY);
         leases.add(PEERS[1], &[lease(1).released()], Instant::ZERO);
         leases.add(PEERS[0], &[lease(1), lease(2)], Instant::ZERO);
-        assert_eq!(leases.running(tag, &PEERS, Instant::ZERO), [lease(2)]);
-        assert_eq!(leases.running(tag, &PEERS[..1], Instant::ZERO).len(), 2);
-        assert_eq!(leases.running([0; 8], &PEERS, Instant::ZERO), []);
+        assert_eq!(leases.running(tag, Instant::ZERO), []);
+        assert_eq!(leases.adopt(&PEERS[0], tag, Instant::ZERO).len(), 2);
+        assert_eq!(leases.running(tag, Instant::ZERO).len(), 2);
+        assert_eq!(leases.adopt(&PEERS[1], tag, Instant::ZERO), [lease(1).released()]);
+        assert_eq!(leases.running(tag, Instant::ZERO), [lease(2)]);
+        assert_eq!(leases.running([0; 8], Instant::ZERO), []);
         assert_eq!(leases.expire(Instant::ZERO), Some(Instant::from_millis(5_000)));
         assert_eq!(leases.expire(Instant::from_millis(60_000)), None);
-        assert_eq!(leases.senders(tag), []);
+        assert!(leases.unadmitted.is_empty() && leases.to_send(Instant::ZERO).is_empty());
     }
 
     #[test]
     fn grp_149_leases_beyond_the_limit_cover_all_locks_of_their_group() {
         let mut leases = DeletedLeases::new();
         let count = 3 * limits::DELETED_LEASES;
-        leases.add_own(PEERS[0], &(1..=count).map(lease).collect::<Vec<_>>(), Instant::ZERO);
-        let kept = leases.of_sender(&PEERS[0], Instant::ZERO);
+        leases.add_own(&(1..=count).map(lease).collect::<Vec<_>>(), Instant::ZERO);
+        let kept = leases.to_send(Instant::ZERO);
         assert_eq!(kept.len(), limits::DELETED_LEASES + 1);
         assert!(kept.iter().any(|lease| lease.covers(UniqueId::from_usize(count))));
         let limit = frames::opening_limit(frames::DELETED_LEASES).unwrap();

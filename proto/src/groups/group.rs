@@ -76,8 +76,8 @@ const ROUNDS: usize = 16;
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) member: LocalMember,
-    /// The admitted nodes that report leases from a deleted generation of this group.
-    pub(super) lease_senders: Vec<PeerId>,
+    /// True if the driver has leases from a deleted generation of this group (GRP-151).
+    pub(super) withholds_locks: bool,
     eligibility: Eligibility,
     failover: Failover,
     inquiries: Inquiries,
@@ -104,7 +104,7 @@ impl Group {
     pub(super) fn join(config: GroupConfig, cx: &mut Cx<'_>) -> Self {
         Self {
             member: LocalMember::new(config, cx),
-            lease_senders: Vec::new(),
+            withholds_locks: false,
             eligibility: Eligibility::default(),
             failover: Failover::default(),
             inquiries: Inquiries::default(),

@@ -398,10 +398,12 @@ pub enum Report {
     ReplicaDeleted {
         /// The id of the group.
         group: GroupId,
-        /// True if the replica has every command, and the deletion is recent. Otherwise only this
+        /// True if the log has every command, and the deletion is recent. Otherwise only this
         /// node's own leases matter, which it releases.
         is_current: bool,
     },
+    /// Leases that the driver should store beside those that it has found itself (GRP-151).
+    DeletedLeases(Vec<DeletedLease>),
     /// The locks of a group that must not be granted until a later report omits them (GRP-151).
     WithheldLocks {
         /// The id of the group.

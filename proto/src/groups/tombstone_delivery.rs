@@ -110,16 +110,16 @@ impl Cx<'_> {
     fn send_leases(&mut self, peer: PeerId) {
         let tombstones = &self.shared.tombstones;
         let mut delivery = tombstones.deliveries.get(&peer).copied().unwrap_or_default();
-        if delivery.leases == tombstones.leases.version
+        if tombstones.leases.is_empty()
+            || delivery.leases == tombstones.leases.version
             || delivery.channel.is_some()
             || !self.supports_deletion(&peer)
             || !self.has_ability(&peer, Abilities::DELETED_LOCKS)
         {
             return;
         }
-        let leases = tombstones.leases.of_sender(&self.me, self.now());
-        let Some(link) = self.shared.links.get(&peer).filter(|_| !leases.is_empty()).copied()
-        else {
+        let leases = tombstones.leases.to_send(self.now());
+        let Some(link) = self.shared.links.get(&peer).copied() else {
             return;
         };
         delivery.leases = tombstones.leases.version;

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     core::Outbox,
-    limits,
+    ids::PeerId,
     support::channels::Opened,
     wire::{self, CloseCode},
 };
@@ -24,7 +24,8 @@ impl GroupsCore {
         if leases.is_empty() {
             return;
         }
-        self.shared.tombstones.leases.add_own(self.me, leases, env.now.mono);
+        let released = self.shared.tombstones.leases.add_own(leases, env.now.mono);
+        store(released, &mut self.shared.reports);
         for peer in self.shared.links.keys().copied().collect::<Vec<_>>() {
             self.context(env, out).send_tombstones(peer);
         }
@@ -41,7 +42,10 @@ impl GroupsCore {
         let known = &mut self.shared.tombstones.leases;
         let code = match wire::decode::<Vec<DeletedLease>>(&opened.frame.payload) {
             Ok(leases) if known.add(opened.peer, &leases, env.now.mono) => {
-                self.withhold_locks(env, out);
+                if !self.check_lease_sender(env, &opened.peer, out) {
+                    // The timer has to drop them, even if no record of the sender arrives.
+                    self.withhold_locks(env, out);
+                }
                 CloseCode::GRACEFUL_SHUTDOWN
             }
             Ok(_) => CloseCode::BUSY,
@@ -50,27 +54,54 @@ impl GroupsCore {
         out.push(CoreOutput::Close { channel: opened.channel, code });
     }
 
+    /// Checks the unadmitted leases of a peer against its current record. Returns false if it lacks either.
+    pub(super) fn check_lease_sender(
+        &mut self,
+        env: Env<'_>,
+        peer: &PeerId,
+        out: &mut Outbox<CoreOutput>,
+    ) -> bool {
+        let is_sender =
+            env.catalog.signed(peer).is_some_and(|it| self.shared.tombstones.leases.on_record(it));
+        if is_sender {
+            self.withhold_locks(env, out);
+        }
+        is_sender
+    }
+
     /// Reports the running leases of each group that has any, or had any at the last call.
     pub(super) fn withhold_locks(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         let cx = &mut Cx { env, me: self.me, shared: &mut self.shared, out };
         let now = cx.now();
-        // A sender may be admitted later, once its record or its ticket has arrived.
         let next = cx.shared.tombstones.leases.expire(now);
-        cx.set_timer(Timer::DeletedLeases, next.map(|at| at.min(now + limits::LEASE_AGAIN)));
-        for (id, group) in &mut self.groups {
-            let earlier = core::mem::take(&mut group.lease_senders);
-            if next.is_none() && earlier.is_empty() {
-                continue;
-            }
+        cx.set_timer(Timer::DeletedLeases, next);
+        for group in self.groups.values().take_while(|_| next.is_some()) {
             let bonds = &group.member.bonds;
             let tag = DeletionClaim::tag_of(&bonds.key());
-            let mut senders = cx.shared.tombstones.leases.senders(tag);
-            senders.retain(|it| *it == cx.me || earlier.contains(it) || bonds.would_admit(it, cx));
-            if !senders.is_empty() || !earlier.is_empty() {
-                let leases = cx.shared.tombstones.leases.running(tag, &senders, now);
-                cx.shared.reports.push(Report::WithheldLocks { group: *id, leases });
+            for sender in cx.shared.tombstones.leases.senders(tag) {
+                if bonds.would_admit_record(sender.entry(), cx) {
+                    let news = cx.shared.tombstones.leases.adopt(&sender.entry().id(), tag, now);
+                    store(news, &mut cx.shared.reports);
+                }
             }
-            group.lease_senders = senders;
         }
+        // Afterwards, because groups with one key share their leases.
+        for (id, group) in &mut self.groups {
+            if next.is_some() || group.withholds_locks {
+                let tag = DeletionClaim::tag_of(&group.member.bonds.key());
+                let leases = cx.shared.tombstones.leases.running(tag, now);
+                if core::mem::replace(&mut group.withholds_locks, !leases.is_empty())
+                    || !leases.is_empty()
+                {
+                    cx.shared.reports.push(Report::WithheldLocks { group: *id, leases });
+                }
+            }
+        }
+    }
+}
+
+fn store(leases: Vec<DeletedLease>, reports: &mut Vec<Report>) {
+    if !leases.is_empty() {
+        reports.push(Report::DeletedLeases(leases));
     }
 }

@@ -185,6 +185,14 @@ impl Registry {
         }
     }
 
+    /// GRP-151: stores leases that peers have told.
+    pub(in crate::groups) fn on_leases(self: &Arc<Self>, leases: Vec<DeletedLease>) {
+        if self.shared.data_dir.as_ref().is_none_or(|dir| dir.is_held()) {
+            let this = Arc::clone(self);
+            self.shared.background.run(move || this.deletions.store_leases(&leases, &this.shared));
+        }
+    }
+
     /// GRP-115: stores the tombstone of a member's lineage before its store is wiped. If the member
     /// `closes`, its handles fail from now on, and its directory is removed once it is closed.
     pub(in crate::groups) fn on_deleted(

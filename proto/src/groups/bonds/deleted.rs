@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     authorization::Stage,
+    discovery::PeerEntry,
     groups::{DeletionClaim, Report, Tombstone, context::Cx, tombstone::DeletionClaimExt},
     ids::{PeerId, UniqueId},
     limits,
@@ -62,7 +63,12 @@ impl Bonds {
     /// True if a peer would be admitted as a member now (GRP-04).
     pub(in crate::groups) fn would_admit(&self, peer: &PeerId, cx: &mut Cx<'_>) -> bool {
         let entry = cx.env.catalog.get(peer);
-        entry.is_some_and(|entry| self.admission.check(entry, Stage::New, cx).outcome.is_ok())
+        entry.is_some_and(|entry| self.would_admit_record(entry, cx))
+    }
+
+    /// Like [`would_admit`](Self::would_admit), for a record that may have left the catalog.
+    pub(in crate::groups) fn would_admit_record(&self, entry: &PeerEntry, cx: &mut Cx<'_>) -> bool {
+        self.admission.check(entry, Stage::New, cx).outcome.is_ok()
     }
 
     /// Closes the bonds with the members of a lineage that was deleted.

@@ -119,7 +119,9 @@ impl Deletion {
             Self::report_replica(member, false, cx);
             self.on_deleted(member, known.at, known.end, cx);
         } else if let Some(claim) = self.claims.settle(member, cx) {
-            let is_complete = claim.end.is_some_and(|end| end.last == member.commands.index().0);
+            // The claim may have overtaken the commit index.
+            let logged = member.cluster.raft().map(|raft| raft.log().commands());
+            let is_complete = claim.end.is_some_and(|end| Some(end.last) <= logged);
             Self::report_replica(member, is_complete && member.cluster.leader().is_some(), cx);
             self.on_deleted(member, claim.at, claim.end, cx);
         }

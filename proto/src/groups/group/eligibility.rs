@@ -14,12 +14,13 @@ use crate::{
 };
 
 /// The abilities that a log can require, and the features that require them.
-const FEATURES: [(Abilities, &str); 5] = [
+const FEATURES: [(Abilities, &str); 6] = [
     (Abilities::LIFECYCLE, "entry versions"),
     (Abilities::DELETION, "deleting collections"),
     (Abilities::QUEUES, "queues and logs in a store"),
     (Abilities::ID_FLOOR, "the offsets and job ids of recreated collections"),
     (Abilities::SESSIONS, "the job rules of `enable_sessions`"),
+    (Abilities::DELETED_LOCKS, "the leases on deleted locks"),
 ];
 
 /// What this member knows about the eligibility of the others.
