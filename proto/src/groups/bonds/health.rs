@@ -9,7 +9,6 @@ use crate::{
     discovery::Abilities,
     groups::{SessionState, context::Cx},
     ids::PeerId,
-    time::Instant,
 };
 
 /// The health signals exchanged on one bond.
@@ -31,7 +30,6 @@ pub(super) struct Health {
     /// COL-18: the same for sessions.
     sessions: Option<SessionState>,
     told_sessions: Option<SessionState>,
-    stalled_since: Option<Instant>,
 }
 
 impl Bonds {
@@ -120,21 +118,9 @@ impl Bonds {
         self.bond(peer)?.health.sessions
     }
 
-    /// Returns since when a writer says that it is stalled.
-    pub(in crate::groups) fn stalled_since(&self, peer: &PeerId) -> Option<Instant> {
-        self.bond(peer)?.health.stalled_since
-    }
-
-    pub(in crate::groups) fn on_sessions(
-        &mut self,
-        peer: &PeerId,
-        state: SessionState,
-        now: Instant,
-    ) {
+    pub(in crate::groups) fn on_sessions(&mut self, peer: &PeerId, state: SessionState) {
         if let Some(bond) = self.bond_mut(peer) {
             bond.health.sessions = Some(state);
-            let since = bond.health.stalled_since.unwrap_or(now);
-            bond.health.stalled_since = state.is_stalled.then_some(since);
         }
     }
 

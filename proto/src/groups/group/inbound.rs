@@ -198,7 +198,10 @@ impl Group {
                 member.bonds.on_memory(&peer, room);
                 member.changes |= Changes::STATUS;
             }
-            Signal::Sessions(state) => member.bonds.on_sessions(&peer, state, cx.now()),
+            Signal::Sessions(state) => {
+                member.bonds.on_sessions(&peer, state);
+                self.session_ends.on_sessions(member, peer, state, cx.now());
+            }
             Signal::Check(id) => RedundancyChecks::on_check(member, peer, id),
             Signal::Checked(id) => self.checks.on_checked(peer, id),
             Signal::Floor(last) => member.bonds.on_floor(last, cx),

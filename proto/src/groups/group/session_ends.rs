@@ -10,9 +10,11 @@ use core::time::Duration;
 use super::Group;
 use crate::{
     collections::Session,
-    groups::{Report, context::Cx, member::LocalMember},
+    groups::{Report, SessionState, context::Cx, member::LocalMember},
     ids::PeerId,
+    limits,
     raft::{self, Lineage, LogIndex, Message, Seat, Term},
+    streams::item,
     support::sorted::SortedMap,
     time::Instant,
 };
@@ -24,6 +26,8 @@ pub(super) struct SessionEnds {
     led: Option<((Lineage, Term), Instant)>,
     /// The last uncommitted removal of each writer in that term.
     removals: SortedMap<PeerId, LogIndex>,
+    /// Since when each stalled writer has had no read passed on. That outlasts its bond.
+    stalls: SortedMap<PeerId, Instant>,
     /// The read-index requests that must not be answered yet. A member has one at a time.
     reads: SortedMap<PeerId, (Seat, Message)>,
 }
@@ -32,6 +36,24 @@ impl SessionEnds {
     /// Returns true if nothing waits for a commit.
     pub(super) fn is_idle(&self) -> bool {
         self.removals.is_empty()
+    }
+
+    /// Notes what a writer has announced (COL-18).
+    pub(super) fn on_sessions(
+        &mut self,
+        member: &LocalMember,
+        peer: PeerId,
+        state: SessionState,
+        now: Instant,
+    ) {
+        if !state.is_stalled {
+            self.stalls.remove(&peer);
+            return;
+        }
+        if self.stalls.len() >= limits::BONDS {
+            self.stalls.retain(|peer, _| member.bonds.get(peer).is_some());
+        }
+        self.stalls.entry(peer).or_insert(now);
     }
 
     /// Passes a read-index request to Raft, or keeps it while its sender must not be confirmed.
@@ -46,6 +68,7 @@ impl SessionEnds {
             self.reads.insert(from.peer, (from, message));
         } else {
             self.reads.remove(&from.peer);
+            self.stalls.remove(&from.peer);
             member.raft(raft::Input::Message { from, message }, cx);
         }
     }
@@ -57,7 +80,8 @@ impl SessionEnds {
         }
         let Some(raft) = member.cluster.raft().filter(|_| member.cluster.leads()) else {
             // The members ask the next leader.
-            return *self = Self::default();
+            self.removals.clear();
+            return self.reads.clear();
         };
         self.removals.retain(|_, index| *index > raft.commit());
         for (peer, (from, message)) in core::mem::take(&mut self.reads) {
@@ -68,7 +92,8 @@ impl SessionEnds {
     }
 
     fn withholds(&self, member: &LocalMember, peer: &PeerId) -> bool {
-        self.removals.contains_key(peer) || member.bonds.stalled_since(peer).is_some()
+        self.removals.contains_key(peer)
+            || member.bonds.sessions(peer).is_some_and(|it| it.is_stalled)
     }
 
     /// COL-36: returns for how long no other leader can have confirmed a session.
@@ -102,7 +127,7 @@ impl Group {
             return;
         }
         let mut data = Vec::new();
-        crate::streams::item::append(&mut data, removal);
+        item::append(&mut data, removal);
         match self.append_as_leader(data.into(), cx) {
             Ok(index) => _ = self.session_ends.removals.insert(session.peer, index),
             Err(why) => tracing::warn!(
@@ -127,7 +152,7 @@ impl Group {
         let is_replaced = bonds
             .sessions(&session.peer)
             .is_some_and(|state| !session.is_derived_from(Session::working_number(state.number)));
-        let stall = bonds.stalled_since(&session.peer).map(|since| cx.now().since(since));
+        let stall = self.session_ends.stalls.get(&session.peer).map(|since| cx.now().since(*since));
         !is_replaced && stall < Some(timeout) && self.silence_of(session.peer, cx) < timeout
     }
 
