@@ -286,13 +286,19 @@ impl<T: Value> Claim<T> {
     }
 
     fn is_lost(&self) -> bool {
-        let admin = self.handle.admin();
         self.hold.is_overdue(self.session_timeout)
-            || admin.cancels_jobs()
+            || self.handle.admin().cancels_jobs()
             || self.handle.group_when().closed().now_or_never().is_some()
-            || self.handle.read(|jobs| {
-                !self.runs_in(jobs) || self.local.is_late(&jobs.queue, self.receipt, admin.uptime())
-            })
+            || self.is_late()
+            || !self.is_running()
+    }
+
+    /// Returns true if the delivery is running, and has missed its deadline by this node's clock.
+    fn is_late(&self) -> bool {
+        let admin = self.handle.admin();
+        self.handle.read(|jobs| {
+            self.runs_in(jobs) && self.local.is_late(&jobs.queue, self.receipt, admin.uptime())
+        })
     }
 
     fn is_running(&self) -> bool {
@@ -358,6 +364,7 @@ impl<T: Value> Drop for Claim<T> {
             OnDrop::Nothing => return,
             _ if !self.is_running() => return,
             OnDrop::Send(command) => *command,
+            OnDrop::Release if self.is_late() => self.release(Failure::Deadline, None),
             // A job that a deployment interrupts needs no backoff.
             OnDrop::Release => {
                 self.release(Failure::Dropped, self.handle.admin().is_stopping().then_some(0))

@@ -1,6 +1,9 @@
 //! The deadlines of jobs, by the clocks of their workers.
 
+use std::time::Duration;
+
 use futures::FutureExt as _;
+use mosaik::collections::JobFailure;
 use mosaik_sim::Fault;
 
 use super::shop::{SECOND, join, next, shop};
@@ -52,4 +55,18 @@ fn que_46_a_worker_that_hears_of_a_job_late_does_not_outlast_its_deadline() {
 
     let _again = next(&mut cluster, &mut queue.worker(1));
     assert!(job.lost().now_or_never().is_some());
+}
+
+#[test]
+fn a_job_that_is_dropped_at_its_deadline_fails_for_that_reason() {
+    for timeout in [Duration::ZERO, SECOND] {
+        let (mut cluster, [server, _second, _third]) = shop(3);
+        let queue = server.queue::<u8>(&mut cluster).with_retries(0);
+        cluster.wait(queue.push(1)).expect("committed");
+        let job = next(&mut cluster, &mut queue.worker(1).with_ack_timeout(timeout));
+        cluster.wait(job.lost());
+        drop(job);
+        cluster.wait_until(|| queue.stats().dead == 1);
+        assert_eq!(queue.dead_letters()[0].cause, JobFailure::Deadline);
+    }
 }

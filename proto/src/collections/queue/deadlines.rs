@@ -45,9 +45,15 @@ struct Grant {
     since: Index,
     /// This process has sent no `Extend` for the delivery before this time.
     first_seen: Duration,
+    /// When the job is reported as lost, and the latest time to which that could be delayed.
     end: Duration,
+    safe_until: Duration,
     /// When to restart the deadline, because `end` leaves the job less than its time.
     restart: Option<Duration>,
+    /// The restarts that were sent and not seen yet. They must not cause further ones.
+    restarts_in_flight: u32,
+    /// True once a worker has asked for the delivery after its end.
+    was_revived: bool,
 }
 
 impl Deadlines {
@@ -57,13 +63,14 @@ impl Deadlines {
         Self { grants: SortedMap::new(), complete_at: now, polled_token: 0, next_pass: now }
     }
 
-    /// Returns true if a worker may start this delivery. Otherwise a poll restarts its deadline.
+    /// Returns true if a worker may start this delivery. Otherwise its deadline is restarted or passes.
     pub fn may_start(&mut self, queue: &Queue, receipt: Receipt, now: Duration) -> bool {
         let Some(grant) = self.observe(queue, receipt, now) else { return true };
-        if grant.end <= now {
+        // Only once, because a timeout may be too short for any worker.
+        if grant.end <= now && !core::mem::replace(&mut grant.was_revived, true) {
             grant.restart.get_or_insert(now);
         }
-        grant.restart.is_none() || grant.end >= now + AMPLE
+        grant.restart.is_none() && now < grant.safe_until || grant.end >= now + AMPLE
     }
 
     /// Returns true if the leader may soon end this delivery for its deadline.
@@ -92,6 +99,7 @@ impl Deadlines {
                 && grant.restart.is_some_and(|at| at <= now)
             {
                 grant.restart = Some(now + limits::LEASE_AGAIN);
+                grant.restarts_in_flight += 1;
                 commands.push(Command::Extend { receipt, time_ms: 0 });
             }
         }
@@ -118,12 +126,19 @@ impl Deadlines {
                 since,
                 first_seen: now,
                 end,
+                safe_until: safe(complete_at),
+                restarts_in_flight: 0,
+                was_revived: false,
                 restart: (end < full).then_some(due),
             }
         });
         if core::mem::replace(&mut grant.since, since) != since {
-            grant.end = full.min(safe(complete_at.max(grant.first_seen)));
-            grant.restart = None;
+            grant.safe_until = safe(complete_at.max(grant.first_seen));
+            grant.end = full.min(grant.safe_until);
+            // The program has extended the deadline while reads failed. They should resume shortly.
+            let is_short = grant.restarts_in_flight == 0 && grant.end + limits::MEMBER_PROBE < full;
+            grant.restart = is_short.then(|| now + 2 * limits::MEMBER_PROBE);
+            grant.restarts_in_flight = grant.restarts_in_flight.saturating_sub(1);
         }
         Some(grant)
     }
