@@ -12,6 +12,7 @@ use std::{
 };
 
 use mosaik_driver::{
+    internal::{task_number, thread_number},
     quic::udp::Udp,
     runtime::{Machines, Runtime, Timer, tcp::Tcp},
 };
@@ -97,6 +98,10 @@ impl Runtime for TokioRuntime {
     /// of `yield_now` makes it do that before it wakes the task.
     fn defer(&self, waker: &Waker) {
         let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(waker));
+    }
+
+    fn current_task(&self) -> Option<u64> {
+        Some(tokio::task::try_id().map_or_else(thread_number, task_number))
     }
 
     fn machines(&self) -> Machines {

@@ -100,8 +100,9 @@ pub use self::{
 };
 pub(crate) use self::{
     client::{
+        caller::WriteLoad,
         wake_batch::WakeBatch,
-        write_scope::{Denied, QueueState, UnsentWrite, WriteScope},
+        write_scope::{Denied, Mark, QueueState, UnsentWrite, WriteOrigin, WriteScope},
     },
     sessions::drain::Stopping,
 };

@@ -13,6 +13,7 @@ pub use crate::{
         builder::GroupsExt,
         client::{
             call::GroupCalls,
+            caller::{WriteContext, WriteLoad, task_number, thread_number},
             write_options::{IsRefusal, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},
         },

@@ -143,6 +143,15 @@ pub trait Runtime: Send + Sync + 'static {
         false
     }
 
+    /// Returns a number that identifies the calling task, or the thread outside any task. It decides
+    /// who [learns of a failed write](crate::groups::Group#write-order) that was not awaited.
+    ///
+    /// The default is `None`, with which all tasks count as one. A runtime that wraps another one
+    /// should forward this call.
+    fn current_task(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns unpredictable bytes; called once per node. A simulator returns seeded bytes, which
     /// together with the clock and task order determine a run.
     fn entropy(&self) -> [u8; 32] {

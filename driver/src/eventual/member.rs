@@ -114,7 +114,12 @@ impl Member {
         let space = log.as_ref().and_then(|log| log.space()).unwrap_or_default();
         space.join_node(&shared.memory, &shared.metrics.refused_writes, Reserved::Tree);
         Self {
-            writes: Arc::new(WriteQueue::new(settings.id, Arc::clone(&shared.inbox), space)),
+            writes: Arc::new(WriteQueue::new(
+                settings.id,
+                Arc::clone(&shared.inbox),
+                space,
+                shared.clock.clone(),
+            )),
             budget: Budget::shared(&shared.monitor),
             may_stay: shared.member_options.autopilot && !settings.config.durable,
             settings,

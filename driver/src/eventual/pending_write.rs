@@ -10,7 +10,7 @@ use mosaik_proto::{eventual::Write, groups::Rejection};
 
 use super::write_queue::{Failure, Outcome, Submitted, WriteQueue};
 use crate::{
-    groups::WriteScope,
+    groups::{Mark, WriteOrigin, WriteScope},
     sync::{budget::Budget, watch::lock},
 };
 
@@ -18,14 +18,14 @@ use crate::{
 #[derive(Debug)]
 pub struct PendingWrite {
     queue: Arc<WriteQueue>,
-    scope: WriteScope,
+    origin: WriteOrigin,
     budget: Arc<Budget>,
     /// `None` once the future has resolved.
     submitted: Option<Submitted>,
     /// The position of this future's waker in its batch, once it has been polled.
     waker: Option<usize>,
-    /// The number of the next write, if this one failed before it was queued.
-    number: u64,
+    /// The mark under which the write is held if it fails before its first poll.
+    held: Mark,
     /// True once the future was polled, so that its failure is not passed on.
     is_awaited: bool,
 }
@@ -38,23 +38,42 @@ impl PendingWrite {
         write: Write,
         growth: impl Fn(Write) -> i64,
     ) -> Self {
-        let scope = scope.share();
-        let submitted = queue.submit(&scope, write, growth);
-        let number = if let Submitted::Failed(_) = submitted { queue.next_number() } else { 0 };
+        let origin = scope.origin(false);
+        let submitted = queue.submit(&origin, write, growth);
+        let held = match &submitted {
+            Submitted::Queued(outcomes, index) => outcomes.mark(*index),
+            Submitted::AfterGap(_, refusal) => *refusal,
+            Submitted::Failed(_) => {
+                let at = origin.mark(queue.next_number());
+                origin.hold(at);
+                at
+            }
+        };
         let (queue, submitted) = (Arc::clone(queue), Some(submitted));
-        Self { queue, scope, budget, submitted, waker: None, number, is_awaited: false }
+        Self { queue, origin, budget, submitted, waker: None, held, is_awaited: false }
+    }
+
+    /// Ends the hold on a failure, because its future is polled.
+    fn release(&self) {
+        let has_failed = match &self.submitted {
+            Some(Submitted::Queued(outcomes, index)) => matches!(outcomes.of(*index), Some(Err(_))),
+            unsent => unsent.is_some(),
+        };
+        if has_failed {
+            self.origin.release(self.held);
+        }
     }
 
     fn outcome(&mut self, cx: &Context<'_>) -> Option<Outcome> {
         let (outcomes, index) = match self.submitted.as_ref().expect("the write has not resolved") {
             Submitted::Queued(outcomes, index) => (outcomes, *index),
             Submitted::AfterGap(..) => {
-                self.scope.on_reported(Rejection::EarlierWriteFailed);
+                self.origin.on_reported(Rejection::EarlierWriteFailed);
                 return Some(Err(Failure::Refused(Rejection::EarlierWriteFailed)));
             }
             Submitted::Failed(failure) => {
                 if let Failure::Refused(why) = failure {
-                    self.scope.on_reported(*why);
+                    self.origin.on_reported(*why);
                 }
                 return Some(Err(failure.clone()));
             }
@@ -64,20 +83,18 @@ impl PendingWrite {
             if outcomes.of(index).is_none() {
                 let at = *self.waker.get_or_insert(waiters.wakers.len());
                 match waiters.wakers.get_mut(at) {
-                    Some(waker) => {
+                    Some((_, waker)) => {
                         let previous = std::mem::replace(waker, cx.waker().clone());
                         drop((waiters, previous));
                     }
-                    None => waiters.wakers.push(cx.waker().clone()),
+                    None => waiters.wakers.push((index, cx.waker().clone())),
                 }
                 return None;
             }
         }
         Some(match outcomes.of(index)? {
             // The caller must not conclude that its earlier writes succeeded too.
-            Ok(_) if self.scope.follows_failure(outcomes.first + index as u64) => {
-                Err(Failure::Unknown)
-            }
+            Ok(_) if self.origin.ends_as_unknown(self.held.number) => Err(Failure::Unknown),
             outcome => outcome.clone(),
         })
     }
@@ -89,10 +106,10 @@ impl Future for PendingWrite {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
         self.is_awaited = true;
         let is_waiting = matches!(&self.submitted, Some(Submitted::Queued(outcomes, index)) if outcomes.of(*index).is_none());
-        if !is_waiting {
-            std::task::ready!(self.budget.poll(cx));
-        }
-        let Some(outcome) = self.outcome(cx) else { return Poll::Pending };
+        let yields = !is_waiting && self.budget.poll(cx).is_pending();
+        let outcome = if yields { None } else { self.outcome(cx) };
+        self.release();
+        let Some(outcome) = outcome else { return Poll::Pending };
         self.submitted = None;
         Poll::Ready(outcome)
     }
@@ -100,23 +117,22 @@ impl Future for PendingWrite {
 
 impl Drop for PendingWrite {
     fn drop(&mut self) {
-        let mut submitted = self.submitted.take().filter(|_| !self.is_awaited);
+        let Some(mut submitted) = self.submitted.take().filter(|_| !self.is_awaited) else {
+            return;
+        };
         // A write that is never awaited cannot report the earlier failure, so it is queued after all.
-        if let Some(Submitted::AfterGap(write, refusal)) = submitted {
-            self.number = self.queue.next_number();
-            submitted = Some(self.queue.readmit(&self.scope, *write, refusal));
+        if let Submitted::AfterGap(write, refusal) = submitted {
+            submitted = self.queue.readmit(&self.origin, *write, refusal);
         }
         match submitted {
-            Some(Submitted::Queued(outcomes, index)) => outcomes.abandon(index, &self.scope),
-            // The scope refuses writes until its caller has received this error.
-            Some(Submitted::Failed(Failure::Refused(Rejection::QueueFull))) => {}
-            Some(Submitted::Failed(failure)) => {
-                self.scope.on_failure(self.number, false, &format_args!("{failure:?}"));
+            Submitted::Queued(outcomes, index) => return outcomes.abandon(index, &self.origin),
+            // The origin has recorded these itself.
+            Submitted::Failed(Failure::Refused(Rejection::QueueFull)) | Submitted::AfterGap(..) => {
             }
-            Some(Submitted::AfterGap(..)) => {
-                self.scope.on_failure(self.number, false, &"an earlier write failed");
+            Submitted::Failed(failure) => {
+                self.origin.on_failure(self.held.number, false, &format_args!("{failure:?}"));
             }
-            None => {}
         }
+        self.origin.release(self.held);
     }
 }

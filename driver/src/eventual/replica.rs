@@ -93,7 +93,7 @@ impl Replica {
     /// Returns a guard for a write that failed before it was queued.
     #[must_use]
     pub fn unsent_write(&self) -> UnsentWrite {
-        UnsentWrite::new(&self.scope, self.member().writes.next_number())
+        UnsentWrite::new(self.scope.origin(false), self.member().writes.next_number())
     }
 
     /// Replaces the stored log with a snapshot.

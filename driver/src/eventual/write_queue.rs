@@ -5,6 +5,7 @@
 
 use std::{
     collections::VecDeque,
+    iter::repeat_n,
     sync::{Arc, Mutex, OnceLock},
     task::Waker,
     time::Duration,
@@ -15,14 +16,15 @@ use mosaik_proto::{
     eventual::{Content, Dot, Write, WriteError, Written},
     groups::Rejection,
     ids::GroupId,
-    internal::{admission::Demand, compaction::Effect},
+    internal::{admission::Demand, compaction::Effect, sorted::SortedSet},
     limits,
     time::Instant,
 };
 use mosaik_storage::internal::{Proposed, Space};
 
 use crate::{
-    groups::{Denied, QueueState, WakeBatch, WriteScope},
+    groups::{Denied, Mark, QueueState, WakeBatch, WriteLoad, WriteOrigin, WriteScope},
+    runtime::clock::Clock,
     sync::{
         event_source::{Inbox, Source},
         inbox::Queued,
@@ -98,6 +100,8 @@ struct Batch {
     writes: Vec<Write>,
     bytes: u64,
     outcomes: Arc<Outcomes>,
+    /// The origins of the writes, each with the number of its consecutive writes.
+    origins: Vec<(WriteOrigin, usize)>,
 }
 
 #[derive(Debug)]
@@ -120,9 +124,10 @@ pub(super) struct Outcomes {
 
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    pub(super) wakers: Vec<Waker>,
+    /// The writes that are awaited, by index.
+    pub(super) wakers: Vec<(usize, Waker)>,
     /// The writes whose futures were dropped without being polled.
-    abandoned: Vec<(usize, WriteScope)>,
+    abandoned: Vec<usize>,
 }
 
 /// The immediate result of submitting a write.
@@ -130,8 +135,8 @@ pub(super) struct Waiters {
 pub(super) enum Submitted {
     /// The write has this index in a batch.
     Queued(Arc<Outcomes>, usize),
-    /// The write reports an earlier failure if it is awaited. The number is the time of this refusal.
-    AfterGap(Box<Write>, u64),
+    /// The write reports an earlier failure if it is awaited. The mark is that of this refusal.
+    AfterGap(Box<Write>, Mark),
     Failed(Failure),
 }
 
@@ -144,8 +149,8 @@ pub(super) enum Next {
 }
 
 impl WriteQueue {
-    pub(super) fn new(id: GroupId, inbox: Arc<Inbox>, space: Arc<Space>) -> Self {
-        let scope = WriteScope::root(id);
+    pub(super) fn new(id: GroupId, inbox: Arc<Inbox>, space: Arc<Space>, runtime: Clock) -> Self {
+        let scope = WriteScope::root(id, runtime);
         Self { id, inbox, queued: Queued::default(), scope, space, state: Mutex::default() }
     }
 
@@ -161,7 +166,7 @@ impl WriteQueue {
     /// Queues a write. `growth` predicts its effect on the size of the content.
     pub(super) fn submit(
         &self,
-        scope: &WriteScope,
+        origin: &WriteOrigin,
         write: Write,
         growth: impl Fn(Write) -> i64,
     ) -> Submitted {
@@ -170,25 +175,28 @@ impl WriteQueue {
             return Submitted::Failed(Failure::TooLarge(bytes));
         }
         let proposed = ProposedWrite { queue: self, write: &write, bytes: bytes as u64, growth };
+        if origin.is_in_batch() {
+            WriteLoad::add(bytes as u64 + WRITE_COST, self.space.is_tight(&proposed));
+        }
         if let Err(why) = self.space.admit(&proposed) {
             let refusal = lock(&self.state).refusal.clone();
             return Submitted::Failed(refusal.unwrap_or(Failure::Refused(why)));
         }
-        self.enqueue(scope, write, bytes, None)
+        self.enqueue(origin, write, bytes, None)
     }
 
     /// Queues a write that was held back only to report the earlier `refusal`.
-    pub(super) fn readmit(&self, scope: &WriteScope, write: Write, refusal: u64) -> Submitted {
+    pub(super) fn readmit(&self, origin: &WriteOrigin, write: Write, refusal: Mark) -> Submitted {
         let bytes = payload(&write);
-        self.enqueue(scope, write, bytes, Some(refusal))
+        self.enqueue(origin, write, bytes, Some(refusal))
     }
 
     fn enqueue(
         &self,
-        scope: &WriteScope,
+        origin: &WriteOrigin,
         write: Write,
         bytes: usize,
-        readmitted: Option<u64>,
+        readmitted: Option<Mark>,
     ) -> Submitted {
         let mut state = lock(&self.state);
         if let Some(refusal) = &state.refusal {
@@ -196,13 +204,14 @@ impl WriteQueue {
         }
         let limit = limits::COMMANDS_QUEUED_BYTES;
         let queue = QueueState { next: state.accepted, bytes: state.queued_bytes, limit };
-        match readmitted.map_or_else(|| scope.admit(queue), |refusal| scope.readmit(queue, refusal))
+        match readmitted
+            .map_or_else(|| origin.admit(queue), |refusal| origin.readmit(queue, refusal))
         {
             Ok(()) => {}
             Err(Denied::Full) => return Submitted::Failed(Failure::Refused(Rejection::QueueFull)),
             Err(Denied::Gap(refusal)) => return Submitted::AfterGap(Box::new(write), refusal),
         }
-        let submitted = state.push(write, bytes as u64 + WRITE_COST);
+        let submitted = state.push(origin, write, bytes as u64 + WRITE_COST);
         drop(state);
         self.notify();
         submitted
@@ -300,7 +309,7 @@ impl WriteQueue {
             state.refusal = refusal;
         }
         for (batch, failure) in failed {
-            batch.outcomes.resolve(vec![Err(failure)]).into_iter().for_each(Waker::wake);
+            batch.resolve(vec![Err(failure)]).for_each(Waker::wake);
         }
     }
 
@@ -311,7 +320,7 @@ impl WriteQueue {
         let (synced, was_full) = (state.synced, state.in_flight_bytes >= IN_FLIGHT_BYTES);
         while let Some(done) = state.unsynced.pop_front_if(|it| it.ticket <= synced) {
             state.in_flight_bytes -= done.batch.bytes;
-            wakers.append(&mut done.batch.outcomes.resolve(done.results));
+            wakers.extend(done.batch.resolve(done.results));
         }
         state.woken.on_woken(wakers.len());
         let waits = !state.unsynced.is_empty();
@@ -325,13 +334,22 @@ impl WriteQueue {
 }
 
 impl State {
-    fn push(&mut self, write: Write, bytes: u64) -> Submitted {
+    fn push(&mut self, origin: &WriteOrigin, write: Write, bytes: u64) -> Submitted {
         if self.queued.back().is_none_or(|batch| batch.bytes >= BATCH_BYTES) {
             let outcomes = Arc::new(Outcomes { first: self.accepted, ..Outcomes::default() });
-            self.queued.push_back(Batch { writes: Vec::new(), bytes: 0, outcomes });
+            self.queued.push_back(Batch {
+                writes: Vec::new(),
+                bytes: 0,
+                outcomes,
+                origins: Vec::new(),
+            });
         }
         let batch = self.queued.back_mut().expect("a batch is open");
         batch.writes.push(write);
+        match batch.origins.last_mut() {
+            Some((last, count)) if last.is_same(origin) => *count += 1,
+            _ => batch.origins.push((origin.clone(), 1)),
+        }
         batch.bytes += bytes;
         self.queued_bytes += bytes;
         self.accepted += 1;
@@ -347,25 +365,49 @@ impl Outcomes {
         results.get(index).or_else(|| results.last())
     }
 
-    /// Notes that a write is not awaited. If it fails, the next one of its scope reports that.
-    pub(super) fn abandon(&self, index: usize, scope: &WriteScope) {
-        lock(&self.waiters).abandoned.push((index, scope.share()));
-        if let Some(Err(failure)) = self.of(index) {
-            scope.on_failure(self.first + index as u64, false, &format_args!("{failure:?}"));
-        }
+    /// Returns the mark under which the failure of a write is held. Its number is unique.
+    pub(super) const fn mark(&self, index: usize) -> Mark {
+        Mark { number: self.first + index as u64, time: 0 }
     }
 
+    /// Notes that a write is not awaited. If it fails, the next one of its origin reports that.
+    pub(super) fn abandon(&self, index: usize, origin: &WriteOrigin) {
+        lock(&self.waiters).abandoned.push(index);
+        if let Some(Err(failure)) = self.of(index) {
+            origin.on_failure(self.mark(index).number, false, &format_args!("{failure:?}"));
+            origin.release(self.mark(index));
+        }
+    }
+}
+
+impl Batch {
     /// Completes the batch, and returns the tasks to wake.
-    fn resolve(&self, results: Vec<Outcome>) -> Vec<Waker> {
-        let waiters = &mut *lock(&self.waiters);
-        // The failure must be known before a later write of the batch can see its own outcome.
-        for (index, scope) in std::mem::take(&mut waiters.abandoned) {
-            if let Some(Err(failure)) = results.get(index).or_else(|| results.last()) {
-                scope.on_failure(self.first + index as u64, false, &format_args!("{failure:?}"));
+    fn resolve(&self, results: Vec<Outcome>) -> impl Iterator<Item = Waker> + use<> {
+        let waiters = &mut *lock(&self.outcomes.waiters);
+        // A failure must be known before a later write of the batch can see its own outcome.
+        if results.iter().any(Result::is_err) {
+            self.record_failures(&results, waiters);
+        }
+        self.outcomes.results.get_or_init(|| results);
+        std::mem::take(waiters).wakers.into_iter().map(|(_, waker)| waker)
+    }
+
+    #[cold]
+    fn record_failures(&self, results: &[Outcome], waiters: &Waiters) {
+        let abandoned = SortedSet::from_iter(waiters.abandoned.iter().copied());
+        let awaited = SortedSet::from_iter(waiters.wakers.iter().map(|(index, _)| *index));
+        let origins = self.origins.iter().flat_map(|(origin, count)| repeat_n(origin, *count));
+        for (index, origin) in origins.enumerate() {
+            let Some(Err(failure)) = results.get(index).or_else(|| results.last()) else {
+                continue;
+            };
+            let at = self.outcomes.mark(index);
+            if abandoned.contains(&index) {
+                origin.on_failure(at.number, false, &format_args!("{failure:?}"));
+            } else if !awaited.contains(&index) {
+                origin.hold(at);
             }
         }
-        self.results.get_or_init(|| results);
-        std::mem::take(&mut waiters.wakers)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The client side of a group: this node's pending writes, reads and admin requests.
 
 pub(crate) mod call;
+pub(crate) mod caller;
 pub(super) mod command_queue;
 pub(super) mod encoding;
 pub(super) mod execute;
@@ -78,7 +79,7 @@ impl Client {
         clock: Clock,
         founders: &Founders,
     ) -> Self {
-        let (commands, reads) = (CommandQueue::new(out.group), Reads::default());
+        let (commands, reads) = (CommandQueue::new(out.group, clock.clone()), Reads::default());
         let has_founders = *founders != Founders::Anybody;
         Self {
             tracer,

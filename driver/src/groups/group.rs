@@ -63,24 +63,30 @@ pub enum Consistency {
 /// in call order. Beyond [`limits::COMMANDS_QUEUED_BYTES`] calls fail with
 /// [`Rejection::QueueFull`].
 ///
-/// If a command fails and its future was dropped without being polled, the next awaited call
-/// through the same handle fails with [`Rejection::EarlierWriteFailed`]. So it is enough to await
-/// the last of a series. A warning is logged too, and the handle's later commands that are already
-/// in flight end as `Unknown`.
+/// Await each write, add it to a `collections::WriteBatch`, or make it with
+/// `collections::best_effort`. The rules below are a safety net for other writes. They do not apply
+/// to batches and best-effort writes.
 ///
-/// - Other handles, including clones, neither get the error nor take it away. Tasks that share one
-///   handle by reference count as one caller, so give each its own clone.
+/// If a command fails and its future was dropped without being polled, a warning is logged. The next
+/// awaited call through the same handle fails with [`Rejection::EarlierWriteFailed`], and so does the
+/// next one of the same task to this group or store. One call can be both. Their later commands that
+/// are already in flight end as `Unknown`.
+///
+/// - On tokio, a thread outside any task counts as a task. On smol and in your own loop, all tasks
+///   count as one, so another one may receive that report.
+/// - A task's next lock or confirmation reports the failure too, and does not take the report away.
 /// - A handle that is dropped leaves its failures to where it came from: the handle that it was
 ///   cloned from, the `Store` that opened it, or the node. They are reported by that handle, or by
-///   one for the same collection that is obtained from there after the write. So a loader may
-///   obtain a new handle for each write.
+///   one for the same collection that is obtained from there after the write.
 /// - A transaction counts as a write through each handle that it changes.
 /// - The confirmation of a job also reports a write to its store that was made and failed while the
 ///   job ran, because that may be its effect. It is refused then. After a refusal by a collection it
 ///   is committed and ends as `Unknown`, so that a full queue can drain. Writes to the job's own
 ///   queue count only for the handle that created the worker.
-/// - The failure of a future that was kept, or polled and then cancelled, is not passed on. Nor is
-///   that of a confirmation, or the deletion of a collection, which every later write reports anyway.
+/// - If a failed command's future is kept and was never polled, the task's next result of a later
+///   command is `Unknown` instead of `Ok`. Futures that are awaited in order get their own results.
+/// - The failure of a future that was polled and then cancelled is not passed on. Nor is that of a
+///   confirmation, or the deletion of a collection, which every later write reports anyway.
 ///
 /// Each queued command counts 160 bytes besides its own. Once the queue has been full for a handle,
 /// its calls fail until one has returned that error, so its accepted commands have no gaps.
@@ -304,7 +310,8 @@ impl<M: StateMachine> Group<M> {
     /// appended it to its log.
     ///
     /// The command is not committed yet. If that leader fails, the command may be lost and its log
-    /// index reused. To learn that a series of commands was committed, `execute` the last one.
+    /// index reused. To learn that a series of commands was committed, `execute` them in a
+    /// `collections::WriteBatch`.
     ///
     /// ```no_run
     /// # use mosaik_driver::groups::{CommandError, Group, StateMachine};
@@ -579,7 +586,7 @@ impl<M: StateMachine> GroupExt<M> for Group<M> {
     }
 
     fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite {
-        self.member.callers.commands.unsent(scope)
+        self.member.callers.commands.unsent(scope.origin(false))
     }
 
     fn on_delete_collection(&self, delete: fn(Self, &str) -> GroupFuture<Result<(), String>>) {

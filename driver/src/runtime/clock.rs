@@ -38,6 +38,11 @@ impl Clock {
         self.0.mono()
     }
 
+    /// See [`Runtime::current_task`].
+    pub(crate) fn current_task(&self) -> Option<u64> {
+        self.0.current_task()
+    }
+
     /// See [`Runtime::uptime`].
     pub(crate) fn uptime(&self) -> Duration {
         self.0.uptime()

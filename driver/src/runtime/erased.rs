@@ -98,6 +98,10 @@ impl Runtime for DynRuntime {
         self.0.has_virtual_time()
     }
 
+    fn current_task(&self) -> Option<u64> {
+        self.0.current_task()
+    }
+
     fn entropy(&self) -> [u8; 32] {
         self.0.entropy()
     }
@@ -134,6 +138,7 @@ trait Erased: Send + Sync {
     fn defer(&self, waker: &Waker);
     fn drops_to_kill(&self) -> bool;
     fn has_virtual_time(&self) -> bool;
+    fn current_task(&self) -> Option<u64>;
     fn entropy(&self) -> [u8; 32];
 }
 
@@ -194,6 +199,10 @@ impl<R: Runtime> Erased for Typed<R> {
 
     fn has_virtual_time(&self) -> bool {
         self.0.has_virtual_time()
+    }
+
+    fn current_task(&self) -> Option<u64> {
+        self.0.current_task()
     }
 
     fn entropy(&self) -> [u8; 32] {

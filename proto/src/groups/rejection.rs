@@ -47,10 +47,10 @@ pub enum Rejection {
         crate::limits::COMMANDS_QUEUED_BYTES >> 20
     )]
     QueueFull,
-    /// An earlier write of this handle failed, and its future was dropped without being polled. The
+    /// An earlier write of this handle or task failed, and its future was dropped without being polled. The
     /// failure is reported once, so a retry can succeed.
     #[error(
-        "an earlier write of this handle that was not awaited failed; check for missing writes, then retry"
+        "an earlier write of this handle or task that was not awaited failed; check for missing writes, then retry"
     )]
     EarlierWriteFailed,
     /// This node could not open the group: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).

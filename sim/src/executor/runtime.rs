@@ -10,7 +10,10 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use mosaik_driver::runtime::{Machines, Runtime, Timer as _, tcp::Tcp};
+use mosaik_driver::{
+    internal::task_number,
+    runtime::{Machines, Runtime, Timer as _, tcp::Tcp},
+};
 use mosaik_proto::time::Now;
 
 use super::{
@@ -103,6 +106,14 @@ impl Runtime for SimRuntime {
 
     fn has_virtual_time(&self) -> bool {
         true
+    }
+
+    /// The world's tasks count down and tokio's count up. The test itself is task 0, on any thread.
+    fn current_task(&self) -> Option<u64> {
+        Some(match self.kernel.read(|state| state.polled) {
+            Some(id) => !id,
+            None => tokio::task::try_id().map_or(0, task_number),
+        })
     }
 
     fn entropy(&self) -> [u8; 32] {

@@ -146,6 +146,8 @@ pub(super) struct State {
     pub(super) hosts: Vec<HostState>,
     pub(super) timers: SortedMap<u64, TimerState>,
     pub(super) numbers: u64,
+    /// The id of the task that the world is polling.
+    pub(super) polled: Option<u64>,
     pub(super) spawned: VecDeque<Spawned>,
     pub(super) trace: Trace,
     pub(super) checkers: Checkers,
@@ -192,6 +194,7 @@ impl Kernel {
             hosts: Vec::new(),
             timers: SortedMap::new(),
             numbers: 0,
+            polled: None,
             spawned: VecDeque::new(),
             trace: Trace::new(options.trace),
             checkers,
@@ -226,6 +229,11 @@ impl Kernel {
     /// Reads the state.
     pub(super) fn read<R>(&self, read: impl FnOnce(&State) -> R) -> R {
         read(&self.lock())
+    }
+
+    /// Records that no task of the world is running.
+    pub(super) fn on_polled(&self) {
+        self.lock().polled = None;
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -481,6 +481,7 @@ impl World {
         self.polls += 1;
         self.kernel.with(|state| {
             state.trace.bytes(&id.0.to_le_bytes());
+            state.polled = Some(id.0);
             if let Owner::Node(process) = running.owner {
                 state.hosts[process.host.0].polls += 1;
             }
@@ -489,6 +490,7 @@ impl World {
         let seed = PanicContext(self.seed, running.name);
         let done = self.poll_in_context(&mut running).is_ready();
         std::mem::forget(seed);
+        self.kernel.on_polled();
         self.count_poll(running.name);
         match (done, running.owner) {
             (false, _) => drop(self.tasks.insert(id, running)),

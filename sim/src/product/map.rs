@@ -125,7 +125,7 @@ impl MapUsers {
         }
     }
 
-    /// Inserts entries, and awaits only the last (`docs/guides/groups.md#write-order`).
+    /// Inserts entries, and awaits only the last (GRP-70).
     async fn load<V: Text>(&self, node: &Node, map: &Items<V>, count: u64) {
         let value = V::of("x".repeat(self.value_bytes));
         let earlier: Vec<_> = (1..count).map(|_| node.begin_write()).collect();

@@ -196,7 +196,7 @@ impl Orders {
         }
     }
 
-    /// Pushes jobs, and awaits only the last (`docs/guides/groups.md#write-order`).
+    /// Pushes jobs, and awaits only the last (GRP-70).
     async fn push(&self, shop: &Shop, count: u64, rng: &mut Rng) {
         let mut job = |id| {
             let customer = rng.below(CUSTOMERS);

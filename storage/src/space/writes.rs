@@ -31,8 +31,7 @@ impl Space {
     /// Decides on a write. With plenty of disk space and no memory limit, it reads two flags.
     #[inline]
     pub fn admit(&self, write: &impl Proposed) -> Result<(), Rejection> {
-        let is_ample = self.device.get().is_none_or(|(device, _)| device.is_ample());
-        let allowance = if is_ample { self.allowance.load(Relaxed) } else { 0 };
+        let allowance = self.unchecked_bytes();
         if allowance == u64::MAX {
             return Ok(());
         }
@@ -42,6 +41,30 @@ impl Space {
         }
         self.on_turnover(demand.bytes);
         Ok(())
+    }
+
+    /// COL-41: returns true if four times the pending writes, this one included, would not fit. A
+    /// caller that can wait does so then, and leaves room for other callers and for larger writes.
+    pub fn is_tight(&self, write: &dyn Proposed) -> bool {
+        let allowance = self.unchecked_bytes();
+        if allowance == u64::MAX {
+            return false;
+        }
+        let mut demand = write.demand().with_most_entries();
+        demand.pending_bytes = 4 * (demand.pending_bytes + demand.bytes);
+        demand.pending_writes = 4 * (demand.pending_writes + 1);
+        if demand.memory() < allowance {
+            return false;
+        }
+        demand.entries = write.entries();
+        !self.ask(|account, volume| account.admits_growth(volume, &demand))
+    }
+
+    /// Returns the memory that writes may need without a look at the account.
+    #[inline]
+    fn unchecked_bytes(&self) -> u64 {
+        let is_ample = self.device.get().is_none_or(|(device, _)| device.is_ample());
+        if is_ample { self.allowance.load(Relaxed) } else { 0 }
     }
 
     fn judge(&self, write: &dyn Proposed, demand: Demand) -> Result<(), Rejection> {

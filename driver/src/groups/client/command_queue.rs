@@ -20,11 +20,14 @@ use mosaik_proto::{
 
 pub(crate) use self::proposal::{Completion, Proposal, RangeOutcome, Until};
 use super::{
+    caller::WriteLoad,
     wake_batch::WakeBatch,
     write_options::WriteOptions,
-    write_scope::{Denied, QueueState, UnsentWrite, WriteScope},
+    write_scope::{Denied, Mark, QueueState, UnsentWrite, WriteOrigin, WriteScope},
 };
-use crate::{groups::apply::response_cache::EncodedResponse, sync::watch::lock};
+use crate::{
+    groups::apply::response_cache::EncodedResponse, runtime::clock::Clock, sync::watch::lock,
+};
 
 /// The largest buffer that is kept for the next batch. A buffer grows by doubling.
 const KEPT_BUFFER_BYTES: usize = 2 * limits::BATCH_BYTES as usize;
@@ -58,8 +61,8 @@ pub(crate) enum Refused<E> {
     Ended(Rejection),
     /// The queue overflowed, and the caller has not received that error yet.
     Full,
-    /// An earlier write failed unnoticed. Holds the time of this refusal.
-    Gap(u64),
+    /// An earlier write failed unnoticed. Holds the mark of this refusal.
+    Gap(Mark),
     /// The command could not be encoded.
     Unwritten(E),
 }
@@ -135,7 +138,7 @@ struct State {
     spare: Vec<Part>,
     /// One past the sequence number of the last command that was submitted with `feed`.
     fed: u64,
-    /// The same for the application's last write that is not a session write.
+    /// The same for the last write that may be the effect of a job.
     ordinary_end: u64,
     batching: Batching,
     ended: Option<Rejection>,
@@ -162,8 +165,8 @@ pub(crate) struct CommandQueue {
 }
 
 impl CommandQueue {
-    pub(crate) fn new(group: GroupId) -> Self {
-        let scope = WriteScope::root(group);
+    pub(crate) fn new(group: GroupId, runtime: Clock) -> Self {
+        let scope = WriteScope::root(group, runtime);
         Self { state: Mutex::default(), scope, limit: limits::COMMANDS_QUEUED_BYTES }
     }
 
@@ -224,9 +227,14 @@ impl CommandQueue {
         let to = state.parts.partition_point(|part| part.end() <= end);
         for part in state.parts.range_mut(from..to.max(from)) {
             let number = part.first;
-            let is_done =
-                |call: &Proposal| call.until == Until::Taken && !call.follows_failure(number);
-            if let Some(call) = part.call.take_if(|call| is_done(call)) {
+            // Nobody waits for a proposal whose future was dropped, and it may still fail.
+            let is_done = |call: &mut Arc<Proposal>| {
+                call.until == Until::Taken
+                    && Arc::strong_count(call) > 1
+                    && !call.follows_failure(number)
+            };
+            if let Some(call) = part.call.take_if(is_done) {
+                call.succeed(number);
                 let (from, to) = part.indexes(first, index);
                 wakers.extend(call.note(part.count as usize, Completion::Committed(from, to)));
             }
@@ -268,6 +276,7 @@ impl CommandQueue {
             }
             let mut completion = range.completion(|index| part.indexes(first, index));
             if let Completion::Committed(at, _) = completion {
+                call.succeed(part.first);
                 if call.until == Until::Answered {
                     let response = answer(at);
                     let bytes = response.as_ref().and_then(Option::as_deref);
@@ -276,7 +285,6 @@ impl CommandQueue {
                 }
                 // The caller must not conclude that its earlier writes succeeded too.
                 if call.follows_failure(part.first) {
-                    call.scope.as_ref().inspect(|scope| scope.on_reported_as_unknown());
                     completion = Completion::Unknown;
                 }
             }
@@ -346,8 +354,8 @@ impl CommandQueue {
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
     ) -> Result<bool, Refused<E>> {
         let state = &mut *lock(&self.state);
-        if let Some(scope) = call.scope.as_ref().filter(|_| state.ended.is_none()) {
-            match scope.admit(state.for_admission(self.limit)) {
+        if let Some(origin) = call.origin.as_ref().filter(|_| state.ended.is_none()) {
+            match origin.admit(state.for_admission(self.limit)) {
                 Ok(()) => {}
                 Err(Denied::Full) => return Err(Refused::Full),
                 Err(Denied::Gap(refusal)) => return Err(Refused::Gap(refusal)),
@@ -368,12 +376,12 @@ impl CommandQueue {
 
     /// Returns true if a proposal that got [`Refused::Gap`] and was dropped unawaited may be queued
     /// after all. That keeps the order only if no other proposal was made since.
-    pub(crate) fn readmit(&self, scope: &WriteScope, refusal: u64) -> bool {
+    pub(crate) fn readmit(&self, origin: &WriteOrigin, refusal: Mark) -> bool {
         let state = lock(&self.state);
-        scope.readmit(state.for_admission(self.limit), refusal).is_ok()
+        origin.readmit(state.for_admission(self.limit), refusal).is_ok()
     }
 
-    /// Returns true if a write other than a session write is pending.
+    /// Returns true if a write that may be the effect of a job is pending.
     pub(crate) fn has_pending_writes(&self) -> bool {
         let state = lock(&self.state);
         state.parts.front().is_some_and(|part| part.first < state.ordinary_end)
@@ -385,8 +393,8 @@ impl CommandQueue {
     }
 
     /// Returns a guard for a write that failed before it was queued.
-    pub(crate) fn unsent(&self, scope: &WriteScope) -> UnsentWrite {
-        UnsentWrite::new(scope, self.next_number())
+    pub(crate) fn unsent(&self, origin: WriteOrigin) -> UnsentWrite {
+        UnsentWrite::new(origin, self.next_number())
     }
 
     /// Returns why the queue takes no more commands, once the group has ended.
@@ -427,9 +435,12 @@ impl State {
         call: &Arc<Proposal>,
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
     ) -> Result<bool, Refused<E>> {
+        let before = self.accepted.1;
         let notify = self.push(call, write)?;
-        if !call.options.of_session {
-            self.ordinary_end = self.accepted.0;
+        match &call.origin {
+            Some(origin) if origin.may_be_effect() => self.ordinary_end = self.accepted.0,
+            Some(origin) if origin.is_in_batch() => WriteLoad::add(self.accepted.1 - before, false),
+            _ => {}
         }
         Ok(notify)
     }

@@ -12,11 +12,12 @@ use std::{
 use mosaik_proto::groups::{Index, IndexRange, Rejection};
 
 use super::{
+    caller::WriteLoad,
     command_queue::{Completion, Proposal, Refused, Until},
     encoding::{Unsendable, prepare},
     proposed::ProposedCommands,
     write_options::WriteOptions,
-    write_scope::{UnsentWrite, WriteScope},
+    write_scope::{Mark, UnsentWrite, WriteOrigin, WriteScope},
 };
 use crate::{
     groups::{
@@ -122,18 +123,26 @@ enum Stage<M: StateMachine> {
     /// The commands were not queued.
     Rejected(Rejection),
     /// The queue overflowed.
-    Full(WriteScope),
+    Full(WriteOrigin),
     /// The commands add data, for which there is no room.
     NoRoom(Rejection, UnsentWrite),
     /// An earlier write failed unnoticed. This call reports that if it is polled, and is queued after
     /// all if it is dropped, so that a program which never awaits its writes recovers from an outage.
-    AfterGap { member: Arc<LocalMember>, scope: WriteScope, refusal: u64, options: WriteOptions },
+    AfterGap(Box<HeldBack>),
     /// The command at this position cannot be sent. Those before it are queued.
     Unsendable(Box<(usize, Unsendable<M::Command>, UnsentWrite)>),
     /// There are no commands.
     Empty,
     /// The result was returned.
     Done,
+}
+
+/// What is needed to queue the commands of a [`Stage::AfterGap`].
+struct HeldBack {
+    member: Arc<LocalMember>,
+    origin: WriteOrigin,
+    refusal: Mark,
+    options: WriteOptions,
 }
 
 impl<M: StateMachine> Stage<M> {
@@ -153,14 +162,19 @@ impl<M: StateMachine> Stage<M> {
         }
         let Some(scope) = scope else { return Self::Rejected(Rejection::ReadOnly) };
         let of_session = options.of_session;
-        match space.admit(&ProposedCommands { queue, machine, commands, of_session }) {
-            Ok(()) => Self::submit(member, scope, until, options, commands, true),
+        let origin = scope.origin(of_session);
+        let proposed = ProposedCommands { queue, machine, commands, of_session };
+        if origin.is_in_batch() && space.is_tight(&proposed) {
+            WriteLoad::add(0, true);
+        }
+        match space.admit(&proposed) {
+            Ok(()) => Self::submit(member, origin, until, options, commands, true),
             // The room of a closed group is no longer updated, and freeing space would not help.
             Err(why) => {
                 member.callers.metrics.refused(commands.len());
                 queue
                     .end_reason()
-                    .map_or_else(|| Self::NoRoom(why, queue.unsent(scope)), Self::Rejected)
+                    .map_or_else(|| Self::NoRoom(why, queue.unsent(origin)), Self::Rejected)
             }
         }
     }
@@ -169,14 +183,14 @@ impl<M: StateMachine> Stage<M> {
     #[inline]
     fn submit(
         member: &Arc<LocalMember>,
-        scope: &WriteScope,
+        origin: WriteOrigin,
         until: Until,
         options: WriteOptions,
         commands: &[M::Command],
         checked: bool,
     ) -> Self {
         let (queue, tracer) = (&member.callers.commands, &member.callers.tracer);
-        let call = Proposal::new(commands.len(), until, options, Some(scope));
+        let call = Proposal::new(commands.len(), until, options, Some(origin));
         let mut wake = false;
         let queued = commands.iter().enumerate().try_for_each(|(at, command)| {
             let encode = prepare(command, tracer);
@@ -197,15 +211,15 @@ impl<M: StateMachine> Stage<M> {
                 call.close(commands.len() - at);
                 Self::Queued(call)
             }
-            Err((_, Refused::Full)) => Self::Full(scope.share()),
-            Err((_, Refused::Gap(refusal))) => Self::AfterGap {
+            Err((_, Refused::Full)) => Self::Full(call.origin()),
+            Err((_, Refused::Gap(refusal))) => Self::AfterGap(Box::new(HeldBack {
                 member: Arc::clone(member),
-                scope: scope.share(),
+                origin: call.origin(),
                 refusal,
                 options,
-            },
+            })),
             Err((at, Refused::Unwritten(why))) => {
-                Self::Unsendable(Box::new((at, why, queue.unsent(scope))))
+                Self::Unsendable(Box::new((at, why, queue.unsent(call.origin()))))
             }
         }
     }
@@ -220,9 +234,12 @@ impl<M: StateMachine> Stage<M> {
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Poll<Result<(IndexedResponse, Index), CommandError<M>>> {
         if let Self::Queued(call) = self {
-            let completion = ready!(call.poll(cx));
+            let mut completion = ready!(call.poll(cx));
             // The proposal keeps its result for the next poll.
             ready!(budget.poll(cx));
+            if call.ends_as_unknown() {
+                completion = Completion::Unknown;
+            }
             *self = Self::Done;
             span.end(completion.error());
             return Poll::Ready(result(completion, commands));
@@ -234,8 +251,8 @@ impl<M: StateMachine> Stage<M> {
             _ => {}
         }
         ready!(budget.poll(cx));
-        let reported = |scope: WriteScope, why| {
-            scope.on_reported(why);
+        let reported = |origin: WriteOrigin, why| {
+            origin.on_reported(why);
             why
         };
         let why = match std::mem::replace(self, Self::Done) {
@@ -249,8 +266,11 @@ impl<M: StateMachine> Stage<M> {
                 return Poll::Ready(Err(unsendable(commands().split_off(at), why)));
             }
             Self::Rejected(why) | Self::NoRoom(why, _) => why,
-            Self::Full(scope) => reported(scope, Rejection::QueueFull),
-            Self::AfterGap { scope, .. } => reported(scope, Rejection::EarlierWriteFailed),
+            Self::Full(origin) => reported(origin, Rejection::QueueFull),
+            Self::AfterGap(held) => {
+                held.origin.release(held.refusal);
+                reported(held.origin, Rejection::EarlierWriteFailed)
+            }
         };
         Poll::Ready(Err(CommandError::Rejected(commands(), why)))
     }
@@ -259,12 +279,12 @@ impl<M: StateMachine> Stage<M> {
     /// earlier failure.
     #[inline]
     fn abandon(&self, commands: &[M::Command]) {
-        if let Self::AfterGap { member, scope, refusal, options } = self
-            && member.callers.commands.readmit(scope, *refusal)
-        {
+        let Self::AfterGap(held) = self else { return };
+        let HeldBack { member, origin, refusal, options } = &**held;
+        if member.callers.commands.readmit(origin, *refusal) {
             // A job may have reported the earlier failure, and the next must learn of this one.
             let until = if options.is_refusal.is_some() { Until::Answered } else { Until::Applied };
-            drop(Self::submit(member, scope, until, *options, commands, false));
+            drop(Self::submit(member, origin.clone(), until, *options, commands, false));
         }
     }
 }

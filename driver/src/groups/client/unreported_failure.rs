@@ -6,28 +6,55 @@ use std::sync::{
 };
 
 use mosaik_proto::{
+    groups::Rejection,
     ids::{GroupId, StoreId},
-    internal::sorted::SortedMap,
+    internal::sorted::{self, SortedMap, SortedSet},
 };
 
-use crate::sync::watch::lock;
+use super::caller::Caller;
+use crate::{runtime::clock::Clock, sync::watch::lock};
 
 /// The number of records beyond which inherited failures are no longer kept apart by collection.
 /// Each live handle can add three more.
 pub(super) const RECORDS: usize = 1_024;
+/// The most records of tasks, of which each has up to two. No runtime tells when a task has ended.
+pub(super) const TASK_RECORDS: usize = 8_192;
 
 /// The unreported failures of this node in one group or eventual collection.
 #[derive(Debug)]
 pub(super) struct UnreportedFailures {
     pub(super) group: GroupId,
+    pub(super) runtime: Clock,
     /// A logical clock, which orders the creation of scopes, failures and refusals.
     clock: AtomicU64,
     /// False while there is no record, so that a write needs no lock.
     has_records: AtomicBool,
-    records: Mutex<Records>,
+    tables: Mutex<Tables>,
     /// The number of overflows, and of failures that no write will report. They limit the logging.
     pub(super) overflows: AtomicU64,
     pub(super) unclaimed: AtomicU64,
+}
+
+/// A failure is recorded for its handles and for its caller. A report clears only its own records.
+#[derive(Debug, Default)]
+pub(super) struct Tables {
+    pub(super) handles: Records,
+    pub(super) tasks: SortedMap<TaskKey, Failure>,
+    /// The failed writes whose futures exist and were never polled. Those futures bound it.
+    pub(super) held: SortedSet<(TaskKey, Mark)>,
+}
+
+pub(super) type TaskKey = (Caller, Reporter);
+
+/// The writes of a caller of which one has to report a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reporter {
+    /// Those through the handle with this id.
+    Handle(u64),
+    /// All but those of workers and locks.
+    Task,
+    /// Those of workers and locks.
+    Sessions,
 }
 
 pub(super) type Records = SortedMap<Key, Failure>;
@@ -63,6 +90,10 @@ pub(super) struct Failure {
     /// The latest failure, and the latest of a write that was not committed.
     pub(super) latest: Mark,
     pub(super) latest_uncommitted: Mark,
+    /// The caller of the latter.
+    pub(super) caller: Caller,
+    /// False if a write is queued nevertheless, and reports the failure by ending as unknown.
+    pub(super) holds_back: bool,
     /// The time of the handle's last write. A handle that is older does not inherit the failure.
     pub(super) written: u64,
     /// The time at which a write was last held back to report the failure.
@@ -70,19 +101,20 @@ pub(super) struct Failure {
 }
 
 /// A command number and a time. Writes that were never queued share a number, so both are needed.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Mark {
-    pub(super) number: u64,
-    pub(super) time: u64,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Mark {
+    pub(crate) number: u64,
+    pub(crate) time: u64,
 }
 
 impl UnreportedFailures {
-    pub(super) fn new(group: GroupId) -> Self {
+    pub(super) fn new(group: GroupId, runtime: Clock) -> Self {
         Self {
             group,
+            runtime,
             clock: AtomicU64::new(0),
             has_records: AtomicBool::new(false),
-            records: Mutex::default(),
+            tables: Mutex::default(),
             overflows: AtomicU64::new(0),
             unclaimed: AtomicU64::new(0),
         }
@@ -104,29 +136,70 @@ impl UnreportedFailures {
     }
 
     /// Calls `change` under the lock.
-    pub(super) fn with_records<R>(&self, change: impl FnOnce(&mut Records) -> R) -> R {
-        let records = &mut *lock(&self.records);
-        let result = change(records);
-        self.has_records.store(!records.is_empty(), Relaxed);
+    pub(super) fn with_tables<R>(&self, change: impl FnOnce(&mut Tables) -> R) -> R {
+        let tables = &mut *lock(&self.tables);
+        let result = change(tables);
+        self.has_records.store(!tables.is_empty(), Relaxed);
         result
+    }
+}
+
+impl Tables {
+    const fn is_empty(&self) -> bool {
+        self.handles.is_empty() && self.tasks.is_empty() && self.held.is_empty()
+    }
+
+    /// Returns the first held failure that precedes the command with this number.
+    pub(super) fn first_held(&self, key: TaskKey, number: u64) -> Option<Mark> {
+        let last = Mark { number, time: u64::MAX };
+        self.held.range((key, Mark::default())..=(key, last)).next().map(|(_, at)| *at)
+    }
+
+    pub(super) fn record_for_task(&mut self, key: TaskKey, failure: Failure) {
+        self.merge_for_task(key, failure);
+        if self.tasks.len() <= TASK_RECORDS {
+            return;
+        }
+        // GRP-153: the older half passes to the store, which costs one needless error for all of them.
+        let mut keys = Vec::from_iter(self.tasks.iter().map(|(key, it)| (it.latest.time, *key)));
+        sorted::sort(&mut keys);
+        for (_, key) in &keys[..TASK_RECORDS / 2] {
+            if let Some(failure) = self.tasks.remove(key) {
+                self.merge_for_task((Caller::Unnamed, key.1), failure);
+            }
+        }
+    }
+
+    fn merge_for_task(&mut self, key: TaskKey, failure: Failure) {
+        let record = self.tasks.entry(key).or_insert(failure);
+        record.merge(failure);
+        record.holds_back |= key.1 == Reporter::Sessions && failure.holds_back;
+    }
+
+    pub(super) fn clear_for_task(&mut self, key: TaskKey, why: Rejection) {
+        if self.tasks.get_mut(&key).is_some_and(|failure| failure.clear(why)) {
+            self.tasks.remove(&key);
+        }
     }
 }
 
 impl Failure {
     /// Describes a failed write. `is_committed` is true if the state machine refused it.
-    pub(super) fn of_write(at: Mark, is_committed: bool) -> Self {
+    pub(super) fn of_write(at: Mark, is_committed: bool, caller: Caller) -> Self {
         Self {
             first: Some(at.number),
             overflowed: false,
             latest: at,
             latest_uncommitted: if is_committed { Mark::default() } else { at },
+            caller,
+            holds_back: true,
             written: 0,
             refusal: 0,
         }
     }
 
-    pub(super) fn of_overflow(at: Mark) -> Self {
-        Self { first: None, overflowed: true, ..Self::of_write(at, false) }
+    pub(super) fn of_overflow(at: Mark, caller: Caller) -> Self {
+        Self { first: None, overflowed: true, ..Self::of_write(at, false, caller) }
     }
 
     /// Returns true if the command with this number was submitted after a failed write.
@@ -139,13 +212,33 @@ impl Failure {
         if key.is_inherited && records.len() >= RECORDS && !records.contains_key(&key) {
             key.target = Target::Any;
         }
-        let record = records.entry(key).or_insert(self);
-        record.first = record.first.into_iter().chain(self.first).min();
-        record.overflowed |= self.overflowed;
-        record.latest = record.latest.max(self.latest);
-        record.latest_uncommitted = record.latest_uncommitted.max(self.latest_uncommitted);
-        record.written = record.written.min(self.written);
-        record.refusal = record.refusal.max(self.refusal);
+        records.entry(key).or_insert(self).merge(self);
+    }
+
+    pub(super) const fn has_uncommitted(&self) -> bool {
+        self.latest_uncommitted.time > 0
+    }
+
+    /// Removes what a caller has learnt from this error. Returns true if nothing is left.
+    pub(super) fn clear(&mut self, why: Rejection) -> bool {
+        if why == Rejection::QueueFull {
+            self.overflowed = false;
+        } else {
+            self.first = None;
+        }
+        self.first.is_none() && !self.overflowed
+    }
+
+    fn merge(&mut self, other: Self) {
+        if other.latest_uncommitted.time > self.latest_uncommitted.time {
+            self.caller = other.caller;
+        }
+        self.first = self.first.into_iter().chain(other.first).min();
+        self.overflowed |= other.overflowed;
+        self.latest = self.latest.join(other.latest);
+        self.latest_uncommitted = self.latest_uncommitted.join(other.latest_uncommitted);
+        self.written = self.written.min(other.written);
+        self.refusal = self.refusal.max(other.refusal);
     }
 }
 
@@ -155,7 +248,7 @@ impl Mark {
         self.number >= start.number && self.time > start.time
     }
 
-    fn max(self, other: Self) -> Self {
+    fn join(self, other: Self) -> Self {
         Self { number: self.number.max(other.number), time: self.time.max(other.time) }
     }
 }

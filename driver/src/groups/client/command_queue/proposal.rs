@@ -3,17 +3,23 @@
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll, Waker},
 };
 
 use mosaik_proto::groups::{Index, Outcome, Rejection};
 
-use crate::groups::client::{write_options::WriteOptions, write_scope::WriteScope};
+use crate::groups::client::{
+    write_options::WriteOptions,
+    write_scope::{Mark, WriteOrigin},
+};
 use crate::{
     groups::apply::response_cache::IndexedResponse, sync::multipart_result::MultipartResult,
 };
+
+/// No command has this number.
+const NONE: u64 = u64::MAX;
 
 /// The result of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +80,9 @@ pub(crate) struct Proposal {
     pub(super) until: Until,
     pub(super) options: WriteOptions,
     /// `None` for a background command, which neither reports a failure nor leaves one.
-    pub(super) scope: Option<WriteScope>,
+    pub(super) origin: Option<WriteOrigin>,
+    /// The number of the latest command that has succeeded, or [`NONE`].
+    succeeded: AtomicU64,
     answer: MultipartResult<Completion>,
     /// True once the caller has polled. A caller that then stops waiting knows that the outcome is
     /// unknown.
@@ -86,7 +94,7 @@ pub(crate) struct Proposal {
 /// The first command of a proposal that has failed.
 #[derive(Debug)]
 struct Failed {
-    number: u64,
+    at: Mark,
     /// True if the command was committed, and the state machine refused it.
     is_committed: bool,
 }
@@ -96,22 +104,53 @@ impl Proposal {
         commands: usize,
         until: Until,
         options: WriteOptions,
-        scope: Option<&WriteScope>,
+        origin: Option<WriteOrigin>,
     ) -> Arc<Self> {
         let (answer, awaited) = (MultipartResult::new(commands), AtomicBool::new(false));
-        let scope = scope.map(WriteScope::share);
-        Arc::new(Self { until, options, scope, answer, awaited, failed: OnceLock::new() })
+        let succeeded = AtomicU64::new(NONE);
+        Arc::new(Self {
+            until,
+            options,
+            origin,
+            succeeded,
+            answer,
+            awaited,
+            failed: OnceLock::new(),
+        })
     }
 
     /// Polls for the result, which is ready when all commands have completed.
     pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<Completion> {
         self.awaited.store(true, Ordering::Relaxed);
+        if let Some(failed) = self.failed.get()
+            && let Some(origin) = &self.origin
+        {
+            origin.release(failed.at);
+        }
         self.answer.poll(cx)
+    }
+
+    /// Returns true if the result has to be "unknown", because it follows a failure that the caller
+    /// has not seen. Call it once, when the caller receives the result.
+    #[inline]
+    pub(crate) fn ends_as_unknown(&self) -> bool {
+        let number = self.succeeded.load(Ordering::Relaxed);
+        number != NONE && self.origin.as_ref().is_some_and(|origin| origin.ends_as_unknown(number))
+    }
+
+    /// Returns the origin of an application's proposal.
+    pub(crate) fn origin(&self) -> WriteOrigin {
+        self.origin.clone().expect("only background commands have no origin")
+    }
+
+    /// Records that the command with this number has succeeded.
+    pub(super) fn succeed(&self, number: u64) {
+        self.succeeded.store(number, Ordering::Relaxed);
     }
 
     /// Returns true if the command with this number follows a failure that it has to report.
     pub(super) fn follows_failure(&self, number: u64) -> bool {
-        self.scope.as_ref().is_some_and(|scope| scope.follows_failure(number))
+        self.origin.as_ref().is_some_and(|origin| origin.follows_failure(number))
     }
 
     /// Records the result of this many commands. Returns the caller's waker if they were the last.
@@ -127,7 +166,7 @@ impl Proposal {
 
     /// Records that the command with this number failed.
     pub(super) fn fail(&self, number: u64) {
-        self.failed.get_or_init(|| Failed { number, is_committed: false });
+        self.on_failure(number, false);
     }
 
     /// Records the response to the command with this number, which may be a refusal.
@@ -135,22 +174,35 @@ impl Proposal {
         // A caller that waits decodes the response itself.
         let is_refusal = self.options.is_refusal.filter(|_| !self.awaited.load(Ordering::Relaxed));
         if is_refusal.is_some_and(|is_refusal| is_refusal(response)) {
-            self.failed.get_or_init(|| Failed { number, is_committed: true });
+            self.on_failure(number, true);
         }
+    }
+
+    fn on_failure(&self, number: u64, is_committed: bool) {
+        let Some(origin) = self.origin.as_ref().filter(|_| !self.awaited.load(Ordering::Relaxed))
+        else {
+            return;
+        };
+        self.failed.get_or_init(|| {
+            let at = origin.mark(number);
+            origin.hold(at);
+            Failed { at, is_committed }
+        });
     }
 }
 
 impl Drop for Proposal {
     fn drop(&mut self) {
-        let failed = self.failed.get().filter(|_| !*self.awaited.get_mut());
-        if let Some((failed, scope)) = failed.zip(self.scope.as_ref()) {
+        let Some((failed, origin)) = self.failed.get().zip(self.origin.as_ref()) else { return };
+        if !*self.awaited.get_mut() {
             let cause = if failed.is_committed {
                 "the collection refused it, for example because a queue is full"
             } else {
                 "it was rejected or timed out"
             };
-            scope.on_failure(failed.number, failed.is_committed, &cause);
+            origin.on_failure(failed.at.number, failed.is_committed, &cause);
         }
+        origin.release(failed.at);
     }
 }
 

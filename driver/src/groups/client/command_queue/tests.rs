@@ -7,7 +7,7 @@ use super::*;
 use crate::sync::framing::frame;
 
 fn queue() -> CommandQueue {
-    CommandQueue::new(GroupId::from_u8(1))
+    CommandQueue::new(GroupId::from_u8(1), Clock::frozen())
 }
 
 fn calls() -> CommandQueue {
@@ -35,7 +35,12 @@ fn call(calls: &CommandQueue, until: Until) -> Arc<Proposal> {
 }
 
 fn proposal(calls: &CommandQueue, commands: usize) -> Arc<Proposal> {
-    Proposal::new(commands, Until::Applied, WriteOptions::default(), Some(&calls.scope))
+    Proposal::new(
+        commands,
+        Until::Applied,
+        WriteOptions::default(),
+        Some(calls.scope.origin(false)),
+    )
 }
 
 fn many(calls: &CommandQueue, commands: usize) -> Arc<Proposal> {
@@ -140,6 +145,19 @@ fn a_fed_command_completes_when_appended_or_committed() {
     assert_eq!(poll(&late), Some(Completion::Committed(Index(7), Index(7))));
 }
 
+#[test]
+fn grp_70_a_dropped_feed_that_is_lost_after_its_append_is_reported() {
+    let calls = calls();
+    let fed =
+        Proposal::new(1, Until::Taken, WriteOptions::default(), Some(calls.scope.origin(false)));
+    calls.submit(&fed, bytes(b"")).expect("the queue has capacity");
+    drop(fed);
+    take(&calls);
+    calls.taken(0, 1, Index(1), &mut Vec::new());
+    ended(&calls, 0, 1, Outcome::Unknown);
+    assert!(matches!(submit(&calls), Err(Refused::Gap(_))));
+}
+
 /// Submits a command as a handle does.
 fn submit(calls: &CommandQueue) -> Result<Arc<Proposal>, Refused<Infallible>> {
     let call = proposal(calls, 1);
@@ -170,7 +188,7 @@ fn grp_70_an_overflow_refuses_calls_until_it_is_reported() {
     assert_eq!(accepted, 10);
     assert_eq!(take(&calls).map(|batch| batch.count), Some(10));
     assert!(matches!(submit(&calls), Err(Refused::Full)), "it would follow a lost write");
-    calls.scope.on_reported(Rejection::QueueFull);
+    calls.scope.origin(false).on_reported(Rejection::QueueFull);
     assert!(submit(&calls).is_ok());
 }
 
@@ -189,9 +207,10 @@ fn grp_70_no_call_succeeds_after_an_unnoticed_failure() {
     else {
         panic!("a write was accepted after a lost one");
     };
-    let readmitted = [first, last].map(|refusal| calls.readmit(&calls.scope, refusal));
+    let readmitted =
+        [first, last].map(|refusal| calls.readmit(&calls.scope.origin(false), refusal));
     assert_eq!(readmitted, [false, true], "only the last keeps its place in the order");
-    calls.scope.on_reported(Rejection::EarlierWriteFailed);
+    calls.scope.origin(false).on_reported(Rejection::EarlierWriteFailed);
     assert!(submit(&calls).is_ok());
 }
 

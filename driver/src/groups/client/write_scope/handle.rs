@@ -17,7 +17,7 @@ pub(super) const DEPTH: u8 = 32;
 #[derive(Debug)]
 pub(super) struct Handle {
     /// The time of its creation.
-    id: u64,
+    pub(super) id: u64,
     pub(super) target: Target,
     /// The handle that it was cloned or opened from. Only the root, which makes no writes, has none.
     parent: Option<Arc<Self>>,

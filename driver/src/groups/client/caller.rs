@@ -1,0 +1,142 @@
+//! Identifies who makes a write: a task, or a context that the program has declared (GRP-153,
+//! GRP-156).
+
+use std::{
+    cell::Cell,
+    future::poll_fn,
+    hash::{Hash, Hasher},
+    pin::pin,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use crate::runtime::clock::Clock;
+
+thread_local! {
+    /// The caller of the context that this thread has entered.
+    static DECLARED: Cell<Option<Caller>> = const { Cell::new(None) };
+    static LOAD: Cell<WriteLoad> = const { Cell::new(WriteLoad { bytes: 0, is_tight: false }) };
+    static THREAD: u64 = next_id();
+}
+
+/// Who makes a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Caller {
+    Task(u64),
+    /// Any task, because the runtime cannot tell them apart.
+    Unnamed,
+    /// A batch. It awaits its writes, but a closure may make several and return only one.
+    Batch(u64),
+    /// The write neither reports a failure nor leaves one.
+    Exempt,
+}
+
+impl Caller {
+    #[inline]
+    pub(super) fn current(runtime: &Clock) -> Self {
+        DECLARED.get().unwrap_or_else(|| runtime.current_task().map_or(Self::Unnamed, Self::Task))
+    }
+
+    pub(super) const fn is_declared(self) -> bool {
+        matches!(self, Self::Batch(_) | Self::Exempt)
+    }
+}
+
+/// A context whose writes belong to neither their handle nor their task.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteContext(Caller);
+
+impl WriteContext {
+    /// Each write has only its own result.
+    pub const EXEMPT: Self = Self(Caller::Exempt);
+
+    /// Creates the context of a new batch.
+    #[must_use]
+    pub fn of_batch() -> Self {
+        Self(Caller::Batch(next_id()))
+    }
+
+    /// Calls `work` in this context.
+    #[inline]
+    pub fn enter<R>(self, work: impl FnOnce() -> R) -> R {
+        let _restore = Restore(DECLARED.replace(Some(self.0)));
+        work()
+    }
+
+    /// Awaits `future` in this context.
+    pub async fn run<F: Future>(self, future: F) -> F::Output {
+        let mut future = pin!(future);
+        poll_fn(|cx| self.enter(|| future.as_mut().poll(cx))).await
+    }
+}
+
+/// Restores the outer context, also after a panic.
+struct Restore(Option<Caller>);
+
+impl Drop for Restore {
+    #[inline]
+    fn drop(&mut self) {
+        DECLARED.set(self.0);
+    }
+}
+
+/// What the writes of a batch have queued on this thread, from which it derives its backpressure.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct WriteLoad {
+    /// The encoded size.
+    pub bytes: u64,
+    /// True if the pending writes take much of the memory or disk space that is left.
+    pub is_tight: bool,
+}
+
+impl WriteLoad {
+    /// Returns the load since the last call.
+    #[inline]
+    pub fn take() -> Self {
+        LOAD.take()
+    }
+
+    pub(crate) fn add(bytes: u64, is_tight: bool) {
+        let load = LOAD.get();
+        LOAD.set(Self { bytes: load.bytes + bytes, is_tight: load.is_tight || is_tight });
+    }
+}
+
+/// Returns the integer in a runtime's opaque task id.
+#[inline]
+pub fn task_number(id: impl Hash) -> u64 {
+    let mut number = Identity(0);
+    id.hash(&mut number);
+    number.finish()
+}
+
+/// Returns a number for this thread. They count down, so that they differ from those of tasks.
+#[inline]
+#[must_use]
+pub fn thread_number() -> u64 {
+    !THREAD.with(|id| *id)
+}
+
+fn next_id() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Relaxed)
+}
+
+/// A hasher without collisions for values of up to 64 bits.
+struct Identity(u64);
+
+impl Hasher for Identity {
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.iter().fold(self.0, |hash, byte| hash.rotate_left(8) ^ u64::from(*byte));
+    }
+
+    #[inline]
+    fn write_u64(&mut self, value: u64) {
+        self.0 = self.0.rotate_left(32) ^ value;
+    }
+}
