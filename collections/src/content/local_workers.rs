@@ -12,13 +12,16 @@ use mosaik_driver::{
     internal::{HereExt, SessionHold, Stopping},
 };
 use mosaik_proto::{
-    collections::queue::{Command, Failure, Queue, Receipt, WorkerId},
+    collections::queue::{Command, Failure, JobId, Queue, Receipt, WorkerId},
     internal::{Deadlines, sorted::SortedMap},
     limits,
     time::{Instant, earliest},
 };
 
 use super::SessionNumber;
+
+/// The most jobs whose refused confirmations are counted. Further ones get their longest backoff.
+const REFUSED_JOBS: usize = 1_024;
 
 /// What the workers of one queue share with its replica. It is replaced when the replica is
 /// discarded, which invalidates their receipts.
@@ -35,6 +38,8 @@ struct State {
     open: SortedMap<WorkerId, u64>,
     /// At most one for each worker, and one for each delivery since the last check.
     pending: Vec<Pending>,
+    /// How often the confirmation of a job was refused for the writes of others.
+    refusals: SortedMap<JobId, u32>,
     next_check: Instant,
     /// The time at which a stopping member has returned its running jobs.
     released_at: Option<Instant>,
@@ -107,6 +112,20 @@ impl LocalWorkers {
     /// Keeps a command that starts or ends a delivery, which the caller sends.
     pub(crate) fn keep(&self, command: &Command) {
         self.lock().pending.push(Pending { command: command.clone(), is_late: false });
+    }
+
+    /// QUE-49: counts a refused confirmation of a job, and returns its delay in milliseconds.
+    pub(crate) fn on_refused(&self, queue: &Queue, id: JobId) -> Option<u64> {
+        let refusals = &mut self.lock().refusals;
+        if refusals.len() >= REFUSED_JOBS {
+            refusals.retain(|id, count| queue.refusal_delay_ms(*id, *count).is_some());
+        }
+        if refusals.len() >= REFUSED_JOBS && !refusals.contains_key(&id) {
+            return queue.refusal_delay_ms(id, u32::MAX);
+        }
+        let count = refusals.entry(id).or_default();
+        *count = count.saturating_add(1);
+        queue.refusal_delay_ms(id, *count)
     }
 
     /// Returns the commands to repeat, and those that end the workers of a stopping member.

@@ -6,6 +6,7 @@ use futures_util::{FutureExt, future::select};
 use mosaik_driver::internal::{AdminExt, AdminSessions, GroupWhenExt, SessionHold, WriteScope};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Failure, JobId, Receipt},
+    groups::Rejection,
     internal::logged_ms,
     limits,
 };
@@ -40,13 +41,14 @@ pub struct Job<T: Value> {
 }
 
 impl<T: Value> Job<T> {
-    pub(super) const fn new(
+    pub(super) fn new(
         value: T,
         deliveries: u32,
         max_bytes: u64,
-        claim: Claim<T>,
+        mut claim: Claim<T>,
         scope: WriteScope,
     ) -> Self {
+        claim.scope = Some(scope.share());
         Self { value, deliveries, max_bytes, claim, scope }
     }
 
@@ -113,6 +115,10 @@ impl<T: Value> Job<T> {
     /// If that fails for lack of a quorum, the node repeats it in the background, so that the job does
     /// not run again. It does not if other writes of this node were pending, which may be the job's
     /// effects.
+    ///
+    /// It is refused if a write to the store [was dropped and failed](mosaik_driver::groups::Group#write-order)
+    /// while the job ran. If another task made that write, the job runs again after a backoff, and with
+    /// [`enable_sessions`](super::Queue::enable_sessions) this delivery does not count.
     ///
     /// # Errors
     /// [`Error::JobLost`] if the job was delivered again or removed, or another [`Error`] if the
@@ -259,6 +265,8 @@ pub(super) struct Claim<T: Value> {
     hold: SessionHold,
     session_timeout: Duration,
     on_drop: OnDrop,
+    /// The scope of the confirmation, once the application has the job.
+    scope: Option<WriteScope>,
 }
 
 /// What the drop of a claim sends if the delivery is still running.
@@ -277,7 +285,15 @@ impl<T: Value> Claim<T> {
         hold: SessionHold,
         session_timeout: Duration,
     ) -> Self {
-        Self { handle, local, receipt, hold, session_timeout, on_drop: OnDrop::Release }
+        Self {
+            handle,
+            local,
+            receipt,
+            hold,
+            session_timeout,
+            on_drop: OnDrop::Release,
+            scope: None,
+        }
     }
 
     /// Ends the delivery with this command.
@@ -313,6 +329,16 @@ impl<T: Value> Claim<T> {
         Command::Release { receipt: self.receipt, cause, delay_ms }
     }
 
+    /// QUE-49: returns the job after its confirmation was refused for another task's write.
+    fn back_off(&self) -> Command {
+        let receipt = self.receipt;
+        match self.handle.read(|jobs| self.local.on_refused(&jobs.queue, receipt.id)) {
+            Some(delay_ms) if self.handle.has_sessions() => Command::Postpone { receipt, delay_ms },
+            // Without the session rules, no command undoes a delivery that has started.
+            delay_ms => self.release(Failure::Dropped, delay_ms),
+        }
+    }
+
     /// Returns false if the replica was discarded. Another history may use the same receipt.
     fn is_current(&self) -> bool {
         self.handle.read(|jobs| Arc::ptr_eq(&jobs.local, &self.local))
@@ -344,7 +370,8 @@ impl<T: Value> Claim<T> {
         let sent = self.send(scope, command.clone());
         Box::pin(async move {
             let result = sent.await;
-            self.on_result(result.is_ok(), repeats.then_some(command));
+            let is_gap = matches!(result, Err(Error::Refused(_, Rejection::EarlierWriteFailed)));
+            self.on_result(result.is_ok(), (repeats && !is_gap).then_some(command));
             result
         })
     }
@@ -365,6 +392,9 @@ impl<T: Value> Drop for Claim<T> {
             _ if !self.is_running() => return,
             OnDrop::Send(command) => *command,
             OnDrop::Release if self.is_late() => self.release(Failure::Deadline, None),
+            OnDrop::Release if self.scope.as_ref().is_some_and(WriteScope::is_excused) => {
+                self.back_off()
+            }
             // A job that a deployment interrupts needs no backoff.
             OnDrop::Release => {
                 self.release(Failure::Dropped, self.handle.admin().is_stopping().then_some(0))

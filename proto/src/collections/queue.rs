@@ -221,6 +221,15 @@ impl Queue {
         self.job(receipt).is_ok_and(|job| job.order_key.is_some() && job.is_on_last_delivery())
     }
 
+    /// QUE-49: returns the delay of a job whose confirmation was refused this often for the writes of
+    /// others, or `None` if the job does not exist.
+    #[must_use]
+    pub fn refusal_delay_ms(&self, id: JobId, refusals: u32) -> Option<u64> {
+        /// No limit on deliveries ends these retries, so even a job without a backoff waits.
+        const LEAST_MS: u64 = 10;
+        Some(self.jobs.get(id)?.retries.delay_ms(refusals.saturating_add(1)).max(LEAST_MS))
+    }
+
     /// True if this key of the [leases](Self::leases) times a job's delay.
     #[must_use]
     pub fn is_delay(&self, key: &[u8]) -> bool {
