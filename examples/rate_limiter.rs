@@ -12,7 +12,7 @@ use std::{
 
 use futures::future::{BoxFuture, join_all, try_join_all};
 use mosaik::{
-    collections::{Condition, Map, Set, Step},
+    collections::{Condition, Map, Set, Step, best_effort},
     *,
 };
 use serde::{Deserialize, Serialize};
@@ -67,7 +67,7 @@ impl Limiter {
             let window = self.windows.get(&());
             if share.window != window.map(|window| window.id) {
                 *share = Share { window: window.map(|window| window.id), ..Share::default() };
-                drop(self.busy.insert_for(self.me, BUSY));
+                best_effort(|| self.busy.insert_for(self.me, BUSY));
             }
             if share.used < share.reserved {
                 share.used += 1;

@@ -8,7 +8,7 @@ use std::{
 use futures::future::join_all;
 use mosaik::{
     NetworkId,
-    collections::{MapReader, MapWriter},
+    collections::{MapReader, MapWriter, WriteBatch},
     discovery::Config,
     driver::Network,
 };
@@ -125,6 +125,36 @@ pub(crate) async fn extend(options: &Options, runtime: &NodeRuntime) {
         nodes.shutdown().await;
     }
     result(name, median(times), "ms");
+}
+
+/// Measures the inserts per second of one task that does not await each of them.
+pub(crate) async fn load(options: &Options, runtime: &NodeRuntime) {
+    const COUNT: usize = 300_000;
+    for (name, is_batch) in [("map/load/batch", true), ("map/load/dropped", false)] {
+        if !options.wants(name) {
+            continue;
+        }
+        let mut rates = Vec::new();
+        for _ in 0..options.rounds {
+            let nodes = Nodes::new(runtime, 1).await;
+            let map = MapWriter::<String, u64>::new(nodes.at(0), "loaded");
+            map.insert(key(0), 0).await.expect("the write commits");
+            let begun = Instant::now();
+            if is_batch {
+                let mut batch = WriteBatch::new();
+                for at in 1..=COUNT {
+                    batch.add(|| map.insert(key(at), 0)).await.expect("the writes commit");
+                }
+                batch.finish().await.expect("the writes commit");
+            } else {
+                (1..COUNT).for_each(|at| drop(map.insert(key(at), 0)));
+                map.insert(key(COUNT), 0).await.expect("the writes commit");
+            }
+            rates.push(COUNT as f64 / begun.elapsed().as_secs_f64());
+            nodes.shutdown().await;
+        }
+        result(name, median(rates), "inserts/s");
+    }
 }
 
 async fn fill(map: &MapWriter<String, u64>, count: usize) {

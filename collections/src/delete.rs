@@ -5,7 +5,7 @@ use std::pin::pin;
 use futures_util::future::{Either, select};
 use mosaik_driver::{
     groups::{Group, GroupFuture, Index, OperatorError},
-    internal::{AdminExt, AdminHolders},
+    internal::{AdminExt, AdminHolders, WriteContext},
 };
 use mosaik_proto::{
     collections::{Blob, Lease},
@@ -121,7 +121,7 @@ async fn submit(
             Err(error) => return Err(DeleteError::Group(error)),
         }
     }
-    let deleted = group.execute(command).await;
+    let deleted = WriteContext::EXEMPT.enter(|| group.execute(command)).await;
     let deleted = deleted.map_err(|error| DeleteError::Write(Error::of_command(error)))?;
     wait_for_release(group, &prefix).await;
     Ok(Version(deleted))

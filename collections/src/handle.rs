@@ -6,7 +6,7 @@ use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
     groups::{self, Admin, Blocked, Group, GroupFuture, Index, SyncError},
-    internal::{AdminSessions, GroupExt, GroupUpgrade, UnsentWrite, WriteScope},
+    internal::{AdminExt, AdminSessions, GroupExt, GroupUpgrade, UnsentWrite, WriteScope},
 };
 use mosaik_proto::{
     PeerId,
@@ -336,13 +336,13 @@ impl<C: Content> Handle<C> {
     }
 
     /// Like [`write`](Self::write), for several elements. Empty input writes nothing and returns
-    /// the current version.
+    /// the current version, unless it may be a loader's last write and has to report a failure.
     pub(crate) fn write_many<T: Send + Sync + 'static>(
         &self,
         input: Vec<T>,
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<Vec<T>> {
-        if input.is_empty() {
+        if input.is_empty() && !self.admin().has_pending_writes() && !self.scope().has_failure() {
             let version = self.version();
             return finished(self.group_when(), move || Ok(version));
         }

@@ -10,7 +10,8 @@
 //! [non-voting](CollectionConfig::non_voting). A *reader* replicates the collection, never votes
 //! and cannot write. [`Admin`] changes the membership.
 //!
-//! [`WriteFuture`] describes the order, cancellation and failure of writes.
+//! [`WriteFuture`] describes the order, cancellation and failure of writes. [`WriteBatch`] loads
+//! data, and [`best_effort`] makes a write that may be lost.
 //!
 //! The types in [`eventual`] need no leader and no quorum, and merge concurrent writes.
 //!
@@ -67,6 +68,7 @@ mod vec;
 mod versioned;
 mod when;
 mod write;
+mod write_batch;
 
 pub use mosaik_driver::groups::{Admin, OperatorError, RetireError, SyncError};
 pub use mosaik_proto::ids::StoreId;
@@ -103,6 +105,7 @@ pub use self::{
     versioned::{VersionError, Versioned},
     when::When,
     write::WriteFuture,
+    write_batch::{BatchError, IntoBatchFailure, WriteBatch, best_effort},
 };
 pub(crate) use self::{
     feed::{Feed, FeedEvent},

@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use futures_util::future::{Either, select};
 use mosaik_driver::{
     groups::Blocked,
-    internal::{AdminExt, GroupUpgrade, GroupWhenExt},
+    internal::{AdminExt, GroupUpgrade, GroupWhenExt, WriteContext},
 };
 use mosaik_proto::{discovery::Abilities, groups::Rejection};
 
@@ -133,7 +133,7 @@ impl Creation<'_> {
         if let Some(abilities) = self.abilities {
             self.admin.check_abilities(abilities).await.map_err(OpenError::Members)?;
         }
-        (self.write)().await.map(drop).map_err(OpenError::Write)
+        WriteContext::EXEMPT.enter(self.write).await.map(drop).map_err(OpenError::Write)
     }
 
     /// A large store takes longer to load or to fetch than one linearizable read may wait.

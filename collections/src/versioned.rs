@@ -2,7 +2,10 @@
 
 use std::{fmt, vec::Vec};
 
-use mosaik_driver::{groups::OperatorError, internal::AdminExt};
+use mosaik_driver::{
+    groups::OperatorError,
+    internal::{AdminExt, WriteContext},
+};
 use mosaik_proto::collections::table::v2::{Command, Condition, Step};
 
 use crate::{
@@ -172,9 +175,9 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
             let when = vec![(part, Condition::HasVersions)];
             let guard =
                 store_machine::Command::Transact { when, then: Vec::new(), or_else: Vec::new() };
-            group.execute(guard).await.map_err(Error::of_command)?;
+            WriteContext::EXEMPT.enter(|| group.execute(guard)).await.map_err(Error::of_command)?;
         }
-        self.write((), Ok(Command::EnableVersions)).await.map(drop)
+        self.detached().write((), Ok(Command::EnableVersions)).await.map(drop)
     }
 }
 

@@ -25,10 +25,9 @@ use crate::{
 /// A pending write. Resolves when the write is committed and applied on this node, so that local
 /// reads see it.
 ///
-/// Writes are queued when the method is called and are applied in call order. If a write fails
-/// whose future was dropped without being polled, the next awaited write through the same handle
-/// fails with [`Error::Refused`], so it is enough to await the last of a series; see the [exact
-/// rules](Group#write-order). Writes are refused while more than
+/// Writes are queued when the method is called and are applied in call order. Await each one,
+/// add it to a [`WriteBatch`](crate::WriteBatch), or make it with [`best_effort`](crate::best_effort).
+/// Otherwise its failure [fails later writes](Group#write-order). Writes are refused while more than
 /// [`COMMANDS_QUEUED_BYTES`](mosaik_proto::limits::COMMANDS_QUEUED_BYTES) are queued.
 ///
 /// A write therefore also starts in a `select!` branch whose condition is false. Wrap it in an

@@ -16,7 +16,8 @@ use futures::{
 };
 use mosaik_collections::Store;
 use mosaik_driver::{
-    Datum, Network, functions::handler::BuilderError, streams::consumer::Consumer,
+    Datum, Network, functions::handler::BuilderError, internal::WriteContext,
+    streams::consumer::Consumer,
 };
 use mosaik_proto::tickets::Zone;
 use serde::{Serialize, de::DeserializeOwned};
@@ -251,7 +252,7 @@ impl Api {
         };
         // An async block is compiled by the crate that polls it, and this one reaches every kind of
         // collection. As a trait object, it is compiled here instead of in each application.
-        Ok(serving.boxed())
+        Ok(WriteContext::EXEMPT.run(serving).boxed())
     }
 
     fn check_names(&self) -> Result<(), ServeError> {

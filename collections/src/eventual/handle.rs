@@ -31,10 +31,9 @@ use crate::{
 /// directory, once it is synced to disk. It does not wait for any peer;
 /// [`When::replicated`] does.
 ///
-/// Writes are queued when the method is called and are applied in call order. If a write fails
-/// whose future was dropped without being polled, the next awaited write through the same handle
-/// fails with [`Error::Refused`], so it is enough to await the last of a series. See the [exact
-/// rules](mosaik_driver::groups::Group#write-order).
+/// Writes are queued when the method is called and are applied in call order. Await each one,
+/// add it to a [`WriteBatch`](crate::WriteBatch), or make it with [`best_effort`](crate::best_effort).
+/// Otherwise its failure [fails later writes](mosaik_driver::groups::Group#write-order).
 ///
 /// # Errors
 /// A write never fails for lack of peers. The error contains the input.

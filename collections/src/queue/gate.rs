@@ -42,7 +42,7 @@ impl Store<true> {
     /// A node [with the autopilot preset](mosaik_driver::NetworkBuilder::with_autopilot) does this by
     /// itself once a queue is in use and all members can. Until then, `postpone`, `pause` and
     /// `replace` try it first, and so send nothing unless they are awaited. A `pause` or `replace`
-    /// that is dropped then fails the next awaited write of its handle.
+    /// that is dropped then fails the next awaited write.
     ///
     /// # Cancel safety
     /// If the future is dropped, the rules may or may not be enabled.
@@ -80,9 +80,7 @@ async fn enable_in_store(store: Group<StoreMachine>) -> Result<(), OpenError> {
         when: &When::new(store.when()),
         abilities: Some(Abilities::SESSIONS),
         exists: &|| store.read(StoreMachine::has_sessions),
-        write: &|| {
-            Box::pin(execute(&store, &store.scope().detached(), command(), WriteOptions::default()))
-        },
+        write: &|| Box::pin(execute(&store, store.scope(), command(), WriteOptions::default())),
     };
     creation.run().await
 }
@@ -106,7 +104,7 @@ impl<T: Value> Handle<Jobs<T>> {
         if let Some((group, _)) = self.store() {
             return Box::pin(enable_in_store(group.clone()));
         }
-        let queue = self.detached();
+        let queue = self.clone();
         Box::pin(async move {
             let creation = Creation {
                 admin: queue.admin(),

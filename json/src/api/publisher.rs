@@ -9,12 +9,14 @@ use std::{
     },
 };
 
+use futures::{StreamExt as _, stream};
 use mosaik_driver::{
     Datum,
     functions::{
         CallContext, Functions,
         handler::{Builder, BuilderError},
     },
+    internal::WriteContext,
 };
 use mosaik_proto::{PeerId, tickets::Zone};
 
@@ -72,6 +74,7 @@ impl Publisher {
         Ok(Published { server, table: Arc::clone(&self.table), _functions: functions })
     }
 
+    /// GRP-156: a client neither gets nor takes the report of a write that the program has dropped.
     fn serve_functions(&self, server: &Arc<Server>) -> Result<Vec<Served>, BuilderError> {
         let mut served = Vec::<Served>::new();
         let streams = [
@@ -82,7 +85,9 @@ impl Publisher {
             let handler = audience.restrict(self.handler(function.of(&server.name)));
             let server = Arc::clone(server);
             let read = move |request, call: CallContext| {
-                Arc::clone(&server).read(function, request, call.into_caller())
+                let mut frames =
+                    Arc::clone(&server).read(function, request, call.into_caller()).boxed();
+                stream::poll_fn(move |cx| WriteContext::EXEMPT.enter(|| frames.poll_next_unpin(cx)))
             };
             served.push(Box::new(handler.serve_stream(read)?));
         }
@@ -92,7 +97,7 @@ impl Publisher {
             let handler = audience.restrict(self.handler(Function::Write.of(&server.name)));
             let server = Arc::clone(server);
             let write = move |upload, call: CallContext| {
-                Arc::clone(&server).write(upload, call.into_caller())
+                WriteContext::EXEMPT.run(Arc::clone(&server).write(upload, call.into_caller()))
             };
             served.push(Box::new(handler.serve_upload(write)?));
         }

@@ -2,17 +2,20 @@
 
 use futures::{StreamExt, future::try_join_all};
 use mosaik::{
-    collections::Counter,
+    collections::Store,
     driver::Network,
     json::{Api, Audience, Client},
 };
 
 /// Makes concurrent writes, and watches them.
 async fn count(service: &Network, tool: &Network) {
+    let store = <Store>::new(service, "store");
+    // GRP-156: this write cannot be encoded. That is reported to the program, and not to a client.
+    drop(store.vec::<serde_json::Value>("values").push_back(true.into()));
     let api = Api::new(service)
         .readers(Audience::anybody())
         .writers(Audience::anybody())
-        .with("counter", Counter::new(service, "counter"));
+        .with("counter", store.counter("counter"));
     let serving = api.serve().unwrap();
     let requests = async {
         tool.discovery().dial(service.local().addr()).await;
@@ -24,6 +27,7 @@ async fn count(service: &Network, tool: &Network) {
         assert_eq!(sums, (1..=64).collect::<Vec<_>>());
         let last = watch.skip(63).next().await.unwrap().unwrap();
         assert!(last.ends_with(r#""value":64}]}"#), "{last}");
+        assert!(store.counter("loads").add(1).await.is_err());
         tool.shutdown().await;
         service.shutdown().await;
     };
