@@ -34,6 +34,7 @@ pub(super) mod stream_io;
 mod tcp_ports;
 #[cfg(test)]
 mod tests;
+mod unanswered_closes;
 mod worker_pool;
 
 use std::{
@@ -349,6 +350,13 @@ impl Engine {
     /// Closes a connection and sends `code` to the peer.
     pub(super) fn close(&mut self, id: LinkId, now: Instant, code: CloseCode) {
         let (now, reason) = (self.std(now), code.name().unwrap_or_default());
+        // A repeated close would have to open a TCP connection again.
+        if let Some(conn) = self.conns.get_mut(&id).filter(|conn| !self.tcp.contains(conn.port))
+            && !conn.inner.is_handshaking()
+            && !conn.inner.is_closed()
+        {
+            conn.close_datagram = Some(Vec::new());
+        }
         if let Some(conn) = self.conn(id) {
             conn.close(now, var_int(code), Bytes::from_static(reason.as_bytes()));
         }
@@ -503,7 +511,7 @@ impl Engine {
         }
         match event {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
-                let Some(id) = port.link(handle) else { return };
+                let Some(id) = port.link(handle) else { return port.repeat_close(handle, meta) };
                 if let Some(conn) = self.conns.get_mut(&id) {
                     conn.owes_ack |= short && is_full;
                     if conn.on_received(now) {

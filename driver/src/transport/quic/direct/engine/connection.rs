@@ -60,11 +60,13 @@ pub(super) struct Conn {
     sent_before_path: Option<u64>,
     /// True if the handshake has timed out and this has not been reported yet.
     timed_out: bool,
+    /// Set by a local close that may have to be repeated. It is empty until the close is sent.
+    pub(super) close_datagram: Option<Vec<u8>>,
     /// True while the connection is queued to be polled for events.
     pub(super) eventful: bool,
     /// True while the connection is queued to send, or waits for its socket to become writable.
     pub(super) unsent: bool,
-    /// True once the endpoint has released the connection.
+    /// True once the connection gets no more packets.
     pub(super) drained: bool,
     /// True if the connection's most recent send was large enough to count as bulk.
     pub(super) busy: bool,
@@ -98,6 +100,7 @@ impl Conn {
             probed: false,
             sent_before_path: None,
             timed_out,
+            close_datagram: None,
             eventful,
             unsent,
             drained,
@@ -224,6 +227,10 @@ impl Conn {
 
     /// Processes a packet. Returns what it has revealed about the round-trip time, if anything.
     pub(super) fn receive(&mut self, now: Instant, packet: ConnectionEvent) -> Option<RttReport> {
+        // quinn would let a stateless reset replace the code of a close that it has not reported yet.
+        if self.inner.is_closed() && self.has_received_close() {
+            return None;
+        }
         self.inner.handle_event(packet);
         if self.inner.is_handshaking() || self.inner.is_closed() {
             return None;
@@ -235,6 +242,16 @@ impl Conn {
             stats.udp_tx.bytes + stats.udp_rx.bytes
         });
         (report != RttReport::default()).then_some(report)
+    }
+
+    /// Takes the datagram of a local close, if it was sent and the peer has not responded.
+    pub(super) fn take_unanswered_close(&mut self) -> Option<Vec<u8>> {
+        self.close_datagram.take().filter(|sent| !sent.is_empty() && !self.has_received_close())
+    }
+
+    #[cold]
+    fn has_received_close(&self) -> bool {
+        self.inner.stats().frame_rx.connection_close > 0
     }
 
     /// Returns the round-trip time to report.

@@ -17,7 +17,10 @@ use mosaik_proto::ids::LinkId;
 use quinn::{AsyncUdpSocket, ServerConfig, UdpPoller, udp};
 use quinn_proto::{ConnectionHandle, EcnCodepoint, Endpoint, EndpointConfig, Transmit};
 
-use super::connection::{BULK, Conn, Sent};
+use super::{
+    connection::{BULK, Conn, Sent},
+    unanswered_closes::UnansweredCloses,
+};
 use crate::transport::quic::socket::ResilientSocket;
 
 /// The maximum number of bytes and of system calls in one connection's turn to send.
@@ -48,6 +51,7 @@ pub(super) struct EndpointSocket {
     blocked: VecDeque<BlockedSend>,
     /// The link id for each of the endpoint's connection handles.
     links: Vec<Option<LinkId>>,
+    closes: UnansweredCloses,
 }
 
 impl EndpointSocket {
@@ -71,6 +75,7 @@ impl EndpointSocket {
             packet: Vec::new(),
             blocked: VecDeque::new(),
             links: Vec::new(),
+            closes: UnansweredCloses::default(),
         }
     }
 
@@ -101,7 +106,7 @@ impl EndpointSocket {
     }
 
     /// Passes events between a connection and the endpoint until none are left. The final event
-    /// frees the connection's handle for reuse.
+    /// frees the connection's handle for reuse, unless its close may have to be repeated.
     pub(super) fn exchange(&mut self, conn: &mut Conn) {
         while !conn.drained
             && let Some(event) = conn.inner.poll_endpoint_events()
@@ -109,6 +114,9 @@ impl EndpointSocket {
             if event.is_drained() {
                 conn.drained = true;
                 self.links[conn.handle.0] = None;
+                if let Some(datagram) = conn.take_unanswered_close() {
+                    return self.closes.insert(&mut self.endpoint, conn.handle, event, datagram);
+                }
             }
             if let Some(answer) = self.endpoint.handle_event(conn.handle, event) {
                 conn.inner.handle_event(answer);
@@ -154,6 +162,20 @@ impl EndpointSocket {
         true
     }
 
+    /// Responds to a packet for a connection that has drained.
+    #[cold]
+    pub(super) fn repeat_close(&mut self, handle: ConnectionHandle, packet: &udp::RecvMeta) {
+        let Some(datagram) = self.closes.on_packet(handle) else { return };
+        let transmit = Transmit {
+            destination: packet.addr,
+            ecn: None,
+            size: datagram.len(),
+            segment_size: None,
+            src_ip: packet.dst_ip,
+        };
+        try_send(&self.socket, &transmit, datagram);
+    }
+
     /// Sends a stateless response. It is dropped if the socket is full, because the peer
     /// retransmits.
     pub(super) fn reply(&self, transmit: &Transmit, contents: &[u8]) {
@@ -177,6 +199,9 @@ pub(super) fn burst(
         let Some(transmit) = conn.poll_transmit(now, segments, packet) else {
             return Ok(Sent::All);
         };
+        if let Some(datagram) = &mut conn.close_datagram {
+            datagram.clone_from(packet);
+        }
         bytes += transmit.size;
         conn.busy = bytes >= BULK;
         if !try_send(socket, &transmit, packet) {

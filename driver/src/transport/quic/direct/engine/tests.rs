@@ -127,6 +127,41 @@ fn a_close_reaches_the_peer_and_frees_all_state() {
     assert!(net.nodes[0].engine.conn(one).is_none() && net.nodes[1].engine.conn(other).is_none());
 }
 
+#[test]
+fn a_lost_close_is_repeated_after_the_connection_has_drained() {
+    let mut net = Net::new(2);
+    let [one, other] = connect(&mut net);
+    net.run(net.now + Duration::from_secs(1));
+    net.loss = 1_000_000;
+    net.nodes[0].engine.close(one, net.now, CloseCode::NOT_ADMITTED);
+    net.run(net.now + Duration::from_secs(1));
+    assert!(net.nodes[0].engine.is_idle());
+    net.loss = 0;
+    net.nodes[1].engine.probe_path(other, net.now);
+    let (reason, _) = lost(&mut net, 1);
+    let ConnectionError::ApplicationClosed(close) = reason else { panic!("{reason:?}") };
+    assert_eq!(close_code(close.error_code), CloseCode::NOT_ADMITTED);
+}
+
+#[test]
+fn a_stateless_reset_does_not_replace_the_close_before_it() {
+    let mut net = Net::new(2);
+    let [one, other] = connect(&mut net);
+    net.run(net.now + Duration::from_secs(1));
+    // The close of an abandoned connection is not repeated.
+    net.nodes[0].engine.abandon(one, net.now);
+    net.deliver_now(0);
+    net.now = net.now + Duration::from_secs(1);
+    net.nodes[0].engine.on_timeout(net.now);
+    net.deliver_now(0);
+    net.nodes[1].engine.probe_path(other, net.now);
+    net.deliver_now(1);
+    net.nodes[0].engine.receive(net.now);
+    assert_eq!(net.deliver_now(0), 1, "the reset");
+    let (reason, _) = lost(&mut net, 1);
+    assert!(matches!(reason, ConnectionError::ApplicationClosed(_)), "{reason:?}");
+}
+
 /// Keep-alives hold an idle link open. When all packets are lost, both ends time out.
 #[test]
 fn total_loss_times_out_but_an_idle_connection_stays_open() {

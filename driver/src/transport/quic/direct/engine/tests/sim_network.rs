@@ -270,6 +270,18 @@ impl Net {
         }
     }
 
+    /// Puts a node's pending packets into the other's socket, and returns their number.
+    pub(super) fn deliver_now(&mut self, from: usize) -> usize {
+        self.nodes[from].engine.flush(self.now);
+        let udp = &self.nodes[from].udp;
+        let sent = std::mem::take(&mut lock(&udp.state).sent);
+        let count = sent.len();
+        for (_, data) in sent {
+            self.nodes[1 - from].udp.deliver((udp.addr, data));
+        }
+        count
+    }
+
     /// Returns a hash of all events and packet sizes, with their timestamps.
     pub(super) fn trace(&self) -> Digest {
         Digest::hash(self.trace.as_bytes())
